@@ -1,20 +1,22 @@
-//! State of the backups.
+//! Backup status.
 
 use serde::{Deserialize, Serialize};
 
-/// Backups as the member that saves them knows them.
+/// Backup status, reported by the member that takes the backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BackupReport {
-    /// Directory, or `s3://BUCKET/PREFIX`.
-    pub place: String,
-    /// Time of the last snapshot that was read back and had the content of the store, milliseconds since 1970.
-    pub proven_unix_ms: Option<u64>,
-    /// True if that is too long ago.
+    /// Backup target: a directory, or `s3://BUCKET/PREFIX`.
+    #[serde(rename = "place")]
+    pub target: String,
+    /// Time of the last snapshot that was read back and verified against the store, in Unix milliseconds.
+    #[serde(rename = "proven_unix_ms")]
+    pub verified_unix_ms: Option<u64>,
+    /// True if the last verified snapshot is too old.
     pub is_old: bool,
-    /// Newest revision that can be restored; 0 if it is not known.
+    /// Latest revision that can be restored; 0 if it is not known.
     pub archived_revision: i64,
-    /// Files with changes that wait on the member until the place can be written.
+    /// Number of change files queued on the member until the target is writable.
     pub waiting_files: u64,
     /// True if no member can save backups now, for example without a quorum. The other fields then show what the
     /// responding member finds in the target, and a missing snapshot means "unknown".

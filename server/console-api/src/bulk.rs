@@ -1,48 +1,48 @@
-//! Changes of many keys at once: deletion of a prefix, its restoration, and import.
+//! Bulk operations: prefix deletion, restore and import.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ByteString;
 
-/// Change of all keys with a prefix.
+/// Request to delete or restore all keys with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct BulkChangeRequest {
     /// Prefix of the keys; empty for all.
     pub prefix: ByteString,
-    /// For a deletion, the revision that its author has read: keys that have changed since are skipped. For a
-    /// restoration, the revision whose keys come back.
+    /// For a deletion, the revision that the user read; keys modified since are skipped. For a restore, the revision to
+    /// restore from.
     #[cfg_attr(feature = "openapi", schema(minimum = 1))]
     pub revision: i64,
 }
 
-/// Stop of the change with this number. Without effect if that has ended.
+/// Request to stop a bulk operation. Has no effect if it has already finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct StopBulkChangeRequest {
-    /// Number of the change.
+    /// Sequence number of the operation.
     pub number: i64,
 }
 
-/// Type of a change of many keys.
+/// Type of a bulk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BulkChangeKind {
     /// Deletes the keys with a prefix.
     Delete,
-    /// Creates the keys with a prefix that existed at an older revision and do not exist now. Those that had a lease
-    /// are left out, as they would stay forever without it.
+    /// Recreates the keys with a prefix that existed at an earlier revision and no longer do. Keys that had a lease are
+    /// skipped, because they would never expire.
     Restore,
-    /// Compares a file with the store, and changes nothing.
+    /// Compares a file with the store without changing anything.
     Compare,
     /// Writes the keys of a file.
     Import,
 }
 
-/// State of a change of many keys.
+/// State of a bulk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -51,60 +51,59 @@ pub enum BulkChangeState {
     Running,
     /// Finished.
     Done,
-    /// Stopped on request, or with its client. What was changed before stays changed.
+    /// Stopped on request or when the client disconnected. Changes already applied are kept.
     Stopped,
-    /// Ended by an error. What was changed before stays changed.
+    /// Failed with an error. Changes already applied are kept.
     Failed,
 }
 
-/// Change of many keys, running or finished. The counts of a comparison say what an import would do.
+/// Running or finished bulk operation. For a comparison, the counts are what an import would do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BulkChange {
-    /// Number of the change since the start of the member.
+    /// Sequence number since the member started.
     pub number: i64,
-    /// Time of its start, milliseconds since 1970.
+    /// Start time, in Unix milliseconds.
     pub started_unix_ms: u64,
-    /// Type of the change.
+    /// Type of the operation.
     pub kind: BulkChangeKind,
     /// Prefix of the keys; empty for a file.
     pub prefix: ByteString,
-    /// For a deletion, the revision at its start, from which it can be undone. For a restoration, the revision whose keys
-    /// come back. For a file, the revision of its comparison.
+    /// For a deletion, the revision at its start, from which it can be undone. For a restore, the source revision. For
+    /// a file, the revision it was compared with.
     pub revision: i64,
-    /// State of the change.
+    /// Current state.
     pub state: BulkChangeState,
-    /// Description of the error that has ended it; otherwise empty.
+    /// Error message if the operation failed; otherwise empty.
     pub error: String,
     /// Progress, in keys, or bytes of a file.
     pub done: u64,
-    /// `done` at the end; 0 if it is not known.
+    /// Final value of `done`; 0 if unknown.
     pub total: u64,
     /// Number of new keys.
     pub created: u64,
-    /// Number of keys with another value than before.
+    /// Number of keys whose value was replaced.
     pub replaced: u64,
     /// Number of deleted keys.
     pub deleted: u64,
     /// Number of keys that needed no change.
     pub unchanged: u64,
-    /// Number of keys left as they are, because somebody else has changed them since the author has read them, or because
-    /// they had a lease.
+    /// Number of keys skipped because another client modified them after they were read, or because they had a lease.
     pub skipped: u64,
     /// Some of the skipped keys; for a comparison, some of those that would be replaced.
     pub keys: Vec<ByteString>,
 }
 
-/// Deletion of a prefix that can be undone: the history still has what was there before.
+/// Prefix deletion that can be undone, because the deleted keys have not been compacted yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PrefixDeletion {
     /// Prefix of the deleted keys; empty for all.
     pub prefix: ByteString,
-    /// Revision before the deletion. A restoration at this revision undoes it.
+    /// Revision before the deletion. Restoring from it undoes the deletion.
     pub revision: i64,
-    /// Time of its start, milliseconds since 1970.
+    /// Start time, in Unix milliseconds.
     pub unix_ms: u64,
-    /// User who has deleted them.
+    /// User who deleted the keys.
     pub user: String,
 }

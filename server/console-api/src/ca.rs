@@ -1,6 +1,6 @@
 //! Cluster CA: certificates, revocations, join tokens and root rotation.
 //!
-//! Times are in seconds since 1970. The only secret is the text of a newly created join token.
+//! Times are in Unix seconds. The only secret is the text of a newly created join token.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use crate::Secret;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CaResponse {
-    /// Cluster CA; `None` if the cluster uses certificate files of the operator.
+    /// Cluster CA; `None` if the cluster uses operator-provided certificate files.
     pub own: Option<ClusterCaStatus>,
     /// Public certificate of the console; `None` if ACME is not configured.
     pub public: Option<PublicCertificateStatus>,
@@ -40,7 +40,7 @@ pub struct ClusterCaStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RootCertificate {
-    /// SHA-256 of the certificate, hexadecimal.
+    /// SHA-256 of the certificate, in hexadecimal.
     pub fingerprint: String,
     /// Time at which the root was added.
     pub added_unix_s: i64,
@@ -68,13 +68,13 @@ pub enum CertificateKind {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CertificateSummary {
-    /// Serial number, hexadecimal.
+    /// Serial number, in hexadecimal.
     pub serial: String,
     /// Type of the holder.
     pub kind: CertificateKind,
     /// Name of the user or member.
     pub subject: String,
-    /// Member id; `None` for users.
+    /// Member ID; `None` for users.
     pub member_id: Option<String>,
     /// Expiry time.
     pub not_after_unix_s: i64,
@@ -105,8 +105,8 @@ pub enum JoinTokenRole {
 }
 
 impl JoinTokenRole {
-    /// Returns the command that redeems a token of this role, to be run on the new machine. It writes the files of a
-    /// user to the current directory.
+    /// Returns the command that redeems a token of this role on the new host. For users, it writes the certificate
+    /// files to the current directory.
     #[must_use]
     pub const fn join_command(self) -> &'static str {
         match self {
@@ -141,7 +141,7 @@ pub enum TokenState {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct JoinTokenSummary {
-    /// Public id, as contained in the token.
+    /// Public ID, as contained in the token.
     pub id: String,
     /// Role of the token.
     pub role: JoinTokenRole,
@@ -173,7 +173,7 @@ pub struct Revocation {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum RevocationTarget {
-    /// Serial number of a certificate, hexadecimal.
+    /// Serial number of a certificate, in hexadecimal.
     Serial(String),
     /// User name.
     User(String),
@@ -210,9 +210,11 @@ pub struct RotationStatus {
     /// Current stage.
     pub stage: RotationStage,
     /// Administrator who started the rotation.
-    pub begun_by: String,
+    #[serde(rename = "begun_by")]
+    pub started_by: String,
     /// Start time.
-    pub begun_unix_s: i64,
+    #[serde(rename = "begun_unix_s")]
+    pub started_unix_s: i64,
     /// Names of members that the stage waits for.
     pub waits_for: Vec<String>,
     /// Names of members that are currently unreachable. The old root is not removed while there are any.
@@ -253,9 +255,9 @@ pub struct CreateJoinTokenRequest {
     /// Name of the member or user for which the token is valid; empty for any.
     #[serde(default)]
     pub name: String,
-    /// Lifetime of the token, seconds. 0 selects the default: 30 minutes, or 10 minutes for administrators.
-    #[serde(default)]
-    pub life_s: i64,
+    /// Lifetime of the token, in seconds. 0 selects the default: 30 minutes, or 10 minutes for administrators.
+    #[serde(default, rename = "life_s")]
+    pub ttl_s: i64,
 }
 
 /// Newly created join token.
@@ -264,7 +266,7 @@ pub struct CreateJoinTokenRequest {
 pub struct CreateJoinTokenResponse {
     /// Text of the token, secret included. Cannot be retrieved again.
     pub token: Secret,
-    /// Public id of the token.
+    /// Public ID of the token.
     pub id: String,
     /// Expiry time.
     pub expires_unix_s: i64,
@@ -275,7 +277,7 @@ pub struct CreateJoinTokenResponse {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RevokeJoinTokenRequest {
-    /// Public id of the token.
+    /// Public ID of the token.
     pub id: String,
 }
 

@@ -1,4 +1,4 @@
-//! Error responses: a code for programs, a message for users, and a request id for the log.
+//! Error responses: a machine-readable code, a message for users, and a request ID for the log.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorCode {
-    /// The request does not have the documented form: a parameter does not parse or is out of bounds.
+    /// Malformed request: a parameter does not parse or is out of range.
     InvalidArgument,
-    /// The request has the documented form, but its values do not go together, or a rule forbids them.
+    /// Well-formed request whose values are inconsistent or not allowed.
     Unprocessable,
     /// No such route, or no such key at this revision.
     NotFound,
-    /// The method is not offered on this route.
+    /// The route does not support this method.
     MethodNotAllowed,
     /// The Host header contains a name that this console does not serve.
     HostNotAllowed,
@@ -25,14 +25,13 @@ pub enum ErrorCode {
     WrongCredentials,
     /// Too many failed logins; the Retry-After header contains the waiting time.
     TooManyAttempts,
-    /// The setup link was used, has expired or is no longer needed.
+    /// The setup link was already used, has expired or is no longer needed.
     LinkUnusable,
     /// The request body is too large for this route.
     TooLarge,
     /// The content type of the request is not JSON.
     NotJson,
-    /// The key has changed since the author of the request has read it, or the cluster's state does not permit the
-    /// change.
+    /// The key was modified after it was read, or the cluster's state does not permit the change.
     Conflict,
     /// The requested revision has been compacted.
     Compacted,
@@ -40,7 +39,7 @@ pub enum ErrorCode {
     FutureRevision,
     /// The member cannot respond now: no leader, overloaded or stopping.
     Unavailable,
-    /// Internal error; the server's log contains details under the request id.
+    /// Internal error; the server's log contains details under the request ID.
     Internal,
 }
 
@@ -48,10 +47,10 @@ pub enum ErrorCode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ErrorBody {
-    /// Error code for programs.
+    /// Machine-readable error code.
     pub code: ErrorCode,
     /// Message for users, with the recommended action.
     pub message: String,
-    /// Id of the request in the server's log; also in the `x-request-id` header.
+    /// ID of the request in the server's log; also in the `x-request-id` header.
     pub request_id: String,
 }

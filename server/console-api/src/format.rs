@@ -1,13 +1,12 @@
-//! Formatting of numbers, sizes and times. The length of a result varies little, so that live values do not move on
-//! the page.
+//! Formatting of numbers, sizes and times. Result lengths vary little, so that live values do not shift the layout.
 
 /// Formats a count with commas between thousands.
 #[must_use]
 pub fn count(n: u64) -> String {
     let digits = n.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -105,7 +104,7 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
-/// Formats a duration that may be short: with tenths below ten seconds, in milliseconds below one.
+/// Formats a possibly short duration: in milliseconds below one second, with tenths below ten seconds.
 #[must_use]
 pub fn short_duration(ms: u64) -> String {
     match ms {
@@ -115,7 +114,7 @@ pub fn short_duration(ms: u64) -> String {
     }
 }
 
-/// Formats a duration in its largest unit with at least two of it, for estimates.
+/// Formats an estimate in the largest unit that rounds to at least two.
 #[must_use]
 pub fn rough_duration(seconds: u64) -> String {
     const UNITS: [(u64, &str); 5] = [
@@ -189,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_those_of_the_calendar() {
+    fn formats_timestamps() {
         assert_eq!(moment(0), "1970-01-01T00:00:00Z");
         assert_eq!(moment(951_782_400_000), "2000-02-29T00:00:00Z");
         assert_eq!(moment(1_700_000_000_999), "2023-11-14T22:13:20Z");
@@ -197,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn thousands_are_separated() {
+    fn separates_thousands() {
         assert_eq!(
             [0, 999, 1000, 1_234_567].map(count),
             ["0", "999", "1,000", "1,234,567"]
@@ -206,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_read_as_they_are_configured() {
+    fn formats_binary_sizes() {
         assert_eq!(bytes(0), "0 B");
         assert_eq!(bytes(1023), "1023 B");
         assert_eq!(bytes(20 * 1024), "20 KiB");
@@ -216,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn latencies_keep_three_figures() {
+    fn formats_latencies() {
         assert_eq!(millis(0.0), "0 ms");
         assert_eq!(millis(0.042), "42 µs");
         assert_eq!(millis(1.234), "1.23 ms");
@@ -225,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_of_an_axis_have_no_idle_zeros() {
+    fn trims_trailing_zeros() {
         assert_eq!(
             ["4.00 ms", "0.20 ms", "200 ms", "1,000"].map(plain),
             ["4 ms", "0.2 ms", "200 ms", "1,000"]
@@ -233,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_name_two_units() {
+    fn formats_durations() {
         assert_eq!(duration(4_000), "4 s");
         assert_eq!(duration(61_000), "1 min 1 s");
         assert_eq!(duration(3_600_000), "1 h");
@@ -241,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn short_durations_keep_what_matters() {
+    fn formats_short_durations() {
         assert_eq!(
             [0, 340, 1000, 1249, 9999, 12_000].map(short_duration),
             ["0 ms", "340 ms", "1 s", "1.2 s", "10 s", "12 s"]
@@ -249,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn estimates_have_one_unit() {
+    fn formats_estimates() {
         let days = |days: u64| days * 86_400;
         assert_eq!(
             [0, 150, 5300, days(1), days(3), days(11), days(90)].map(rough_duration),
@@ -266,14 +265,14 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_rate_keeps_a_decimal() {
+    fn low_rate_keeps_decimal() {
         assert_eq!(rate(0.0), "0");
         assert_eq!(rate(2.5), "2.5");
         assert_eq!(rate(4321.4), "4,321");
     }
 
     #[test]
-    fn small_parts_are_not_rounded_to_nothing() {
+    fn small_percentage_is_not_rounded_to_zero() {
         assert_eq!(percent(0.0), "0 %");
         assert_eq!(percent(0.000_1), "< 0.1 %");
         assert_eq!(percent(0.123), "12 %");

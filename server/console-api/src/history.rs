@@ -1,86 +1,86 @@
-//! Recorded figures of the members, leader changes, slow requests and the use of the disk.
+//! Metrics history, leader changes, slow requests and disk usage.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, LatencyQuantiles, MemberReport};
 
-/// Figures of all members over one span of time.
+/// Metrics of all members over a time span.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HistoryResponse {
-    /// End of the span, seconds since 1970, by the clock of the responding member.
+    /// End of the span, in Unix seconds, by the clock of the responding member.
     pub end_unix_s: u64,
     /// Seconds from one point to the next.
     pub step_s: u32,
-    /// Points of each member, oldest first. Where a point is missing, the member was off.
+    /// Points of each member, oldest first. A gap means that the member was not running.
     pub members: Vec<MemberReport<Vec<HistoryPoint>>>,
 }
 
-/// Figures of one member in one interval.
+/// Metrics of one member for one interval.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HistoryPoint {
-    /// End of the interval, seconds since 1970.
+    /// End of the interval, in Unix seconds.
     pub unix_s: u64,
-    /// The member led at the end of the interval.
+    /// True if the member was the leader at the end of the interval.
     pub is_leader: bool,
     /// Applied writes per second.
     pub puts_per_s: f64,
-    /// Answered ranges per second.
+    /// Range requests served per second.
     pub gets_per_s: f64,
     /// Watchers on this member.
     pub watchers: u32,
-    /// Revision of the store at the end of the interval; 0 if the member may have missed some.
+    /// Store revision at the end of the interval; 0 if the member may have been behind.
     pub revision: i64,
-    /// Time from the arrival of a write to its answer, without the network.
+    /// Write latency from arrival to response, excluding the network.
     pub commit: Option<LatencyQuantiles>,
-    /// Parts of `commit`, in the order in which a write passes them.
+    /// Breakdown of `commit` by stage.
     pub stages: CommitStages<Option<LatencyQuantiles>>,
-    /// Writes by the duration of `commit`, each number within 5 %: up to 2^i × 64 µs in the i-th place; the last has
-    /// all longer ones. Empty without writes.
+    /// Histogram of `commit`, with counts accurate to 5 %. Bucket i holds writes up to 2^i × 64 µs, and the last one
+    /// holds all slower writes. Empty if there were no writes.
     pub commit_counts: Vec<u32>,
-    /// Sync of the log, each write to it counted once.
+    /// WAL fsync latency, with one sample per log write.
     pub sync: Option<LatencyQuantiles>,
-    /// Bytes that the process has written to disks per second.
+    /// Disk write throughput of the process, in bytes per second.
     pub written_bytes_per_s: f64,
-    /// Logical size of the database, bytes.
+    /// Logical size of the database, in bytes.
     pub db_size: u64,
-    /// Part of it that is in use, bytes.
+    /// Part of `db_size` that is in use, in bytes.
     pub db_size_in_use: u64,
-    /// Free space of the file system with the data directory, bytes.
+    /// Free space of the file system with the data directory, in bytes.
     pub disk_free: u64,
-    /// Resident memory of the process, bytes.
+    /// Resident memory of the process, in bytes.
     pub memory: u64,
 }
 
-/// Parts of the time that a write takes.
+/// Stages of a write, in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CommitStages<T> {
-    /// From its arrival until it is handed to the log. Only the leader records it over time, and counts forwarded writes
-    /// from their arrival there.
+    /// From arrival until the write is passed to the log. Only the leader records its history, and measures forwarded
+    /// writes from their arrival at the leader.
     pub waiting: T,
-    /// Until this member's log has it on disk.
+    /// Until the write is durable in this member's log.
     pub log_sync: T,
-    /// Further time until a majority has it on disk.
+    /// Additional time until it is durable on a majority.
     pub replication: T,
-    /// From there until it is applied.
+    /// From commit until it is applied.
     pub apply: T,
 }
 
-/// Change of the leader.
+/// Leader change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LeaderChange {
     /// Term of the new leader.
     pub term: u64,
-    /// Time of the election, milliseconds since 1970.
+    /// Time of the election, in Unix milliseconds.
     pub unix_ms: u64,
-    /// Name of the new leader, or its id if the name is unknown.
+    /// Name of the new leader, or its ID if the name is unknown.
     pub leader: String,
-    /// The same of the leader before; empty if there was none, or if it is unknown.
+    /// Name or ID of the previous leader; empty if there was none or it is unknown.
     pub previous: String,
-    /// Time without a leader, milliseconds; `None` if it is unknown.
+    /// Time without a leader, in milliseconds; `None` if it is unknown.
     pub leaderless_ms: Option<u64>,
     /// Why the leader changed.
     pub cause: LeaderChangeCause,
@@ -91,46 +91,48 @@ pub struct LeaderChange {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LeaderChangeCause {
-    /// Nobody who is still there knows.
+    /// No reachable member recorded the cause.
     #[default]
     Unknown,
     /// The members had just started and had no leader yet.
     Started,
-    /// The leader did not answer for this long.
-    Silent {
-        /// Time since its last message, milliseconds.
+    /// The leader stopped responding.
+    #[serde(rename = "silent")]
+    Unresponsive {
+        /// Time since its last message, in milliseconds.
         silent_ms: u64,
     },
-    /// The leader stopped and handed over before.
+    /// The leader transferred leadership before shutting down.
     Stopped,
-    /// The disk of the leader did not finish a write, and it handed over.
+    /// The leader's disk stalled, so it transferred leadership.
     SlowDisk,
-    /// The state of the leader differed from that of the others, and it handed over.
-    Damaged,
-    /// The leader was asked to hand over.
+    /// The leader's state diverged from the other members', so it transferred leadership.
+    #[serde(rename = "damaged")]
+    Corrupt,
+    /// A client requested a leadership transfer.
     Requested {
-        /// User who asked; empty for a client without a name.
+        /// Requesting user; empty for an anonymous client.
         by: String,
     },
 }
 
-/// Request that took long.
+/// Slow request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SlowRequest {
-    /// Time of the answer, milliseconds since 1970.
+    /// Completion time, in Unix milliseconds.
     pub unix_ms: u64,
-    /// Method of the API, such as `Put`.
+    /// RPC method, such as `Put`.
     pub method: String,
-    /// First key that the request names; empty if it names none.
+    /// First key in the request; empty if it has none.
     pub key: ByteString,
     /// End of the range, exclusive; `None` for a single key.
     pub range_end: Option<ByteString>,
     /// Client that sent it.
     pub client: ClientOrigin,
-    /// Time from arrival to answer, milliseconds.
+    /// Latency from arrival to response, in milliseconds.
     pub took_ms: f64,
-    /// Parts of this time, milliseconds; `None` for a read.
+    /// Latency breakdown, in milliseconds; `None` for a read.
     pub stages: Option<CommitStages<f64>>,
     /// The error, if the request failed.
     pub error: Option<String>,
@@ -148,46 +150,45 @@ pub struct ClientOrigin {
     pub user_agent: String,
 }
 
-/// Disk of one member.
+/// Disk usage of one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DiskReport {
     /// Data directory.
     pub data_dir: String,
-    /// Size of the file system with the data directory, bytes.
+    /// Size of the file system with the data directory, in bytes.
     pub disk_size: u64,
-    /// Free part of it, bytes.
+    /// Free space on that file system, in bytes.
     pub disk_free: u64,
-    /// Files of the Raft log, bytes.
+    /// Size of the Raft log files, in bytes.
     pub log_bytes: u64,
-    /// File of the state store, bytes.
+    /// Size of the state store file, in bytes.
     pub state_bytes: u64,
-    /// Logical size of the database, bytes.
+    /// Logical size of the database, in bytes.
     pub db_size: u64,
-    /// Part of it that is in use, bytes.
+    /// Part of `db_size` that is in use, in bytes.
     pub db_size_in_use: u64,
-    /// Size above which writes are rejected, bytes; 0 for no limit.
+    /// Size above which writes are rejected, in bytes; 0 for no limit.
     pub quota: u64,
-    /// Seconds until the quota is reached if the database goes on growing as it did; `None` if it does not grow, or
-    /// too little is recorded.
+    /// Seconds until the quota is reached at the current growth rate; `None` without growth or enough history.
     pub quota_full_in_s: Option<u64>,
-    /// The same for the file system.
+    /// Seconds until the file system is full, estimated likewise.
     pub disk_full_in_s: Option<u64>,
-    /// The file system has no space for writes, so the member refuses them.
+    /// True if the member rejects writes because the file system is full.
     #[serde(default)]
     pub is_full: bool,
-    /// The member is removing the old versions of a compaction.
+    /// True while a compaction is removing old versions.
     #[serde(default)]
     pub is_compacting: bool,
-    /// The alarm `NOSPACE` is raised, so all members refuse writes.
+    /// True if the `NOSPACE` alarm is active, so all members reject writes.
     #[serde(default)]
     pub has_alarm: bool,
-    /// Less than ten minutes are recorded since the start or since much was deleted, so growth is not known.
+    /// True if there are less than ten minutes of history since startup or the last large deletion.
     #[serde(default)]
     pub is_growth_unknown: bool,
 }
 
-/// Estimated space of the keys with a common prefix, with all their retained versions.
+/// Estimated storage used by the keys with a common prefix, including all retained versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PrefixUsage {
@@ -197,8 +198,8 @@ pub struct PrefixUsage {
     pub is_direct: bool,
     /// Number of keys.
     pub keys: u64,
-    /// Number of retained versions, including the newest.
+    /// Number of retained versions, including the latest.
     pub versions: u64,
-    /// Estimated size, bytes.
+    /// Estimated size, in bytes.
     pub bytes: u64,
 }

@@ -46,7 +46,7 @@ pub struct KeySummary {
     pub key: ByteString,
     /// Start of the value.
     pub preview: ByteString,
-    /// Size of the value, bytes.
+    /// Size of the value, in bytes.
     pub value_bytes: u64,
     /// Revision at which the key was created.
     pub create_revision: i64,
@@ -54,7 +54,7 @@ pub struct KeySummary {
     pub mod_revision: i64,
     /// Number of changes since the creation, starting at 1.
     pub version: i64,
-    /// Id of the attached lease, 16 hexadecimal digits; empty if there is none.
+    /// ID of the attached lease, 16 hexadecimal digits; empty if there is none.
     pub lease: String,
 }
 
@@ -77,23 +77,23 @@ pub struct KeyDetail {
     pub yaml: Option<String>,
 }
 
-/// Part of a search. All parts are read at the same revision.
+/// One page of search results. All pages are read at the same revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeySearchPage {
-    /// Revision of the search. Send it with the request for the next part.
+    /// Revision of the search. Send it with the request for the next page.
     pub revision: i64,
-    /// Matches in key order. A preview shows the start of the value, or what surrounds the match in it.
+    /// Matches in key order. A preview shows the start of the value, or the part around the match.
     pub matches: Vec<KeySummary>,
-    /// Number of keys that this part has searched.
+    /// Number of keys searched for this page.
     pub searched: u64,
-    /// Number of keys to search in all parts; in the first part only.
+    /// Total number of keys to search; set on the first page only.
     pub total: Option<u64>,
-    /// Cursor of the next part; `None` if all keys are searched.
+    /// Cursor of the next page; `None` once all keys have been searched.
     pub next_cursor: Option<String>,
 }
 
-/// Outline of a listing: its size, and cursors from which every line is near.
+/// Outline of a listing: its size, and evenly spaced cursors for seeking.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyOutline {
@@ -115,7 +115,7 @@ pub struct KeyOutline {
     pub has_kubernetes: bool,
 }
 
-/// Put of a key. It is rejected if the key has changed since its author has read it. The key keeps its lease.
+/// Request to put a key. Rejected if the key was modified since it was read. The key keeps its lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -124,19 +124,19 @@ pub struct PutKeyRequest {
     pub key: ByteString,
     /// The new value.
     pub value: ByteString,
-    /// Modification revision of the version that the author has read; 0 if the key must not exist yet.
+    /// Expected modification revision; 0 if the key must not exist yet.
     #[cfg_attr(feature = "openapi", schema(minimum = 0))]
     pub seen_revision: i64,
 }
 
-/// Deletion of a key. It is rejected if the key has changed since its author has read it.
+/// Request to delete a key. Rejected if the key was modified since it was read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DeleteKeyRequest {
     /// The key.
     pub key: ByteString,
-    /// Modification revision of the version that the author has read.
+    /// Expected modification revision.
     #[cfg_attr(feature = "openapi", schema(minimum = 1))]
     pub seen_revision: i64,
 }
@@ -171,8 +171,8 @@ pub struct KeyHistory {
 pub struct KeyVersion {
     /// Revision of the change.
     pub revision: i64,
-    /// Time of the change, seconds since 1970, as exactly as it is recorded: within a second for ten minutes, ten for six
-    /// hours, 60 for two weeks. `None` if it is unknown.
+    /// Approximate time of the change in Unix seconds, or `None` if unknown. The resolution is 1 s for the last ten
+    /// minutes, 10 s for six hours, and 60 s for two weeks.
     pub unix_s: Option<u64>,
     /// Type of the change.
     pub change: ChangeKind,

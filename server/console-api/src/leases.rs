@@ -1,4 +1,4 @@
-//! Leases, and the locks and elections that are made with them.
+//! Leases, and the locks and elections built on them.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,39 +8,39 @@ use crate::{ByteString, ClientOrigin};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LeaseReport {
-    /// Number of all leases.
+    /// Total number of leases.
     pub total: u64,
-    /// Number of those without a renewal for more than half of their TTL. Like `keys`, it is about the listed leases only
-    /// for users who may not read every key.
+    /// Number of leases not renewed for more than half their TTL. For users who may not read all keys, this and `keys`
+    /// cover only the listed leases.
     pub late: u64,
     /// Number of keys that are attached to any lease.
     pub keys: u64,
-    /// The requested leases, or those that end first. Leases with keys that the user may not read are left out.
+    /// The requested leases, or those closest to expiry. Leases with keys that the user may not read are omitted.
     pub leases: Vec<LeaseSummary>,
     /// True if there may be more leases to list.
     pub is_cut: bool,
-    /// Members that have not answered. Renewals through them are unknown.
-    #[serde(default)]
-    pub silent_members: Vec<String>,
+    /// Members that did not respond. Renewals through them are unknown.
+    #[serde(default, rename = "silent_members")]
+    pub unreachable_members: Vec<String>,
 }
 
 /// One lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LeaseSummary {
-    /// Id, 16 hexadecimal digits.
+    /// ID, 16 hexadecimal digits.
     pub id: String,
-    /// Granted TTL, seconds.
+    /// Granted TTL, in seconds.
     pub granted_s: u64,
-    /// Remaining TTL, milliseconds.
+    /// Remaining TTL, in milliseconds.
     pub left_ms: u64,
-    /// True if nobody has renewed it for more than half of its TTL. Clients renew after a third.
+    /// True if the lease has not been renewed for more than half its TTL. Clients renew after a third.
     pub is_late: bool,
     /// Number of attached keys, which are deleted with the lease.
     pub key_count: u64,
-    /// The first attached keys, without very long ones.
+    /// The first few attached keys, omitting very long ones.
     pub keys: Vec<ByteString>,
-    /// The last renewal; `None` if no member remembers one.
+    /// Latest renewal; `None` if no member has recorded one.
     #[serde(default)]
     pub renewal: Option<LeaseRenewal>,
 }
@@ -53,7 +53,7 @@ pub struct LeaseRenewal {
     pub client: ClientOrigin,
     /// Name of the member that the client was connected to.
     pub member_name: String,
-    /// Time since then, milliseconds.
+    /// Time since the renewal, in milliseconds.
     pub age_ms: u64,
 }
 
@@ -62,10 +62,10 @@ pub struct LeaseRenewal {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct GrantLeaseRequest {
-    /// TTL, seconds. The cluster raises very short ones.
+    /// TTL in seconds. Very short TTLs are raised to the cluster's minimum.
     #[cfg_attr(feature = "openapi", schema(minimum = 1, maximum = 9_000_000_000i64))]
     pub ttl_s: i64,
-    /// Id, hexadecimal. If it is empty, the member chooses one.
+    /// ID, in hexadecimal. If it is empty, the member chooses one.
     #[cfg_attr(
         feature = "openapi",
         schema(pattern = "^(0*[1-9a-fA-F][0-9a-fA-F]{0,15})?$")
@@ -74,12 +74,12 @@ pub struct GrantLeaseRequest {
     pub id: String,
 }
 
-/// Lease that was granted, or one to revoke or to renew.
+/// Reference to a lease: the result of a grant, or the target of a renewal or revocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LeaseRef {
-    /// Id, hexadecimal.
+    /// ID, in hexadecimal.
     #[cfg_attr(
         feature = "openapi",
         schema(pattern = "^0*[1-9a-fA-F][0-9a-fA-F]{0,15}$")
@@ -91,16 +91,16 @@ pub struct LeaseRef {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LockReport {
-    /// Locks and elections, those with a queue first, then by name.
+    /// Locks and elections, contended ones first, then by name.
     pub locks: Vec<LockSummary>,
     /// True if there are more.
     pub is_cut: bool,
-    /// Members that have not answered. Renewals through them are unknown.
-    #[serde(default)]
-    pub silent_members: Vec<String>,
+    /// Members that did not respond. Renewals through them are unknown.
+    #[serde(default, rename = "silent_members")]
+    pub unreachable_members: Vec<String>,
 }
 
-/// Lock or election: keys named `NAME/LEASE`, of which the oldest holds it.
+/// Lock or election: a queue of keys named `NAME/LEASE`, in which the oldest key is the holder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LockSummary {
@@ -108,36 +108,38 @@ pub struct LockSummary {
     pub name: ByteString,
     /// True for an election: its keys have values.
     pub is_election: bool,
-    /// Number of keys, the holder's included.
-    pub place_count: u64,
-    /// The first places: the holder, and those who wait, in order.
-    pub places: Vec<LockPlace>,
+    /// Number of keys in the queue, including the holder's.
+    #[serde(rename = "place_count")]
+    pub queue_length: u64,
+    /// Head of the queue: the holder, then the waiters in order.
+    #[serde(rename = "places")]
+    pub queue: Vec<LockEntry>,
 }
 
-/// Place in the queue of a lock or election.
+/// Entry in the queue of a lock or election.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct LockPlace {
-    /// Key of the place.
+pub struct LockEntry {
+    /// Key of the entry.
     pub key: ByteString,
-    /// Start of its value: what a candidate proclaims.
+    /// Start of the value, which is a candidate's proclamation.
     pub value: ByteString,
-    /// Time since the key was created, seconds; `None` if it is unknown.
+    /// Time since the key was created, in seconds; `None` if it is unknown.
     pub age_s: Option<u64>,
     /// Lease of the key, 16 hexadecimal digits.
     pub lease_id: String,
-    /// The lease; `None` if it has just ended, or has keys that the user may not read.
+    /// The lease; `None` if it has just expired or has keys that the user may not read.
     #[serde(default)]
     pub lease: Option<LeaseSummary>,
 }
 
-/// Formats a lease id as etcdctl does.
+/// Formats a lease ID as etcdctl does.
 #[must_use]
 pub fn lease_id_text(id: i64) -> String {
     format!("{id:016x}")
 }
 
-/// Parses the id of a member or a lease; `None` if it is not hexadecimal, or too long.
+/// Parses the ID of a member or a lease; `None` if it is not hexadecimal, or too long.
 #[must_use]
 pub fn parse_hex_id(text: &str) -> Option<u64> {
     // A sign would be accepted otherwise.
@@ -145,7 +147,7 @@ pub fn parse_hex_id(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok().filter(|_| is_hex)
 }
 
-/// Parses a lease id; `None` if it is not hexadecimal, too long, or 0, which means no lease.
+/// Parses a lease ID; `None` if it is not hexadecimal, too long, or 0, which means no lease.
 #[must_use]
 pub fn parse_lease_id(text: &str) -> Option<i64> {
     let id = parse_hex_id(text.trim())?.cast_signed();
@@ -157,13 +159,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_reads_back_as_written() {
+    fn lease_id_round_trips() {
         for id in [1, 0x694d_7c85_52fa_d10f, -5] {
             assert_eq!(parse_lease_id(&lease_id_text(id)), Some(id));
         }
         assert_eq!(parse_lease_id(" 7a1B "), Some(0x7a1b));
-        for wrong in ["", "0", "+7", "-7", "x", "1694d7c8552fad10f"] {
-            assert_eq!(parse_lease_id(wrong), None, "{wrong}");
+        for invalid in ["", "0", "+7", "-7", "x", "1694d7c8552fad10f"] {
+            assert_eq!(parse_lease_id(invalid), None, "{invalid}");
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Messages of the admin API, shared by the server and the browser.
 //!
 //! Contains serde types, the encoding of byte strings, and the texts that the console and the command line share
-//! (formatted numbers, the health summary, explanations). The crate builds for the server and for wasm32. Ids are hexadecimal
-//! strings, because JSON readers may round large integers. Keys and values are base64, with the text in addition if
-//! they are valid UTF-8.
+//! (formatted numbers, the health summary, explanations). The crate builds for the server and for wasm32. IDs are
+//! hexadecimal strings, because JSON readers may round large integers. Keys and values are base64, with the text in
+//! addition if they are valid UTF-8.
 //!
-//! The console reads these types with `ui/src/json.rs`, which does not know `alias`. `tag`, `flatten` and `untagged` make
-//! it contain the code for what is inside twice.
+//! The console parses these types with `ui/src/json.rs`, which does not support `alias`. Avoid `tag`, `flatten` and
+//! `untagged`: they duplicate the deserialization code of the contained types in the WebAssembly binary.
 
 #![warn(missing_docs)]
 
@@ -59,7 +59,7 @@ pub use keys::{
     KeyListing, KeyOutline, KeySearchPage, KeySummary, KeyVersion, PutKeyRequest,
 };
 pub use leases::{
-    GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, LeaseSummary, LockPlace, LockReport,
+    GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, LeaseSummary, LockEntry, LockReport,
     LockSummary, lease_id_text, parse_hex_id, parse_lease_id,
 };
 pub use log::{LogLevel, LogLine, LogPage, LogRequest};
@@ -68,7 +68,7 @@ pub use login::{
     SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
 };
 pub use maintenance::{CompactRequest, CompactionPlan, KeptHistory, SnapshotSummary};
-pub use member_report::{MemberAnswer, MemberReport};
+pub use member_report::{MemberReport, MemberResponse};
 pub use members::{ChangeMemberRequest, MemberAction, MemberProcess};
 pub use overview::{
     Alarm, FeatureLevelStatus, LatencyQuantiles, MemberIdentity, MemberRole, MemberStatus,

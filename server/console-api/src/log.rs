@@ -1,25 +1,25 @@
-//! Newest lines of the members' logs.
+//! Recent log lines of the members.
 
 use serde::{Deserialize, Serialize};
 
-/// Level of a line, the least important first.
+/// Log level, least severe first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LogLevel {
-    /// Details for finding an error in the program.
+    /// Details for debugging.
     #[default]
     Debug,
     /// Normal events.
     Info,
-    /// Problems that the member copes with.
+    /// Problems that the member can handle.
     Warn,
-    /// Problems that somebody must solve.
+    /// Problems that require an administrator.
     Error,
 }
 
 impl LogLevel {
-    /// Returns the name, as the log has it.
+    /// Returns the name used in the log.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -31,29 +31,29 @@ impl LogLevel {
     }
 }
 
-/// Request for the newest lines of a member's log.
+/// Request for the latest lines of a member's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LogRequest {
-    /// Lowest level.
+    /// Minimum level.
     pub level: LogLevel,
-    /// Part of the program that has written the lines, such as `member`; empty for all.
+    /// Component that logged the lines, such as `member`; empty for all.
     pub part: String,
-    /// Text that the lines contain, whatever its case; empty for all.
+    /// Case-insensitive text filter; empty for all lines.
     pub text: String,
-    /// Only lines after the one with this number; 0 for all that the member still has.
+    /// Returns only lines after this sequence number; 0 for all buffered lines.
     pub after: u64,
 }
 
-/// Newest lines of a member's log.
+/// Latest lines of a member's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LogPage {
     /// Lines as requested, oldest first.
     pub lines: Vec<LogLine>,
-    /// Number of the member's newest line, which is `LogRequest::after` for the next ones.
+    /// Sequence number of the member's latest line. Pass it as `LogRequest::after` to get newer lines.
     pub last: u64,
-    /// True if lines after the requested number are missing, as there were too many or the member has started again.
+    /// True if lines after the requested number are missing, because there were too many or the member restarted.
     pub is_cut: bool,
 }
 
@@ -61,12 +61,12 @@ pub struct LogPage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LogLine {
-    /// Time in UTC, such as `2026-01-31T08:00:00.000000Z`. Later times are greater texts.
+    /// Time in UTC, such as `2026-01-31T08:00:00.000000Z`. Sorts chronologically as a string.
     pub time: String,
     /// Level.
     pub level: LogLevel,
-    /// Part of the program that has written it.
+    /// Component that logged the line.
     pub part: String,
-    /// Message with its fields. Only the start of a long one.
+    /// Message with its fields, truncated if long.
     pub text: String,
 }

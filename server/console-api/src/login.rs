@@ -27,23 +27,22 @@ pub enum SessionState {
     LoginDisabled,
     /// Not signed in.
     SignedOut {
-        /// True if nobody can sign in as an administrator yet. The setup link for the first one is in the member's log.
+        /// True if no administrator exists yet. The setup link for the first one is in the member's log.
         first_run: bool,
-        /// User of the client certificate on this connection, if it allows to sign in.
+        /// User of this connection's client certificate, if it can be used to sign in.
         certificate: Option<String>,
     },
     /// Signed in.
     SignedIn {
         /// User name.
         user: String,
-        /// True with the role root.
+        /// True if the user has the root role.
         is_root: bool,
         /// False if the user signs in by client certificate only.
         has_password: bool,
-        /// Prefixes and keys that the roles allow to read, with an empty prefix for all keys. Without any for the role
-        /// root.
+        /// Prefixes and keys that the user may read; an empty prefix means all keys. Empty for the root role.
         readable: Vec<ByteString>,
-        /// Latest end of the session, milliseconds since 1970.
+        /// Absolute expiry time of the session, in Unix milliseconds.
         ends_unix_ms: i64,
     },
 }
@@ -76,7 +75,7 @@ pub struct SetupLinkCheckResponse {
     pub first_run: bool,
     /// User whose password the link sets.
     pub user: String,
-    /// Expiry time, milliseconds since 1970.
+    /// Expiry time, in Unix milliseconds.
     pub expires_unix_ms: i64,
 }
 
@@ -124,7 +123,7 @@ pub struct AuditPage {
 pub struct AuditEvent {
     /// Sequence number.
     pub number: u64,
-    /// Time of the event, milliseconds since 1970.
+    /// Time of the event, in Unix milliseconds.
     pub unix_ms: i64,
     /// User who caused the event; empty if unknown.
     pub who: String,
@@ -132,7 +131,7 @@ pub struct AuditEvent {
     pub from: String,
     /// Action, whether successful or not.
     pub what: String,
-    /// `ok`, or the reason of the failure.
+    /// `ok`, or the error message.
     pub result: String,
     /// Further details.
     pub detail: String,

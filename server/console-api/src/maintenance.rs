@@ -1,4 +1,4 @@
-//! Maintenance of the store: compactions, and the check of a snapshot file.
+//! Store maintenance: compaction and snapshot verification.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 pub enum KeptHistory {
     /// Everything since one hour ago.
     LastHour,
-    /// This many revisions before the newest one.
+    /// This many revisions before the latest one.
     Revisions(u64),
 }
 
-/// Possible compaction, with what it removes.
+/// Preview of a compaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CompactionPlan {
@@ -21,22 +21,22 @@ pub struct CompactionPlan {
     pub kept: KeptHistory,
     /// Revision at which to compact. Earlier ones can no longer be read.
     pub revision: i64,
-    /// Time of this revision, seconds since 1970; `None` if it is unknown.
+    /// Time of this revision, in Unix seconds; `None` if it is unknown.
     pub unix_s: Option<u64>,
     /// Number of versions that it removes.
     pub versions: u64,
-    /// Their estimated size, bytes.
+    /// Their estimated size, in bytes.
     pub bytes: u64,
 }
 
-/// Compaction of the history.
+/// Request to compact the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CompactRequest {
     /// Revision at which to compact.
     pub revision: i64,
-    /// Clears the alarm `NOSPACE` as soon as there is room again.
+    /// Whether to clear the `NOSPACE` alarm once there is enough space again.
     pub clear_alarm: bool,
 }
 
@@ -44,11 +44,11 @@ pub struct CompactRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SnapshotSummary {
-    /// Newest revision.
+    /// Latest revision.
     pub revision: i64,
     /// Number of existing keys; `None` if there are too many to count.
     pub keys: Option<u64>,
-    /// Size of the database pages, bytes.
+    /// Size of the database pages, in bytes.
     pub bytes: u64,
     /// Hash of the contents, as `etcdutl snapshot status` shows it.
     pub hash: String,

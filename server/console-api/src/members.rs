@@ -1,4 +1,4 @@
-//! Changes of the members: what each does to the quorum, and why it may be impossible now.
+//! Membership changes: their effect on the quorum, and the conditions that block them.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,13 +6,13 @@ use crate::assessment::health::member_label;
 use crate::assessment::quorum::Quorum;
 use crate::{MemberRole, MemberStatus, Overview, format};
 
-/// Process of a member, as it describes itself.
+/// Version and uptime of a member's process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberProcess {
     /// Version of the server.
     pub version: String,
-    /// Time since its start, seconds.
+    /// Time since its start, in seconds.
     pub uptime_s: u64,
 }
 
@@ -21,24 +21,24 @@ pub struct MemberProcess {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ChangeMemberRequest {
-    /// Id of the member to promote, to remove, or to make the leader; hexadecimal.
+    /// ID of the member to promote, to remove, or to make the leader, in hexadecimal.
     #[cfg_attr(feature = "openapi", schema(pattern = "^0*[0-9a-fA-F]{1,16}$"))]
     pub member_id: String,
 }
 
-/// Change of a member that exists.
+/// Action on an existing member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MemberAction {
-    /// Leadership is handed over to it.
+    /// Transfer leadership to the member.
     Lead,
-    /// The learner becomes a voter.
+    /// Promote the learner to voter.
     Promote,
-    /// It is removed permanently.
+    /// Remove the member permanently.
     Remove,
 }
 
 impl MemberAction {
-    /// Says what the change does to the quorum.
+    /// Describes the action's effect on the quorum.
     #[must_use]
     pub fn describe_effect(self, members: &[MemberStatus], member: &MemberStatus) -> String {
         let quorum = Quorum::of(members);
@@ -46,11 +46,11 @@ impl MemberAction {
         let now = quorum.describe();
         match self {
             Self::Lead => format!(
-                "{now}. Handing over changes no vote, so the quorum stays the same; writes wait for a moment until \
-                 {name} leads."
+                "{now}. A leadership transfer does not affect the quorum; writes pause briefly until {name} is the \
+                 leader."
             ),
             Self::Promote => {
-                let after = with_vote_of(quorum, member);
+                let after = with_voter(quorum, member);
                 let needs = after.describe_needs();
                 format!(
                     "{now}. After promoting {name}, there are {} voters and {needs}.",
@@ -61,7 +61,7 @@ impl MemberAction {
                 format!("{now}. {name} has no vote, so the quorum stays the same.")
             }
             Self::Remove => {
-                let after = without_vote_of(quorum, member);
+                let after = without_voter(quorum, member);
                 let remain = match after.voters {
                     1 => "1 voter remains".to_owned(),
                     voters => format!("{voters} voters remain"),
@@ -72,7 +72,7 @@ impl MemberAction {
         }
     }
 
-    /// Returns why the change is impossible now and what to do about it; `None` if it is possible.
+    /// Explains why the action is currently impossible and what to do; `None` if it is possible.
     #[must_use]
     pub fn find_obstacle(self, overview: &Overview, member: &MemberStatus) -> Option<String> {
         let quorum = Quorum::of(&overview.members);
@@ -84,31 +84,31 @@ impl MemberAction {
         }
         if !quorum.is_met() {
             return Some(format!(
-                "Without a quorum nothing can be changed: {} first. If that is impossible, see \"Recover from a lost \
+                "No changes are possible without a quorum: {} first. If that is impossible, see \"Recover from a lost \
                  majority\" in the manual.",
-                start_again(&overview.members)
+                restart_advice(&overview.members)
             ));
         }
 
         if overview.raft.leader_id.is_empty() {
-            return Some("The voters are electing a leader: wait a moment.".to_owned());
+            return Some("Leader election in progress: wait a moment.".to_owned());
         }
 
         match self {
             Self::Remove => removal_obstacle(overview, member, quorum),
             Self::Lead | Self::Promote if member.name.is_empty() => Some(format!(
-                "{name} has not started yet: start it on its machine first."
+                "{name} has not started yet: start it on its host first."
             )),
-            Self::Lead | Self::Promote if member.silent_since_unix_ms.is_some() => {
-                Some(format!("{name} does not answer: start it again first."))
+            Self::Lead | Self::Promote if member.unreachable_since_unix_ms.is_some() => {
+                Some(format!("{name} is unreachable: restart it first."))
             }
             Self::Lead => match member.role {
-                MemberRole::Leader => Some(format!("{name} leads already.")),
-                MemberRole::Learner => Some(format!("{name} has no vote: promote it first.")),
+                MemberRole::Leader => Some(format!("{name} is already the leader.")),
+                MemberRole::Learner => Some(format!("{name} is a learner: promote it first.")),
                 MemberRole::Follower => None,
             },
             Self::Promote if member.role != MemberRole::Learner => {
-                Some(format!("{name} votes already."))
+                Some(format!("{name} is already a voter."))
             }
             Self::Promote => member
                 .behind
@@ -121,13 +121,13 @@ impl MemberAction {
     }
 }
 
-/// Says what a new member does to the quorum.
+/// Describes the effect of adding a member on the quorum.
 #[must_use]
 pub fn describe_addition(members: &[MemberStatus]) -> String {
     let now = Quorum::of(members);
-    let after = with_vote_of(now, &MemberStatus::default());
+    let after = with_voter(now, &MemberStatus::default());
     let advice = if after.voters.is_multiple_of(2) {
-        " An odd number of voters tolerates more: add another one soon."
+        " An odd number of voters is recommended: add another one soon."
     } else {
         ""
     };
@@ -139,60 +139,60 @@ pub fn describe_addition(members: &[MemberStatus]) -> String {
     )
 }
 
-/// Says what the replacement of a member does to the quorum, step by step.
+/// Describes the effect of replacing a member on the quorum, step by step.
 #[must_use]
 pub fn describe_replacement(members: &[MemberStatus], old: &MemberStatus) -> String {
     let removal = MemberAction::Remove.describe_effect(members, old);
     if old.role == MemberRole::Learner {
         return removal;
     }
-    let rest = without_vote_of(Quorum::of(members), old);
-    let after = with_vote_of(rest, &MemberStatus::default());
+    let rest = without_voter(Quorum::of(members), old);
+    let after = with_voter(rest, &MemberStatus::default());
     let voters = format::plural(after.voters as u64, "voter", "voters");
     let needs = after.describe_needs();
     format!("{removal} Once its replacement has caught up, there are {voters} again and {needs}.")
 }
 
-fn with_vote_of(quorum: Quorum, member: &MemberStatus) -> Quorum {
+fn with_voter(quorum: Quorum, member: &MemberStatus) -> Quorum {
     Quorum {
         voters: quorum.voters + 1,
-        answering: quorum.answering + usize::from(member.silent_since_unix_ms.is_none()),
+        online: quorum.online + usize::from(member.unreachable_since_unix_ms.is_none()),
     }
 }
 
-fn without_vote_of(quorum: Quorum, member: &MemberStatus) -> Quorum {
-    let answers = usize::from(member.silent_since_unix_ms.is_none());
+fn without_voter(quorum: Quorum, member: &MemberStatus) -> Quorum {
+    let online = usize::from(member.unreachable_since_unix_ms.is_none());
     Quorum {
         voters: quorum.voters.saturating_sub(1),
-        answering: quorum.answering.saturating_sub(answers),
+        online: quorum.online.saturating_sub(online),
     }
 }
 
 fn removal_obstacle(overview: &Overview, member: &MemberStatus, now: Quorum) -> Option<String> {
     let name = member_label(member);
-    let after = without_vote_of(now, member);
+    let after = without_voter(now, member);
     if member.role != MemberRole::Learner && !after.is_met() {
         return Some(format!(
             "Without {name} there would be no quorum: {} first.",
-            start_again(&overview.members)
+            restart_advice(&overview.members)
         ));
     }
 
     member.is_self.then(|| {
-        format!("This console runs on {name}: remove it in the console of another member.")
+        format!("This console runs on {name}: remove it from the console of another member.")
     })
 }
 
-/// Names the voters that do not answer, and what to do about them.
-fn start_again(members: &[MemberStatus]) -> String {
-    let silent = members.iter().filter(|member| {
-        member.role != MemberRole::Learner && member.silent_since_unix_ms.is_some()
+/// Returns the advice to restart the unreachable voters.
+fn restart_advice(members: &[MemberStatus]) -> String {
+    let unreachable = members.iter().filter(|member| {
+        member.role != MemberRole::Learner && member.unreachable_since_unix_ms.is_some()
     });
-    let names: Vec<String> = silent.map(member_label).collect();
-    format!("start {} again", names.join(" and "))
+    let names: Vec<String> = unreachable.map(member_label).collect();
+    format!("restart {}", names.join(" and "))
 }
 
-/// Returns `true` for a learner that the leader does not promote. (etcd: readyPercentThreshold)
+/// Returns `true` if a learner is too far behind for the leader to promote it. (etcd: readyPercentThreshold)
 const fn is_far_behind(behind: u64, committed: u64) -> bool {
     behind.saturating_mul(10) > committed
 }
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
     use crate::{MetricsSample, RaftStatus};
 
-    /// Members by name: `a` leads and serves the console, upper-case ones do not answer, and `x` learns.
+    /// Members by name: `a` is the leader and serves the console, uppercase ones are unreachable, and `x` is a learner.
     fn cluster(names: &str) -> Overview {
         let member = |name: char| MemberStatus {
             name: name.to_ascii_lowercase().into(),
@@ -212,7 +212,7 @@ mod tests {
                 _ => MemberRole::Follower,
             },
             is_self: name == 'a',
-            silent_since_unix_ms: name.is_uppercase().then_some(1),
+            unreachable_since_unix_ms: name.is_uppercase().then_some(1),
             behind: Some(0),
             ..MemberStatus::default()
         };
@@ -236,83 +236,83 @@ mod tests {
     }
 
     #[test]
-    fn each_change_says_what_it_does_to_the_quorum() {
+    fn describes_effect_on_quorum() {
         use MemberAction::{Lead, Promote, Remove};
         for (members, action, name, effect) in [
             (
                 "abC",
                 Remove,
                 "c",
-                "3 voters, 2 answer. After removing c, 2 voters remain and both must answer: no failure is tolerated.",
+                "2 of 3 voters online. After removing c, 2 voters remain and both must be online: no failure is tolerated.",
             ),
             (
                 "ab",
                 Remove,
                 "b",
-                "2 voters, and all answer. After removing b, 1 voter remains and it must answer: no failure is tolerated.",
+                "2 of 2 voters online. After removing b, 1 voter remains and it must be online: no failure is tolerated.",
             ),
             (
                 "abcdE",
                 Remove,
                 "d",
-                "5 voters, 4 answer. After removing d, 4 voters remain and 3 must answer: no further failure is tolerated.",
+                "4 of 5 voters online. After removing d, 4 voters remain and 3 must be online: no further failure is tolerated.",
             ),
             (
                 "abcx",
                 Remove,
                 "x",
-                "3 voters, and all answer. x has no vote, so the quorum stays the same.",
+                "3 of 3 voters online. x has no vote, so the quorum stays the same.",
             ),
             (
                 "ax",
                 Promote,
                 "x",
-                "1 voter, and it answers. After promoting x, there are 2 voters and both must answer: no failure is tolerated.",
+                "1 of 1 voters online. After promoting x, there are 2 voters and both must be online: no failure is tolerated.",
             ),
             (
                 "abcdx",
                 Promote,
                 "x",
-                "4 voters, and all answer. After promoting x, there are 5 voters and 3 must answer: 2 failures are tolerated.",
+                "4 of 4 voters online. After promoting x, there are 5 voters and 3 must be online: 2 failures are tolerated.",
             ),
             (
                 "abc",
                 Lead,
                 "b",
-                "3 voters, and all answer. Handing over changes no vote, so the quorum stays the same; writes wait for a \
-                 moment until b leads.",
+                "3 of 3 voters online. A leadership transfer does not affect the quorum; writes pause briefly until b \
+                 is the leader.",
             ),
         ] {
             let overview = cluster(members);
-            let told = action.describe_effect(&overview.members, find(&overview, name));
-            assert_eq!(told, effect);
+            let text = action.describe_effect(&overview.members, find(&overview, name));
+            assert_eq!(text, effect);
         }
     }
 
     #[test]
-    fn a_new_member_and_a_replacement_are_told_up_to_their_vote() {
+    fn describes_addition_and_replacement() {
         let two = cluster("ab");
         assert_eq!(
             describe_addition(&two.members),
-            "2 voters, and all answer. The new member has no vote until it has caught up; then there are 3 voters and 2 \
-             must answer: one failure is tolerated."
+            "2 of 2 voters online. The new member has no vote until it has caught up; then there are 3 voters and 2 \
+             must be online: one failure is tolerated."
         );
 
         let odd = describe_addition(&cluster("abc").members);
-        assert!(odd.ends_with("one failure is tolerated. An odd number of voters tolerates more: add another one soon."));
+        assert!(odd.ends_with("one failure is tolerated. An odd number of voters is recommended: add another one soon."));
         let three = cluster("abC");
-        let told = describe_replacement(&three.members, find(&three, "c"));
+        let text = describe_replacement(&three.members, find(&three, "c"));
         assert!(
-            told.ends_with(
-                "no failure is tolerated. Once its replacement has caught up, there are 3 voters again and 2 must answer: \
+            text.ends_with(
+                "no failure is tolerated. Once its replacement has caught up, there are 3 voters again and 2 must be online: \
                  one failure is tolerated."
             ),
-            "{told}"
+            "{text}"
         );
     }
 
     #[test]
-    fn an_impossible_change_says_what_to_do() {
+    fn explains_blocked_actions() {
         use MemberAction::{Lead, Promote, Remove};
 
         for (members, action, name, part) in [
@@ -322,14 +322,14 @@ mod tests {
             ("abc", Lead, "c", None),
             ("a", Remove, "a", Some("add another member first")),
             ("abc", Remove, "a", Some("console of another member")),
-            ("abC", Remove, "b", Some("no quorum: start c again first")),
-            ("aBC", Remove, "c", Some("start b and c again first")),
-            ("aBC", Lead, "b", Some("nothing can be changed")),
-            ("abC", Lead, "c", Some("c does not answer")),
-            ("abc", Lead, "a", Some("leads already")),
+            ("abC", Remove, "b", Some("no quorum: restart c first")),
+            ("aBC", Remove, "c", Some("restart b and c first")),
+            ("aBC", Lead, "b", Some("No changes are possible")),
+            ("abC", Lead, "c", Some("c is unreachable")),
+            ("abc", Lead, "a", Some("already the leader")),
             ("abx", Lead, "x", Some("promote it first")),
-            ("abc", Promote, "b", Some("votes already")),
-            ("abX", Promote, "x", Some("does not answer")),
+            ("abc", Promote, "b", Some("already a voter")),
+            ("abX", Promote, "x", Some("is unreachable")),
         ] {
             let overview = cluster(members);
             let obstacle = action.find_obstacle(&overview, find(&overview, name));
@@ -354,6 +354,6 @@ mod tests {
 
         overview.raft.leader_id.clear();
         let obstacle = Remove.find_obstacle(&overview, find(&overview, "b"));
-        assert!(obstacle.is_some_and(|text| text.contains("electing")));
+        assert!(obstacle.is_some_and(|text| text.contains("election")));
     }
 }

@@ -19,7 +19,7 @@ pub struct Overview {
     pub feature_level: FeatureLevelStatus,
     /// Active alarms.
     pub alarms: Vec<Alarm>,
-    /// Conditions that the responding member has noticed, most urgent first.
+    /// Failing health checks of the responding member, most urgent first.
     #[serde(default)]
     pub notices: Vec<HealthSummary>,
     /// Metrics of this second.
@@ -32,15 +32,15 @@ pub struct Overview {
 pub struct MemberIdentity {
     /// Configured name of the cluster.
     pub cluster_name: String,
-    /// Cluster id, 16 hexadecimal digits.
+    /// Cluster ID, 16 hexadecimal digits.
     pub cluster_id: String,
-    /// Member id, 16 hexadecimal digits.
+    /// Member ID, 16 hexadecimal digits.
     pub member_id: String,
     /// Configured name of the member.
     pub member_name: String,
     /// Version of the server.
     pub version: String,
-    /// Start time of the process, milliseconds since 1970.
+    /// Start time of the process, in Unix milliseconds.
     pub started_unix_ms: u64,
 }
 
@@ -48,7 +48,7 @@ pub struct MemberIdentity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RaftStatus {
-    /// Id of the leader, 16 hexadecimal digits; empty if there is none.
+    /// ID of the leader, 16 hexadecimal digits; empty if there is none.
     pub leader_id: String,
     /// Name of the leader; empty if there is none.
     pub leader_name: String,
@@ -66,7 +66,7 @@ pub struct RaftStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberStatus {
-    /// Member id, 16 hexadecimal digits.
+    /// Member ID, 16 hexadecimal digits.
     pub id: String,
     /// Name of the member; empty until its first start.
     pub name: String,
@@ -74,14 +74,15 @@ pub struct MemberStatus {
     pub role: MemberRole,
     /// True for the responding member.
     pub is_self: bool,
-    /// Time of the last message from the member, milliseconds since 1970, or the start time of the responding member
+    /// Time of the last message from the member, in Unix milliseconds, or the start time of the responding member
     /// if there was none. `None` while the member responds.
-    pub silent_since_unix_ms: Option<u64>,
+    #[serde(rename = "silent_since_unix_ms")]
+    pub unreachable_since_unix_ms: Option<u64>,
     /// Committed log entries that it has yet to apply; `None` if unknown.
     pub behind: Option<u64>,
-    /// URLs for clients.
+    /// Client URLs.
     pub client_urls: Vec<String>,
-    /// URLs for the other members.
+    /// Peer URLs.
     #[serde(default)]
     pub peer_urls: Vec<String>,
     /// Version of kvorum when the member was last connected; `None` if unknown.
@@ -100,7 +101,7 @@ pub struct FeatureLevelStatus {
     pub level: u32,
     /// Higher level that all members support, during its waiting period.
     pub next_level: Option<u32>,
-    /// Rest of that waiting period, milliseconds. It passes only while all members are connected.
+    /// Remaining waiting period, in milliseconds. It elapses only while all members are connected.
     pub remaining_ms: Option<u64>,
 }
 
@@ -125,7 +126,7 @@ pub struct Alarm {
     /// etcd's name of the alarm: `NOSPACE` or `CORRUPT`.
     #[cfg_attr(feature = "openapi", schema(pattern = "^(NOSPACE|CORRUPT)$"))]
     pub kind: String,
-    /// Id of the member that raised the alarm, 16 hexadecimal digits.
+    /// ID of the member that raised the alarm, 16 hexadecimal digits.
     #[cfg_attr(feature = "openapi", schema(pattern = "^0*[0-9a-fA-F]{1,16}$"))]
     pub member_id: String,
 }
@@ -134,7 +135,7 @@ pub struct Alarm {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MetricsSample {
-    /// Time of the sample, milliseconds since 1970.
+    /// Time of the sample, in Unix milliseconds.
     pub unix_ms: u64,
     /// Size and revisions of the store.
     pub store: StoreStatus,
@@ -166,15 +167,15 @@ pub struct StoreStatus {
     pub compact_revision: i64,
     /// Number of keys.
     pub keys: u64,
-    /// Logical size, bytes.
+    /// Logical size, in bytes.
     pub db_size: u64,
-    /// Used part of the logical size, bytes.
+    /// Used part of the logical size, in bytes.
     pub db_size_in_use: u64,
-    /// Size above which writes are rejected, bytes; 0 for no limit.
+    /// Size above which writes are rejected, in bytes; 0 for no limit.
     pub quota: u64,
 }
 
-/// Quantiles of a latency, milliseconds.
+/// Quantiles of a latency, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LatencyQuantiles {

@@ -1,23 +1,23 @@
-//! Settings in force at a member.
+//! Effective settings of a member.
 
 use serde::{Deserialize, Serialize};
 
-/// Setting of a member, as its process uses it.
+/// One setting of a running member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SettingReport {
-    /// Name, the same as that of the flag.
+    /// Name, which is also the flag's name.
     pub name: String,
-    /// Meaning, one sentence.
+    /// One-sentence description.
     pub help: String,
-    /// Value in force; `None` if there is none.
+    /// Effective value, if any.
     pub value: Option<String>,
-    /// Default value; `None` if there is none, or if it depends on the machine.
+    /// Default value; `None` if there is none or it depends on the host.
     pub default: Option<String>,
     /// Origin of the value, such as `flag --name` or `default`.
     pub source: String,
-    /// True if somebody has set it, false for a default.
+    /// True if set explicitly, false for a default.
     pub is_set: bool,
-    /// True if members need different values, as for their names and addresses.
+    /// True if the value is expected to differ between members, like names and addresses.
     pub is_own: bool,
 }

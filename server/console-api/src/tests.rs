@@ -3,7 +3,7 @@
 use crate::*;
 
 #[test]
-fn base64_agrees_with_the_vectors_of_rfc_4648() {
+fn base64_matches_rfc_4648_vectors() {
     let vectors = [
         ("", ""),
         ("f", "Zg=="),
@@ -13,14 +13,14 @@ fn base64_agrees_with_the_vectors_of_rfc_4648() {
         ("fooba", "Zm9vYmE="),
         ("foobar", "Zm9vYmFy"),
     ];
-    for (plain, coded) in vectors {
-        assert_eq!(base64::encode(plain.as_bytes()), coded);
-        assert_eq!(base64::decode(coded).as_deref(), Some(plain.as_bytes()));
+    for (plain, encoded) in vectors {
+        assert_eq!(base64::encode(plain.as_bytes()), encoded);
+        assert_eq!(base64::decode(encoded).as_deref(), Some(plain.as_bytes()));
     }
 }
 
 #[test]
-fn every_byte_survives_both_alphabets() {
+fn base64_round_trips_all_bytes() {
     let bytes: Vec<u8> = (0..=255).collect();
     for start in 0..4 {
         let part = &bytes[start..];
@@ -33,7 +33,7 @@ fn every_byte_survives_both_alphabets() {
 }
 
 #[test]
-fn broken_base64_is_refused() {
+fn rejects_invalid_base64() {
     // Single digit, text after the padding, a space, non-zero padding bits, characters outside the alphabet.
     for text in ["A", "Zg==Zg==", "Z g=", "ZZ==", "Zm9=", "ÄÖ"] {
         assert_eq!(base64::decode(text), None, "{text}");
@@ -41,14 +41,14 @@ fn broken_base64_is_refused() {
 }
 
 #[test]
-fn bytes_that_are_no_text_keep_their_value() {
-    let octets = ByteString::new(&[0xff, 0, 0x80]);
-    assert_eq!(octets.text, None);
-    assert_eq!(octets.bytes(), [0xff, 0, 0x80]);
+fn binary_byte_string_round_trips() {
+    let binary = ByteString::new(&[0xff, 0, 0x80]);
+    assert_eq!(binary.text, None);
+    assert_eq!(binary.bytes(), [0xff, 0, 0x80]);
 }
 
 #[test]
-fn an_event_reads_back_as_written() {
+fn overview_event_round_trips() {
     let overview = Overview {
         alarms: vec![Alarm {
             kind: "NOSPACE".into(),

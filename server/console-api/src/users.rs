@@ -1,4 +1,4 @@
-//! Users and roles of the store, and what a user may do.
+//! Users, roles and access decisions.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,8 +8,7 @@ use crate::{ByteString, Secret};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UsersResponse {
-    /// True if authentication is on: clients of the etcd API must sign in as a user. The console asks for a user in any
-    /// case.
+    /// True if authentication is enabled for the etcd API. The console's login does not depend on it.
     pub auth_enabled: bool,
     /// Users, sorted by name.
     pub users: Vec<UserSummary>,
@@ -25,7 +24,7 @@ pub struct UserSummary {
     pub name: String,
     /// False for a user that signs in with a client certificate only.
     pub has_password: bool,
-    /// Names of its roles, sorted. The role `root` permits everything.
+    /// Names of its roles, sorted. The root role permits everything.
     pub roles: Vec<String>,
 }
 
@@ -44,9 +43,9 @@ pub struct RoleSummary {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct KeyPermission {
-    /// Keys that may be used.
+    /// Keys that the permission covers.
     pub keys: KeyRange,
-    /// How they may be used.
+    /// Type of access.
     pub access: GrantedAccess,
 }
 
@@ -136,9 +135,9 @@ pub enum UserChange {
         /// Keys of the permission, exactly as granted.
         keys: KeyRange,
     },
-    /// Turns authentication on or off.
+    /// Enables or disables authentication.
     SetAuthentication {
-        /// True for on.
+        /// True to enable.
         enabled: bool,
     },
 }
@@ -151,28 +150,28 @@ pub struct AccessResponse {
     pub user: String,
     /// The keys.
     pub keys: KeyRange,
-    /// Decision about reading.
+    /// Decision for reads.
     pub read: AccessDecision,
-    /// Decision about writing.
+    /// Decision for writes.
     pub write: AccessDecision,
-    /// True if clients of the etcd API are held to it.
+    /// True if the decision is enforced for clients of the etcd API.
     pub auth_enabled: bool,
 }
 
-/// Decision about the access of a user, with the permissions that decide.
+/// Access decision, with the permissions it is based on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum AccessDecision {
-    /// Allowed by the role `root`, which permits everything.
+    /// Allowed by the root role, which permits everything.
     Root,
-    /// Allowed by these permissions: one that covers all keys, or as few as cover them together.
+    /// Allowed by these permissions: one that covers all the keys, or a minimal set that covers them together.
     Allowed(Vec<RolePermission>),
-    /// Denied. These permissions of the user come nearest: they cover some of the keys, or are for the other access.
+    /// Denied. These are the user's closest permissions: they cover only some of the keys, or the other access type.
     Denied(Vec<RolePermission>),
 }
 
-/// Permission with the role that has it.
+/// Permission and the role that grants it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RolePermission {

@@ -10,11 +10,11 @@ use crate::{ByteString, ClientOrigin};
 pub struct WatchReport {
     /// Number of watches of all clients.
     pub total: u64,
-    /// Number of those whose client is late.
+    /// Number of watches whose client is lagging.
     pub late: u64,
     /// Clients that have watches or have opened some within the last minute, those furthest behind first.
     pub clients: Vec<WatchClient>,
-    /// The watches that are furthest behind. Others are only counted.
+    /// The watches that are furthest behind. The rest are only counted.
     pub watches: Vec<WatchSummary>,
 }
 
@@ -22,19 +22,19 @@ pub struct WatchReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WatchClient {
-    /// The client. Its address has no port, as each connection has another.
+    /// The client. Its address omits the port, which differs per connection.
     pub client: ClientOrigin,
     /// Number of streams with watches.
     pub streams: u64,
     /// Number of watches.
     pub watches: u64,
-    /// Number of watches that are late: their client has not read events that are more than half a second old.
+    /// Number of lagging watches, whose client has unread events older than half a second.
     pub late: u64,
-    /// Revisions that the watch furthest behind has still to read.
+    /// Largest lag among the watches, in revisions.
     pub behind_revisions: u64,
-    /// Size of the responses that wait in the member until the client reads them, bytes.
+    /// Size of the responses queued for the client, in bytes.
     pub waiting_bytes: u64,
-    /// Number of watches opened within the last minute, including those that are closed again.
+    /// Number of watches opened within the last minute, including closed ones.
     pub opened_last_minute: u64,
 }
 
@@ -42,7 +42,7 @@ pub struct WatchClient {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WatchSummary {
-    /// Id on its member, for canceling it. Never used for another watch.
+    /// ID on its member, for canceling it. Never reused.
     pub id: String,
     /// Position of its client in `WatchReport::clients`.
     pub client: usize,
@@ -52,23 +52,23 @@ pub struct WatchSummary {
     pub key: ByteString,
     /// End of the range, exclusive; `None` for a single key. One zero byte stands for all keys from `key` on.
     pub range_end: Option<ByteString>,
-    /// True if `key` or `range_end` is too long for this list, which then has only its start.
+    /// True if `key` or `range_end` was truncated.
     pub range_cut: bool,
     /// First revision that the watch receives.
     pub start_revision: i64,
-    /// Revisions that the client has still to read, including those without an event for it.
+    /// Lag in revisions, including those without an event for this watch.
     pub behind_revisions: u64,
-    /// Size of the responses that wait in the member until the client reads them, bytes.
+    /// Size of the responses queued for the client, in bytes.
     pub waiting_bytes: u64,
-    /// True if the client has not read events that are more than half a second old.
+    /// True if the client has unread events older than half a second.
     pub is_late: bool,
     /// Number of events for this watch so far.
     pub events: u64,
-    /// Time since the watch was opened, milliseconds.
+    /// Time since the watch was opened, in milliseconds.
     pub age_ms: u64,
 }
 
-/// Request to cancel a watch. Its client is told that an administrator did so.
+/// Request to cancel a watch. Its client is notified that an administrator canceled it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -76,7 +76,7 @@ pub struct CancelWatchRequest {
     /// Member that serves the watch, 16 hexadecimal digits.
     #[cfg_attr(feature = "openapi", schema(pattern = "^0*[0-9a-fA-F]{1,16}$"))]
     pub member_id: String,
-    /// Id of the watch.
+    /// ID of the watch.
     pub id: String,
 }
 
@@ -86,7 +86,7 @@ pub struct CancelWatchRequest {
 pub struct TailMessage {
     /// Events since the last message, oldest first.
     pub events: Vec<TailEvent>,
-    /// Number of events before these that were left out, as there were too many.
+    /// Number of earlier events that were dropped because there were too many.
     pub skipped: u64,
 }
 
@@ -100,7 +100,7 @@ pub struct TailEvent {
     pub key: ByteString,
     /// The new value; `None` if the key was deleted.
     pub value: Option<ValueStart>,
-    /// The value before; `None` if the key did not exist.
+    /// The previous value; `None` if the key did not exist.
     pub previous: Option<ValueStart>,
 }
 
@@ -110,6 +110,6 @@ pub struct TailEvent {
 pub struct ValueStart {
     /// The value, or its start if it is large.
     pub start: ByteString,
-    /// Size of the complete value, bytes.
+    /// Size of the full value, in bytes.
     pub bytes: u64,
 }

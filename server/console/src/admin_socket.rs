@@ -21,7 +21,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 
-use crate::members::program_access::ProgramAccess;
+use crate::members::program_access::ProcessInfo;
 use crate::members::queries::{ClusterQueries, MemberQuery, ask_all};
 use crate::metrics::history::latest_figures;
 use crate::store::access::StoreAccess as _;
@@ -221,7 +221,7 @@ pub struct AdminSocket {
     /// Address of the console that links lead to; `None` without a console or without its login.
     pub console_url: Option<String>,
     /// What members tell each other of their program.
-    pub program: ProgramAccess,
+    pub program: ProcessInfo,
 }
 
 impl AdminSocket {
@@ -307,7 +307,7 @@ impl AdminSocket {
             ask_all::<Vec<HealthSummary>>(members, MemberQuery::Notices)
         );
         let reports = answers.iter().filter_map(MemberReport::report).flatten();
-        let backups = reports.max_by_key(|report| report.proven_unix_ms).cloned();
+        let backups = reports.max_by_key(|report| report.verified_unix_ms).cloned();
         let backups = match backups {
             None => missing_backups(members).await,
             saved => saved,

@@ -26,7 +26,7 @@ mod watches;
 mod web;
 
 pub use login::Login;
-pub use members::program_access::ProgramAccess;
+pub use members::program_access::ProcessInfo;
 pub use members::queries::serve_queries;
 
 use std::net::IpAddr;
@@ -70,7 +70,7 @@ pub struct AdminOptions {
 /// Returns the console of a running member. Requests have their [`kvorum_member::ConnectionInfo`] as an extension. Must
 /// be called in a tokio runtime: it starts a sampling task, which ends when the router is dropped or `stopping` becomes
 /// true.
-pub fn router(handle: MemberHandle, program: ProgramAccess, options: AdminOptions) -> Router {
+pub fn router(handle: MemberHandle, program: ProcessInfo, options: AdminOptions) -> Router {
     let users = Arc::new(handle.clone());
     let authority = Arc::new(handle.clone());
     let members = Arc::new(members::queries::ClusterQueries::new(

@@ -27,7 +27,7 @@ use futures_util::StreamExt;
 use http_body_util::BodyExt;
 use kvorum_console_api::{
     ChangeKind, DiskReport, ErrorBody, ErrorCode, KeyDetail, KeyHistory, KeyListing, LeaderChange,
-    LeaderChangeCause, MemberAnswer, MemberReport, Overview, OverviewEvent, base64,
+    LeaderChangeCause, MemberResponse, MemberReport, Overview, OverviewEvent, base64,
 };
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -602,11 +602,11 @@ async fn streams_end_when_the_process_stops() {
 async fn a_member_that_does_not_answer_is_named_and_the_others_are_shown() {
     let console = console();
     let leaders: Vec<LeaderChange> = ask(&console, "/admin/v1/leaders", &[]).await.json();
-    let silent = LeaderChangeCause::Silent { silent_ms: 1200 };
+    let silent = LeaderChangeCause::Unresponsive { silent_ms: 1200 };
     assert_eq!(leaders[0].cause, silent);
 
     let disks: Vec<MemberReport<DiskReport>> = ask(&console, "/admin/v1/disk", &[]).await.json();
-    let missing = MemberAnswer::Missing("it does not answer".into());
+    let missing = MemberResponse::Missing("it does not answer".into());
     assert_eq!(disks[1].member_name, "b");
     assert_eq!(disks[1].answer, missing);
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kvorum_console::admin_socket::AdminSocket;
-use kvorum_console::{AdminOptions, Login, ProgramAccess};
+use kvorum_console::{AdminOptions, Login, ProcessInfo};
 use kvorum_member::{Member, MemberHandle};
 use kvorum_v3rpc::{ServerOptions, serve_router};
 use tokio::sync::watch;
@@ -44,7 +44,7 @@ impl ConsoleServer {
         settings: &Config,
         urls: &AdvertisedUrls,
         certificate: Option<ConsoleCertificate>,
-        program: ProgramAccess,
+        program: ProcessInfo,
     ) -> Result<Self, ProcessExit> {
         let (stopping, stop) = watch::channel(false);
         let handle = member

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_backup::{BackupStatus, Backups, auto_restore};
-use kvorum_console::{ProgramAccess, admin_socket};
+use kvorum_console::{ProcessInfo, admin_socket};
 use kvorum_console_api::BackupReport;
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::peer::Peers;
@@ -118,7 +118,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         let signals = Signals::register().map_err(signal_error)?;
         let hangup = signal(SignalKind::hangup()).map_err(signal_error)?;
         let (backups, reports) = start_backups(&member, &settings)?;
-        let program = ProgramAccess {
+        let program = ProcessInfo {
             settings: live.reports(),
             read_log: logging::read_recent,
             backups: reports,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kvorum_console_api::{HistoryPoint, HistoryResponse, MemberAnswer, MemberReport};
+use kvorum_console_api::{HistoryPoint, HistoryResponse, MemberReport, MemberResponse};
 use leptos::prelude::*;
 
 use crate::api::{self, ApiError};
@@ -113,11 +113,11 @@ impl SpanHistory {
             let previous = cached
                 .iter_mut()
                 .find(|cached_member| cached_member.member_id == member.member_id);
-            if let Some(MemberAnswer::Report(points)) =
-                previous.map(|cached_member| &mut cached_member.answer)
+            if let Some(MemberResponse::Report(points)) =
+                previous.map(|cached_member| &mut cached_member.response)
             {
                 points.retain(|point| point.unix_s >= first_unix_s);
-                member.answer = MemberAnswer::Report(std::mem::take(points));
+                member.response = MemberResponse::Report(std::mem::take(points));
             }
         }
 
@@ -154,7 +154,7 @@ impl SpanHistory {
 
         let first_unix_s = new.end_unix_s.saturating_sub(self.span.seconds().into());
         for member in &mut new.members {
-            let MemberAnswer::Report(points) = &mut member.answer else {
+            let MemberResponse::Report(points) = &mut member.response else {
                 continue;
             };
 
@@ -213,9 +213,9 @@ pub(crate) fn member_name<T>(report: &MemberReport<T>) -> String {
 
 /// Returns the name of each member that did not respond, with the reason.
 pub(crate) fn missing<T>(reports: &[MemberReport<T>]) -> Vec<(String, String)> {
-    let reason = |report: &MemberReport<T>| match &report.answer {
-        MemberAnswer::Report(_) => None,
-        MemberAnswer::Missing(reason) => Some((member_name(report), reason.clone())),
+    let reason = |report: &MemberReport<T>| match &report.response {
+        MemberResponse::Report(_) => None,
+        MemberResponse::Missing(reason) => Some((member_name(report), reason.clone())),
     };
     reports.iter().filter_map(reason).collect()
 }
@@ -314,7 +314,7 @@ mod tests {
             member_id: if name.is_empty() { "1f" } else { name }.into(),
             member_name: name.into(),
             is_self: false,
-            answer: MemberAnswer::Report(times.iter().map(point).collect()),
+            response: MemberResponse::Report(times.iter().map(point).collect()),
         }
     }
 
@@ -353,7 +353,7 @@ mod tests {
 
         let mut new = history(vec![member("a", &[100, 102]), member("b", &[])]);
         new.end_unix_s = 102;
-        new.members[1].answer = MemberAnswer::Missing("no response".into());
+        new.members[1].response = MemberResponse::Missing("no response".into());
         assert!(cached.extend(100, &mut new));
 
         let later = SpanHistory::new(span, new.clone(), cached.response.members);
@@ -381,7 +381,7 @@ mod tests {
     #[test]
     fn unreachable_member_keeps_line_and_reason() {
         let mut unreachable = member("", &[]);
-        unreachable.answer = MemberAnswer::Missing("no response".into());
+        unreachable.response = MemberResponse::Missing("no response".into());
         let history = history(vec![member("a", &[98]), unreachable]);
         let lines = by_member(&history, |point| Some(point.gets_per_s));
         assert_eq!((&*lines[1].name, lines[1].points.len()), ("member 1f", 0));

@@ -156,7 +156,7 @@ fn MemberList(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView 
     let online = Memo::new(move |_| {
         context.live.with(|live| {
             let members = live.overview.iter().flat_map(|overview| &overview.members);
-            let online = members.filter(|member| member.silent_since_unix_ms.is_none());
+            let online = members.filter(|member| member.unreachable_since_unix_ms.is_none());
             let names = online.map(|member| (member.id.clone(), member.name.clone()));
             names.collect::<Vec<_>>()
         })
@@ -192,7 +192,7 @@ fn MemberList(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView 
     let level = move || match quorum.get() {
         _ if outdated.get() => "unknown",
         Some(quorum) if !quorum.is_met() => "critical",
-        Some(quorum) if quorum.answering < quorum.voters => "warning",
+        Some(quorum) if quorum.online < quorum.voters => "warning",
         _ => "good",
     };
 

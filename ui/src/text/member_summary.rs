@@ -61,7 +61,7 @@ pub(crate) fn summarize(live: &LiveState, id: &str, now_ms: u64) -> Option<Membe
         is_self: member.is_self,
         state,
         status,
-        since_unix_ms: member.silent_since_unix_ms.filter(|_| is_unreachable),
+        since_unix_ms: member.unreachable_since_unix_ms.filter(|_| is_unreachable),
         address: address(member),
     })
 }
@@ -70,7 +70,7 @@ fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
     if member.name.is_empty() {
         return (MemberState::New, "Not started".to_owned());
     }
-    if let Some(since) = member.silent_since_unix_ms {
+    if let Some(since) = member.unreachable_since_unix_ms {
         let downtime_ms = overview.now.unix_ms.saturating_sub(since);
         return (
             MemberState::Unreachable,
@@ -158,7 +158,7 @@ mod tests {
         let mut lagging = member("b", MemberRole::Follower);
         lagging.behind = Some(1203);
         let mut unreachable = member("c", MemberRole::Follower);
-        unreachable.silent_since_unix_ms = Some(88_000);
+        unreachable.unreachable_since_unix_ms = Some(88_000);
 
         let mut new = member("d", MemberRole::Learner);
         new.name.clear();

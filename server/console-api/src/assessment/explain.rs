@@ -1,86 +1,92 @@
-//! Leader changes and the room on a disk in plain sentences, the same in the console and on the command line.
+//! Descriptions of leader changes and disk forecasts, shared by the console and the command line.
 
 use crate::assessment::health::Severity;
 use crate::{DiskReport, LeaderChange, LeaderChangeCause, format};
 
-/// Time until a database or disk is full from which a warning is shown, seconds. (etcd's alert on database growth)
+/// A warning is shown if the database or disk will be full within this many seconds. (etcd's alert on database growth)
 const FULL_SOON_S: u64 = 4 * 3600;
-/// Predictions beyond a year say nothing.
+/// Forecasts beyond a year are meaningless.
 const PREDICTABLE_S: u64 = 365 * 86_400;
 
-/// Explains who took over from whom, why, and how long nobody led.
+/// Describes a leader change, its cause, and how long the cluster had no leader.
 #[must_use]
 pub fn explain_leader_change(change: &LeaderChange) -> String {
     let leader = &change.leader;
     let previous = &change.previous;
-    let what = match previous.as_str() {
+    let event = match previous.as_str() {
         "" => format!("{leader} became the leader"),
-        _ if previous == leader => format!("{leader} was elected again"),
+        _ if previous == leader => format!("{leader} was reelected"),
         _ => format!("{leader} took over from {previous}"),
     };
 
     let previous = match previous.as_str() {
-        "" => "the leader before",
+        "" => "the previous leader",
         name => name,
     };
     let reason = match &change.cause {
-        LeaderChangeCause::Unknown => "the reason is not known".to_owned(),
+        LeaderChangeCause::Unknown => "cause unknown".to_owned(),
         LeaderChangeCause::Started => "the members had just started".to_owned(),
-        LeaderChangeCause::Silent { silent_ms } => {
-            let silence = format::short_duration(*silent_ms);
-            format!("{previous} did not answer for {silence}")
+        LeaderChangeCause::Unresponsive { silent_ms } => {
+            let duration = format::short_duration(*silent_ms);
+            format!("{previous} was unresponsive for {duration}")
         }
-        LeaderChangeCause::Stopped => format!("{previous} was stopped, and handed over first"),
+        LeaderChangeCause::Stopped => {
+            format!("{previous} transferred leadership before shutting down")
+        }
         LeaderChangeCause::SlowDisk => {
-            format!("the disk of {previous} did not finish a write, so it handed over")
+            format!("{previous} transferred leadership because its disk stalled")
         }
-        LeaderChangeCause::Damaged => {
-            format!("the data of {previous} differed from that of the others, so it handed over")
+        LeaderChangeCause::Corrupt => {
+            format!(
+                "{previous} transferred leadership because its data diverged from the other members'"
+            )
         }
-        LeaderChangeCause::Requested { by } if by.is_empty() => "a client asked for it".to_owned(),
-        LeaderChangeCause::Requested { by } => format!("{by} asked for it"),
+        LeaderChangeCause::Requested { by } if by.is_empty() => {
+            "transfer requested by a client".to_owned()
+        }
+        LeaderChangeCause::Requested { by } => format!("transfer requested by {by}"),
     };
 
     let pause = match change.leaderless_ms {
         None | Some(0) => String::new(),
-        Some(ms) => format!(" Nobody led for {}.", format::short_duration(ms)),
+        Some(ms) => format!(" No leader for {}.", format::short_duration(ms)),
     };
-    format!("{what}: {reason}.{pause}")
+    format!("{event}: {reason}.{pause}")
 }
 
-/// Says when the database or the disk of a member is full if both go on growing as they did, whichever is first.
+/// Forecasts when a member's quota or disk will be full at the current growth rate, whichever comes first.
 #[must_use]
 pub fn predict_full_disk(disk: &DiskReport) -> (Severity, String) {
     if disk.is_full {
-        let text = "The file system is almost full: writes are refused until there is space.";
+        let text = "The file system is almost full: writes are rejected until space is freed.";
         return (Severity::Critical, text.to_owned());
     }
     if disk.quota > 0 && disk.db_size >= disk.quota {
-        let text = "The database has reached its quota: writes are refused.";
+        let text = "The database has reached its quota: writes are rejected.";
         return (Severity::Critical, text.to_owned());
     }
     if disk.has_alarm {
-        let text = "The alarm NOSPACE is raised: writes are refused until it is cleared.";
+        let text = "The NOSPACE alarm is active: writes are rejected until it is cleared.";
         return (Severity::Critical, text.to_owned());
     }
 
-    let database = (disk.quota_full_in_s, "the database reaches its quota");
-    let file_system = (disk.disk_full_in_s, "the file system is full");
+    let database = (disk.quota_full_in_s, "the database will reach its quota");
+    let file_system = (disk.disk_full_in_s, "the file system will be full");
     let first = [database, file_system]
         .into_iter()
         .filter_map(|(left_s, event)| Some((left_s?, event)))
         .min();
     let Some((left_s, event)) = first else {
         let text = if disk.is_growth_unknown {
-            "Growth is not known yet: that takes ten minutes of records."
+            "No forecast yet: it requires ten minutes of history."
         } else {
-            "No growth is recorded that would fill it."
+            "No significant growth."
         };
         return (Severity::Good, text.to_owned());
     };
 
     if left_s > PREDICTABLE_S {
-        let text = "Not full within a year at this pace.";
+        let text = "Not full within a year at the current rate.";
         return (Severity::Good, text.to_owned());
     }
 
@@ -89,7 +95,8 @@ pub fn predict_full_disk(disk: &DiskReport) -> (Severity, String) {
         _ => Severity::Good,
     };
     let left = format::rough_duration(left_s);
-    let text = format!("At this pace {event} in about {left}. Writes are refused then.");
+    let text =
+        format!("At the current rate, {event} in about {left}. Writes will then be rejected.");
     (severity, text)
 }
 
@@ -98,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_change_is_told_in_plain_words() {
+    fn describes_leader_changes() {
         let change = |leader: &str, previous: &str, leaderless_ms, cause| {
             explain_leader_change(&LeaderChange {
                 leader: leader.into(),
@@ -109,16 +116,16 @@ mod tests {
             })
         };
 
-        let silent = LeaderChangeCause::Silent { silent_ms: 1200 };
+        let unresponsive = LeaderChangeCause::Unresponsive { silent_ms: 1200 };
         let by = |by: &str| LeaderChangeCause::Requested { by: by.into() };
         for (text, expected) in [
             (
-                change("c", "a", Some(1400), silent.clone()),
-                "c took over from a: a did not answer for 1.2 s. Nobody led for 1.4 s.",
+                change("c", "a", Some(1400), unresponsive.clone()),
+                "c took over from a: a was unresponsive for 1.2 s. No leader for 1.4 s.",
             ),
             (
-                change("a", "a", None, silent),
-                "a was elected again: a did not answer for 1.2 s.",
+                change("a", "a", None, unresponsive),
+                "a was reelected: a was unresponsive for 1.2 s.",
             ),
             (
                 change("a", "", None, LeaderChangeCause::Started),
@@ -126,15 +133,15 @@ mod tests {
             ),
             (
                 change("b", "", Some(30), LeaderChangeCause::Stopped),
-                "b became the leader: the leader before was stopped, and handed over first. Nobody led for 30 ms.",
+                "b became the leader: the previous leader transferred leadership before shutting down. No leader for 30 ms.",
             ),
             (
                 change("b", "a", Some(0), by("root")),
-                "b took over from a: root asked for it.",
+                "b took over from a: transfer requested by root.",
             ),
             (
                 change("b", "a", None, by("")),
-                "b took over from a: a client asked for it.",
+                "b took over from a: transfer requested by a client.",
             ),
         ] {
             assert_eq!(text, expected);
@@ -142,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_full_first_is_predicted() {
+    fn forecasts_earliest_limit() {
         let disk = DiskReport {
             db_size: 10,
             quota: 100,
@@ -174,7 +181,7 @@ mod tests {
             is_growth_unknown: true,
             ..idle.clone()
         };
-        let refusing = DiskReport {
+        let alarmed = DiskReport {
             has_alarm: true,
             ..new.clone()
         };
@@ -183,33 +190,33 @@ mod tests {
             (
                 disk,
                 Severity::Good,
-                "At this pace the database reaches its quota in about 3 days. Writes are refused then.",
+                "At the current rate, the database will reach its quota in about 3 days. Writes will then be rejected.",
             ),
             (
                 soon,
                 Severity::Warning,
-                "At this pace the file system is full in about 60 minutes. Writes are refused then.",
+                "At the current rate, the file system will be full in about 60 minutes. Writes will then be rejected.",
             ),
-            (slow, Severity::Good, "Not full within a year at this pace."),
             (
-                idle,
+                slow,
                 Severity::Good,
-                "No growth is recorded that would fill it.",
+                "Not full within a year at the current rate.",
             ),
+            (idle, Severity::Good, "No significant growth."),
             (
                 full,
                 Severity::Critical,
-                "The database has reached its quota: writes are refused.",
+                "The database has reached its quota: writes are rejected.",
             ),
             (
                 new,
                 Severity::Good,
-                "Growth is not known yet: that takes ten minutes of records.",
+                "No forecast yet: it requires ten minutes of history.",
             ),
             (
-                refusing,
+                alarmed,
                 Severity::Critical,
-                "The alarm NOSPACE is raised: writes are refused until it is cleared.",
+                "The NOSPACE alarm is active: writes are rejected until it is cleared.",
             ),
         ] {
             assert_eq!(predict_full_disk(&disk), (severity, text.to_owned()));

@@ -1,4 +1,4 @@
-//! Health of the cluster in one sentence, the same in the console and in `kvorum status`.
+//! One-sentence cluster health summary, shared by the console and `kvorum status`.
 //!
 //! Thresholds are those of etcd's own alert rules, so that the console and Prometheus agree.
 
@@ -14,12 +14,12 @@ use crate::{
 const QUOTA_WARN: f64 = 0.95;
 const SYNC_WARN_MS: f64 = 500.0;
 const SYNC_CRITICAL_MS: f64 = 1000.0;
-/// Samples considered for latency: one slow second is no reason to warn.
+/// Number of samples considered for latency, so that one slow second causes no warning.
 const RECENT: usize = 60;
-/// Entries that a voter may be behind before it no longer counts as up to date. (etcd: SnapshotCatchUpEntries)
+/// Number of entries a voter may lag before it counts as behind. (etcd: SnapshotCatchUpEntries)
 const BEHIND_WARN: u64 = 5000;
 
-/// Returns the most urgent finding about the cluster. `samples` are the last minutes, oldest first.
+/// Returns the most urgent finding about the cluster. `samples` cover the last minutes, oldest first.
 #[must_use]
 pub fn assess_health(overview: &Overview, samples: &[MetricsSample]) -> HealthSummary {
     alarm(overview)
@@ -31,7 +31,7 @@ pub fn assess_health(overview: &Overview, samples: &[MetricsSample]) -> HealthSu
                 .filter(|notice| notice.severity == Severity::Critical)
                 .cloned()
         })
-        .or_else(|| silent_members(overview))
+        .or_else(|| degraded(overview))
         .or_else(|| outdated_member(overview))
         .or_else(|| slow_sync(samples))
         .or_else(|| nearly_full(overview))
@@ -40,32 +40,32 @@ pub fn assess_health(overview: &Overview, samples: &[MetricsSample]) -> HealthSu
         .unwrap_or_else(|| healthy(overview))
 }
 
-/// Returns the summary of a cluster whose members have these disks; other critical findings are told before a full one.
+/// Reports a full disk, unless `health` is already critical.
 #[must_use]
 pub fn assess_disks(disks: &[MemberReport<DiskReport>], health: HealthSummary) -> HealthSummary {
-    let is_full = |it: &&MemberReport<DiskReport>| it.report().is_some_and(|disk| disk.is_full);
+    let is_full =
+        |member: &&MemberReport<DiskReport>| member.report().is_some_and(|disk| disk.is_full);
     let full = disks.iter().filter(is_full);
-    let full: Vec<_> = full.map(|it| it.member_name.as_str()).collect();
+    let full: Vec<_> = full.map(|member| member.member_name.as_str()).collect();
     if full.is_empty() || health.severity == Severity::Critical {
         return health;
     }
 
     let reason = format!(
-        "The disk of {} is almost full: writes are refused until there is space.",
+        "The disk of {} is almost full: writes are rejected until space is freed.",
         full.join(" and ")
     );
     HealthSummary::new(Severity::Critical, "Disk full", reason)
 }
 
-/// Returns the summary of a healthy cluster with old backups; any other finding is more urgent.
+/// Reports stale backups, unless `health` already has a finding.
 #[must_use]
 pub fn assess_backups(backups: Option<&BackupReport>, health: HealthSummary) -> HealthSummary {
     match backups {
         Some(backups) if backups.is_old && health.severity == Severity::Good => {
             let problem = backups.problem.as_deref().unwrap_or("see the log");
-            let reason =
-                format!("There is no new backup that is known to be restorable: {problem}.");
-            HealthSummary::new(Severity::Warning, "Old backups", reason)
+            let reason = format!("No recent verified backup: {problem}.");
+            HealthSummary::new(Severity::Warning, "Stale backups", reason)
         }
         _ => health,
     }
@@ -78,7 +78,7 @@ pub fn quota_used(overview: &Overview) -> Option<f64> {
     (store.quota > 0).then(|| store.db_size as f64 / store.quota as f64)
 }
 
-/// Returns the name of a member, or its id if it has not started yet.
+/// Returns the name of a member, or its ID if it has not started yet.
 #[must_use]
 pub fn member_label(member: &MemberStatus) -> String {
     if member.name.is_empty() {
@@ -88,32 +88,32 @@ pub fn member_label(member: &MemberStatus) -> String {
     }
 }
 
-/// Describes an alarm of etcd by its effect, and by its cause in a cluster of kvorum.
+/// Describes the effect of an etcd alarm, and what causes it in kvorum.
 #[must_use]
 pub fn describe_alarm(kind: &str) -> &'static str {
     match kind {
         "NOSPACE" => {
-            "The data has reached the quota of this member. New data is refused; reads, deletions and compactions go on."
+            "The database has reached this member's quota. New data is rejected; reads, deletions and compactions continue."
         }
         "CORRUPT" => {
-            "All changes are refused, and reads go on. A client has raised this alarm: members compare their data by \
-             themselves, and one that differs copies it from the others."
+            "All changes are rejected; reads continue. This alarm was raised by a client: members compare their data \
+     automatically, and one that diverges resynchronizes from the others."
         }
-        _ => "This version does not know the alarm.",
+        _ => "Unknown alarm type.",
     }
 }
 
 fn alarm(overview: &Overview) -> Option<HealthSummary> {
-    let is_raised = |kind: &str| overview.alarms.iter().any(|alarm| alarm.kind == kind);
-    let (title, reason) = if is_raised("CORRUPT") {
+    let is_active = |kind: &str| overview.alarms.iter().any(|alarm| alarm.kind == kind);
+    let (title, reason) = if is_active("CORRUPT") {
         (
             "Corrupt",
-            "All changes are refused, as a client has raised the alarm CORRUPT. Clear it if the data is right.",
+            "All changes are rejected because a client raised the CORRUPT alarm. Clear it if the data is correct.",
         )
-    } else if is_raised("NOSPACE") {
+    } else if is_active("NOSPACE") {
         (
             "Out of space",
-            "Writes are refused. Compact old revisions, then clear the alarm.",
+            "Writes are rejected. Compact old revisions, then clear the alarm.",
         )
     } else {
         return None;
@@ -126,94 +126,101 @@ fn alarm(overview: &Overview) -> Option<HealthSummary> {
     ))
 }
 
-fn silent_voters(overview: &Overview) -> Vec<&MemberStatus> {
+fn unreachable_voters(overview: &Overview) -> Vec<&MemberStatus> {
     let members = overview.members.iter();
     members
         .filter(|member| member.role != MemberRole::Learner)
-        .filter(|member| member.silent_since_unix_ms.is_some())
+        .filter(|member| member.unreachable_since_unix_ms.is_some())
         .collect()
 }
 
 fn leaderless(overview: &Overview) -> Option<HealthSummary> {
     let quorum = Quorum::of(&overview.members);
     let lost = quorum.voters > 0 && !quorum.is_met();
-    let silent = silent_voters(overview);
-    let leader = silent.iter().find(|it| it.id == overview.raft.leader_id);
+    let unreachable = unreachable_voters(overview);
+    let leader = unreachable
+        .iter()
+        .find(|member| member.id == overview.raft.leader_id);
     if !overview.raft.leader_id.is_empty() && !lost && leader.is_none() {
         return None;
     }
 
     let reason = match (lost, leader) {
         (true, _) => format!(
-            "{}. Only {} of {} voters {}, {} are needed: writes and linearizable reads wait.",
-            silence(&silent, overview.now.unix_ms),
-            quorum.answering,
+            "{}. Only {} of {} voters online, {} required: writes and linearizable reads are blocked.",
+            describe_unreachable(&unreachable, overview.now.unix_ms),
+            quorum.online,
             quorum.voters,
-            if quorum.answering == 1 {
-                "answers"
-            } else {
-                "answer"
-            },
             quorum.needed()
         ),
         (false, Some(leader)) => format!(
-            "{}. It is the leader: writes and linearizable reads wait until the others have elected another one.",
-            silence(&[leader], overview.now.unix_ms)
+            "{}. It is the leader: writes and linearizable reads are blocked until a new one is elected.",
+            describe_unreachable(&[leader], overview.now.unix_ms)
         ),
         (false, None) => {
-            "The voters are electing a leader; writes and linearizable reads wait.".to_owned()
+            "Leader election in progress; writes and linearizable reads are blocked.".to_owned()
         }
     };
     let title = if lost { "No quorum" } else { "No leader" };
     Some(HealthSummary::new(Severity::Critical, title, reason))
 }
 
-fn silent_members(overview: &Overview) -> Option<HealthSummary> {
+fn degraded(overview: &Overview) -> Option<HealthSummary> {
     let quorum = Quorum::of(&overview.members);
-    let silent: Vec<_> = overview
+    let unreachable: Vec<_> = overview
         .members
         .iter()
-        .filter(|member| member.silent_since_unix_ms.is_some())
+        .filter(|member| member.unreachable_since_unix_ms.is_some())
         .collect();
-    if silent.is_empty() {
+    if unreachable.is_empty() {
         return None;
     }
 
     let consequence = match (
-        quorum.voters - quorum.answering,
-        quorum.answering.saturating_sub(quorum.needed()),
+        quorum.voters - quorum.online,
+        quorum.online.saturating_sub(quorum.needed()),
     ) {
         (0, _) => "it has no vote, so writes are not affected".to_owned(),
         (_, 0) => "one more failure stops writes".to_owned(),
         (_, 1) => "one more failure is tolerated".to_owned(),
         (_, spare) => format!("{spare} more failures are tolerated"),
     };
-    let reason = format!("{}; {consequence}.", silence(&silent, overview.now.unix_ms));
+    let reason = format!(
+        "{}; {consequence}.",
+        describe_unreachable(&unreachable, overview.now.unix_ms)
+    );
     Some(HealthSummary::new(Severity::Warning, "Degraded", reason))
 }
 
-/// "b has not answered for 12 s", with the time of the one that was heard last.
-fn silence(silent: &[&MemberStatus], now_unix_ms: u64) -> String {
-    let names: Vec<_> = silent.iter().map(|member| member_label(member)).collect();
+/// Returns "b has been unreachable for 12 s", using the shortest duration among the members.
+fn describe_unreachable(unreachable: &[&MemberStatus], now_unix_ms: u64) -> String {
+    let names: Vec<_> = unreachable
+        .iter()
+        .map(|member| member_label(member))
+        .collect();
     let names = match names.split_last() {
         Some((last, [])) => last.clone(),
         Some((last, rest)) => format!("{} and {last}", rest.join(", ")),
-        None => return "All voters answer".to_owned(),
+        None => return "All voters are online".to_owned(),
     };
 
-    let since = silent
+    let since = unreachable
         .iter()
-        .filter_map(|member| member.silent_since_unix_ms)
+        .filter_map(|member| member.unreachable_since_unix_ms)
         .max();
     let silent_ms = now_unix_ms.saturating_sub(since.unwrap_or(now_unix_ms));
-    let verb = if silent.len() == 1 { "has" } else { "have" };
+    let verb = if unreachable.len() == 1 {
+        "has"
+    } else {
+        "have"
+    };
     format!(
-        "{names} {verb} not answered for {}",
+        "{names} {verb} been unreachable for {}",
         format::duration(silent_ms)
     )
 }
 
-/// Finds a build that predates feature levels in a cluster that has moved on. Later builds stop by themselves.
+/// Detects a build that predates feature levels in an upgraded cluster. Later builds exit on their own.
 fn outdated_member(overview: &Overview) -> Option<HealthSummary> {
     let level = overview.feature_level.level;
     let is_outdated =
@@ -245,7 +252,7 @@ fn slow_sync(samples: &[MetricsSample]) -> Option<HealthSummary> {
     };
 
     let reason = format!(
-        "The slowest percent of log syncs took {} or more during the last minute; every write waits for one.",
+        "WAL fsync latency (p99) was {} or more during the last minute; every write waits for an fsync.",
         format::millis(typical)
     );
     Some(HealthSummary::new(severity, "Slow disk", reason))
@@ -254,7 +261,7 @@ fn slow_sync(samples: &[MetricsSample]) -> Option<HealthSummary> {
 fn nearly_full(overview: &Overview) -> Option<HealthSummary> {
     let used = quota_used(overview).filter(|used| *used > QUOTA_WARN)?;
     let reason = format!(
-        "The database uses {} of its quota; at 100 % writes are refused. Compact, or raise the quota.",
+        "The database uses {} of its quota; at 100 % writes are rejected. Compact, or raise the quota.",
         format::percent(used)
     );
     Some(HealthSummary::new(Severity::Warning, "Nearly full", reason))
@@ -268,7 +275,7 @@ fn lagging_voters(overview: &Overview) -> Option<HealthSummary> {
     let slowest = voters.max_by_key(|member| member.behind)?;
     let behind = slowest.behind.filter(|behind| *behind > BEHIND_WARN)?;
     let reason = format!(
-        "{} is {} log entries behind and catching up; until then it does not replace another voter.",
+        "{} is {} log entries behind and catching up; until then it cannot stand in for a failed voter.",
         member_label(slowest),
         format::count(behind)
     );
@@ -299,12 +306,12 @@ mod tests {
 
     const NOW_MS: u64 = 1_000_000;
 
-    /// Voters `a`, `b`, …; those in `silent` have not answered for 12 s.
-    fn cluster(voters: &str, silent: &str) -> Overview {
+    /// Voters `a`, `b`, …; those in `unreachable` have been unreachable for 12 s.
+    fn cluster(voters: &str, unreachable: &str) -> Overview {
         let member = |name: char| MemberStatus {
             id: name.into(),
             name: name.into(),
-            silent_since_unix_ms: silent.contains(name).then_some(NOW_MS - 12_000),
+            unreachable_since_unix_ms: unreachable.contains(name).then_some(NOW_MS - 12_000),
             ..MemberStatus::default()
         };
         Overview {
@@ -342,8 +349,8 @@ mod tests {
     }
 
     #[test]
-    fn members_that_answer_decide_what_is_tolerated() {
-        for (voters, silent, title, reason) in [
+    fn reports_failure_tolerance() {
+        for (voters, unreachable, title, reason) in [
             (
                 "a",
                 "",
@@ -372,30 +379,30 @@ mod tests {
                 "abc",
                 "b",
                 "Degraded",
-                "b has not answered for 12 s; one more failure stops writes.",
+                "b has been unreachable for 12 s; one more failure stops writes.",
             ),
             (
                 "abcde",
                 "b",
                 "Degraded",
-                "b has not answered for 12 s; one more failure is tolerated.",
+                "b has been unreachable for 12 s; one more failure is tolerated.",
             ),
             (
                 "abc",
                 "a",
                 "No leader",
-                "a has not answered for 12 s. It is the leader: writes and linearizable reads wait until the others have \
-                 elected another one.",
+                "a has been unreachable for 12 s. It is the leader: writes and linearizable reads are blocked until a \
+                 new one is elected.",
             ),
             (
                 "abc",
                 "bc",
                 "No quorum",
-                "b and c have not answered for 12 s. Only 1 of 3 voters answers, 2 are needed: writes and linearizable reads \
-                 wait.",
+                "b and c have been unreachable for 12 s. Only 1 of 3 voters online, 2 required: writes and \
+                 linearizable reads are blocked.",
             ),
         ] {
-            let summary = assess_health(&cluster(voters, silent), &[]);
+            let summary = assess_health(&cluster(voters, unreachable), &[]);
             assert_eq!(
                 (summary.title.as_str(), summary.reason.as_str()),
                 (title, reason)
@@ -404,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_learner_is_named_and_costs_no_vote() {
+    fn unreachable_learner_does_not_affect_quorum() {
         let mut overview = cluster("abcd", "d");
         overview.members[3].role = MemberRole::Learner;
         let summary = assess_health(&overview, &[]);
@@ -420,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_urgent_finding_is_told() {
+    fn reports_most_urgent_finding() {
         let mut overview = cluster("abc", "b");
         overview.raft.leader_id.clear();
         assert_eq!(
@@ -440,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn thresholds_are_those_of_etcds_alerts() {
+    fn thresholds_match_etcd_alerts() {
         let severity =
             |samples: &[MetricsSample]| assess_health(&cluster("abc", ""), samples).severity;
         assert_eq!(severity(&synced_in(400.0)), Severity::Good);

@@ -1,14 +1,14 @@
-//! Number of voters of a cluster, how many answer, and how many failures it tolerates.
+//! Quorum arithmetic: voters, how many are online, and how many failures the cluster tolerates.
 
-use crate::{MemberRole, MemberStatus, format};
+use crate::{MemberRole, MemberStatus};
 
-/// Voters of a cluster. It serves writes as long as more than half of them answer.
+/// Voter counts of a cluster. It accepts writes while a majority is online.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quorum {
     /// Number of voters.
     pub voters: usize,
-    /// Number of voters that answer.
-    pub answering: usize,
+    /// Number of reachable voters.
+    pub online: usize,
 }
 
 impl Quorum {
@@ -18,60 +18,51 @@ impl Quorum {
         let voters = members
             .iter()
             .filter(|member| member.role != MemberRole::Learner);
-        let answering = voters
+        let online = voters
             .clone()
-            .filter(|member| member.silent_since_unix_ms.is_none());
+            .filter(|member| member.unreachable_since_unix_ms.is_none());
 
         Self {
             voters: voters.count(),
-            answering: answering.count(),
+            online: online.count(),
         }
     }
 
-    /// Returns the number of voters that must answer.
+    /// Returns the size of a majority.
     #[must_use]
     pub const fn needed(self) -> usize {
         self.voters / 2 + 1
     }
 
-    /// Returns `true` if enough voters answer.
+    /// Returns `true` if a majority is online.
     #[must_use]
     pub const fn is_met(self) -> bool {
-        self.answering >= self.needed()
+        self.online >= self.needed()
     }
 
-    /// Says how many voters there are and how many answer: "3 voters, 2 answer".
+    /// Returns a summary such as "2 of 3 voters online".
     #[must_use]
     pub fn describe(self) -> String {
-        let voters = format::plural(self.voters as u64, "voter", "voters");
-        match self.answering {
-            answering if answering != self.voters => match answering {
-                0 => format!("{voters}, none answers"),
-                1 => format!("{voters}, 1 answers"),
-                _ => format!("{voters}, {answering} answer"),
-            },
-            1 => format!("{voters}, and it answers"),
-            _ => format!("{voters}, and all answer"),
-        }
+        format!("{} of {} voters online", self.online, self.voters)
     }
 
-    /// Says how many voters must answer, and what that tolerates: "2 must answer: one failure is tolerated".
+    /// Returns a summary such as "2 must be online: one failure is tolerated".
     #[must_use]
     pub fn describe_needs(self) -> String {
         let tolerated = self.describe_tolerance();
         match self.voters {
-            0 | 1 => format!("it must answer: {tolerated}"),
-            2 => format!("both must answer: {tolerated}"),
-            _ => format!("{} must answer: {tolerated}", self.needed()),
+            0 | 1 => format!("it must be online: {tolerated}"),
+            2 => format!("both must be online: {tolerated}"),
+            _ => format!("{} must be online: {tolerated}", self.needed()),
         }
     }
 
-    /// Says how many failures are tolerated, beyond those that there are.
+    /// Describes how many further failures are tolerated.
     #[must_use]
     pub fn describe_tolerance(self) -> String {
-        let has_failed = self.answering < self.voters;
-        match (self.answering.checked_sub(self.needed()), has_failed) {
-            (None, _) => "too few do, so writes wait".to_owned(),
+        let has_failed = self.online < self.voters;
+        match (self.online.checked_sub(self.needed()), has_failed) {
+            (None, _) => "quorum is lost, so writes are blocked".to_owned(),
             (Some(0), false) => "no failure is tolerated".to_owned(),
             (Some(0), true) => "no further failure is tolerated".to_owned(),
             (Some(1), false) => "one failure is tolerated".to_owned(),

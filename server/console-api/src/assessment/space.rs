@@ -1,16 +1,16 @@
-//! What helps a store that runs out of room, and whether an alarm about it would come back.
+//! Recommended actions for a store that is running out of space, and checks that an alarm would not recur.
 
 use crate::{DiskReport, MemberReport, format};
 
-/// Used part of the quota from which on there is advice, percent. Members log a warning from there on, too.
-const TIGHT_PERCENT: u64 = 80;
-/// Part of the quota that counts as room, percent.
+/// Quota usage from which actions are recommended, in percent. Members also log a warning from this level.
+const ADVICE_PERCENT: u64 = 80;
+/// Smallest share of the quota that counts as free space, in percent.
 const FREE_MIN_PERCENT: u64 = 1;
-/// Room for the largest request that members accept by default, bytes. With less, the next one may raise the alarm again.
-/// Of a small quota, an eighth is enough.
+/// Largest request that members accept by default, in bytes. With less headroom, the next write could raise the alarm
+/// again. For small quotas, an eighth of the quota is enough.
 const REQUEST_BYTES_MAX: u64 = 3 << 19;
 
-/// Means to make room.
+/// Action that frees space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remedy {
     /// Free space on the file system of a member.
@@ -27,14 +27,14 @@ pub enum Remedy {
     RaiseQuota,
 }
 
-/// Effect of a remedy in the present case.
+/// Effect of a remedy in the current situation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Benefit {
-    /// It makes enough room.
+    /// Frees enough space.
     Enough,
-    /// It makes some room.
+    /// Frees some space.
     Partial,
-    /// It makes no room, or none is needed after the others.
+    /// Frees no space, or is unnecessary after the other remedies.
     Useless,
 }
 
@@ -45,7 +45,7 @@ pub struct Advice {
     pub remedy: Remedy,
     /// Its effect.
     pub benefit: Benefit,
-    /// The reason, in sentences.
+    /// Explanation for the user.
     pub text: String,
 }
 
@@ -59,8 +59,8 @@ impl Advice {
     }
 }
 
-/// Returns the remedies for members that run out of room, in the order in which to try them; none while there is room.
-/// `old_bytes` is the size of the old versions, which a compaction removes.
+/// Returns the recommended actions in the order to try them; empty while there is enough space. `old_bytes` is the size
+/// of the old versions that a compaction would remove.
 #[must_use]
 pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advice> {
     let mut advice = Vec::new();
@@ -68,8 +68,8 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
     advice.extend(full.map(|(name, disk)| {
         let free = format::bytes(disk.disk_free);
         let text = format!(
-            "The file system of {name} has only {free} left, so {name} refuses writes and cannot compact. Delete other \
-             files there, or enlarge it; writes then go on by themselves."
+            "The file system of {name} has only {free} free, so {name} rejects writes and cannot compact. Delete \
+             other files there, or enlarge it; writes then resume automatically."
         );
         Advice::new(Remedy::FreeDisk, Benefit::Enough, text)
     }));
@@ -79,50 +79,51 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
     else {
         return advice;
     };
-    if percent(disk.db_size, disk.quota) < TIGHT_PERCENT {
+    if percent(disk.db_size, disk.quota) < ADVICE_PERCENT {
         return advice;
     }
     if disk.is_compacting {
-        let text = format!("{name} is still removing the old versions of the last compaction.");
+        let text = format!("{name} is still removing old versions after the last compaction.");
         advice.push(Advice::new(Remedy::Wait, Benefit::Enough, text));
         return advice;
     }
 
-    let newest_bytes = disk.db_size.saturating_sub(old_bytes);
-    let compact = match percent(newest_bytes, disk.quota) {
-        ..TIGHT_PERCENT => Benefit::Enough,
+    let live_bytes = disk.db_size.saturating_sub(old_bytes);
+    let compact = match percent(live_bytes, disk.quota) {
+        ..ADVICE_PERCENT => Benefit::Enough,
         _ if percent(old_bytes, disk.quota) >= FREE_MIN_PERCENT => Benefit::Partial,
         _ => Benefit::Useless,
     };
     let is_enough = compact == Benefit::Enough;
 
     let sizes = format!(
-        "Old versions take about {} of {}.",
+        "Old versions use about {} of {}.",
         format::bytes(old_bytes.min(disk.db_size)),
         format::bytes(disk.db_size)
     );
     advice.push(Advice::new(Remedy::Compact, compact, sizes));
 
     let text =
-        "kvorum does this by itself, and the quota counts the data, not the file.".to_owned();
+        "kvorum defragments automatically, and the quota applies to the data, not the file size."
+            .to_owned();
     advice.push(Advice::new(Remedy::Defragment, Benefit::Useless, text));
-    advice.push(advise_deletion(is_enough, newest_bytes));
+    advice.push(advise_deletion(is_enough, live_bytes));
     advice.push(advise_quota(is_enough, name, disk));
     advice
 }
 
-fn advise_deletion(is_compaction_enough: bool, newest_bytes: u64) -> Advice {
-    let newest = format::bytes(newest_bytes);
+fn advise_deletion(is_compaction_enough: bool, live_bytes: u64) -> Advice {
+    let live = format::bytes(live_bytes);
     let (benefit, text) = if is_compaction_enough {
         (
             Benefit::Useless,
-            format!("Not needed: the newest values take only about {newest}."),
+            format!("Not needed: current values use only about {live}."),
         )
     } else {
         (
             Benefit::Enough,
             format!(
-                "The newest values alone take about {newest}. Deleted keys give their room back with the next compaction."
+                "Current values alone use about {live}. The space of deleted keys is reclaimed by the next compaction."
             ),
         )
     };
@@ -135,15 +136,15 @@ fn advise_quota(is_compaction_enough: bool, name: &str, disk: &DiskReport) -> Ad
         (false, false) => (
             Benefit::Useless,
             format!(
-                "The file system of {name} has only {} left, too little for a larger quota.",
+                "The file system of {name} has only {} free, too little for a larger quota.",
                 format::bytes(disk.disk_free)
             ),
         ),
         (false, true) => (
             Benefit::Enough,
             format!(
-                "In the settings of every member, set quota-backend-bytes = \"{}\". Then restart one member after the \
-                 other, as it cannot be changed while they run.",
+                "Set quota-backend-bytes = \"{}\" on every member, then restart the members one at a time. The quota \
+                 cannot be changed at runtime.",
                 setting(disk.quota.saturating_mul(2))
             ),
         ),
@@ -151,49 +152,48 @@ fn advise_quota(is_compaction_enough: bool, name: &str, disk: &DiskReport) -> Ad
     Advice::new(Remedy::RaiseQuota, benefit, text)
 }
 
-/// Returns the part of a quota that must be free before an alarm is cleared, bytes.
-fn room(quota: u64) -> u64 {
+/// Returns how much of a quota must be free before the alarm is cleared, in bytes.
+fn required_headroom(quota: u64) -> u64 {
     let request_bytes = REQUEST_BYTES_MAX.min(quota / 8);
     request_bytes.max(quota / 100 * FREE_MIN_PERCENT)
 }
 
-/// Returns the reason why the alarm `NOSPACE` would soon come back if it was cleared; `None` if there is room.
+/// Explains why the `NOSPACE` alarm would soon recur if cleared; `None` if there is enough space.
 #[must_use]
 pub fn find_alarm_obstacle(members: &[MemberReport<DiskReport>]) -> Option<String> {
     let is_full = |disk: &DiskReport| {
         let free = disk.quota.saturating_sub(disk.db_size);
-        disk.quota > 0 && free <= room(disk.quota)
+        disk.quota > 0 && free <= required_headroom(disk.quota)
     };
     let (name, disk) = disks(members).find(|(_, disk)| is_full(disk))?;
     Some(format!(
-        "the next write could raise the alarm again: {name} uses {} of its quota of {}; make room first",
+        "the next write could raise the alarm again: {name} uses {} of its quota of {}; free up space first",
         format::bytes(disk.db_size),
         format::bytes(disk.quota)
     ))
 }
 
-/// Returns the reason why a member with this free disk space does not take a snapshot file of this size for a check, in
-/// bytes; `None` if it does.
+/// Explains why a snapshot file is too large to upload for verification; `None` if it fits. Sizes are in bytes.
 #[must_use]
 pub fn find_upload_obstacle(file_bytes: u64, disk_free: u64) -> Option<String> {
     let bytes_max = disk_free / 2;
     (file_bytes > bytes_max).then(|| {
         format!(
-            "the file is larger than {}, half of the free disk space of this member: check it elsewhere with `kvorum \
+            "the file is larger than {}, half of this member's free disk space: verify it elsewhere with `kvorum \
              snapshot status FILE`",
             format::bytes(bytes_max)
         )
     })
 }
 
-/// Returns the members that have answered, with their names.
+/// Returns the names and disk reports of the members that responded.
 fn disks(members: &[MemberReport<DiskReport>]) -> impl Iterator<Item = (&str, &DiskReport)> {
-    let answered = members.iter();
-    answered.filter_map(|member| Some((member.member_name.as_str(), member.report()?)))
+    let members = members.iter();
+    members.filter_map(|member| Some((member.member_name.as_str(), member.report()?)))
 }
 
-fn percent(part: u64, whole: u64) -> u64 {
-    let percent = u128::from(part) * 100 / u128::from(whole.max(1));
+fn percent(part: u64, total: u64) -> u64 {
+    let percent = u128::from(part) * 100 / u128::from(total.max(1));
     u64::try_from(percent).unwrap_or(u64::MAX)
 }
 
@@ -212,30 +212,30 @@ fn setting(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::MemberAnswer;
+    use crate::MemberResponse;
 
     const MIB: u64 = 1 << 20;
 
-    /// Members `a`, which has a quota of 100 MiB, and `b`, which does not answer.
+    /// Members `a`, which has a quota of 100 MiB, and `b`, which is unreachable.
     fn members(disk: DiskReport) -> [MemberReport<DiskReport>; 2] {
         let disk = DiskReport {
             quota: 100 * MIB,
             ..disk
         };
-        let report = |name: &str, answer| MemberReport {
+        let report = |name: &str, response| MemberReport {
             member_id: name.into(),
             member_name: name.into(),
             is_self: false,
-            answer,
+            response,
         };
         [
-            report("a", MemberAnswer::Report(disk)),
-            report("b", MemberAnswer::Missing("it does not answer".into())),
+            report("a", MemberResponse::Report(disk)),
+            report("b", MemberResponse::Missing("unreachable".into())),
         ]
     }
 
     #[test]
-    fn each_case_has_its_remedy() {
+    fn recommends_remedies() {
         use Benefit::{Enough, Partial, Useless};
         use Remedy::{Compact, Defragment, DeleteKeys, FreeDisk, RaiseQuota, Wait};
 
@@ -262,16 +262,16 @@ mod tests {
             ]
         };
 
-        for (case, disk, old_mib, wanted) in [
-            ("there is room", disk(79, 900), 70, vec![]),
+        for (case, disk, old_mib, expected) in [
+            ("enough space", disk(79, 900), 70, vec![]),
             (
-                "old versions take the room",
+                "old versions use most of the space",
                 disk(100, 900),
                 60,
                 usual(Enough, Useless, Useless),
             ),
             (
-                "old versions take a part",
+                "old versions use some of the space",
                 disk(100, 900),
                 10,
                 usual(Partial, Enough, Enough),
@@ -302,8 +302,11 @@ mod tests {
             ),
         ] {
             let advice = advise(&members(disk), old_mib * MIB);
-            let found: Vec<_> = advice.iter().map(|it| (it.remedy, it.benefit)).collect();
-            assert_eq!(found, wanted, "{case}: {advice:?}");
+            let found: Vec<_> = advice
+                .iter()
+                .map(|item| (item.remedy, item.benefit))
+                .collect();
+            assert_eq!(found, expected, "{case}: {advice:?}");
         }
 
         let advice = advise(&members(disk(100, 900)), 0);
@@ -311,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_is_cleared_only_if_it_stays_away() {
+    fn clearing_alarm_requires_headroom() {
         let obstacle = |db_size| {
             find_alarm_obstacle(&members(DiskReport {
                 db_size,
@@ -320,7 +323,7 @@ mod tests {
         };
         assert_eq!(obstacle(98 * MIB), None);
 
-        let reason = obstacle(99 * MIB).expect("it would come back");
+        let reason = obstacle(99 * MIB).expect("the alarm would recur");
         assert!(
             reason.contains("a uses 99 MiB of its quota of 100 MiB"),
             "{reason}"

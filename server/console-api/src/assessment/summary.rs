@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 pub enum Severity {
     /// Healthy.
     Good,
-    /// The cluster serves, and something needs attention.
+    /// The cluster is serving requests, but something needs attention.
     Warning,
-    /// Requests fail or wait.
+    /// Requests fail or are blocked.
     Critical,
 }
 
 impl Severity {
-    /// Lower-case name, for `data-level` and for readers who do not see colors.
+    /// Returns the lowercase name, for `data-level` and as a text alternative to the color.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -27,7 +27,7 @@ impl Severity {
     }
 }
 
-/// Health in a title and a sentence.
+/// Result of a health check, as a title and a sentence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HealthSummary {

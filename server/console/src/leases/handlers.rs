@@ -9,7 +9,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
 use kvorum_console_api::{
-    Empty, ErrorCode, GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, MemberAnswer,
+    Empty, ErrorCode, GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, MemberResponse,
     MemberReport, lease_id_text, parse_lease_id,
 };
 use kvorum_core::MemberId;
@@ -57,15 +57,15 @@ pub(crate) async fn locks(
 ) -> Result<Response, ApiError> {
     let by = caller.auth_info();
     let mut locks = console.source.locks(by.clone()).await.map_err(refusal)?;
-    let places = locks.locks.iter().flat_map(|lock| &lock.places);
+    let places = locks.locks.iter().flat_map(|lock| &lock.queue);
     let ids = places.filter_map(|place| parse_lease_id(&place.lease_id));
     let leases = report(&console, &by, Some(ids.collect())).await?;
-    for place in locks.locks.iter_mut().flat_map(|lock| &mut lock.places) {
+    for place in locks.locks.iter_mut().flat_map(|lock| &mut lock.queue) {
         let mut found = leases.leases.iter();
         place.lease = found.find(|it| it.id == place.lease_id).cloned();
     }
 
-    locks.silent_members = leases.silent_members;
+    locks.unreachable_members = leases.unreachable_members;
     Ok(json_response(&locks))
 }
 
@@ -113,13 +113,13 @@ async fn report(
 fn add_renewals(report: &mut LeaseReport, members: Vec<MemberReport<Vec<Option<LeaseRenewal>>>>) {
     for member in members {
         match member.answer {
-            MemberAnswer::Report(renewals) => {
+            MemberResponse::Report(renewals) => {
                 for (lease, renewal) in report.leases.iter_mut().zip(renewals) {
                     let known = lease.renewal.take().into_iter().chain(renewal);
                     lease.renewal = known.min_by_key(|renewal| renewal.age_ms);
                 }
             }
-            MemberAnswer::Missing(_) => report.silent_members.push(member.member_name),
+            MemberResponse::Missing(_) => report.unreachable_members.push(member.member_name),
         }
     }
     report.leases.sort_by(|a, b| {

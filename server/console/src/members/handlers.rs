@@ -133,7 +133,7 @@ async fn attempt(
 /// Returns the voter that is to lead before `member` is removed, if that leads now.
 fn find_successor(overview: &Overview, member: &MemberStatus) -> Option<MemberId> {
     let voters = overview.members.iter().filter(|it| {
-        it.role == MemberRole::Follower && it.silent_since_unix_ms.is_none() && it.id != member.id
+        it.role == MemberRole::Follower && it.unreachable_since_unix_ms.is_none() && it.id != member.id
     });
     let newest = voters.min_by_key(|it| it.behind.unwrap_or(u64::MAX))?;
     let is_leader = member.role == MemberRole::Leader;

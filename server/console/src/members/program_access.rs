@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 /// Settings and log of this process.
 #[derive(Clone, Debug)]
-pub struct ProgramAccess {
+pub struct ProcessInfo {
     /// All settings in force, without secrets.
     pub settings: watch::Receiver<Arc<[SettingReport]>>,
     /// Returns the newest lines of the log. Must not block.

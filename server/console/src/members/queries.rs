@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use kvorum_console_api::{
-    LogRequest, MemberAction, MemberAnswer, MemberProcess, MemberReport, base64,
+    LogRequest, MemberAction, MemberResponse, MemberProcess, MemberReport, base64,
 };
 use kvorum_core::MemberId;
 use kvorum_member::peer::PeerRequestError;
@@ -12,7 +12,7 @@ use kvorum_member::{AuthInfo, Error, MemberHandle, RequiredPermission};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::members::program_access::ProgramAccess;
+use crate::members::program_access::ProcessInfo;
 use crate::watches::watch_report;
 
 /// Maximum time for the answer of another member.
@@ -147,7 +147,7 @@ pub(crate) async fn ask_each<T: DeserializeOwned>(
                 member_id: format!("{:x}", member.id.0),
                 member_name: member.name,
                 is_self: member.is_self,
-                answer: report.map_or_else(MemberAnswer::Missing, MemberAnswer::Report),
+                answer: report.map_or_else(MemberResponse::Missing, MemberResponse::Report),
             }
         })
     });
@@ -172,7 +172,7 @@ fn read<T: DeserializeOwned>(answer: serde_json::Value) -> Result<T, String> {
 }
 
 /// Answers the questions of other members' consoles until the member stops.
-pub async fn serve_queries(handle: MemberHandle, program: ProgramAccess) {
+pub async fn serve_queries(handle: MemberHandle, program: ProcessInfo) {
     let mut queries = handle.console_queries();
     while let Some(asked) = queries.recv().await {
         let handle = handle.clone();
@@ -191,7 +191,7 @@ pub async fn serve_queries(handle: MemberHandle, program: ProgramAccess) {
 }
 
 /// Answers a question for this member.
-async fn answer(handle: &MemberHandle, program: &ProgramAccess, query: MemberQuery) -> QueryResult {
+async fn answer(handle: &MemberHandle, program: &ProcessInfo, query: MemberQuery) -> QueryResult {
     match query {
         MemberQuery::History {
             end_unix_s,
@@ -247,11 +247,11 @@ fn json(answer: impl Serialize) -> QueryResult {
 /// Members of a running cluster.
 pub(crate) struct ClusterQueries {
     handle: MemberHandle,
-    program: ProgramAccess,
+    program: ProcessInfo,
 }
 
 impl ClusterQueries {
-    pub(crate) const fn new(handle: MemberHandle, program: ProgramAccess) -> Self {
+    pub(crate) const fn new(handle: MemberHandle, program: ProcessInfo) -> Self {
         Self { handle, program }
     }
 

@@ -119,7 +119,7 @@ impl MemberStoreAccess {
                     false => MemberRole::Follower,
                 },
                 is_self: member.id == own,
-                silent_since_unix_ms: silent.map(|peer| self.unix_ms_at(peer.since)),
+                unreachable_since_unix_ms: silent.map(|peer| self.unix_ms_at(peer.since)),
                 behind: if member.id == own {
                     Some(0)
                 } else {

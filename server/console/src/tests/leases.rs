@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use futures_util::future::{BoxFuture, ready};
 use kvorum_console_api::{
-    AuditPage, ByteString, ErrorCode, LeaseRef, LeaseReport, LockPlace, LockReport, LockSummary,
+    AuditPage, ByteString, ErrorCode, LeaseRef, LeaseReport, LockEntry, LockReport, LockSummary,
     lease_id_text,
 };
 use kvorum_member::{AuthInfo, ClientOrigin, Error};
@@ -22,14 +22,14 @@ const REVOKE: &str = "/admin/v1/leases/revoke";
 /// The store has Eve's lease, with a lock for which a lease waits that has just ended.
 impl LeaseAccess for InMemoryStore {
     fn locks(&self, _: AuthInfo) -> BoxFuture<'_, Result<LockReport, Error>> {
-        let place = |lease: i64| LockPlace {
+        let place = |lease: i64| LockEntry {
             key: ByteString::new(format!("deploy/{lease:x}").as_bytes()),
             lease_id: lease_id_text(lease),
-            ..LockPlace::default()
+            ..LockEntry::default()
         };
         let lock = LockSummary {
             name: ByteString::new(b"deploy"),
-            place_count: 2,
+            queue_length: 2,
             places: vec![place(EVES_LEASE), place(9)],
             ..LockSummary::default()
         };
@@ -80,7 +80,7 @@ async fn leases_are_listed_with_who_renews_them_and_those_that_nobody_renews_fir
 
     let renewal = all.leases[1].renewal.as_ref().expect("eve renews it");
     assert_eq!((&*renewal.client.user, renewal.age_ms), ("eve", 900));
-    assert_eq!(all.silent_members, ["b"]);
+    assert_eq!(all.unreachable_members, ["b"]);
 
     let one: LeaseReport = ask(&console, "/admin/v1/leases?id=1A", &[]).await.json();
     assert_eq!(one.leases, all.leases[1..]);
@@ -90,10 +90,10 @@ async fn leases_are_listed_with_who_renews_them_and_those_that_nobody_renews_fir
     }
 
     let locks: LockReport = ask(&console, "/admin/v1/locks", &[]).await.json();
-    let places = &locks.locks[0].places;
+    let places = &locks.locks[0].queue;
     assert_eq!(places[0].lease, Some(all.leases[1].clone()));
     assert_eq!(places[1].lease, None, "it has just ended");
-    assert_eq!(locks.silent_members, ["b"]);
+    assert_eq!(locks.unreachable_members, ["b"]);
 }
 
 #[tokio::test]

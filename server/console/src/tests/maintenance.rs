@@ -22,7 +22,7 @@ use serde_json::json;
 
 use super::login::{ConsoleWithLogin, refused};
 use super::memory_store::InMemoryStore;
-use crate::members::program_access::ProgramAccess;
+use crate::members::program_access::ProcessInfo;
 use crate::members::queries::ClusterQueries;
 use crate::store::access::MaintenanceAccess;
 use crate::store::member::MemberStoreAccess;
@@ -102,7 +102,7 @@ impl Running {
 
     fn console(&self) -> ConsoleWithLogin {
         let source = MemberStoreAccess::new(self.handle.clone(), "shop".into());
-        let program = ProgramAccess {
+        let program = ProcessInfo {
             settings: tokio::sync::watch::channel(Arc::default()).1,
             read_log: |_| LogPage::default(),
             backups: tokio::sync::watch::channel(None).1,

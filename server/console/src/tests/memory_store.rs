@@ -223,7 +223,7 @@ fn members() -> Vec<MemberStatus> {
         name: name.into(),
         role,
         is_self: id == "1",
-        silent_since_unix_ms: (id == "2").then_some(1),
+        unreachable_since_unix_ms: (id == "2").then_some(1),
         ..MemberStatus::default()
     };
     [

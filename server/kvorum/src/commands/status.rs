@@ -128,9 +128,9 @@ fn describe_feature_level(overview: &Overview) -> String {
 
 fn describe_backups(backups: &BackupReport) -> String {
     let verified = backups
-        .proven_unix_ms
+        .verified_unix_ms
         .and_then(|unix_ms| i64::try_from(unix_ms).ok());
-    let target = escape_for_terminal(&backups.place);
+    let target = escape_for_terminal(&backups.target);
     let problem = backups.problem.as_deref().map(escape_for_terminal);
     let problem = problem
         .map(|problem| format!("Last error: {problem}\n"))
@@ -159,7 +159,7 @@ pub(super) const fn role(member: &MemberStatus) -> &'static str {
 }
 
 fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
-    let state = match member.silent_since_unix_ms {
+    let state = match member.unreachable_since_unix_ms {
         Some(since_ms) if member.name.is_empty() => {
             format!(
                 "not started yet ({})",
@@ -176,7 +176,7 @@ fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
 
     let behind = member
         .behind
-        .filter(|_| member.silent_since_unix_ms.is_none());
+        .filter(|_| member.unreachable_since_unix_ms.is_none());
     [
         escape_for_terminal(&member_label(member)),
         role(member).to_owned(),
@@ -195,7 +195,7 @@ mod tests {
     fn row_shows_unreachable_duration() {
         let member = MemberStatus {
             name: "b".into(),
-            silent_since_unix_ms: Some(1000),
+            unreachable_since_unix_ms: Some(1000),
             behind: Some(4),
             ..MemberStatus::default()
         };

@@ -70,7 +70,7 @@ impl TopArgs {
 
 fn table(data_dir: &Path) -> Result<String, AdminSocketError> {
     let members = admin_socket::status(data_dir)?.overview.members;
-    let metrics = admin_socket::figures(data_dir)?;
+    let metrics = admin_socket::metrics(data_dir)?;
     let rows = members.iter().map(|member| {
         let is_same = |id: &str| id.trim_start_matches('0') == member.id.trim_start_matches('0');
         let report = metrics.iter().find(|report| is_same(&report.member_id));

@@ -166,7 +166,7 @@ fn describe_stages(request: &SlowRequest) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::MemberAnswer;
+    use kvorum_console_api::MemberResponse;
 
     use super::*;
 
@@ -194,7 +194,7 @@ mod tests {
             member_id: String::new(),
             member_name: name.into(),
             is_self: false,
-            answer: MemberAnswer::Report(times.iter().copied().map(request).collect()),
+            response: MemberResponse::Report(times.iter().copied().map(request).collect()),
         };
         let merged = merge(&[member("a", &[9, 3]), member("b", &[5])]);
         let order: Vec<_> = merged

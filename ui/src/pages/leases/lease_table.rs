@@ -61,7 +61,7 @@ fn notes(report: &LeaseReport, is_search: bool) -> Vec<String> {
         }
     }
 
-    notes.extend(unreachable_note(&report.silent_members));
+    notes.extend(unreachable_note(&report.unreachable_members));
     notes
 }
 
@@ -272,7 +272,7 @@ mod tests {
             keys: 2,
             leases: vec![lease(50, &[], 0)],
             is_cut: false,
-            silent_members: Vec::new(),
+            unreachable_members: Vec::new(),
         };
         let notes = |report: &LeaseReport| notes(report, false);
         assert_eq!(
@@ -284,7 +284,7 @@ mod tests {
         );
 
         report.is_cut = true;
-        report.silent_members = vec!["b".into()];
+        report.unreachable_members = vec!["b".into()];
         let notes = notes(&report);
         assert!(notes[1].starts_with("Showing only the leases that expire soonest"));
 

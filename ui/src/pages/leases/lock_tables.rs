@@ -1,6 +1,6 @@
 //! Lock and election tables, and the confirmations for removing a client from a queue.
 
-use kvorum_console_api::{LockPlace, LockReport, LockSummary, format};
+use kvorum_console_api::{LockEntry, LockReport, LockSummary, format};
 
 use super::lease_href;
 use super::lease_table::{
@@ -16,7 +16,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
 }
 
 fn tables(report: &LockReport) -> Vec<DataTable> {
-    let mut notes = Vec::from_iter(unreachable_note(&report.silent_members));
+    let mut notes = Vec::from_iter(unreachable_note(&report.unreachable_members));
     if report.is_cut {
         notes.push("The list is truncated. Locks without waiters are omitted first.".into());
     }
@@ -50,7 +50,7 @@ fn tables(report: &LockReport) -> Vec<DataTable> {
 fn rows(lock: &LockSummary) -> Vec<TableRow> {
     let prefix = [&lock.name.bytes()[..], b"/"].concat();
     let listing = KeysUrl::default().under(&prefix).href();
-    let entries = lock.places.iter().enumerate();
+    let entries = lock.queue.iter().enumerate();
     entries
         .map(|(index, entry)| {
             let lease = entry.lease.as_ref();
@@ -85,10 +85,10 @@ fn name(lock: &LockSummary) -> String {
 
 /// Describes a queue entry: whether it holds the lock or is waiting, and its age.
 fn position(lock: &LockSummary, index: usize) -> Cell {
-    let age = lock.places.get(index).and_then(|entry| entry.age_s);
+    let age = lock.queue.get(index).and_then(|entry| entry.age_s);
     let age = age.map(|age_s| format!("requested {} ago", format::duration(age_s * 1000)));
-    let hidden = lock.place_count.saturating_sub(lock.places.len() as u64);
-    let more = (hidden > 0 && index + 1 == lock.places.len())
+    let hidden = lock.queue_length.saturating_sub(lock.queue.len() as u64);
+    let more = (hidden > 0 && index + 1 == lock.queue.len())
         .then(|| format!("{} more waiting", format::count(hidden)));
     let note = age.into_iter().chain(more).collect::<Vec<_>>().join(", ");
     let status = match (index, lock.is_election) {
@@ -103,7 +103,7 @@ fn position(lock: &LockSummary, index: usize) -> Cell {
 fn release(
     lock: &LockSummary,
     index: usize,
-    entry: &LockPlace,
+    entry: &LockEntry,
 ) -> Option<(&'static str, Confirmation)> {
     let lease = entry.lease.as_ref()?;
     let lock_name = name(lock);
@@ -115,7 +115,7 @@ fn release(
 
     let client = client_name(lease).map_or_else(String::new, |client| format!(" ({client})"));
     let (label, title, effect) = if index == 0 {
-        let next = lock.places.get(1).map(|next| {
+        let next = lock.queue.get(1).map(|next| {
             let next = next.lease.as_ref().and_then(client_name);
             let next = next.unwrap_or_else(|| "another client".to_owned());
             format!("The next {holder} is {next}.")
@@ -149,9 +149,9 @@ mod tests {
 
     use super::*;
 
-    fn entry(lock: &str, lease: &str, user: &str) -> LockPlace {
+    fn entry(lock: &str, lease: &str, user: &str) -> LockEntry {
         let key = ByteString::new(format!("{lock}/{lease}").as_bytes());
-        LockPlace {
+        LockEntry {
             key: key.clone(),
             age_s: Some(65),
             lease_id: lease.into(),
@@ -168,7 +168,7 @@ mod tests {
                 }),
                 ..LeaseSummary::default()
             }),
-            ..LockPlace::default()
+            ..LockEntry::default()
         }
     }
 
@@ -177,8 +177,8 @@ mod tests {
         let mut lock = LockSummary {
             name: ByteString::new(b"deploy"),
             is_election: false,
-            place_count: 9,
-            places: vec![entry("deploy", "1a", "ada"), entry("deploy", "2b", "eve")],
+            queue_length: 9,
+            queue: vec![entry("deploy", "1a", "ada"), entry("deploy", "2b", "eve")],
         };
         let report = LockReport {
             locks: vec![lock.clone()],
@@ -218,7 +218,7 @@ mod tests {
                 .starts_with("The waiting client (eve) loses")
         );
 
-        lock.places[0].lease = None;
+        lock.queue[0].lease = None;
         assert!(rows(&lock)[0].actions.is_empty(), "the lease is unknown");
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
 
 fn table(members: &[MemberReport<Vec<BackupReport>>], now_ms: u64) -> DataTable {
     let row = |member: &MemberReport<_>, backups: &BackupReport| {
-        let age = match backups.proven_unix_ms {
+        let age = match backups.verified_unix_ms {
             Some(verified_ms) => format!(
                 "{} ago",
                 format::duration(now_ms.saturating_sub(verified_ms))
@@ -32,7 +32,7 @@ fn table(members: &[MemberReport<Vec<BackupReport>>], now_ms: u64) -> DataTable 
         TableRow {
             id: member.member_id.clone(),
             cells: vec![
-                Cell::Code(backups.place.clone()),
+                Cell::Code(backups.target.clone()),
                 verified,
                 Cell::text(format::signed(backups.archived_revision)),
                 Cell::text(member.member_name.clone()),
@@ -59,7 +59,7 @@ fn table(members: &[MemberReport<Vec<BackupReport>>], now_ms: u64) -> DataTable 
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::MemberAnswer;
+    use kvorum_console_api::MemberResponse;
 
     use super::*;
 
@@ -69,11 +69,11 @@ mod tests {
             member_id: "1".into(),
             member_name: "a".into(),
             is_self: true,
-            answer: MemberAnswer::Report(reports),
+            response: MemberResponse::Report(reports),
         };
 
         let old = BackupReport {
-            proven_unix_ms: Some(1000),
+            verified_unix_ms: Some(1000),
             is_old: true,
             problem: Some("no space".into()),
             ..BackupReport::default()

@@ -91,7 +91,7 @@ fn restore_command(member: &MemberStatus, data_dir: &str, cluster: &str, has_ca:
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::MemberAnswer;
+    use kvorum_console_api::MemberResponse;
 
     use super::*;
 
@@ -109,7 +109,7 @@ mod tests {
             member_id: "1".into(),
             member_name: "a".into(),
             is_self: true,
-            answer: MemberAnswer::Report(DiskReport {
+            response: MemberResponse::Report(DiskReport {
                 data_dir: "/data/a".into(),
                 ..DiskReport::default()
             }),

@@ -259,7 +259,7 @@ fn confirm_compact(plan: &CompactionPlan, clear_alarm: bool) -> Confirmation {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::{MemberAnswer, MemberStatus};
+    use kvorum_console_api::{MemberResponse, MemberStatus};
 
     use super::*;
 
@@ -274,7 +274,7 @@ mod tests {
             member_id: "1".into(),
             member_name: "a".into(),
             is_self: true,
-            answer: MemberAnswer::Report(disk),
+            response: MemberResponse::Report(disk),
         }]
     }
 

@@ -38,7 +38,7 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
     let member = Memo::new(move |_| {
         context.live.with(|live| {
             let member = id.with_value(|id| find(live, id))?;
-            let is_unreachable = member.silent_since_unix_ms.is_some();
+            let is_unreachable = member.unreachable_since_unix_ms.is_some();
             Some((member_label(member), member.role, is_unreachable))
         })
     });

@@ -53,7 +53,7 @@ fn Removal(id: String, confirm: ConfirmContext) -> impl IntoView {
             Some((
                 describe_replacement(&overview.members, member),
                 MemberAction::Remove.find_obstacle(overview, member),
-                member.silent_since_unix_ms.is_none(),
+                member.unreachable_since_unix_ms.is_none(),
             ))
         })
     });

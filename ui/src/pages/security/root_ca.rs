@@ -114,7 +114,7 @@ fn Progress(
     let grace = (rotation.grace_until_unix_s > 0).then(|| {
         view! { <div><dt>"Grace period ends"</dt><dd><ExpiryTime unix_s=rotation.grace_until_unix_s/></dd></div> }
     });
-    let started_by = format!("Started by {}", rotation.begun_by);
+    let started_by = format!("Started by {}", rotation.started_by);
 
     view! {
         <h3>"Rotation in progress"</h3>
@@ -125,7 +125,7 @@ fn Progress(
             {list("Users with only old certificates", &rotation.old_users)}
             {grace}
         </dl>
-        <p class="muted small">{started_by} " " <RelativeTime unix_ms=rotation.begun_unix_s.saturating_mul(1000)/></p>
+        <p class="muted small">{started_by} " " <RelativeTime unix_ms=rotation.started_unix_s.saturating_mul(1000)/></p>
         {can_modify.then(|| view! {
             <p class="pager"><button on:click=force>"Force rotation"</button></p>
         })}

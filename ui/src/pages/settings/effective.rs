@@ -153,7 +153,7 @@ impl ClusterSetting<'_> {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::MemberAnswer;
+    use kvorum_console_api::MemberResponse;
 
     use super::*;
 
@@ -174,7 +174,7 @@ mod tests {
             member_id: name.into(),
             member_name: name.into(),
             is_self: name == "a",
-            answer: MemberAnswer::Report(vec![
+            response: MemberResponse::Report(vec![
                 setting("name", name, "flag --name"),
                 setting("cors", "", "default"),
                 setting("max-txn-ops", txn_ops, source),
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn lists_mismatches_first_and_ignores_per_member_settings() {
         let unreachable = MemberReport {
-            answer: MemberAnswer::Missing("no response".into()),
+            response: MemberResponse::Missing("no response".into()),
             ..member("d", "", "")
         };
         let reports = [

@@ -1,6 +1,6 @@
 //! Recent log lines from all members, merged by time.
 
-use kvorum_console_api::{LogPage, MemberAnswer, MemberReport};
+use kvorum_console_api::{LogPage, MemberReport, MemberResponse};
 
 use crate::charts::history::{member_name, missing};
 
@@ -57,7 +57,7 @@ impl LogLines {
 
         for report in reports {
             let name = member_name(&report);
-            let MemberAnswer::Report(page) = report.answer else {
+            let MemberResponse::Report(page) = report.response else {
                 continue;
             };
 
@@ -134,7 +134,7 @@ mod tests {
             member_id: member.into(),
             member_name: member.into(),
             is_self: false,
-            answer: MemberAnswer::Report(LogPage {
+            response: MemberResponse::Report(LogPage {
                 lines: lines.iter().map(line).collect(),
                 last,
                 is_cut: false,
@@ -151,7 +151,7 @@ mod tests {
         let mut lines = LogLines::new("level=info".into());
         assert_eq!(lines.request(), "level=info&after=");
         let unreachable = MemberReport {
-            answer: MemberAnswer::Missing("no response".into()),
+            response: MemberResponse::Missing("no response".into()),
             ..page("c", &[], 0)
         };
         assert!(lines.apply(vec![
@@ -177,7 +177,7 @@ mod tests {
 
         // A line that arrives late is sorted into position.
         let mut restarted = page("b", &[("3", "late")], 2);
-        if let MemberAnswer::Report(page) = &mut restarted.answer {
+        if let MemberResponse::Report(page) = &mut restarted.response {
             page.is_cut = true;
         }
 

@@ -462,7 +462,7 @@ fn not_found(kind: &str, name: &str) -> DataTable {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::{MemberAnswer, RoleSummary, WatchClient};
+    use kvorum_console_api::{MemberResponse, RoleSummary, WatchClient};
 
     use super::*;
 
@@ -572,7 +572,7 @@ mod tests {
             member_id: id.into(),
             member_name: id.into(),
             is_self: false,
-            answer: MemberAnswer::Report(WatchReport {
+            response: MemberResponse::Report(WatchReport {
                 clients,
                 ..WatchReport::default()
             }),

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use kvorum_console_api::{
-    ByteString, MemberAnswer, MemberReport, WatchClient, WatchReport, WatchSummary, format,
+    ByteString, MemberReport, MemberResponse, WatchClient, WatchReport, WatchSummary, format,
 };
 
 use crate::text::bytes;
@@ -51,9 +51,9 @@ impl ClusterWatches {
 
         let mut all = Self::default();
         for member in reports {
-            let report = match &member.answer {
-                MemberAnswer::Report(report) => report,
-                MemberAnswer::Missing(reason) => {
+            let report = match &member.response {
+                MemberResponse::Report(report) => report,
+                MemberResponse::Missing(reason) => {
                     let name = if member.member_name.is_empty() {
                         &member.member_id
                     } else {
@@ -267,7 +267,7 @@ mod tests {
             member_id: id.into(),
             member_name: id.into(),
             is_self: false,
-            answer: MemberAnswer::Report(WatchReport {
+            response: MemberResponse::Report(WatchReport {
                 total: clients.iter().map(|client| client.watches).sum(),
                 late: clients.iter().map(|client| client.late).sum(),
                 clients,
@@ -279,7 +279,7 @@ mod tests {
     #[test]
     fn merges_client_across_members() {
         let unreachable = MemberReport {
-            answer: MemberAnswer::Missing("no response".into()),
+            response: MemberResponse::Missing("no response".into()),
             ..report("c", Vec::new(), Vec::new())
         };
         let reports = |events, age_ms| {
