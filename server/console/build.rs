@@ -1,8 +1,8 @@
 //! Embeds the manual and the console's files, or a page that explains how to build the console.
 //!
-//! Reads the output of `cargo xtask` in `target/bundles/console` (or in `KVORUM_CONSOLE_BUNDLE`): every file with its
-//! compressed copies. The server also builds without it, so that `cargo test` needs no WebAssembly toolchain. The manual is rendered
-//! here, so every binary has it.
+//! Reads the output of `cargo xtask` in `target/bundles/console` (or in `KVORUM_CONSOLE_BUNDLE`), including the
+//! precompressed files. The server also builds without it, so `cargo test` needs no WebAssembly toolchain. The manual
+//! is rendered here, so every binary includes it.
 
 #[path = "build/manual.rs"]
 mod manual;
@@ -24,7 +24,7 @@ fn main() -> io::Result<()> {
     let dist = dist()?;
     println!("cargo:rerun-if-changed={}", dist.display());
     let files = if dist.join("index.html").exists() {
-        files_of(&dist)?
+        bundle_files(&dist)?
     } else {
         vec![(
             "index.html".to_owned(),
@@ -52,7 +52,7 @@ fn main() -> io::Result<()> {
     fs::write(out.join("assets.rs"), code)
 }
 
-/// Writes the brotli copy of a file of the manual.
+/// Writes `bytes`, compressed with brotli, to `path` with `.br` appended.
 fn compress(bytes: &[u8], path: &Path) -> io::Result<()> {
     let parameters = brotli::enc::BrotliEncoderParams {
         quality: 9,
@@ -69,16 +69,16 @@ fn from_manifest(path: &str) -> PathBuf {
 /// Returns the directory to embed. It is created if it does not exist, as cargo would otherwise run this script in
 /// every build.
 fn dist() -> io::Result<PathBuf> {
-    if let Some(named) = env::var_os("KVORUM_CONSOLE_BUNDLE") {
-        return Ok(PathBuf::from(named));
+    if let Some(path) = env::var_os("KVORUM_CONSOLE_BUNDLE") {
+        return Ok(PathBuf::from(path));
     }
     let dist = from_manifest("../../target/bundles/console");
     fs::create_dir_all(&dist)?;
     dist.canonicalize()
 }
 
-/// Returns names and paths without the compressed copies, in an order that does not depend on the file system.
-fn files_of(dist: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+/// Returns the names and paths of the uncompressed files, sorted so that the build is reproducible.
+fn bundle_files(dist: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dist)? {
         let path = entry?.path();
@@ -104,14 +104,14 @@ fn asset(name: &str, path: &Path) -> io::Result<String> {
     let _ = writeln!(
         code,
         "    Asset {{ name: {name:?}, etag: {etag:?}, plain: include_bytes!({path:?}), brotli: {}, gzip: {} }},",
-        copy(path, "br"),
-        copy(path, "gz"),
+        compressed_expr(path, "br"),
+        compressed_expr(path, "gz"),
     );
     Ok(code)
 }
 
-/// Returns the expression for the compressed copy of a file, if there is one.
-fn copy(path: &Path, suffix: &str) -> String {
+/// Returns the Rust expression that embeds the compressed copy of a file, or `None`.
+fn compressed_expr(path: &Path, suffix: &str) -> String {
     let mut copy = path.as_os_str().to_owned();
     copy.push(format!(".{suffix}"));
     let copy = PathBuf::from(copy);

@@ -55,7 +55,7 @@ export async function checkHistory(browser, base, out) {
     expect((await timeline.count()) === 1, "expected one initial leader change");
     cluster.changeLeader();
     await page
-      .getByText("b took over from a: a did not answer for 1.2 s. Nobody led for 1.4 s.", { exact: true })
+      .getByText("b took over from a: a was unresponsive for 1.2 s. No leader for 1.4 s.", { exact: true })
       .waitFor();
     const updates = cluster.updatesSinceChange();
     expect(updates <= 6, `the page had ${updates} updates`);
@@ -76,7 +76,7 @@ export async function checkHistory(browser, base, out) {
     await row.getByText("WAL fsync 410 ms, replication 80.0 ms").waitFor();
     await row.getByText("root, 10.0.0.7:51234").waitFor();
     await page.goto(`${base}/disk`);
-    await page.getByText(/^At this pace the database reaches its quota in about 3 days/).waitFor();
+    await page.getByText(/^At the current rate, the database will reach its quota in about 3 days/).waitFor();
     await page.locator(".usage").getByRole("link", { name: "app/", exact: true }).click();
     await page.waitForURL(/prefix=app\//);
     await page.locator(".usage").getByRole("link", { name: "config/", exact: true }).waitFor();

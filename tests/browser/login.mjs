@@ -85,18 +85,18 @@ await check("opens setup from a pasted link", async () => {
   return capture("setup");
 });
 
-await check("rejects mismatched and weak passwords without consuming the link", async () => {
+await check("rejects mismatched, short and long passwords without consuming the link", async () => {
   await field("New password").fill(FIRST);
   await field("Confirm password").fill(SECOND);
   await button("Save and sign in").click();
   await page.getByRole("alert").getByText("do not match").waitFor();
   await browser.expectingErrors(async () => {
-    for (const [easy, word] of [
+    for (const [invalid, word] of [
       ["short", "too short"],
-      ["Password1234!", "first that are guessed"],
+      ["x".repeat(73), "too long"],
     ]) {
-      await field("New password").fill(easy);
-      await field("Confirm password").fill(easy);
+      await field("New password").fill(invalid);
+      await field("Confirm password").fill(invalid);
       await button("Save and sign in").click();
       await page.getByRole("alert").getByText(word).waitFor();
     }
@@ -142,7 +142,7 @@ await check("password change requires the current password", async () => {
   await field("Confirm password").fill(SECOND);
   await browser.expectingErrors(async () => {
     await button("Change password").click();
-    await page.getByRole("alert").getByText("current password is wrong").waitFor();
+    await page.getByRole("alert").getByText("current password is incorrect").waitFor();
   });
   const before = (await sessionCookie()).value;
   await field("Current password").fill(FIRST);
@@ -172,7 +172,7 @@ await check("rejects a wrong password and signs in by keyboard", async () => {
     await field("User").fill("root");
     await field("Password").fill(FIRST);
     await page.keyboard.press("Enter");
-    await page.getByRole("alert").getByText("name or the password is wrong").waitFor();
+    await page.getByRole("alert").getByText("invalid user name or password").waitFor();
   });
   await page.screenshot({ path: join(out, "login-rejected.png") });
   await field("Password").focus();

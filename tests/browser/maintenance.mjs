@@ -40,7 +40,7 @@ export async function checkMaintenance(browser, base, capture) {
     await page.keyboard.press("g");
     await page.keyboard.press("n");
     await heading("Maintenance").waitFor();
-    await row("NOSPACE").getByText(/The data has reached the quota/).waitFor();
+    await row("NOSPACE").getByText(/The database has reached this member's quota/).waitFor();
     expect((await button(`Clear: NOSPACE on ${own.name}`).count()) === 0, "the alarm can be cleared while over quota");
     await row("Compact old versions").getByText("yes", { exact: true }).waitFor();
     await row("Increase quota").getByText("no", { exact: true }).waitFor();

@@ -53,7 +53,7 @@ export async function checkMembers(browser, base, out) {
     const downtime = row("b").getByText(/Unreachable for 1 min \d+ s/);
     const before = await downtime.innerText();
     await page.waitForFunction((before) => !document.body.innerText.includes(before), before);
-    await page.getByText(/b has not answered for 1 min \d+ s; one more failure stops writes/).waitFor();
+    await page.getByText(/b has been unreachable for 1 min \d+ s; one more failure stops writes/).waitFor();
     expect((await page.title()).startsWith("Degraded"), await page.title());
     expect((await page.getByLabel("Health").innerText()).includes("Degraded"), "unexpected health in the top bar");
   });
@@ -128,11 +128,11 @@ export async function checkMemberChanges(browser, base, capture) {
     await page.goto(base);
     await page.getByRole("link", { name: "b", exact: true }).click();
     await page.getByRole("heading", { level: 1, name: "Members" }).waitFor();
-    await page.getByText("3 voters, and all answer; one failure is tolerated.").waitFor();
+    await page.getByText("3 of 3 voters online; one failure is tolerated.").waitFor();
     await card("c").getByText("9.8.7").waitFor();
     const auditResult = await capture("members-page");
     await button("Transfer leadership: b").press("Enter");
-    await dialog.getByText(/changes no vote, so the quorum stays the same/).waitFor();
+    await dialog.getByText(/leadership transfer does not affect the quorum/).waitFor();
     await dialog.getByText("etcdctl --endpoints=https://a.example:2379 move-leader id-b").waitFor();
     await dialog.getByRole("button", { name: "Transfer leadership", exact: true }).click();
     await dialog.waitFor({ state: "hidden" });
@@ -145,7 +145,7 @@ export async function checkMemberChanges(browser, base, capture) {
     expect(await button("Promote: d").isDisabled(), "a lagging learner can be promoted");
     d.behind = 0;
     await button("Promote: d").click();
-    await dialog.getByText(/After promoting d, there are 4 voters and 3 must answer/).waitFor();
+    await dialog.getByText(/After promoting d, there are 4 voters and 3 must be online/).waitFor();
     cluster.reject("this member has not caught up with the leader: wait until it is up to date");
     await browser.expectingErrors(async () => {
       await dialog.getByRole("button", { name: "Promote", exact: true }).click();
@@ -192,7 +192,7 @@ export async function checkMemberChanges(browser, base, capture) {
     b.silent_since_unix_ms = Date.now() - 5000;
     b.role = "follower";
     a.role = "leader";
-    await card("d").getByText("Without d there would be no quorum: start b again first.").waitFor();
+    await card("d").getByText("Without d there would be no quorum: restart b first.").waitFor();
     expect(await button("Remove: d").isDisabled(), "the quorum can be lost");
     expect(await button("Transfer leadership: b").isDisabled(), "an unreachable member can become leader");
   });

@@ -82,7 +82,7 @@ await step("joins two members with generated commands", "2-members", async () =>
     await member(name).getByText("Follower, up to date").waitFor();
   }
   await page.keyboard.press("Escape");
-  await page.getByText("3 voters, and all answer; one failure is tolerated.").waitFor();
+  await page.getByText("3 of 3 voters online; one failure is tolerated.").waitFor();
 });
 
 await step("shows both sides of a conflict and the original value", "3-conflict", async () => {
@@ -177,10 +177,10 @@ await step("etcdutl accepts a downloaded snapshot", "9-snapshot", async () => {
 
 await step("shows a leader failure and its cause within three updates", "10-killed", async () => {
   await open("Overview", "/");
-  await leaderChanges.getByText("b took over from a: root asked for it.").waitFor();
+  await leaderChanges.getByText("b took over from a: transfer requested by root.").waitFor();
   const killed = Date.now();
   await cluster.stop("b", "SIGKILL");
-  const change = leaderChanges.filter({ hasText: /[ac] took over from b: b did not answer for [\d.]+ m?s\./ });
+  const change = leaderChanges.filter({ hasText: /[ac] took over from b: b was unresponsive for [\d.]+ m?s\./ });
   let elected;
   for (let updates = 0; !(await change.isVisible()); updates++) {
     expect(updates < 3, "no leader change after three updates");
@@ -197,10 +197,10 @@ await step("shows a leader failure and its cause within three updates", "10-kill
 });
 
 await step("keeps updating with the remaining members", "11-degraded", async () => {
-  await page.getByText(/^b has not answered for \d+ s; one more failure stops writes/).waitFor();
+  await page.getByText(/^b has been unreachable for \d+ s; one more failure stops writes/).waitFor();
   const leaders = await page.locator(".members").getByText("Leader", { exact: true }).count();
   expect(leaders === 1, `expected one leader, found ${leaders}`);
-  await page.getByText("No data from b: it does not answer.").waitFor();
+  await page.getByText("No data from b: the member is unreachable.").waitFor();
   const { revision } = JSON.parse(await reports.put(KEY, "limit: 50\n")).header;
   await revisionShown(revision).waitFor();
 });

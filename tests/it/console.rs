@@ -341,5 +341,5 @@ fn admin_commands_print_login_link() {
     let no_member = run(&["admin", "login-link"], &dir.path().join("empty"));
     let message = String::from_utf8_lossy(&no_member.stderr);
     assert_eq!(no_member.status.code(), Some(7), "{message}");
-    assert!(message.contains("no member runs on"), "{message}");
+    assert!(message.contains("no member is running on"), "{message}");
 }

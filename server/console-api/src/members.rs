@@ -243,19 +243,22 @@ mod tests {
                 "abC",
                 Remove,
                 "c",
-                "2 of 3 voters online. After removing c, 2 voters remain and both must be online: no failure is tolerated.",
+                "2 of 3 voters online. After removing c, 2 voters remain and both must be online: no failure is \
+                 tolerated.",
             ),
             (
                 "ab",
                 Remove,
                 "b",
-                "2 of 2 voters online. After removing b, 1 voter remains and it must be online: no failure is tolerated.",
+                "2 of 2 voters online. After removing b, 1 voter remains and it must be online: no failure is \
+                 tolerated.",
             ),
             (
                 "abcdE",
                 Remove,
                 "d",
-                "4 of 5 voters online. After removing d, 4 voters remain and 3 must be online: no further failure is tolerated.",
+                "4 of 5 voters online. After removing d, 4 voters remain and 3 must be online: no further \
+                 failure is tolerated.",
             ),
             (
                 "abcx",
@@ -267,13 +270,15 @@ mod tests {
                 "ax",
                 Promote,
                 "x",
-                "1 of 1 voters online. After promoting x, there are 2 voters and both must be online: no failure is tolerated.",
+                "1 of 1 voters online. After promoting x, there are 2 voters and both must be online: no \
+                 failure is tolerated.",
             ),
             (
                 "abcdx",
                 Promote,
                 "x",
-                "4 of 4 voters online. After promoting x, there are 5 voters and 3 must be online: 2 failures are tolerated.",
+                "4 of 4 voters online. After promoting x, there are 5 voters and 3 must be online: 2 failures \
+                 are tolerated.",
             ),
             (
                 "abc",
@@ -304,7 +309,8 @@ mod tests {
         let text = describe_replacement(&three.members, find(&three, "c"));
         assert!(
             text.ends_with(
-                "no failure is tolerated. Once its replacement has caught up, there are 3 voters again and 2 must be online: \
+                "no failure is tolerated. Once its replacement has caught up, there are 3 voters again and 2 \
+                 must be online: \
                  one failure is tolerated."
             ),
             "{text}"

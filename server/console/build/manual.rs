@@ -1,4 +1,4 @@
-//! Manual: Markdown pages of `assets/manual`, rendered to HTML.
+//! Renders the Markdown pages in `assets/manual` to HTML.
 
 use std::collections::HashMap;
 use std::fs;
@@ -29,14 +29,11 @@ struct Page {
     name: String,
     title: String,
     body: String,
-    /// Id and text of the second-level headings.
+    /// ID and text of the second-level headings.
     sections: Vec<(String, String)>,
 }
 
-/// Returns name and content of all files of the manual.
-///
-/// # Errors
-/// Returns an error if a file cannot be read.
+/// Returns the name and content of every file of the manual.
 pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let template = fs::read_to_string(assets.join("manual.html"))?;
     let mut files = vec![(
@@ -65,15 +62,15 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
         }
     }
 
-    let place = |page: &Page| {
+    let position = |page: &Page| {
         ORDER
             .iter()
             .position(|name| *name == page.name)
             .unwrap_or(ORDER.len())
     };
-    pages.sort_by(|a, b| (place(a), &a.name).cmp(&(place(b), &b.name)));
+    pages.sort_by(|a, b| (position(a), &a.name).cmp(&(position(b), &b.name)));
 
-    // Images that no page shows are for the README only.
+    // Images that no page references are only used by the README.
     files.retain(|(name, _)| {
         !name.ends_with(".png")
             || pages
@@ -81,15 +78,16 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
                 .any(|page| page.body.contains(&format!("/manual/{name}")))
     });
 
-    for at in 0..pages.len() {
+    for index in 0..pages.len() {
         files.push((
-            format!("{}.html", pages[at].name),
-            fill(&template, &pages, at, ""),
+            format!("{}.html", pages[index].name),
+            fill(&template, &pages, index, ""),
         ));
     }
 
     if !pages.is_empty() {
-        let notice = "<p class=\"notice\" role=\"alert\">The manual has no such page. These are its pages:</p>";
+        let notice =
+            "<p class=\"notice\" role=\"alert\">The manual has no such page. Available pages:</p>";
         files.push(("404.html".to_owned(), fill(&template, &pages, 0, notice)));
     }
 
@@ -97,9 +95,9 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     Ok(files)
 }
 
-/// Returns the page at index `at` in the frame that all pages share.
-fn fill(template: &str, pages: &[Page], at: usize, notice: &str) -> Vec<u8> {
-    let page = &pages[at];
+/// Renders the page at `index` into the shared template.
+fn fill(template: &str, pages: &[Page], index: usize, notice: &str) -> Vec<u8> {
+    let page = &pages[index];
     let link = |other: &Page| {
         let current = if other.name == page.name {
             " aria-current=\"page\""
@@ -113,14 +111,14 @@ fn fill(template: &str, pages: &[Page], at: usize, notice: &str) -> Vec<u8> {
         };
         format!(
             "<a href=\"{}\"{current}>{text}</a>",
-            address(&format!("{}.md", other.name))
+            link_url(&format!("{}.md", other.name))
         )
     };
 
     let item = |link: String| format!("<li>{link}</li>\n");
     let section = |(id, text): &(String, String)| item(format!("<a href=\"#{id}\">{text}</a>"));
     let next = pages
-        .get(at + 1)
+        .get(index + 1)
         .map(|next| format!("<p class=\"next\">Next: {}</p>", link(next)));
 
     template
@@ -162,20 +160,19 @@ fn render(name: &str, markdown: &str) -> Page {
     }
 }
 
-/// Adds to the plain HTML: headings that are links to themselves, addresses within the manual, and tables that fit a
-/// phone.
+/// Extends the plain HTML with self-linking headings, rewritten internal links and responsive tables.
 #[derive(Default)]
 struct Renderer<'a> {
     title: String,
     sections: Vec<(String, String)>,
-    /// Uses of each heading id.
+    /// Number of times each heading ID has been used.
     ids: HashMap<String, usize>,
-    /// Events of the current heading; its id is known at its end.
+    /// Events of the current heading, buffered because its ID depends on the full text.
     heading: Option<Vec<Event<'a>>>,
     table: Table,
 }
 
-/// Table at the current position.
+/// State of the table being rendered.
 #[derive(Default)]
 struct Table {
     alignments: Vec<Alignment>,
@@ -193,7 +190,7 @@ impl<'a> Renderer<'a> {
                 title,
                 id,
             }) => {
-                let dest_url = address(&dest_url).into();
+                let dest_url = link_url(&dest_url).into();
                 Event::Start(Tag::Link {
                     link_type,
                     dest_url,
@@ -207,7 +204,7 @@ impl<'a> Renderer<'a> {
                 title,
                 id,
             }) => {
-                let dest_url = address(&dest_url).into();
+                let dest_url = link_url(&dest_url).into();
                 Event::Start(Tag::Image {
                     link_type,
                     dest_url,
@@ -237,12 +234,12 @@ impl<'a> Renderer<'a> {
 
     fn heading(&mut self, level: usize) -> Vec<Event<'a>> {
         let events = self.heading.take().unwrap_or_default();
-        let text: String = events.iter().map(text_of).collect();
+        let text: String = events.iter().map(event_text).collect();
         let id = self.unique_id(&text);
-        let shown = escape(&text);
+        let escaped = escape(&text);
         match level {
-            1 => self.title.clone_from(&shown),
-            2 => self.sections.push((id.clone(), shown)),
+            1 => self.title.clone_from(&escaped),
+            2 => self.sections.push((id.clone(), escaped)),
             _ => {}
         }
 
@@ -262,7 +259,7 @@ impl<'a> Renderer<'a> {
         all
     }
 
-    /// Returns the id that GitHub gives to a heading, so that links work in both places.
+    /// Returns the ID that GitHub gives to a heading, so that links work in both places.
     fn unique_id(&mut self, text: &str) -> String {
         let kept = text
             .chars()
@@ -320,7 +317,7 @@ impl Table {
                 if self.in_head
                     && let Some(label) = self.labels.last_mut()
                 {
-                    label.push_str(&text_of(&other));
+                    label.push_str(&event_text(&other));
                 }
                 return other;
             }
@@ -338,7 +335,7 @@ impl Table {
             return format!("<th scope=\"col\"{class}>");
         }
 
-        // Two columns explain each other.
+        // A two-column table is readable without cell labels.
         let label = self
             .labels
             .get(self.column)
@@ -348,8 +345,8 @@ impl Table {
     }
 }
 
-/// Returns the address of a link's target: pages and images of the manual are under `/manual`.
-fn address(target: &str) -> String {
+/// Returns the URL for a link target. Pages and images of the manual are served under `/manual`.
+fn link_url(target: &str) -> String {
     let (file, section) = target.split_at(target.find('#').unwrap_or(target.len()));
     match file.strip_suffix(".md") {
         _ if file.is_empty() || file.contains(':') => target.to_owned(),
@@ -359,7 +356,7 @@ fn address(target: &str) -> String {
     }
 }
 
-fn text_of(event: &Event<'_>) -> String {
+fn event_text(event: &Event<'_>) -> String {
     match event {
         Event::Text(text) | Event::Code(text) => text.to_string(),
         Event::SoftBreak | Event::HardBreak => " ".to_owned(),

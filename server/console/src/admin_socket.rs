@@ -1,7 +1,7 @@
-//! Local administration: a Unix socket in the data directory for the status, setup links and relocation.
+//! Local administration over a Unix socket in the data directory: status, metrics, setup links and relocation.
 //!
-//! It needs no password or certificate, as a process that can open it can also read and replace all files of the
-//! member. Request and response are one line of JSON each.
+//! No password or certificate is required, because a process that can open the socket can also read and replace all of
+//! the member's files. Each request and response is one line of JSON.
 
 use std::fmt;
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -21,30 +21,34 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 
-use crate::members::program_access::ProcessInfo;
-use crate::members::queries::{ClusterQueries, MemberQuery, ask_all};
-use crate::metrics::history::latest_figures;
-use crate::store::access::StoreAccess as _;
-use crate::store::member::MemberStoreAccess;
+use crate::members::process_info::ProcessInfo;
+use crate::members::queries::{ClusterQueries, MemberQuery};
+use crate::metrics::history::latest_metrics;
+use crate::metrics::overview_reader::OverviewReader;
 
 /// Name of the socket in the data directory.
 const SOCKET: &str = "admin.sock";
 const LINE_BYTES_MAX: u64 = 4096;
-/// Time limit for a request and its response, which requires a log entry.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Setting with the place of the backups.
+/// Timeout for a request, which may have to commit a Raft entry.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// Name of the setting that holds the backup target.
 const BACKUP_SETTING: &str = "backup-to";
 /// Requester recorded in the audit log.
-const BY: &str = "root at the machine";
+const AUDIT_USER: &str = "root (admin socket)";
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
 enum SocketRequest {
-    LoginLink { user: Option<String> },
+    LoginLink {
+        user: Option<String>,
+    },
     Reset {},
     Status {},
-    Figures {},
-    Relocate { moves: Vec<(String, String)> },
+    #[serde(rename = "figures")]
+    Metrics {},
+    Relocate {
+        moves: Vec<(String, String)>,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -52,17 +56,19 @@ enum SocketRequest {
 enum SocketResponse {
     Link(LoginLink),
     Status(Box<StatusReport>),
-    Figures(Vec<MemberReport<HistoryPoint>>),
+    #[serde(rename = "figures")]
+    Metrics(Vec<MemberReport<HistoryPoint>>),
     Relocated(Vec<(String, Vec<String>)>),
-    Refused(String),
+    #[serde(rename = "refused")]
+    Rejected(String),
 }
 
-/// State of the cluster as one member sees it: the first page of the console as data.
+/// Cluster status as seen by one member; the data of the console's Overview page.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StatusReport {
-    /// Summary in one sentence.
+    /// One-sentence health summary.
     pub health: HealthSummary,
-    /// Backups, of the member that saves them; `None` if no answering member does.
+    /// Backup status from the member that takes backups; `None` if no reachable member does.
     #[serde(default)]
     pub backups: Option<BackupReport>,
     /// Members, Raft status, alarms and statistics.
@@ -75,7 +81,7 @@ pub struct StatusReport {
 pub struct LoginLink {
     /// URL of the page that sets a password.
     pub url: String,
-    /// Expiry, milliseconds since 1970.
+    /// Expiry, in Unix milliseconds.
     pub expires_unix_ms: i64,
 }
 
@@ -85,150 +91,135 @@ impl fmt::Debug for LoginLink {
     }
 }
 
-/// Reason for which there is no link. The text contains the remedy.
+/// Error of an admin socket request. The message includes the recommended action.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminSocketError {
     /// No member listens on the socket.
     #[error(
-        "no member runs on {}: start it, or name the data directory of the one that runs with --data-dir ({source})",
+        "no member is running on {}: start it, or pass the data directory of the running member with --data-dir \
+         ({source})",
         data_dir.display()
     )]
     NotRunning {
-        /// Searched directory.
+        /// Data directory of the request.
         data_dir: PathBuf,
-        /// Error of the system.
+        /// Error from connecting to the socket.
         source: io::Error,
     },
     /// The files belong to another user.
     #[error("the member on {} belongs to another user: run this as that user or as root", data_dir.display())]
-    NotYours {
-        /// Searched directory.
+    PermissionDenied {
+        /// Data directory of the request.
         data_dir: PathBuf,
     },
-    /// The member did not answer in time.
-    #[error("the member does not answer: {0}")]
-    NoAnswer(#[from] io::Error),
+    /// The member did not send a valid response in time.
+    #[error("the member is not responding: {0}")]
+    NoResponse(#[from] io::Error),
     /// The member rejected the request.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
 }
 
-/// Requests a link that sets the password of a user, or of root, from the member of a data directory.
+/// Asks the member running on `data_dir` for a link that sets the password of `user` (root by default).
 ///
 /// # Errors
 /// Returns an error if no member runs there, it has no quorum, or the user does not exist.
 pub fn login_link(data_dir: &Path, user: Option<&str>) -> Result<LoginLink, AdminSocketError> {
     let user = user.map(str::to_owned);
-    ask_for_link(data_dir, &SocketRequest::LoginLink { user })
+    request_link(data_dir, &SocketRequest::LoginLink { user })
 }
 
-/// Ends all sessions of the console, and returns a link that sets the password of root.
-///
-/// # Errors
-/// Returns the errors of `login_link`.
+/// Invalidates all console sessions and returns a link that sets the root password.
 pub fn reset(data_dir: &Path) -> Result<LoginLink, AdminSocketError> {
-    ask_for_link(data_dir, &SocketRequest::Reset {})
+    request_link(data_dir, &SocketRequest::Reset {})
 }
 
-/// Returns the state of the cluster as the member of a data directory sees it.
-///
-/// # Errors
-/// Returns an error if no member runs there.
+/// Returns the cluster status as seen by the member running on `data_dir`.
 pub fn status(data_dir: &Path) -> Result<StatusReport, AdminSocketError> {
-    match ask(data_dir, &SocketRequest::Status {})? {
+    match send(data_dir, &SocketRequest::Status {})? {
         SocketResponse::Status(report) => Ok(*report),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_response()),
     }
 }
 
-/// Returns the figures of all members in the last second, as the member of a data directory gets them.
-///
-/// # Errors
-/// Returns an error if no member runs there.
-pub fn figures(data_dir: &Path) -> Result<Vec<MemberReport<HistoryPoint>>, AdminSocketError> {
-    match ask(data_dir, &SocketRequest::Figures {})? {
-        SocketResponse::Figures(figures) => Ok(figures),
-        _ => Err(unexpected()),
+/// Returns the latest one-second metrics of all members, collected by the member running on `data_dir`.
+pub fn metrics(data_dir: &Path) -> Result<Vec<MemberReport<HistoryPoint>>, AdminSocketError> {
+    match send(data_dir, &SocketRequest::Metrics {})? {
+        SocketResponse::Metrics(metrics) => Ok(metrics),
+        _ => Err(unexpected_response()),
     }
 }
 
-/// Tells the member of a data directory the new hosts of other members, as in [`MemberHandle::relocate`]. Returns the
-/// name and peer URLs of each member.
-///
-/// # Errors
-/// Returns an error if no member runs there, or if the relocation fails.
+/// Passes the new hosts of other members to the member running on `data_dir`; see [`MemberHandle::relocate`]. Returns
+/// the name and peer URLs of each member.
 pub fn relocate(
     data_dir: &Path,
     moves: Vec<(String, String)>,
 ) -> Result<Vec<(String, Vec<String>)>, AdminSocketError> {
-    match ask(data_dir, &SocketRequest::Relocate { moves })? {
+    match send(data_dir, &SocketRequest::Relocate { moves })? {
         SocketResponse::Relocated(members) => Ok(members),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_response()),
     }
 }
 
-fn ask_for_link(data_dir: &Path, request: &SocketRequest) -> Result<LoginLink, AdminSocketError> {
-    match ask(data_dir, request)? {
+fn request_link(data_dir: &Path, request: &SocketRequest) -> Result<LoginLink, AdminSocketError> {
+    match send(data_dir, request)? {
         SocketResponse::Link(link) => Ok(link),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_response()),
     }
 }
 
-fn unexpected() -> AdminSocketError {
-    AdminSocketError::NoAnswer(io::Error::other(
-        "its response is of another kind than the request",
-    ))
+fn unexpected_response() -> AdminSocketError {
+    AdminSocketError::NoResponse(io::Error::other("unexpected response type"))
 }
 
-fn ask(data_dir: &Path, request: &SocketRequest) -> Result<SocketResponse, AdminSocketError> {
+fn send(data_dir: &Path, request: &SocketRequest) -> Result<SocketResponse, AdminSocketError> {
     let opened = local_socket::connect(data_dir, SOCKET);
     let mut socket = opened.map_err(|source| {
         let data_dir = data_dir.to_owned();
         match source.kind() {
-            io::ErrorKind::PermissionDenied => AdminSocketError::NotYours { data_dir },
+            io::ErrorKind::PermissionDenied => AdminSocketError::PermissionDenied { data_dir },
             _ => AdminSocketError::NotRunning { data_dir, source },
         }
     })?;
-    socket.set_read_timeout(Some(PATIENCE))?;
-    socket.set_write_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+    socket.set_write_timeout(Some(REQUEST_TIMEOUT))?;
 
     let mut line = serde_json::to_string(request).map_err(io::Error::other)?;
     line.push('\n');
     socket.write_all(line.as_bytes())?;
-    let mut answer = String::new();
-    BufReader::new(socket).read_line(&mut answer)?;
+    let mut response = String::new();
+    BufReader::new(socket).read_line(&mut response)?;
 
-    match serde_json::from_str(&answer).map_err(io::Error::other)? {
-        SocketResponse::Refused(why) => Err(AdminSocketError::Refused(why)),
+    match serde_json::from_str(&response).map_err(io::Error::other)? {
+        SocketResponse::Rejected(message) => Err(AdminSocketError::Rejected(message)),
         response => Ok(response),
     }
 }
 
-/// Opens the socket in a data directory. A socket left by a crash is replaced, as the caller has locked the directory.
-///
-/// # Errors
-/// Returns an error if the system cannot open it.
+/// Binds the socket in `data_dir`. A stale socket left by a crash is replaced, which is safe because the caller has
+/// locked the directory.
 pub fn listen(data_dir: &Path) -> io::Result<UnixListener> {
     UnixListener::from_std(local_socket::listen(data_dir, SOCKET)?)
 }
 
-/// Service behind the socket.
+/// Server for the admin socket.
 pub struct AdminSocket {
-    /// Member that answers.
+    /// The local member.
     pub handle: MemberHandle,
-    /// Name of the cluster, for its status.
+    /// Cluster name shown in the status.
     pub cluster_name: String,
-    /// Address of the console that links lead to; `None` without a console or without its login.
+    /// Base URL for setup links; `None` if the console or its login is disabled.
     pub console_url: Option<String>,
-    /// What members tell each other of their program.
-    pub program: ProcessInfo,
+    /// Settings, log and backup status of this process.
+    pub process: ProcessInfo,
 }
 
 impl AdminSocket {
-    /// Answers requests until `stop` becomes true.
+    /// Serves requests until `stop` becomes true.
     pub async fn serve(self, listener: UnixListener, mut stop: watch::Receiver<bool>) {
-        let reader = MemberStoreAccess::new(self.handle.clone(), self.cluster_name.clone());
-        let members = ClusterQueries::new(self.handle.clone(), self.program.clone());
+        let reader = OverviewReader::new(self.handle.clone(), self.cluster_name.clone());
+        let members = ClusterQueries::new(self.handle.clone(), self.process.clone());
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -236,30 +227,32 @@ impl AdminSocket {
                 accepted = listener.accept() => accepted,
             };
             match accepted {
-                // One request at a time, each with a time limit.
+                // Requests are served one at a time; the timeout keeps a stalled client from blocking others.
                 Ok((socket, _)) => {
-                    let answered =
-                        tokio::time::timeout(PATIENCE, self.answer(socket, &reader, &members));
-                    match answered.await {
+                    let result = tokio::time::timeout(
+                        REQUEST_TIMEOUT,
+                        self.serve_connection(socket, &reader, &members),
+                    );
+                    match result.await {
                         Ok(Ok(())) => {}
                         Ok(Err(error)) => {
-                            tracing::debug!(%error, "a request at the admin socket failed")
+                            tracing::debug!(%error, "admin socket request failed")
                         }
-                        Err(_) => tracing::debug!("a request at the admin socket took too long"),
+                        Err(_) => tracing::debug!("admin socket request timed out"),
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the admin socket cannot accept a connection");
+                    tracing::warn!(%error, "failed to accept admin socket connection");
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
             }
         }
     }
 
-    async fn answer(
+    async fn serve_connection(
         &self,
         socket: UnixStream,
-        reader: &MemberStoreAccess,
+        reader: &OverviewReader,
         members: &ClusterQueries,
     ) -> io::Result<()> {
         let uid = socket.peer_cred()?.uid();
@@ -272,8 +265,8 @@ impl AdminSocket {
                 Ok(SocketRequest::Status {}) => {
                     SocketResponse::Status(Box::new(self.report(reader, members).await))
                 }
-                Ok(SocketRequest::Figures {}) => {
-                    SocketResponse::Figures(latest_figures(members).await)
+                Ok(SocketRequest::Metrics {}) => {
+                    SocketResponse::Metrics(latest_metrics(members).await)
                 }
                 Ok(SocketRequest::Relocate { moves }) => match self.handle.relocate(&moves).await {
                     Ok(members) => SocketResponse::Relocated(
@@ -282,15 +275,17 @@ impl AdminSocket {
                             .map(|member| (member.name, member.peer_ur_ls))
                             .collect(),
                     ),
-                    Err(error) => SocketResponse::Refused(error.to_string()),
+                    Err(error) => SocketResponse::Rejected(error.to_string()),
                 },
-                Ok(request) => self.link_for(request).await,
-                Err(_) => SocketResponse::Refused(
-                    "the member does not know this request: is it another version?".into(),
+                Ok(request) => self.handle_link_request(request).await,
+                Err(_) => SocketResponse::Rejected(
+                    "unknown request; the member may be running a different version".into(),
                 ),
             }
         } else {
-            SocketResponse::Refused("only root and the user of the member may connect".into())
+            SocketResponse::Rejected(
+                "only root and the user that runs the member may connect".into(),
+            )
         };
 
         let mut line = serde_json::to_string(&response).map_err(io::Error::other)?;
@@ -298,23 +293,25 @@ impl AdminSocket {
         write.write_all(line.as_bytes()).await
     }
 
-    /// Returns the state of the cluster and of its backups.
-    async fn report(&self, reader: &MemberStoreAccess, members: &ClusterQueries) -> StatusReport {
-        // At once, as a member that is gone costs the time limit.
-        let (answers, disks, notices) = tokio::join!(
-            ask_all::<Vec<BackupReport>>(members, MemberQuery::Backups),
-            ask_all::<DiskReport>(members, MemberQuery::Disk),
-            ask_all::<Vec<HealthSummary>>(members, MemberQuery::Notices)
+    /// Returns the status of the cluster and its backups.
+    async fn report(&self, reader: &OverviewReader, members: &ClusterQueries) -> StatusReport {
+        // Query concurrently, because each query to an unresponsive member takes the full timeout.
+        let (responses, disks, notices) = tokio::join!(
+            members.query_all::<Vec<BackupReport>>(MemberQuery::Backups),
+            members.query_all::<DiskReport>(MemberQuery::Disk),
+            members.query_all::<Vec<HealthSummary>>(MemberQuery::Notices)
         );
-        let reports = answers.iter().filter_map(MemberReport::report).flatten();
-        let backups = reports.max_by_key(|report| report.verified_unix_ms).cloned();
+        let reports = responses.iter().filter_map(MemberReport::report).flatten();
+        let backups = reports
+            .max_by_key(|report| report.verified_unix_ms)
+            .cloned();
         let backups = match backups {
             None => missing_backups(members).await,
             saved => saved,
         };
 
         let mut overview = reader.overview();
-        overview.notices.extend(notices_of_peers(&notices));
+        overview.notices.extend(peer_notices(&notices));
         let health = assess_health(&overview, &reader.recent_samples());
         let health = assess_disks(&disks, health);
         StatusReport {
@@ -324,55 +321,76 @@ impl AdminSocket {
         }
     }
 
-    async fn link_for(&self, request: SocketRequest) -> SocketResponse {
-        let refused = |why: String| SocketResponse::Refused(why);
+    async fn handle_link_request(&self, request: SocketRequest) -> SocketResponse {
         let Some(console_url) = self.console_url.as_deref() else {
-            return refused("this member has no console with a login: start it with --listen-console-url and --console-login \
-                            required".into());
+            let message = "console login is not enabled on this member: start it with --listen-console-url and \
+                --console-login required";
+            return SocketResponse::Rejected(message.into());
         };
 
         let user = match request {
             SocketRequest::LoginLink { user } => user,
-            _ => match self.handle.end_console_sessions(BY).await {
+            _ => match self
+                .handle
+                .inspector()
+                .end_console_sessions(AUDIT_USER)
+                .await
+            {
                 Ok(()) => None,
-                Err(error) => return refused(format!("the sessions cannot be ended now: {error}")),
+                Err(error) => {
+                    return SocketResponse::Rejected(format!(
+                        "failed to invalidate sessions: {error}"
+                    ));
+                }
             },
         };
         let user = user.as_deref().unwrap_or(ROOT_USER);
-        match create_link(&self.handle, console_url, (false, user), BY).await {
+
+        match create_link(&self.handle, console_url, false, user, AUDIT_USER).await {
             Ok(link) => SocketResponse::Link(link),
-            Err(ConsoleRequestError::Refused(error)) => refused(format!("{user:?}: {error}")),
-            Err(error) => refused(format!("no link can be created now: {error}")),
+            Err(ConsoleRequestError::Rejected(error)) => {
+                SocketResponse::Rejected(format!("{user:?}: {error}"))
+            }
+            Err(error) => SocketResponse::Rejected(format!("failed to create setup link: {error}")),
         }
     }
 }
 
-/// Returns the notices of the other members, each with the member's name. This member's own covers all clocks.
-fn notices_of_peers(
-    answers: &[MemberReport<Vec<HealthSummary>>],
+/// Returns the other members' notices, prefixed with the member name. Clock notices are skipped, because the local one
+/// already covers all members.
+fn peer_notices(
+    responses: &[MemberReport<Vec<HealthSummary>>],
 ) -> impl Iterator<Item = HealthSummary> {
-    answers
+    responses
         .iter()
-        .filter(|answer| !answer.is_self)
-        .flat_map(|answer| {
-            let notices = answer.report().into_iter().flatten();
+        .filter(|response| !response.is_self)
+        .flat_map(|response| {
+            let notices = response.report().into_iter().flatten();
             let notices = notices.filter(|notice| notice.title != NoticeKind::Clock.title());
             notices.map(|notice| HealthSummary {
-                reason: format!("On {}: {}", answer.member_name, notice.reason),
+                reason: format!("On {}: {}", response.member_name, notice.reason),
                 ..notice.clone()
             })
         })
 }
 
-/// Returns the state of backups that are configured on any member, and that no answering member saves.
+/// Returns a report for backups that are configured but that no reachable member is taking.
 async fn missing_backups(members: &ClusterQueries) -> Option<BackupReport> {
-    let answers = ask_all::<Vec<SettingReport>>(members, MemberQuery::Settings).await;
-    let mut settings = answers.iter().filter_map(MemberReport::report).flatten();
-    let place = settings.find_map(|it| it.value.as_ref().filter(|_| it.name == BACKUP_SETTING))?;
-    let problem = "no running member saves them: set backup-to on all members, and check the name in backup-member";
+    let responses = members
+        .query_all::<Vec<SettingReport>>(MemberQuery::Settings)
+        .await;
+    let mut settings = responses.iter().filter_map(MemberReport::report).flatten();
+    let target = settings.find_map(|setting| {
+        setting
+            .value
+            .as_ref()
+            .filter(|_| setting.name == BACKUP_SETTING)
+    })?;
+    let problem = "no running member is taking backups: set backup-to on all members, and check the name in \
+        backup-member";
 
     Some(BackupReport {
-        place: place.clone(),
+        target: target.clone(),
         is_old: true,
         is_paused: true,
         problem: Some(problem.to_owned()),
@@ -383,26 +401,30 @@ async fn missing_backups(members: &ClusterQueries) -> Option<BackupReport> {
 async fn create_link(
     handle: &MemberHandle,
     console_url: &str,
-    (first_run, user): (bool, &str),
+    first_run: bool,
+    user: &str,
     by: &str,
 ) -> Result<LoginLink, ConsoleRequestError> {
-    let link = handle.create_setup_link(first_run, user, by).await?;
+    let link = handle
+        .inspector()
+        .create_setup_link(first_run, user, by)
+        .await?;
     Ok(LoginLink {
-        url: url_of(console_url, &link.code),
+        url: setup_url(console_url, &link.code),
         expires_unix_ms: link.expires_unix_ms,
     })
 }
 
 /// Returns the URL of a setup link. The code follows `#`, which browsers do not send to the server.
-fn url_of(console_url: &str, code: &str) -> String {
+fn setup_url(console_url: &str, code: &str) -> String {
     format!("{}/setup#{code}", console_url.trim_end_matches('/'))
 }
 
-/// Returns a link that sets the password of root; `None` if somebody can sign in as an administrator. Call it when the
-/// member is ready.
+/// Returns a link that sets the root password, or `None` if an administrator already exists. Call this once the member
+/// is ready.
 ///
 /// # Errors
-/// Returns an error if there is no quorum, or there is an administrator meanwhile.
+/// Returns an error if there is no quorum, or if an administrator was created concurrently.
 pub async fn first_link(
     handle: &MemberHandle,
     console_url: &str,
@@ -411,23 +433,22 @@ pub async fn first_link(
     if handle.auth().has_administrator() {
         return Ok(None);
     }
-    let created = create_link(handle, console_url, (true, ROOT_USER), "the member's start");
+    let created = create_link(handle, console_url, true, ROOT_USER, "member startup");
     created.await.map(Some)
 }
 
-/// Logs the link for the first administrator if there is none. Call it when the member is ready.
+/// Logs the setup link for the first administrator, unless one exists. Call this once the member is ready.
 pub async fn log_setup_link(handle: &MemberHandle, console_url: &str) {
     match first_link(handle, console_url).await {
         Ok(None) => {}
         Ok(Some(LoginLink { url, .. })) => tracing::info!(
             target: crate::SECRET_LOG_TARGET,
             url,
-            "the console has no administrator yet: this link makes the first one; it works once, for 15 minutes \
-             (`kvorum admin login-link` prints another)"
+            "the console has no administrator yet; create one with this single-use link, valid for 15 minutes \
+             (`kvorum admin login-link` prints a new one)"
         ),
         Err(error) => {
-            tracing::info!(%error, "no link for the console's first administrator could be created: run `kvorum admin \
-                                    login-link`");
+            tracing::info!(%error, "failed to create console setup link; run `kvorum admin login-link`");
         }
     }
 }

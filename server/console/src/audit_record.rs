@@ -1,4 +1,4 @@
-//! Records of attempted changes in the audit log.
+//! Helpers that record attempted changes in the audit log.
 
 use std::fmt::Display;
 use std::future::Future;
@@ -11,28 +11,25 @@ use kvorum_member::ConnectionInfo;
 use crate::error::ApiError;
 use crate::login::{Caller, Gate};
 
-/// Attempted change, without secrets.
+/// Description of an attempted change. Must not contain secrets.
 #[derive(Clone, Debug)]
 pub(crate) struct AuditRecord {
     pub(crate) what: &'static str,
     pub(crate) detail: String,
 }
 
-/// Finishes `change` and its record even if the client disconnects meanwhile.
-///
-/// # Errors
-/// Returns the error of the change.
-pub(crate) async fn to_the_end<T: Send + 'static>(
+/// Runs `change` in its own task, so that it completes and is audited even if the client disconnects.
+pub(crate) async fn run_to_completion<T: Send + 'static>(
     change: impl Future<Output = Result<T, ApiError>> + Send + 'static,
 ) -> Result<T, ApiError> {
     let finished = tokio::spawn(change).await;
     finished.unwrap_or_else(|error| Err(ApiError::new(ErrorCode::Internal, error.to_string())))
 }
 
-/// Records the change of a signed-in client with its result. A change that cannot be recorded is logged.
+/// Records a signed-in user's change and its result. If the audit write fails, the event is logged instead.
 ///
 /// # Errors
-/// Returns an error without a session. The access rules reject such changes before.
+/// Returns an error if the caller has no session, which the route's access rule normally prevents.
 pub(crate) async fn record<T, E: Display>(
     gate: &Gate,
     caller: &Caller,
@@ -48,10 +45,7 @@ pub(crate) async fn record<T, E: Display>(
     record_event(gate, caller, peer, event, result).await
 }
 
-/// Records an event, whose author, origin and result are added, like [`record`].
-///
-/// # Errors
-/// Returns the error of [`record`].
+/// Like [`record`], but takes a full event and fills in the user, source address and result.
 pub(crate) async fn record_event<T, E: Display>(
     gate: &Gate,
     caller: &Caller,
@@ -67,15 +61,14 @@ pub(crate) async fn record_event<T, E: Display>(
         from: peer.rate_limit_key(),
         result: match result {
             Ok(_) => "ok".to_owned(),
-            Err(refused) => refused.to_string(),
+            Err(error) => error.to_string(),
         },
         ..event
     };
     let what = event.what.clone();
-
     let detail = event.detail.clone();
-    if let Err(error) = gate.note(event).await {
-        tracing::warn!(%error, what, detail, user, "an event could not be recorded");
+    if let Err(error) = gate.audit(event).await {
+        tracing::warn!(%error, what, detail, user, "failed to write audit event");
     }
 
     Ok(())

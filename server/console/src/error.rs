@@ -1,4 +1,4 @@
-//! Errors of the API with their HTTP statuses; no other module sets one.
+//! API errors and their HTTP status codes. No other module chooses a status code.
 
 use std::fmt;
 
@@ -7,14 +7,14 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kvorum_console_api::{ErrorBody, ErrorCode};
 
-use crate::store::access::StoreError;
+use crate::store::error::StoreError;
 
-/// Error response. The request id is added later, where it is known.
+/// Error response. The request guard adds the request ID.
 #[derive(Clone, Debug)]
 pub(crate) struct ApiError {
     pub(crate) code: ErrorCode,
     pub(crate) message: String,
-    /// Header that belongs to the status, such as `Retry-After`.
+    /// Extra response header, such as `Retry-After`.
     pub(crate) header: Option<(HeaderName, HeaderValue)>,
 }
 
@@ -31,7 +31,7 @@ impl ApiError {
         Self::new(ErrorCode::InvalidArgument, message)
     }
 
-    /// Returns the error for values that are as documented, but break a rule.
+    /// Creates the error for a well-formed request that violates a rule.
     pub(crate) fn unprocessable(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::Unprocessable, message)
     }
@@ -61,14 +61,14 @@ impl fmt::Display for ApiError {
 }
 
 impl From<StoreError> for ApiError {
-    fn from(refusal: StoreError) -> Self {
-        let message = refusal.to_string();
-        let code = match refusal {
+    fn from(error: StoreError) -> Self {
+        let message = error.to_string();
+        let code = match error {
             StoreError::Compacted => ErrorCode::Compacted,
             StoreError::Conflict => ErrorCode::Conflict,
             StoreError::TooLarge(_) => ErrorCode::TooLarge,
             StoreError::FutureRevision => ErrorCode::FutureRevision,
-            StoreError::Nobody | StoreError::Forbidden => ErrorCode::Forbidden,
+            StoreError::Unauthenticated | StoreError::Forbidden => ErrorCode::Forbidden,
             StoreError::Invalid(_) => ErrorCode::Unprocessable,
             StoreError::Unavailable(_) => ErrorCode::Unavailable,
         };
@@ -76,7 +76,7 @@ impl From<StoreError> for ApiError {
     }
 }
 
-/// Attaches the error to the response for `request_guard`, which adds the request id and writes the body.
+/// Attaches the error to the response for `request_guard`, which adds the request ID and writes the body.
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let mut response = status(self.code).into_response();

@@ -10,27 +10,54 @@ use axum::response::{IntoResponse, Response};
 use futures_util::future::ready;
 use futures_util::{Stream, StreamExt};
 use kvorum_console_api::PublicCertificateStatus;
-use kvorum_member::ConnectionInfo;
+use kvorum_member::{ConnectionInfo, MemberHandle};
 use tokio::sync::watch;
 
-use crate::ca::CaService;
+use crate::AdminOptions;
 use crate::keys::bulk_state::BulkChanges;
 use crate::login::{Caller, Gate};
-use crate::members::queries::MemberQueries;
+use crate::members::process_info::ProcessInfo;
+use crate::members::queries::ClusterQueries;
+use crate::metrics::overview_reader::OverviewReader;
 use crate::metrics::overview_stream::OverviewStream;
-use crate::store::access::StoreAccess;
+use crate::store::keys::KeyStore;
 use crate::watches::tail_limit::TailLimit;
 
-/// State shared by the handlers.
 pub(crate) struct ConsoleState {
-    pub(crate) source: Arc<dyn StoreAccess>,
+    pub(crate) member: MemberHandle,
+    pub(crate) store: KeyStore,
+    pub(crate) status: Arc<OverviewReader>,
     pub(crate) feed: Arc<OverviewStream>,
     pub(crate) gate: Arc<Gate>,
-    pub(crate) authority: Arc<dyn CaService>,
-    pub(crate) members: Arc<dyn MemberQueries>,
+    pub(crate) members: ClusterQueries,
     pub(crate) tails: TailLimit,
     pub(crate) bulk: BulkChanges,
     pub(crate) public: Option<watch::Receiver<PublicCertificateStatus>>,
+}
+
+impl ConsoleState {
+    /// Creates the state and starts the sampling task.
+    pub(crate) fn new(
+        member: MemberHandle,
+        process: ProcessInfo,
+        options: &AdminOptions,
+    ) -> Arc<Self> {
+        let status = Arc::new(OverviewReader::new(
+            member.clone(),
+            options.cluster_name.clone(),
+        ));
+        Arc::new(Self {
+            store: KeyStore::new(member.clone()),
+            feed: OverviewStream::start(Arc::clone(&status), options.stopping.clone()),
+            status,
+            gate: Arc::new(Gate::new(options.login, options.https, member.clone())),
+            members: ClusterQueries::new(member.clone(), process),
+            tails: TailLimit::default(),
+            bulk: BulkChanges::default(),
+            public: options.public.clone(),
+            member,
+        })
+    }
 }
 
 pub(crate) type ConsoleStateExt = State<Arc<ConsoleState>>;

@@ -1,8 +1,11 @@
-//! Tests of the whole router over a store in memory.
+//! Tests of the whole router against real members. This file covers key reads, static files and the event stream.
+//!
+//! Start reading at [`harness`].
 
 mod attacks;
 mod bulk_changes;
-mod fake_members;
+mod ca;
+mod harness;
 mod key_changes;
 mod key_search;
 mod leases;
@@ -11,60 +14,43 @@ mod maintenance;
 mod malformed_requests;
 mod manual;
 mod members;
-mod memory_store;
-mod memory_users;
-mod program_reports;
-mod recording_ca;
+mod process_reports;
 mod users;
 mod watches;
 
-use std::sync::Arc;
-
-use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderMap, Request, StatusCode};
 use futures_util::StreamExt;
 use http_body_util::BodyExt;
 use kvorum_console_api::{
     ChangeKind, DiskReport, ErrorBody, ErrorCode, KeyDetail, KeyHistory, KeyListing, LeaderChange,
-    LeaderChangeCause, MemberResponse, MemberReport, Overview, OverviewEvent, base64,
+    LeaderChangeCause, MemberReport, MemberResponse, Overview, OverviewEvent, base64,
 };
+use kvorum_member::{AuthInfo, NoticeKind};
+use kvorum_proto::etcdserverpb::CompactionRequest;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tower::ServiceExt;
 
-use crate::{AdminOptions, router_over};
-use memory_store::InMemoryStore;
+use crate::AdminOptions;
+use harness::{DegradedCluster, TestConsole, TestMember, member_options};
 
-fn console() -> Router {
-    console_over(InMemoryStore::with_some_keys())
+/// Starts a console with the sample keys and login disabled.
+async fn console() -> TestConsole {
+    TestConsole::without_login(TestMember::with_sample_keys().await)
 }
 
-fn console_over(memory: InMemoryStore) -> Router {
-    let options = AdminOptions {
-        host_names: vec!["console.example".into()],
-        ..AdminOptions::default()
-    };
-    console_with(memory, options)
+async fn empty_console() -> TestConsole {
+    TestConsole::without_login(TestMember::start(member_options()).await)
 }
 
-fn console_with(memory: InMemoryStore, options: AdminOptions) -> Router {
-    router_over(
-        Arc::new(memory),
-        memory_users::InMemoryUsers::new(),
-        Arc::new(recording_ca::RecordingCaService::default()),
-        Arc::new(fake_members::FakeMembers),
-        options,
-    )
-}
-
-struct Answer {
+struct TestResponse {
     status: StatusCode,
     headers: HeaderMap,
     body: Vec<u8>,
 }
 
-impl Answer {
+impl TestResponse {
     fn json<T: DeserializeOwned>(&self) -> T {
         serde_json::from_slice(&self.body).expect("the body is the documented JSON")
     }
@@ -76,11 +62,16 @@ impl Answer {
     }
 }
 
-async fn ask(router: &Router, path: &str, headers: &[(&str, &str)]) -> Answer {
-    send(router, "GET", path, headers).await
+async fn fetch(console: &TestConsole, path: &str, headers: &[(&str, &str)]) -> TestResponse {
+    send(console, "GET", path, headers).await
 }
 
-async fn send(router: &Router, method: &str, path: &str, headers: &[(&str, &str)]) -> Answer {
+async fn send(
+    console: &TestConsole,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+) -> TestResponse {
     let mut request = Request::builder().method(method).uri(path);
     if !headers.iter().any(|(name, _)| *name == "host") {
         request = request.header("host", "localhost:2382");
@@ -91,7 +82,8 @@ async fn send(router: &Router, method: &str, path: &str, headers: &[(&str, &str)
     }
 
     let request = request.body(Body::empty()).expect("a valid request");
-    let response = router
+    let response = console
+        .router
         .clone()
         .oneshot(request)
         .await
@@ -104,35 +96,35 @@ async fn send(router: &Router, method: &str, path: &str, headers: &[(&str, &str)
         .to_bytes()
         .to_vec();
 
-    Answer {
+    TestResponse {
         status: parts.status,
         headers: parts.headers,
         body,
     }
 }
 
-async fn get<T: DeserializeOwned>(path: &str) -> T {
-    let answer = ask(&console(), path, &[]).await;
+async fn get<T: DeserializeOwned>(console: &TestConsole, path: &str) -> T {
+    let response = fetch(console, path, &[]).await;
     assert_eq!(
-        answer.status,
+        response.status,
         StatusCode::OK,
         "{}",
-        String::from_utf8_lossy(&answer.body)
+        String::from_utf8_lossy(&response.body)
     );
-    answer.json()
+    response.json()
 }
 
-async fn refused(path: &str) -> (StatusCode, ErrorBody) {
-    let answer = ask(&console(), path, &[]).await;
-    assert_eq!(answer.header("content-type"), "application/json");
-    let body: ErrorBody = answer.json();
-    assert_eq!(answer.header("x-request-id"), body.request_id);
-    (answer.status, body)
+async fn get_error(console: &TestConsole, path: &str) -> (StatusCode, ErrorBody) {
+    let response = fetch(console, path, &[]).await;
+    assert_eq!(response.header("content-type"), "application/json");
+    let body: ErrorBody = response.json();
+    assert_eq!(response.header("x-request-id"), body.request_id);
+    (response.status, body)
 }
 
 fn names(listing: &KeyListing) -> (Vec<String>, Vec<String>) {
     let text =
-        |octets: &kvorum_console_api::ByteString| octets.text.clone().expect("test keys are text");
+        |bytes: &kvorum_console_api::ByteString| bytes.text.clone().expect("test keys are text");
     (
         listing
             .folders
@@ -144,22 +136,23 @@ fn names(listing: &KeyListing) -> (Vec<String>, Vec<String>) {
 }
 
 #[tokio::test]
-async fn the_overview_is_the_members() {
-    let overview: Overview = get("/admin/v1/overview").await;
-    assert_eq!(overview.identity.member_name, "memory");
+async fn overview_describes_member() {
+    let overview: Overview = get(&console().await, "/admin/v1/overview").await;
+    assert_eq!(overview.identity.member_name, "a");
     assert_eq!(overview.now.store.keys, 6);
 }
 
 #[tokio::test]
-async fn a_prefix_is_listed_as_folders_and_keys() {
-    let listing: KeyListing = get("/admin/v1/keys?delimiter=/").await;
+async fn lists_folders_and_keys() {
+    let console = console().await;
+    let listing: KeyListing = get(&console, "/admin/v1/keys?delimiter=/").await;
     assert_eq!(
         names(&listing),
         (vec!["app/".into(), "zoo/".into()], vec!["motd".into()])
     );
     assert_eq!((listing.folders[0].count, listing.count), (4, 6));
 
-    let inside: KeyListing = get("/admin/v1/keys?delimiter=/&prefix=app/").await;
+    let inside: KeyListing = get(&console, "/admin/v1/keys?delimiter=/&prefix=app/").await;
     assert_eq!(
         names(&inside),
         (
@@ -170,24 +163,33 @@ async fn a_prefix_is_listed_as_folders_and_keys() {
 }
 
 #[tokio::test]
-async fn a_listing_says_whether_its_count_is_all() {
-    let exact: serde_json::Value = get("/admin/v1/keys?delimiter=/").await;
+async fn reports_capped_counts() {
+    let console = console().await;
+    let exact: serde_json::Value = get(&console, "/admin/v1/keys?delimiter=/").await;
     assert_eq!(exact["count"], 6);
     assert_eq!(exact["count_capped"], false);
 
-    let memory = InMemoryStore::with_some_keys().counting_up_to(3);
-    let answer = ask(&console_over(memory), "/admin/v1/keys?delimiter=/", &[]).await;
-    let capped: serde_json::Value = answer.json();
-    assert_eq!(capped["count"], 3);
-    assert_eq!(capped["count_capped"], true);
-    assert_eq!(capped["folders"][0]["count"], 3);
+    console.member.put_many("app/more", 1000).await;
+    let capped: serde_json::Value = get(&console, "/admin/v1/keys?delimiter=/").await;
+    assert_eq!(capped["folders"][0]["count"], 1000);
     assert_eq!(capped["folders"][0]["count_capped"], true);
     assert_eq!(capped["folders"][1]["count_capped"], false);
+
+    for batch in 0..9 {
+        console
+            .member
+            .put_many(&format!("app/batch{batch}-"), 1000)
+            .await;
+    }
+    let capped: serde_json::Value = get(&console, "/admin/v1/keys?prefix=app/").await;
+    assert_eq!(capped["count"], 10_000);
+    assert_eq!(capped["count_capped"], true);
 }
 
 #[tokio::test]
-async fn without_a_delimiter_all_keys_are_listed() {
-    let listing: KeyListing = get("/admin/v1/keys?prefix=app/").await;
+async fn lists_all_keys_without_delimiter() {
+    let console = console().await;
+    let listing: KeyListing = get(&console, "/admin/v1/keys?prefix=app/").await;
     assert_eq!(
         names(&listing).1,
         ["app/a", "app/b", "app/config/x", "app/config/y"]
@@ -196,11 +198,12 @@ async fn without_a_delimiter_all_keys_are_listed() {
 }
 
 #[tokio::test]
-async fn pages_follow_each_other_without_gap_or_repetition() {
+async fn paginates_without_gaps_or_duplicates() {
+    let console = console().await;
     let mut seen = Vec::new();
     let mut query = "/admin/v1/keys?limit=2".to_owned();
     loop {
-        let listing: KeyListing = get(&query).await;
+        let listing: KeyListing = get(&console, &query).await;
         assert!(listing.keys.len() <= 2);
         seen.extend(names(&listing).1);
         let Some(cursor) = listing.next_cursor else {
@@ -227,16 +230,18 @@ async fn pages_follow_each_other_without_gap_or_repetition() {
 }
 
 #[tokio::test]
-async fn a_listing_can_be_read_at_an_old_revision() {
-    let listing: KeyListing = get("/admin/v1/keys?revision=2").await;
+async fn lists_at_old_revision() {
+    let console = console().await;
+    let listing: KeyListing = get(&console, "/admin/v1/keys?revision=2").await;
     assert_eq!(names(&listing).1, ["app/a"]);
     assert_eq!((listing.revision, listing.current_revision), (2, 9));
 }
 
 #[tokio::test]
-async fn a_key_is_shown_with_its_metadata() {
+async fn returns_key_with_metadata() {
+    let console = console().await;
     let key = base64::encode_url(b"app/a");
-    let view: KeyDetail = get(&format!("/admin/v1/key?key64={key}")).await;
+    let view: KeyDetail = get(&console, &format!("/admin/v1/key?key64={key}")).await;
     assert_eq!(view.value.text.as_deref(), Some("second"));
     assert_eq!(
         (
@@ -247,46 +252,46 @@ async fn a_key_is_shown_with_its_metadata() {
         (2, 2, 8)
     );
 
-    let old: KeyDetail = get(&format!("/admin/v1/key?key64={key}&revision=3")).await;
+    let old: KeyDetail = get(&console, &format!("/admin/v1/key?key64={key}&revision=3")).await;
     assert_eq!(old.value.text.as_deref(), Some("first"));
 }
 
 #[tokio::test]
-async fn a_large_value_is_cut_says_so_and_can_be_downloaded() {
-    let memory = InMemoryStore::default();
-    memory.put(b"large", &vec![b'x'; 1 << 20]);
-    let console = console_over(memory);
-    let view = ask(&console, "/admin/v1/key?key=large", &[]).await;
+async fn truncates_large_value_and_offers_download() {
+    let console = empty_console().await;
+    console.member.put("large", &vec![b'x'; 1 << 20]).await;
+    let view = fetch(&console, "/admin/v1/key?key=large", &[]).await;
     let view: KeyDetail = view.json();
     assert!(view.value_cut);
 
-    let file = ask(&console, "/admin/v1/key/value?key=large", &[]).await;
+    let file = fetch(&console, "/admin/v1/key/value?key=large", &[]).await;
     assert_eq!(file.body.len(), 1 << 20);
-    let missing = ask(&console, "/admin/v1/key/value?key=none", &[]).await;
+    let missing = fetch(&console, "/admin/v1/key/value?key=none", &[]).await;
     assert_eq!(missing.status, StatusCode::NOT_FOUND);
 
     assert_eq!(
         (view.row.value_bytes, view.value.bytes().len()),
         (1 << 20, 256 << 10)
     );
+
+    let listing: KeyListing = get(&console, "/admin/v1/keys").await;
+    let row = &listing.keys[0];
+    assert_eq!((row.value_bytes, row.preview.bytes().len()), (1 << 20, 120));
+    assert_eq!(row.mod_revision, 2);
 }
 
 #[tokio::test]
-async fn the_past_of_a_key_includes_its_deletions() {
-    let memory = InMemoryStore::default();
-    memory.put(b"k", b"1");
-    memory.delete(b"k");
-    memory.put(b"k", b"2");
+async fn key_history_includes_deletions() {
+    let console = empty_console().await;
+    console.member.put("k", b"1").await;
+    console.member.delete("k").await;
+    console.member.put("k", b"2").await;
 
     let key = base64::encode_url(b"k");
-    let past: KeyHistory = ask(
-        &console_over(memory),
-        &format!("/admin/v1/key/history?key64={key}"),
-        &[],
-    )
-    .await
-    .json();
-    let kinds: Vec<(i64, bool)> = past
+    let history: KeyHistory = fetch(&console, &format!("/admin/v1/key/history?key64={key}"), &[])
+        .await
+        .json();
+    let kinds: Vec<(i64, bool)> = history
         .versions
         .iter()
         .map(|version| (version.revision, version.change == ChangeKind::Delete))
@@ -295,16 +300,17 @@ async fn the_past_of_a_key_includes_its_deletions() {
 }
 
 #[tokio::test]
-async fn refusals_name_the_parameter_and_what_to_do() {
+async fn errors_name_invalid_parameter() {
+    let console = console().await;
     for (path, status, word) in [
-        ("/admin/v1/keys?limit=0", 400, "limit is \"0\""),
+        ("/admin/v1/keys?limit=0", 400, "invalid limit \"0\""),
         ("/admin/v1/keys?limit=1001", 400, "1 to 1000"),
-        ("/admin/v1/keys?revision=-1", 400, "revision is \"-1\""),
-        ("/admin/v1/keys?revision=x", 400, "revision is \"x\""),
+        ("/admin/v1/keys?revision=-1", 400, "invalid revision \"-1\""),
+        ("/admin/v1/keys?revision=x", 400, "invalid revision \"x\""),
         (
             "/admin/v1/keys?prefix=a&prefix64=YQ",
             422,
-            "exclude each other",
+            "mutually exclusive",
         ),
         (
             "/admin/v1/keys?prefix=a&cursor=Yg",
@@ -320,27 +326,38 @@ async fn refusals_name_the_parameter_and_what_to_do() {
         ("/admin", 404, "no such route"),
         ("/admin/", 404, "no such route"),
     ] {
-        let (got, body) = refused(path).await;
-        assert_eq!(got.as_u16(), status, "{path}");
+        let (actual, body) = get_error(&console, path).await;
+        assert_eq!(actual.as_u16(), status, "{path}");
         assert!(body.message.contains(word), "{path}: {}", body.message);
     }
 }
 
 #[tokio::test]
-async fn a_compacted_revision_is_gone() {
-    let memory = InMemoryStore::with_some_keys();
-    memory.compact(5);
-    let answer = ask(&console_over(memory), "/admin/v1/keys?revision=2", &[]).await;
-    assert_eq!(answer.status, StatusCode::GONE);
-    assert_eq!(answer.json::<ErrorBody>().code, ErrorCode::Compacted);
+async fn compacted_revision_returns_gone() {
+    let console = console().await;
+    let request = CompactionRequest {
+        revision: 5,
+        physical: false,
+    };
+    let compacted = console
+        .member
+        .handle
+        .compact(&AuthInfo::internal(), request)
+        .await;
+    compacted.expect("the revision exists");
+
+    let response = fetch(&console, "/admin/v1/keys?revision=2", &[]).await;
+    assert_eq!(response.status, StatusCode::GONE);
+    assert_eq!(response.json::<ErrorBody>().code, ErrorCode::Compacted);
 }
 
 #[tokio::test]
-async fn without_a_login_only_reading_is_offered() {
-    let answer = send(&console(), "POST", "/admin/v1/key", &[]).await;
-    assert_eq!(answer.status, StatusCode::FORBIDDEN);
+async fn console_without_login_is_read_only() {
+    let console = console().await;
+    let response = send(&console, "POST", "/admin/v1/key", &[]).await;
+    assert_eq!(response.status, StatusCode::FORBIDDEN);
     assert!(
-        answer
+        response
             .json::<ErrorBody>()
             .message
             .contains("--console-login")
@@ -348,20 +365,23 @@ async fn without_a_login_only_reading_is_offered() {
 
     for path in ["/admin/v1/keys", "/admin/v1/key/history", "/", "/keys"] {
         for method in ["POST", "PUT", "DELETE"] {
-            let answer = send(&console(), method, path, &[]).await;
+            let response = send(&console, method, path, &[]).await;
             assert_eq!(
-                answer.status,
+                response.status,
                 StatusCode::METHOD_NOT_ALLOWED,
                 "{method} {path}"
             );
-            assert_eq!(answer.json::<ErrorBody>().code, ErrorCode::MethodNotAllowed);
+            assert_eq!(
+                response.json::<ErrorBody>().code,
+                ErrorCode::MethodNotAllowed
+            );
         }
     }
 }
 
 #[tokio::test]
-async fn a_rebound_name_is_refused() {
-    let console = console();
+async fn rejects_dns_rebinding() {
+    let console = console().await;
     for (host, allowed) in [
         ("localhost", true),
         ("LOCALHOST:2382", true),
@@ -378,33 +398,33 @@ async fn a_rebound_name_is_refused() {
         ("[", false),
     ] {
         for path in ["/", "/admin/v1/overview"] {
-            let answer = ask(&console, path, &[("host", host)]).await;
-            let wanted = if allowed {
+            let response = fetch(&console, path, &[("host", host)]).await;
+            let expected = if allowed {
                 StatusCode::OK
             } else {
                 StatusCode::MISDIRECTED_REQUEST
             };
-            assert_eq!(answer.status, wanted, "{host:?} {path}");
+            assert_eq!(response.status, expected, "{host:?} {path}");
         }
     }
 }
 
 #[tokio::test]
-async fn another_sites_page_gets_nothing() {
-    let console = console();
+async fn rejects_cross_site_requests() {
+    let console = console().await;
     for (site, allowed) in [
         ("cross-site", false),
         ("same-site", false),
         ("same-origin", true),
         ("none", true),
     ] {
-        let answer = ask(&console, "/admin/v1/overview", &[("sec-fetch-site", site)]).await;
-        assert_eq!(answer.status == StatusCode::OK, allowed, "{site}");
+        let response = fetch(&console, "/admin/v1/overview", &[("sec-fetch-site", site)]).await;
+        assert_eq!(response.status == StatusCode::OK, allowed, "{site}");
     }
 
     // A link on another site may open the page itself.
     assert_eq!(
-        ask(&console, "/", &[("sec-fetch-site", "cross-site")])
+        fetch(&console, "/", &[("sec-fetch-site", "cross-site")])
             .await
             .status,
         StatusCode::OK
@@ -412,8 +432,8 @@ async fn another_sites_page_gets_nothing() {
 }
 
 #[tokio::test]
-async fn every_answer_carries_the_security_headers() {
-    let console = console();
+async fn sets_security_headers() {
+    let console = console().await;
     for path in [
         "/",
         "/keys",
@@ -421,51 +441,55 @@ async fn every_answer_carries_the_security_headers() {
         "/admin/v1/nothing",
         "/nothing.js",
     ] {
-        let answer = ask(&console, path, &[]).await;
+        let response = fetch(&console, path, &[]).await;
         assert_eq!(
-            answer.header("content-security-policy"),
+            response.header("content-security-policy"),
             "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self'; img-src 'self' data:; \
              font-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
         );
-        assert_eq!(answer.header("x-content-type-options"), "nosniff", "{path}");
-        assert_eq!(answer.header("referrer-policy"), "no-referrer", "{path}");
         assert_eq!(
-            answer.header("cross-origin-opener-policy"),
+            response.header("x-content-type-options"),
+            "nosniff",
+            "{path}"
+        );
+        assert_eq!(response.header("referrer-policy"), "no-referrer", "{path}");
+        assert_eq!(
+            response.header("cross-origin-opener-policy"),
             "same-origin",
             "{path}"
         );
-        assert_eq!(answer.header("x-request-id").len(), 16, "{path}");
+        assert_eq!(response.header("x-request-id").len(), 16, "{path}");
     }
 }
 
 #[tokio::test]
-async fn the_page_stands_at_every_address_of_the_app() {
-    let console = console();
+async fn serves_page_for_client_side_routes() {
+    let console = console().await;
     for path in ["/", "/keys", "/keys/deep", "/about", "/index.html"] {
-        let answer = ask(&console, path, &[]).await;
-        assert_eq!(answer.status, StatusCode::OK, "{path}");
-        assert_eq!(answer.header("content-type"), "text/html; charset=utf-8");
-        assert_eq!(answer.header("cache-control"), "no-cache");
+        let response = fetch(&console, path, &[]).await;
+        assert_eq!(response.status, StatusCode::OK, "{path}");
+        assert_eq!(response.header("content-type"), "text/html; charset=utf-8");
+        assert_eq!(response.header("cache-control"), "no-cache");
     }
 
     assert_eq!(
-        ask(&console, "/missing.js", &[]).await.status,
+        fetch(&console, "/missing.js", &[]).await.status,
         StatusCode::NOT_FOUND
     );
 }
 
 #[tokio::test]
-async fn an_unchanged_page_is_not_sent_again() {
-    let console = console();
-    let tag = ask(&console, "/", &[]).await.header("etag").to_owned();
-    let again = ask(&console, "/", &[("if-none-match", &tag)]).await;
+async fn revalidates_page_with_etag() {
+    let console = console().await;
+    let tag = fetch(&console, "/", &[]).await.header("etag").to_owned();
+    let again = fetch(&console, "/", &[("if-none-match", &tag)]).await;
     assert_eq!(
         (again.status, again.body.len()),
         (StatusCode::NOT_MODIFIED, 0)
     );
     assert_eq!(again.header("etag"), tag);
 
-    let changed = ask(&console, "/", &[("if-none-match", "\"0000\"")]).await;
+    let changed = fetch(&console, "/", &[("if-none-match", "\"0000\"")]).await;
     assert_eq!(changed.status, StatusCode::OK);
 }
 
@@ -475,7 +499,7 @@ async fn next_event(
     rest: &mut String,
 ) -> Option<(u64, OverviewEvent)> {
     loop {
-        if let Some((block, behind)) = rest.split_once("\n\n") {
+        if let Some((block, tail)) = rest.split_once("\n\n") {
             let field = |name: &str| {
                 block
                     .lines()
@@ -484,7 +508,7 @@ async fn next_event(
             };
             let event = field("data:").map(|text| serde_json::from_str(text).expect("an event"));
             let id = field("id:").map(|id| id.parse().expect("a number"));
-            *rest = behind.to_owned();
+            *rest = tail.to_owned();
             if let Some(pair) = id.zip(event) {
                 return Some(pair);
             }
@@ -497,12 +521,13 @@ async fn next_event(
     }
 }
 
-async fn stream(console: &Router) -> axum::body::BodyDataStream {
+async fn stream(console: &TestConsole) -> axum::body::BodyDataStream {
     let request = Request::get("/admin/v1/events")
         .header("host", "localhost")
         .body(Body::empty());
     let request = request.expect("a valid request");
     let response = console
+        .router
         .clone()
         .oneshot(request)
         .await
@@ -512,9 +537,10 @@ async fn stream(console: &Router) -> axum::body::BodyDataStream {
     response.into_body().into_data_stream()
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_stream_starts_with_the_state_and_goes_on_with_samples() {
-    let console = console();
+#[tokio::test]
+async fn stream_sends_full_state_then_samples() {
+    let console = console().await;
+    tokio::time::pause();
     let mut body = stream(&console).await;
     let mut rest = String::new();
     let (first, state) = next_event(&mut body, &mut rest)
@@ -532,15 +558,18 @@ async fn the_stream_starts_with_the_state_and_goes_on_with_samples() {
     assert_eq!(second, first + 1);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_change_of_the_slow_part_travels_whole() {
-    let memory = InMemoryStore::with_some_keys();
-    let term = memory.term();
-    let console = console_over(memory);
+#[tokio::test]
+async fn status_change_sends_whole_overview() {
+    let console = console().await;
+    tokio::time::pause();
     let mut body = stream(&console).await;
     let mut rest = String::new();
     next_event(&mut body, &mut rest).await.expect("the state");
-    term.store(7, std::sync::atomic::Ordering::Relaxed);
+    console
+        .member
+        .handle
+        .notices()
+        .set(NoticeKind::Restored, Some("just now".into()));
 
     let (_, event) = next_event(&mut body, &mut rest)
         .await
@@ -549,12 +578,13 @@ async fn a_change_of_the_slow_part_travels_whole() {
         panic!("{event:?}")
     };
 
-    assert_eq!(overview.raft.term, 7);
+    assert_eq!(overview.notices[0].reason, "just now");
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_tab_that_fell_behind_starts_over() {
-    let console = console();
+#[tokio::test]
+async fn lagging_subscriber_receives_full_state() {
+    let console = console().await;
+    tokio::time::pause();
     let mut body = stream(&console).await;
     let mut rest = String::new();
     next_event(&mut body, &mut rest).await.expect("the state");
@@ -570,27 +600,27 @@ async fn a_tab_that_fell_behind_starts_over() {
     assert!(samples.len() >= 60);
 }
 
-#[tokio::test(start_paused = true)]
-async fn there_are_only_so_many_streams_and_a_closed_one_makes_room() {
-    let console = console();
+#[tokio::test]
+async fn limits_open_streams() {
+    let console = console().await;
     let mut open = Vec::new();
     for _ in 0..64 {
         open.push(stream(&console).await);
     }
-    let refused = ask(&console, "/admin/v1/events", &[]).await;
-    assert_eq!(refused.status, StatusCode::SERVICE_UNAVAILABLE);
+    let get_error = fetch(&console, "/admin/v1/events", &[]).await;
+    assert_eq!(get_error.status, StatusCode::SERVICE_UNAVAILABLE);
     open.pop();
     open.push(stream(&console).await);
 }
 
-#[tokio::test(start_paused = true)]
-async fn streams_end_when_the_process_stops() {
+#[tokio::test]
+async fn streams_end_on_shutdown() {
     let (stop, stopping) = watch::channel(false);
     let options = AdminOptions {
         stopping: Some(stopping),
         ..AdminOptions::default()
     };
-    let console = console_with(InMemoryStore::with_some_keys(), options);
+    let console = TestConsole::with_options(TestMember::with_sample_keys().await, options);
     let mut body = stream(&console).await;
     let mut rest = String::new();
     next_event(&mut body, &mut rest).await.expect("the state");
@@ -599,19 +629,23 @@ async fn streams_end_when_the_process_stops() {
 }
 
 #[tokio::test]
-async fn a_member_that_does_not_answer_is_named_and_the_others_are_shown() {
-    let console = console();
-    let leaders: Vec<LeaderChange> = ask(&console, "/admin/v1/leaders", &[]).await.json();
-    let silent = LeaderChangeCause::Unresponsive { silent_ms: 1200 };
-    assert_eq!(leaders[0].cause, silent);
+async fn reports_unreachable_member_beside_others() {
+    let cluster = DegradedCluster::start().await;
+    let console = TestConsole::without_login(cluster.a);
+    let leaders: Vec<LeaderChange> = get(&console, "/admin/v1/leaders").await;
+    assert_eq!(
+        leaders[0].cause,
+        LeaderChangeCause::Requested { by: "root".into() }
+    );
 
-    let disks: Vec<MemberReport<DiskReport>> = ask(&console, "/admin/v1/disk", &[]).await.json();
-    let missing = MemberResponse::Missing("it does not answer".into());
+    let disks: Vec<MemberReport<DiskReport>> = fetch(&console, "/admin/v1/disk", &[]).await.json();
+    let missing = MemberResponse::Missing("the member is unreachable".into());
     assert_eq!(disks[1].member_name, "b");
-    assert_eq!(disks[1].answer, missing);
+    assert_eq!(disks[1].response, missing);
+    assert!(disks[0].report().is_some() && disks[2].report().is_some());
 
     for span in ["", "?span_s=0", "?span_s=9999999", "?span_s=x"] {
-        let answer = ask(&console, &format!("/admin/v1/history{span}"), &[]).await;
-        assert_eq!(answer.status, StatusCode::BAD_REQUEST, "{span}");
+        let response = fetch(&console, &format!("/admin/v1/history{span}"), &[]).await;
+        assert_eq!(response.status, StatusCode::BAD_REQUEST, "{span}");
     }
 }

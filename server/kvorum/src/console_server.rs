@@ -58,7 +58,7 @@ impl ConsoleServer {
 
         let admin_socket = AdminSocket {
             handle: handle.clone(),
-            program: program.clone(),
+            process: program.clone(),
             cluster_name: settings.cluster.token.clone(),
             console_url: url.clone(),
         };

@@ -42,7 +42,7 @@ fn console_defaults_to_tls_and_login() {
 
     let no_member = super::run_cli(&dir.path().join("empty"), &["admin", "login-link"]);
     assert!(
-        text(&no_member).contains("no member runs on"),
+        text(&no_member).contains("no member is running on"),
         "{}",
         text(&no_member)
     );

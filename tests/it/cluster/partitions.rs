@@ -87,7 +87,7 @@ fn leader_changes(cluster: &Cluster) -> LeaderChanges {
     let lines = logs.iter().flat_map(|log| log.lines());
     let changes = lines.filter(|line| line.contains("leader changed"));
     let (disk_stalls, others): (Vec<_>, Vec<_>) =
-        changes.partition(|line| line.contains("did not finish a write"));
+        changes.partition(|line| line.contains("because its disk stalled"));
     LeaderChanges {
         disk_stalls: disk_stalls.len(),
         others: others.len(),

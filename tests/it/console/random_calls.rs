@@ -109,7 +109,7 @@ fn generate_call(document: &Value, rng: &mut Rng) -> [String; 3] {
     let (path, method, operation) = *rng.choose(&routes);
 
     // Root-only routes deny other users regardless of the input, so call them less often.
-    if operation["description"] == "Needs the role root." && rng.below(8) > 0 {
+    if operation["description"] == "Requires the root role." && rng.below(8) > 0 {
         return generate_call(document, rng);
     }
 

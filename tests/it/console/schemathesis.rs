@@ -38,8 +38,8 @@ fn api_matches_openapi_document() {
 
     // Root is last, as it may delete the others.
     for (browser, routes) in [
-        (&anonymous, r#"/description == "Needs no login.""#),
-        (&bob, r#"/description != "Needs the role root.""#),
+        (&anonymous, r#"/description == "No login required.""#),
+        (&bob, r#"/description != "Requires the root role.""#),
         (&root, r#"/description != """#),
     ] {
         let url = format!("http://{}", browser.host);

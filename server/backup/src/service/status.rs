@@ -104,7 +104,7 @@ impl BackupStatus {
 
     fn get_or_init<'a>(&self, report: &'a mut Option<BackupReport>) -> &'a mut BackupReport {
         report.get_or_insert_with(|| BackupReport {
-            place: self.location.clone(),
+            target: self.location.clone(),
             ..BackupReport::default()
         })
     }
@@ -136,7 +136,7 @@ impl BackupStatus {
             .map(|snapshot| snapshot.unix_ms);
         self.report.send_modify(|report| {
             let report = self.get_or_init(report);
-            report.proven_unix_ms = verified.and_then(|unix_ms| u64::try_from(unix_ms).ok());
+            report.verified_unix_ms = verified.and_then(|unix_ms| u64::try_from(unix_ms).ok());
             report.archived_revision = catalog.archived_to();
         });
     }
@@ -149,7 +149,7 @@ impl BackupStatus {
         report.waiting_files = spooled as u64;
 
         let verified_ms = report
-            .proven_unix_ms
+            .verified_unix_ms
             .and_then(|unix_ms| i64::try_from(unix_ms).ok());
         let age_ms = now_ms - verified_ms.unwrap_or(since_ms);
         report.is_old = age_ms > millis(interval * 2 + GRACE);
@@ -174,7 +174,7 @@ impl BackupStatus {
         } else if !is_throttled {
             self.last_logged = Some(Instant::now());
             error!(
-                location = report.place,
+                location = report.target,
                 last_verified = verified_ms.map_or_else(|| "never".to_owned(), format_time),
                 problem = report.problem.as_deref().unwrap_or("unknown"),
                 "last verified backup is stale"

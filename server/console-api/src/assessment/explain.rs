@@ -133,7 +133,8 @@ mod tests {
             ),
             (
                 change("b", "", Some(30), LeaderChangeCause::Stopped),
-                "b became the leader: the previous leader transferred leadership before shutting down. No leader for 30 ms.",
+                "b became the leader: the previous leader transferred leadership before shutting down. No \
+                 leader for 30 ms.",
             ),
             (
                 change("b", "a", Some(0), by("root")),

@@ -93,7 +93,8 @@ pub fn member_label(member: &MemberStatus) -> String {
 pub fn describe_alarm(kind: &str) -> &'static str {
     match kind {
         "NOSPACE" => {
-            "The database has reached this member's quota. New data is rejected; reads, deletions and compactions continue."
+            "The database has reached this member's quota. New data is rejected; reads, deletions and \
+             compactions continue."
         }
         "CORRUPT" => {
             "All changes are rejected; reads continue. This alarm was raised by a client: members compare their data \

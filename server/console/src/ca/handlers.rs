@@ -1,26 +1,26 @@
-//! Routes of the cluster CA. Every attempted change is recorded in the audit log.
+//! Cluster CA routes. Every attempted change is recorded in the audit log.
 
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use kvorum_console_api::{
-    CaResponse, CreateJoinTokenRequest, CreateJoinTokenResponse, Empty, RevocationTarget,
-    RevokeJoinTokenRequest, RotateCaRequest, Secret,
+    CaResponse, CreateJoinTokenRequest, CreateJoinTokenResponse, Empty, ErrorCode,
+    RevocationTarget, RevokeJoinTokenRequest, RotateCaRequest, Secret,
 };
-use kvorum_member::ConnectionInfo;
-use kvorum_member::ca::CaChange;
+use kvorum_member::ca::{CaChange, CaRequestError};
+use kvorum_member::{ConnectionInfo, Error};
 use kvorum_pki::Serial;
 use kvorum_proto::kvorumpb::{TokenCreateRequest, revocation::Subject};
 
-use super::status::token_role;
-use crate::audit_record::{AuditRecord, record, to_the_end};
+use super::status::{ca_status, token_role};
+use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
-use crate::login::{Caller, Posted};
+use crate::login::{Caller, JsonBody};
 use crate::state::ConsoleStateExt;
 use crate::web::response::json_response;
 
-/// The console, and the client that asks it for a change.
-type Asked = (
+/// Extractors shared by all routes that change the CA.
+type RequestContext = (
     ConsoleStateExt,
     Extension<ConnectionInfo>,
     Extension<Caller>,
@@ -30,47 +30,47 @@ type Asked = (
 pub(crate) async fn authority(State(console): ConsoleStateExt) -> Response {
     let public = console.public.as_ref();
     json_response(&CaResponse {
-        own: console.authority.report(),
+        own: ca_status(&console.member),
         public: public.map(|public| public.borrow().clone()),
     })
 }
 
 pub(crate) async fn create_token(
-    asked: Asked,
-    Posted(wish): Posted<CreateJoinTokenRequest>,
+    context: RequestContext,
+    JsonBody(request): JsonBody<CreateJoinTokenRequest>,
 ) -> Result<Response, ApiError> {
     let request = TokenCreateRequest {
-        role: token_role(wish.role).into(),
-        name: wish.name,
-        ttl_s: wish.life_s,
+        role: token_role(request.role).into(),
+        name: request.name,
+        ttl_s: request.ttl_s,
         ..TokenCreateRequest::default()
     };
-    change(asked, CaChange::CreateToken(request)).await
+    change(context, CaChange::CreateToken(request)).await
 }
 
 pub(crate) async fn revoke_token(
-    asked: Asked,
-    Posted(RevokeJoinTokenRequest { id }): Posted<RevokeJoinTokenRequest>,
+    context: RequestContext,
+    JsonBody(RevokeJoinTokenRequest { id }): JsonBody<RevokeJoinTokenRequest>,
 ) -> Result<Response, ApiError> {
-    change(asked, CaChange::RevokeToken(id)).await
+    change(context, CaChange::RevokeToken(id)).await
 }
 
 pub(crate) async fn revoke(
-    asked: Asked,
-    Posted(denied): Posted<RevocationTarget>,
+    context: RequestContext,
+    JsonBody(target): JsonBody<RevocationTarget>,
 ) -> Result<Response, ApiError> {
-    change(asked, CaChange::Revoke(subject(denied)?)).await
+    change(context, CaChange::Revoke(subject(target)?)).await
 }
 
 pub(crate) async fn allow(
-    asked: Asked,
-    Posted(denied): Posted<RevocationTarget>,
+    context: RequestContext,
+    JsonBody(target): JsonBody<RevocationTarget>,
 ) -> Result<Response, ApiError> {
-    change(asked, CaChange::Unrevoke(subject(denied)?)).await
+    change(context, CaChange::Unrevoke(subject(target)?)).await
 }
 
-fn subject(denied: RevocationTarget) -> Result<Subject, ApiError> {
-    match denied {
+fn subject(target: RevocationTarget) -> Result<Subject, ApiError> {
+    match target {
         RevocationTarget::User(user) => Ok(Subject::User(user)),
         RevocationTarget::Serial(serial) => match serial.parse::<Serial>() {
             Ok(serial) => Ok(Subject::Serial(serial.as_bytes().to_vec().into())),
@@ -80,20 +80,19 @@ fn subject(denied: RevocationTarget) -> Result<Subject, ApiError> {
 }
 
 pub(crate) async fn rotate(
-    asked: Asked,
-    Posted(wish): Posted<RotateCaRequest>,
+    context: RequestContext,
+    JsonBody(request): JsonBody<RotateCaRequest>,
 ) -> Result<Response, ApiError> {
-    let own = asked.0.authority.report();
-    let own = own.ok_or_else(|| {
-        ApiError::unprocessable("this cluster has no certificate authority of its own")
-    })?;
-    if wish.confirm != own.domain {
+    let status = ca_status(&context.0.member);
+    let status = status
+        .ok_or_else(|| ApiError::unprocessable("this cluster does not use the built-in CA"))?;
+    if request.confirm != status.domain {
         return Err(ApiError::unprocessable(
-            "confirm must be the trust domain of this cluster, so that no other cluster's root is replaced by mistake",
+            "confirm must be this cluster's trust domain; this prevents rotating the wrong cluster's root CA",
         ));
     }
 
-    let wanted = if wish.force {
+    let rotation = if request.force {
         CaChange::ForceRotation {
             without_members: true,
             end_grace: true,
@@ -101,13 +100,13 @@ pub(crate) async fn rotate(
     } else {
         CaChange::Rotate { grace_s: 0 }
     };
-    change(asked, wanted).await
+    change(context, rotation).await
 }
 
-/// Changes the cluster CA for the signed-in user, and records the result. Responds with the join token, if one was
+/// Applies a CA change as the signed-in user and audits the result. The response contains the join token, if one was
 /// created.
 async fn change(
-    (State(console), Extension(peer), Extension(caller)): Asked,
+    (State(console), Extension(peer), Extension(caller)): RequestContext,
     change: CaChange,
 ) -> Result<Response, ApiError> {
     // The access rules permit only signed-in clients; the name is for the audit log.
@@ -116,8 +115,12 @@ async fn change(
         .ok_or_else(|| ApiError::invalid("this console has no login"))?;
     let (what, detail) = change.describe();
     let by = format!("{user} (console)");
-    to_the_end(async move {
-        let changed = console.authority.change(by, change).await;
+    run_to_completion(async move {
+        let changed = console
+            .member
+            .change_ca(&by, change)
+            .await
+            .map_err(api_error);
         let attempt = AuditRecord { what, detail };
         record(&console.gate, &caller, &peer, attempt, &changed).await?;
         Ok(match changed? {
@@ -130,4 +133,14 @@ async fn change(
         })
     })
     .await
+}
+
+/// Converts a CA error, distinguishing invalid requests from temporary failures.
+fn api_error(error: CaRequestError) -> ApiError {
+    let code = match error {
+        CaRequestError::Rejected(Error::Ca(_) | Error::MemberNotFound) => ErrorCode::Unprocessable,
+        CaRequestError::Rejected(_) | CaRequestError::Own(_) => ErrorCode::Unavailable,
+        _ => ErrorCode::Unprocessable,
+    };
+    ApiError::new(code, error.to_string())
 }

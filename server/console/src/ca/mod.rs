@@ -1,9 +1,8 @@
-//! Cluster CA as shown and changed by the console.
+//! Cluster CA: status, join tokens, revocation and root CA rotation.
+//!
+//! Start reading at [`handlers`].
 
 mod handlers;
-mod service;
 mod status;
 
 pub(crate) use handlers::{allow, authority, create_token, revoke, revoke_token, rotate};
-
-pub(crate) use service::CaService;

@@ -11,9 +11,9 @@ use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{self, JoinToken, RootCaRecord, TokenRole, revocation::Subject};
 use rustls::pki_types::CertificateDer;
 
-use crate::store::member::unix_s;
+use crate::time::unix_s;
 
-/// Roles of join tokens, here and in the log.
+/// Join token roles in the API and their equivalents in the Raft log.
 const ROLES: [(JoinTokenRole, TokenRole); 5] = [
     (JoinTokenRole::Voter, TokenRole::Voter),
     (JoinTokenRole::Learner, TokenRole::Learner),
@@ -22,42 +22,51 @@ const ROLES: [(JoinTokenRole, TokenRole); 5] = [
     (JoinTokenRole::Admin, TokenRole::Admin),
 ];
 
-pub(super) fn token_role(shown: JoinTokenRole) -> TokenRole {
-    let role = ROLES.iter().find(|role| role.0 == shown);
+pub(super) fn token_role(api_role: JoinTokenRole) -> TokenRole {
+    let role = ROLES.iter().find(|role| role.0 == api_role);
     role.map(|role| role.1).unwrap_or_default()
 }
 
-/// Returns the complete status, as known to this member.
-pub(super) fn ca_status(handle: &MemberHandle, trust: &CaState) -> ClusterCaStatus {
+/// Returns the CA status as known to this member, or `None` if the cluster has no CA.
+pub(super) fn ca_status(handle: &MemberHandle) -> Option<ClusterCaStatus> {
+    let ca_state = handle.ca_state();
+    ca_state
+        .is_initialized()
+        .then(|| describe(handle, &ca_state))
+}
+
+fn describe(handle: &MemberHandle, ca_state: &CaState) -> ClusterCaStatus {
     let members = handle.members();
-    let mut tokens: Vec<&JoinToken> = trust.tokens.values().collect();
+    let mut tokens: Vec<&JoinToken> = ca_state.tokens.values().collect();
     tokens.sort_by_key(|token| std::cmp::Reverse(token.created_unix_s));
-    let mut denied: Vec<&kvorumpb::Revocation> = trust
+    let mut denied: Vec<&kvorumpb::Revocation> = ca_state
         .revoked_serials()
-        .chain(trust.revoked_users.values())
+        .chain(ca_state.revoked_users.values())
         .collect();
-    denied.sort_by_key(|denial| std::cmp::Reverse(denial.since_unix_s));
+    denied.sort_by_key(|revocation| std::cmp::Reverse(revocation.since_unix_s));
 
     ClusterCaStatus {
-        domain: format!("{:x}", trust.trust_domain()),
-        roots: roots(trust),
-        issuer_not_after_unix_s: trust.issuer().map_or(0, |issuer| issuer.not_after_unix_s),
-        certificates: certificates(trust, &members),
+        domain: format!("{:x}", ca_state.trust_domain()),
+        roots: roots(ca_state),
+        issuer_not_after_unix_s: ca_state
+            .issuer()
+            .map_or(0, |issuer| issuer.not_after_unix_s),
+        certificates: certificates(ca_state, &members),
         tokens: tokens.into_iter().map(token).collect(),
-        denied: denied.into_iter().filter_map(denial).collect(),
-        rotation: rotation(handle, trust, &members),
+        denied: denied.into_iter().filter_map(revocation).collect(),
+        rotation: rotation(handle, ca_state, &members),
     }
 }
 
-/// Returns the name of a member, or its id if it has none.
-fn name_of(members: &[Member], id: u64) -> String {
+/// Returns the name of a member, or its ID if it has none.
+fn member_name(members: &[Member], id: u64) -> String {
     let mut members = members.iter();
-    let named = members.find(|member| member.id == id && !member.name.is_empty());
-    named.map_or_else(|| hex(id), |member| member.name.clone())
+    let member = members.find(|member| member.id == id && !member.name.is_empty());
+    member.map_or_else(|| hex(id), |member| member.name.clone())
 }
 
-fn roots(trust: &CaState) -> Vec<RootCertificate> {
-    let signing = trust.issuer().map(|issuer| issuer.root);
+fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
+    let signing = ca_state.issuer().map(|issuer| issuer.root);
     let row = |root: &RootCaRecord| {
         let der = CertificateDer::from(root.der.to_vec());
         RootCertificate {
@@ -68,46 +77,46 @@ fn roots(trust: &CaState) -> Vec<RootCertificate> {
             signs: signing == Some(root.id),
         }
     };
-    trust.roots.values().map(row).collect()
+    ca_state.roots.values().map(row).collect()
 }
 
-fn certificates(trust: &CaState, members: &[Member]) -> Vec<CertificateSummary> {
-    let newest = trust.rotation().map(|rotation| rotation.new_root);
+fn certificates(ca_state: &CaState, members: &[Member]) -> Vec<CertificateSummary> {
+    let new_root = ca_state.rotation().map(|rotation| rotation.new_root);
     let summary = |serial: &[u8], root: u64, not_after_unix_s| CertificateSummary {
         serial: Serial::from_bytes(serial).to_string(),
-        denied: trust.is_serial_revoked(serial),
+        denied: ca_state.is_serial_revoked(serial),
         not_after_unix_s,
-        of_newest_root: newest.is_none_or(|newest| newest == root),
+        of_newest_root: new_root.is_none_or(|new_root| new_root == root),
         ..CertificateSummary::default()
     };
 
-    let of_members = trust
+    let member_certificates = ca_state
         .member_statuses
         .values()
         .map(|status| CertificateSummary {
             kind: CertificateKind::Member,
-            subject: name_of(members, status.member_id),
+            subject: member_name(members, status.member_id),
             member_id: Some(hex(status.member_id)),
             ..summary(&status.serial, status.root, status.not_after_unix_s)
         });
 
-    let mut listed: Vec<_> = trust.certificates.values().collect();
+    let mut listed: Vec<_> = ca_state.certificates.values().collect();
     listed.sort_by_key(|certificate| (&certificate.subject, certificate.not_after_unix_s));
-    let of_users = listed.into_iter().map(|entry| {
+    let user_certificates = listed.into_iter().map(|entry| {
         let summary = summary(&entry.serial, entry.root, entry.not_after_unix_s);
         CertificateSummary {
-            // Member certificates are reported by the members themselves, and never listed.
+            // Member certificates never appear in this list; members report their own.
             kind: match entry.kind() {
                 kvorumpb::CertificateKind::Admin => CertificateKind::Admin,
                 _ => CertificateKind::Client,
             },
             subject: entry.subject.clone(),
             issued_by: entry.issued_by.clone(),
-            denied: summary.denied || trust.is_user_revoked(&entry.subject),
+            denied: summary.denied || ca_state.is_user_revoked(&entry.subject),
             ..summary
         }
     });
-    of_members.chain(of_users).collect()
+    member_certificates.chain(user_certificates).collect()
 }
 
 fn token(token: &JoinToken) -> JoinTokenSummary {
@@ -130,20 +139,24 @@ fn token(token: &JoinToken) -> JoinTokenSummary {
     }
 }
 
-fn denial(denial: &kvorumpb::Revocation) -> Option<Revocation> {
-    let whom = match denial.subject.as_ref()? {
+fn revocation(revocation: &kvorumpb::Revocation) -> Option<Revocation> {
+    let target = match revocation.subject.as_ref()? {
         Subject::Serial(serial) => RevocationTarget::Serial(Serial::from_bytes(serial).to_string()),
         Subject::User(user) => RevocationTarget::User(user.clone()),
     };
     Some(Revocation {
-        target: whom,
-        since_unix_s: denial.since_unix_s,
-        denied_by: denial.denied_by.clone(),
+        target,
+        since_unix_s: revocation.since_unix_s,
+        denied_by: revocation.denied_by.clone(),
     })
 }
 
-fn rotation(handle: &MemberHandle, trust: &CaState, members: &[Member]) -> Option<RotationStatus> {
-    let begun = trust.rotation()?;
+fn rotation(
+    handle: &MemberHandle,
+    ca_state: &CaState,
+    members: &[Member],
+) -> Option<RotationStatus> {
+    let rotation = ca_state.rotation()?;
     let progress = handle.ca_rotation_progress();
     let stage = match progress.stage() {
         // The rotation has ended since the check above.
@@ -155,15 +168,15 @@ fn rotation(handle: &MemberHandle, trust: &CaState, members: &[Member]) -> Optio
         ca::RotationStage::RemoveOldRoot => RotationStage::RemoveOldRoot,
     };
 
-    let named = |ids: &[u64]| ids.iter().map(|id| name_of(members, *id)).collect();
+    let names = |ids: &[u64]| ids.iter().map(|id| member_name(members, *id)).collect();
     let unreached = handle.unreachable_members().into_iter().map(|id| id.0);
-    let unreached = unreached.filter(|id| !begun.without_members.contains(id));
+    let unreached = unreached.filter(|id| !rotation.without_members.contains(id));
     Some(RotationStatus {
         stage,
-        begun_by: begun.begun_by.clone(),
-        begun_unix_s: begun.begun_unix_s,
-        waits_for: named(&progress.waiting_members),
-        unreached: named(&unreached.collect::<Vec<_>>()),
+        started_by: rotation.begun_by.clone(),
+        started_unix_s: rotation.begun_unix_s,
+        waits_for: names(&progress.waiting_members),
+        unreached: names(&unreached.collect::<Vec<_>>()),
         old_users: progress.old_users,
         grace_until_unix_s: progress.grace_until_unix_s,
     })

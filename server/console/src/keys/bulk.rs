@@ -1,8 +1,8 @@
-//! Changes of many keys: deletion of a prefix, and its restoration.
+//! Bulk operations: deleting a prefix and restoring it. Imports also use `BulkPermit` and `Batch`.
 //!
-//! A member makes one such change at a time, in small transactions between which all others are served. It goes on
-//! when the client leaves, until it is finished or stopped, or the session of its author ends. Beginning and end are
-//! recorded in the audit log.
+//! A member runs one bulk operation at a time, in small transactions so that other clients are served in between. The
+//! operation continues if the client disconnects, until it finishes, is stopped, or the user's session ends. Its start
+//! and end are recorded in the audit log.
 
 use std::sync::Arc;
 
@@ -14,34 +14,35 @@ use kvorum_console_api::{
     StopBulkChangeRequest, format,
 };
 use kvorum_core::auth::AuthInfo;
+use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::kvorumpb::AuditEvent;
 
-use crate::audit_record::{AuditRecord, record, record_event, to_the_end};
+use crate::audit_record::{AuditRecord, record, record_event, run_to_completion};
 use crate::error::ApiError;
-use crate::keys::bulk_state::Newest;
-use crate::keys::changes::bytes;
+use crate::keys::bulk_state::LatestChange;
+use crate::keys::changes::decode_bytes;
 use crate::keys::deletions::prefix_change;
-use crate::keys::export::{key_of, whole_value};
-use crate::keys::json_views::readable;
-use crate::login::{Caller, Posted};
+use crate::keys::json_views::quote;
+use crate::login::{Caller, JsonBody};
 use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::access::{KeyChange, KeyValue, ListRequest, StoreAccess, StoreError};
-use crate::store::member::unix_ms;
+use crate::store::error::StoreError;
+use crate::store::keys::{KeyChange, KeyStore, ListedKey, listed_keys};
+use crate::time::unix_ms;
 use crate::web::response::json_response;
 
-/// Keys of one transaction.
+/// Maximum number of keys per transaction.
 const BATCH_KEYS: usize = 100;
-/// Size of the values from which on a transaction is complete, bytes.
+/// Total value size at which a transaction is submitted, in bytes.
 const BATCH_BYTES: usize = 256 * 1024;
-/// Keys that are listed at once.
+/// Number of keys per listing page.
 const PAGE_KEYS: usize = 1000;
-/// Keys that are named in the state of a change.
-const NAMED_KEYS: usize = 100;
-/// Keys of an import that are named in the audit log, whose texts are short.
+/// Maximum number of keys listed in an operation's status.
+const REPORTED_KEYS: usize = 100;
+/// Maximum number of imported keys listed in the audit event, which must stay short.
 const RECORDED_KEYS: usize = 5;
 
-/// Permission to make a change of many keys. Ends the change when it is dropped.
+/// Exclusive permit for a bulk operation. Dropping it marks a running operation as stopped.
 pub(crate) struct BulkPermit {
     console: Arc<ConsoleState>,
     caller: Caller,
@@ -51,27 +52,29 @@ pub(crate) struct BulkPermit {
 }
 
 impl BulkPermit {
-    /// Begins a change whose progress ends at `total`.
+    /// Starts an operation with `total` units of work.
     ///
     /// # Errors
-    /// Returns an error while another one is running.
-    pub(crate) fn begin(
+    /// Returns a conflict if another operation is in progress.
+    pub(crate) fn acquire(
         console: &Arc<ConsoleState>,
-        (caller, peer): (Caller, ConnectionInfo),
+        caller: Caller,
+        peer: ConnectionInfo,
         kind: BulkChangeKind,
-        (prefix, revision): (&[u8], i64),
+        prefix: &[u8],
+        revision: i64,
         total: u64,
     ) -> Result<Self, ApiError> {
-        let mut newest = console.bulk.newest();
-        let before = newest.change.as_ref();
-        if before.is_some_and(|before| before.state == BulkChangeState::Running) {
+        let mut latest = console.bulk.latest();
+        let previous = latest.change.as_ref();
+        if previous.is_some_and(|previous| previous.state == BulkChangeState::Running) {
             return Err(ApiError::new(
                 ErrorCode::Conflict,
-                "another change of many keys is running; wait for its end, or stop it",
+                "another bulk operation is in progress; wait for it to finish, or stop it",
             ));
         }
 
-        let number = before.map_or(1, |before| before.number + 1);
+        let number = previous.map_or(1, |previous| previous.number + 1);
         let change = BulkChange {
             number,
             started_unix_ms: unix_ms(),
@@ -89,12 +92,12 @@ impl BulkPermit {
             skipped: 0,
             keys: Vec::new(),
         };
-        *newest = Newest {
+        *latest = LatestChange {
             change: Some(change),
             author: caller.user().map(str::to_owned),
-            ..Newest::default()
+            ..LatestChange::default()
         };
-        drop(newest);
+        drop(latest);
 
         Ok(Self {
             console: Arc::clone(console),
@@ -105,70 +108,72 @@ impl BulkPermit {
         })
     }
 
-    /// Returns the user who makes the change.
+    /// Returns the identity of the user who started the operation.
     pub(crate) fn author(&self) -> AuthInfo {
         self.caller.auth_info()
     }
 
-    /// Updates the state of the change.
+    /// Updates the operation's status.
     pub(crate) fn update(&self, update: impl FnOnce(&mut BulkChange)) {
-        let mut newest = self.console.bulk.newest();
-        // After the end of this change, the newest one may be another.
-        let change = newest.change.as_mut();
+        let mut latest = self.console.bulk.latest();
+        // Once this operation has finished, the slot may hold a later one.
+        let change = latest.change.as_mut();
         if let Some(change) = change.filter(|change| change.number == self.number) {
             update(change);
         }
     }
 
-    /// Adds a key to those that are named, if there is room.
-    pub(crate) fn name(&self, key: &[u8]) {
+    /// Lists a key in the operation's status, up to `REPORTED_KEYS`.
+    pub(crate) fn report_key(&self, key: &[u8]) {
         self.update(|change| {
-            if change.keys.len() < NAMED_KEYS {
+            if change.keys.len() < REPORTED_KEYS {
                 change.keys.push(ByteString::new(key));
             }
         });
     }
 
-    /// Counts a key that stays as it is, and names it.
+    /// Counts and reports a skipped key.
     pub(crate) fn skip(&self, key: &[u8]) {
         self.update(|change| change.skipped += 1);
-        self.name(key);
+        self.report_key(key);
     }
 
-    /// Counts a change that was made.
-    fn count(&self, made: &KeyChange) {
-        self.update(|change| match (&made.value, made.seen_revision) {
+    /// Counts an applied change.
+    fn count(&self, applied: &KeyChange) {
+        self.update(|change| match (&applied.value, applied.seen_revision) {
             (None, _) => change.deleted += 1,
             (Some(_), 0) => change.created += 1,
             (Some(_), _) => change.replaced += 1,
         });
-        let mut newest = self.console.bulk.newest();
-        if newest.changed.len() < RECORDED_KEYS {
-            newest.changed.push(readable(&made.key));
+        let mut latest = self.console.bulk.latest();
+        if latest.changed.len() < RECORDED_KEYS {
+            latest.changed.push(quote(&applied.key));
         }
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
-        self.console.bulk.newest().is_stopping
+        self.console.bulk.latest().is_stopping
     }
 
-    /// Returns `false` if the change is to stop.
+    /// Returns `false` if a stop was requested.
     ///
     /// # Errors
-    /// Returns an error if the session of the author has ended.
-    pub(crate) fn may_go_on(&self) -> Result<bool, StoreError> {
-        match self.console.gate.may_go_on(&self.caller, &self.peer) {
-            _ if self.is_stopping() => Ok(false),
-            true => Ok(true),
-            false => Err(StoreError::Unavailable("the session has ended".to_owned())),
+    /// Returns an error if the user's session has ended.
+    pub(crate) fn should_continue(&self) -> Result<bool, StoreError> {
+        if self.is_stopping() {
+            return Ok(false);
         }
+        if !self.console.gate.should_continue(&self.caller, &self.peer) {
+            return Err(StoreError::session_ended());
+        }
+        Ok(true)
     }
 
-    /// Returns the change as it ends with this result.
-    fn ended(&self, result: &Result<(), StoreError>) -> Option<BulkChange> {
-        let newest = self.console.bulk.newest();
+    /// Returns the operation's final status for `result`.
+    fn final_status(&self, result: &Result<(), StoreError>) -> Option<BulkChange> {
+        let latest = self.console.bulk.latest();
         let state = match result {
-            Ok(()) if newest.is_stopping => BulkChangeState::Stopped,
+            Ok(()) if latest.is_stopping => BulkChangeState::Stopped,
             Ok(()) => BulkChangeState::Done,
             Err(_) => BulkChangeState::Failed,
         };
@@ -177,27 +182,24 @@ impl BulkPermit {
         Some(BulkChange {
             state,
             error: error.unwrap_or_default(),
-            ..newest.change.clone()?
+            ..latest.change.clone()?
         })
     }
 
-    /// Ends the change, and returns it.
+    /// Publishes and returns the final status.
     pub(crate) fn finish(&self, result: &Result<(), StoreError>) -> Option<BulkChange> {
-        let ended = self.ended(result)?;
-        self.update(|change| change.clone_from(&ended));
-        Some(ended)
+        let status = self.final_status(result)?;
+        self.update(|change| change.clone_from(&status));
+        Some(status)
     }
 
-    /// Ends the change, records its result, and returns it.
-    ///
-    /// # Errors
-    /// Returns the error of `record`.
-    pub(crate) async fn end(
+    /// Like [`Self::finish`], but also records the result in the audit log.
+    pub(crate) async fn finish_and_record(
         &self,
         result: &Result<(), StoreError>,
     ) -> Result<Option<BulkChange>, ApiError> {
-        let changed = self.console.bulk.newest().changed.join(", ");
-        let Some(change) = self.ended(result) else {
+        let changed = self.console.bulk.latest().changed.join(", ");
+        let Some(change) = self.final_status(result) else {
             return Ok(None);
         };
 
@@ -217,30 +219,28 @@ impl BulkPermit {
             _ => "ended",
         };
 
-        // A file has no prefix that would tell which keys it has changed.
+        // An import has no prefix that identifies the affected keys.
         let keys = match change.kind {
             BulkChangeKind::Import => format!("first keys: {changed}"),
-            _ => readable(&change.prefix.bytes()),
+            _ => quote(&change.prefix.bytes()),
         };
         let detail = format!("{end}: {}; {keys}", counts.join(", "));
 
-        // Who sees the end finds it in the audit log, and with it what can be undone.
+        // Audit before publishing: a client that sees the final status must also find the event, from which undo is
+        // offered.
         let recorded = self.record_change(&change, detail, result).await;
-        self.update(|it| it.clone_from(&change));
+        self.update(|status| status.clone_from(&change));
         recorded.map(|()| Some(change))
     }
 
-    /// Records an event of the change in the audit log.
-    ///
-    /// # Errors
-    /// Returns an error without a session, which the access rules rule out.
+    /// Records an audit event for this operation.
     pub(crate) async fn record(
         &self,
         detail: String,
         result: &Result<(), StoreError>,
     ) -> Result<(), ApiError> {
-        let newest = self.console.bulk.newest().change.clone();
-        match newest {
+        let latest = self.console.bulk.latest().change.clone();
+        match latest {
             Some(change) => self.record_change(&change, detail, result).await,
             None => Ok(()),
         }
@@ -253,7 +253,7 @@ impl BulkPermit {
         result: &Result<(), StoreError>,
     ) -> Result<(), ApiError> {
         let event = AuditEvent {
-            what: name(self.kind).to_owned(),
+            what: audit_action(self.kind).to_owned(),
             detail,
             prefix_change: prefix_change(change, result),
             ..AuditEvent::default()
@@ -272,108 +272,116 @@ impl Drop for BulkPermit {
     }
 }
 
-/// Returns the newest change of many keys, or null.
+/// Returns the latest bulk operation, or null.
 pub(crate) async fn status(
     State(console): ConsoleStateExt,
     Extension(caller): Extension<Caller>,
 ) -> Response {
-    json_response(&console.bulk.seen_by(&caller))
+    json_response(&console.bulk.visible_to(&caller))
 }
 
-/// Stops a change if it is still running, and returns the newest one.
+/// Stops an operation if it is still running, and returns the latest one.
 pub(crate) async fn stop(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(wish): Posted<StopBulkChangeRequest>,
+    JsonBody(request): JsonBody<StopBulkChangeRequest>,
 ) -> Result<Response, ApiError> {
-    let newest = to_the_end(async move {
-        let is_seen = console.bulk.seen_by(&caller).is_some();
-        let stopped = is_seen.then(|| console.bulk.stop(wish.number));
+    let latest = run_to_completion(async move {
+        let is_visible = console.bulk.visible_to(&caller).is_some();
+        let stopped = is_visible.then(|| console.bulk.stop(request.number));
         if let Some(change) = stopped.flatten() {
             let event = AuditRecord {
-                what: name(change.kind),
-                detail: format!("stop requested; {}", readable(&change.prefix.bytes())),
+                what: audit_action(change.kind),
+                detail: format!("stop requested; {}", quote(&change.prefix.bytes())),
             };
             let result = Ok::<(), StoreError>(());
             record(&console.gate, &caller, &peer, event, &result).await?;
         }
 
-        Ok(console.bulk.seen_by(&caller))
+        Ok(console.bulk.visible_to(&caller))
     });
-    Ok(json_response(&newest.await?))
+    Ok(json_response(&latest.await?))
 }
 
 pub(crate) async fn delete(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(wish): Posted<BulkChangeRequest>,
+    JsonBody(request): JsonBody<BulkChangeRequest>,
 ) -> Result<Response, ApiError> {
-    begin(console, (caller, peer), BulkChangeKind::Delete, wish).await
+    start(console, caller, peer, BulkChangeKind::Delete, request).await
 }
 
 pub(crate) async fn restore(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(wish): Posted<BulkChangeRequest>,
+    JsonBody(request): JsonBody<BulkChangeRequest>,
 ) -> Result<Response, ApiError> {
-    begin(console, (caller, peer), BulkChangeKind::Restore, wish).await
+    start(console, caller, peer, BulkChangeKind::Restore, request).await
 }
 
-/// Begins a change, and returns its first state.
-async fn begin(
+/// Starts an operation in the background and returns its initial status.
+async fn start(
     console: Arc<ConsoleState>,
-    author: (Caller, ConnectionInfo),
+    caller: Caller,
+    peer: ConnectionInfo,
     kind: BulkChangeKind,
-    wish: BulkChangeRequest,
+    request: BulkChangeRequest,
 ) -> Result<Response, ApiError> {
-    let prefix = bytes("prefix", &wish.prefix)?;
-    let revision = wish.revision;
+    let prefix = decode_bytes("prefix", &request.prefix)?;
+    let revision = request.revision;
     if revision < 1 {
         return Err(ApiError::invalid(format!(
-            "revision is {revision}; it must be one that was read"
+            "invalid revision {revision}: expected a revision returned by a read"
         )));
     }
 
-    let all = ListRequest {
-        prefix: prefix.clone(),
-        revision: if kind == BulkChangeKind::Restore {
-            revision
-        } else {
-            0
-        },
-        ..ListRequest::default()
+    let read_revision = if kind == BulkChangeKind::Restore {
+        revision
+    } else {
+        0
     };
-    let outline = console.source.outline(author.0.auth_info(), all).await?;
+    let outline = console
+        .store
+        .outline(caller.auth_info(), &prefix, b"", read_revision)
+        .await?;
     if revision > outline.current {
         return Err(StoreError::FutureRevision.into());
     }
 
-    // A deletion is undone from its start: what others have deleted between reading and deletion stays deleted.
-    let about = (&prefix[..], outline.revision);
-    let permit = BulkPermit::begin(&console, author, kind, about, outline.entries)?;
+    // A deletion is undone from the revision at its start, so keys that others deleted after the user's read stay
+    // deleted.
+    let permit = BulkPermit::acquire(
+        &console,
+        caller,
+        peer,
+        kind,
+        &prefix,
+        outline.revision,
+        outline.entries,
+    )?;
     let detail = format!(
-        "{} at revision {}: begun",
-        readable(&prefix),
+        "{} at revision {}: started",
+        quote(&prefix),
         outline.revision
     );
     permit.record(detail, &Ok(())).await?;
 
-    let state = json_response(&console.bulk.newest().change);
+    let state = json_response(&console.bulk.latest().change);
     tokio::spawn(async move {
-        let store = &*console.source;
+        let store = &console.store;
         let result = match kind {
             BulkChangeKind::Restore => restore_keys(store, &permit, &prefix, revision).await,
             _ => delete_keys(store, &permit, &prefix, revision).await,
         };
-        permit.end(&result).await
+        permit.finish_and_record(&result).await
     });
     Ok(state)
 }
 
-const fn name(kind: BulkChangeKind) -> &'static str {
+const fn audit_action(kind: BulkChangeKind) -> &'static str {
     match kind {
         BulkChangeKind::Delete => "prefix deleted",
         BulkChangeKind::Restore => "prefix restored",
@@ -382,9 +390,9 @@ const fn name(kind: BulkChangeKind) -> &'static str {
     }
 }
 
-/// Deletes the keys with a prefix that have not changed after `seen`.
+/// Deletes the keys under `prefix` that were not modified after revision `seen`.
 async fn delete_keys(
-    store: &dyn StoreAccess,
+    store: &KeyStore,
     permit: &BulkPermit,
     prefix: &[u8],
     seen: i64,
@@ -392,14 +400,14 @@ async fn delete_keys(
     let mut pages = KeyPages::new(prefix, 0);
     let mut batch = Batch::default();
     while let Some(keys) = pages.next(store, permit).await? {
-        for kv in keys {
+        for ListedKey { pair: kv, .. } in keys {
             if kv.mod_revision > seen {
                 permit.skip(&kv.key);
                 continue;
             }
 
             let change = KeyChange {
-                key: kv.key,
+                key: kv.key.into(),
                 value: None,
                 seen_revision: kv.mod_revision,
             };
@@ -410,20 +418,21 @@ async fn delete_keys(
     batch.apply(store, permit).await
 }
 
-/// Creates the keys with a prefix as they were at a revision, unless they exist or had a lease.
+/// Recreates the keys under `prefix` as of `revision`, except those that exist or had a lease.
 async fn restore_keys(
-    store: &dyn StoreAccess,
+    store: &KeyStore,
     permit: &BulkPermit,
     prefix: &[u8],
     revision: i64,
 ) -> Result<(), StoreError> {
-    let by = permit.author();
+    let auth_info = permit.author();
     let mut pages = KeyPages::new(prefix, revision);
     let mut batch = Batch::default();
     while let Some(keys) = pages.next(store, permit).await? {
-        for kv in keys {
+        for listed in keys {
+            let kv = &listed.pair;
             if store
-                .get(by.clone(), kv.key.clone(), 0)
+                .get(auth_info.clone(), kv.key.to_vec(), 0)
                 .await?
                 .found
                 .is_some()
@@ -432,15 +441,20 @@ async fn restore_keys(
                 continue;
             }
 
-            // Without its lease, the key of a lock or an election would never go away.
+            // Without its lease, a lock or election key would never expire.
             if kv.lease != 0 {
                 permit.skip(&kv.key);
                 continue;
             }
 
             let change = KeyChange {
-                key: kv.key.clone(),
-                value: Some(whole_value(store, by.clone(), kv, revision).await?),
+                key: kv.key.to_vec(),
+                value: Some(
+                    store
+                        .full_value(auth_info.clone(), listed, revision)
+                        .await?
+                        .into(),
+                ),
                 seen_revision: 0,
             };
             batch.add(store, permit, change).await?;
@@ -450,21 +464,21 @@ async fn restore_keys(
     batch.apply(store, permit).await
 }
 
-/// Pages of the keys under a prefix.
+/// Paginated listing of the keys under a prefix.
 struct KeyPages {
     /// Request for the next page; `None` after the last one.
-    request: Option<ListRequest>,
-    /// Number of keys of the last page.
+    request: Option<PrefixListingRequest>,
+    /// Number of keys in the previous page.
     listed: u64,
 }
 
 impl KeyPages {
     fn new(prefix: &[u8], revision: i64) -> Self {
-        let request = ListRequest {
+        let request = PrefixListingRequest {
             prefix: prefix.to_vec(),
             limit: PAGE_KEYS,
             revision,
-            ..ListRequest::default()
+            ..PrefixListingRequest::default()
         };
         Self {
             request: Some(request),
@@ -472,13 +486,13 @@ impl KeyPages {
         }
     }
 
-    /// Returns the next keys; `None` at the end or if the change is to stop. Those of the last page count as done.
+    /// Counts the previous page as done and returns the next; `None` at the end or if a stop was requested.
     async fn next(
         &mut self,
-        store: &dyn StoreAccess,
+        store: &KeyStore,
         permit: &BulkPermit,
-    ) -> Result<Option<Vec<KeyValue>>, StoreError> {
-        if !permit.may_go_on()? {
+    ) -> Result<Option<Vec<ListedKey>>, StoreError> {
+        if !permit.should_continue()? {
             return Ok(None);
         }
 
@@ -488,14 +502,16 @@ impl KeyPages {
         };
 
         let page = store.list(permit.author(), request.clone()).await?;
-        self.request = page.next.map(|from| ListRequest { from, ..request });
-        let keys: Vec<KeyValue> = page.entries.into_iter().filter_map(key_of).collect();
+        self.request = page
+            .next
+            .map(|from| PrefixListingRequest { from, ..request });
+        let keys: Vec<ListedKey> = listed_keys(page.entries).collect();
         self.listed = keys.len() as u64;
         Ok(Some(keys))
     }
 }
 
-/// Changes of the next transaction.
+/// Changes collected for the next transaction.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     changes: Vec<KeyChange>,
@@ -503,14 +519,10 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Adds a change, and makes all of them once there are enough.
-    ///
-    /// # Errors
-    /// Returns an error if the store takes no changes, a value is too large for it, or the session of the author has
-    /// ended.
+    /// Adds a change, and applies the batch once it is full.
     pub(crate) async fn add(
         &mut self,
-        store: &dyn StoreAccess,
+        store: &KeyStore,
         permit: &BulkPermit,
         change: KeyChange,
     ) -> Result<(), StoreError> {
@@ -523,17 +535,17 @@ impl Batch {
         }
     }
 
-    /// Makes the changes, each only if its key is still as read. Makes none if the change is to stop.
+    /// Applies each change whose key is unmodified since it was read. Does nothing if a stop was requested.
     ///
     /// # Errors
-    /// Returns the errors of `add`.
+    /// Returns an error if the store is unavailable, a value is too large, or the user's session has ended.
     pub(crate) async fn apply(
         &mut self,
-        store: &dyn StoreAccess,
+        store: &KeyStore,
         permit: &BulkPermit,
     ) -> Result<(), StoreError> {
         let changes = std::mem::take(self).changes;
-        if changes.is_empty() || !permit.may_go_on()? {
+        if changes.is_empty() || !permit.should_continue()? {
             return Ok(());
         }
 
@@ -542,7 +554,7 @@ impl Batch {
                 changes.iter().for_each(|change| permit.count(change));
                 return Ok(());
             }
-            // One of them hinders the others.
+            // A single change can fail the whole transaction, so retry them one by one.
             Err(StoreError::Conflict | StoreError::TooLarge(_)) => {}
             Err(error) => return Err(with_uncertainty(error, changes.len())),
         }
@@ -551,9 +563,9 @@ impl Batch {
             match store.change(permit.author(), vec![change.clone()]).await {
                 Ok(_) => permit.count(&change),
                 Err(StoreError::Conflict) => permit.skip(&change.key),
-                Err(StoreError::TooLarge(why)) => {
-                    let key = readable(&change.key);
-                    return Err(StoreError::TooLarge(format!("{key}: {why}")));
+                Err(StoreError::TooLarge(message)) => {
+                    let key = quote(&change.key);
+                    return Err(StoreError::TooLarge(format!("{key}: {message}")));
                 }
                 Err(error) => return Err(with_uncertainty(error, 1)),
             }
@@ -563,11 +575,11 @@ impl Batch {
     }
 }
 
-/// Tells how many changes may have been made in spite of an error, as after a timeout.
+/// Adds to an indeterminate error, such as a timeout, how many changes may still have been applied.
 fn with_uncertainty(error: StoreError, changes: usize) -> StoreError {
-    let StoreError::Unavailable(why) = error else {
+    let StoreError::Unavailable(message) = error else {
         return error;
     };
     let keys = format::plural(changes as u64, "more key", "more keys");
-    StoreError::Unavailable(format!("{why}; up to {keys} may have changed"))
+    StoreError::Unavailable(format!("{message}; up to {keys} may have changed"))
 }

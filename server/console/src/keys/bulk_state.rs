@@ -1,4 +1,4 @@
-//! Progress of the newest bulk operation.
+//! Status of the latest bulk operation.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -6,40 +6,40 @@ use kvorum_console_api::{BulkChange, BulkChangeState};
 
 use crate::login::Caller;
 
-/// Newest change of many keys.
+/// Slot for the latest bulk operation of this member.
 #[derive(Debug, Default)]
-pub(crate) struct BulkChanges(Mutex<Newest>);
+pub(crate) struct BulkChanges(Mutex<LatestChange>);
 
 #[derive(Debug, Default)]
-pub(crate) struct Newest {
+pub(crate) struct LatestChange {
     pub(crate) change: Option<BulkChange>,
-    /// User who makes the change; `None` on a console without a login.
+    /// User who started the operation; `None` if login is disabled.
     pub(crate) author: Option<String>,
     pub(crate) is_stopping: bool,
-    /// First keys that were changed, for the audit log.
+    /// The first few changed keys, for the audit log.
     pub(crate) changed: Vec<String>,
 }
 
 impl BulkChanges {
-    pub(crate) fn newest(&self) -> MutexGuard<'_, Newest> {
+    pub(crate) fn latest(&self) -> MutexGuard<'_, LatestChange> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the newest change to its author and to administrators, as it names keys.
-    pub(crate) fn seen_by(&self, caller: &Caller) -> Option<BulkChange> {
-        let newest = self.newest();
-        let is_own = newest.author.as_deref() == caller.user();
-        newest.change.clone().filter(|_| is_own || caller.is_root())
+    /// Returns the latest operation if `caller` started it or is an administrator. Others must not see its key names.
+    pub(crate) fn visible_to(&self, caller: &Caller) -> Option<BulkChange> {
+        let latest = self.latest();
+        let is_own = latest.author.as_deref() == caller.user();
+        latest.change.clone().filter(|_| is_own || caller.is_root())
     }
 
-    /// Stops the change with this number before its next transaction. Returns `None` if it is not running.
+    /// Stops operation `number` before its next transaction. Returns `None` if it is not running.
     pub(crate) fn stop(&self, number: i64) -> Option<BulkChange> {
-        let mut newest = self.newest();
-        let is_meant = |change: &&BulkChange| {
+        let mut latest = self.latest();
+        let is_match = |change: &&BulkChange| {
             change.number == number && change.state == BulkChangeState::Running
         };
-        let change = newest.change.as_ref().filter(is_meant).cloned()?;
-        newest.is_stopping = true;
+        let change = latest.change.as_ref().filter(is_match).cloned()?;
+        latest.is_stopping = true;
         Some(change)
     }
 }

@@ -1,4 +1,4 @@
-//! Deletions of prefixes that can be undone, as the audit log knows them: it outlives the members.
+//! Prefix deletions that can be undone. They are derived from the audit log, so they survive restarts.
 
 use std::collections::BTreeSet;
 
@@ -10,19 +10,19 @@ use kvorum_proto::kvorumpb::PrefixChange;
 
 use crate::login::Caller;
 use crate::state::ConsoleStateExt;
-use crate::store::access::StoreError;
+use crate::store::error::StoreError;
 use crate::web::response::json_response;
 
-/// Longest prefix whose deletion can be undone later, bytes: the audit log is in the memory of every member.
+/// Longest prefix that is recorded for undo, in bytes. Limited because every member keeps the audit log in memory.
 const RECORDED_PREFIX_BYTES: usize = 1024;
 
-/// Returns the deletions that can be undone, newest first, to their authors and to administrators.
+/// Returns the deletions that can be undone, newest first. Users see their own; administrators see all.
 pub(crate) async fn deletions(
     State(console): ConsoleStateExt,
     Extension(caller): Extension<Caller>,
 ) -> Response {
-    let compacted = console.source.overview().now.store.compact_revision;
-    let tables = console.gate.users().console();
+    let compacted = console.status.overview().now.store.compact_revision;
+    let tables = console.member.console();
     let mut restored = BTreeSet::new();
     let mut deletions = Vec::new();
     for event in tables.events(u64::MAX) {
@@ -36,8 +36,8 @@ pub(crate) async fn deletions(
             continue;
         }
 
-        let is_seen = caller.is_root() || caller.user() == Some(&event.who);
-        if is_seen && change.revision >= compacted && !restored.contains(&deletion) {
+        let is_visible = caller.is_root() || caller.user() == Some(&event.who);
+        if is_visible && change.revision >= compacted && !restored.contains(&deletion) {
             deletions.push(PrefixDeletion {
                 prefix: ByteString::new(&change.prefix),
                 revision: change.revision,
@@ -50,7 +50,7 @@ pub(crate) async fn deletions(
     json_response(&deletions)
 }
 
-/// Returns what makes a deletion known that can be undone, or its undo.
+/// Returns the audit record that marks a deletion as undoable or as undone, if the operation needs one.
 pub(crate) fn prefix_change(
     change: &BulkChange,
     result: &Result<(), StoreError>,
@@ -58,7 +58,7 @@ pub(crate) fn prefix_change(
     let is_restored = match (change.kind, change.state) {
         (BulkChangeKind::Delete, BulkChangeState::Running) => false,
         (BulkChangeKind::Restore, BulkChangeState::Done) => true,
-        // There is nothing to undo, unless the last changes may have been made.
+        // Nothing was deleted, so withdraw the undo offer, unless the last transaction's outcome is unknown.
         (BulkChangeKind::Delete, _)
             if change.deleted == 0 && !matches!(result, Err(StoreError::Unavailable(_))) =>
         {

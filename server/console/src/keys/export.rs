@@ -10,25 +10,26 @@ use axum::extract::{Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt};
+use futures_util::stream;
 use kvorum_console_api::base64;
-use kvorum_core::auth::AuthInfo;
+use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::ConnectionInfo;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
 use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::access::{KeyValue, ListRequest, ListingEntry, StoreAccess, StoreError};
+use crate::store::error::StoreError;
+use crate::store::keys::{ListedKey, listed_keys};
 use crate::web::query::KeysQuery;
 use crate::web::response::parameters;
 
-/// Size from which on a part of the file is sent, bytes.
-const PART_BYTES: usize = 64 * 1024;
-/// Keys that are listed at once.
+/// Size at which a chunk of the response body is sent, in bytes.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// Number of keys per listing page.
 const PAGE_KEYS: usize = 1000;
 
-/// Line of a file. Other members, like those in the output of etcdctl, are ignored.
+/// One line of an export file. Unknown fields, such as those in etcdctl's output, are ignored.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct FileLine {
     /// Key as base64.
@@ -36,13 +37,12 @@ pub(crate) struct FileLine {
     /// Value as base64.
     #[serde(default)]
     pub(crate) value: String,
-    /// Id of the lease, 0 for none.
-    #[serde(default, skip_serializing_if = "is_none")]
+    /// Lease ID, or 0 for none.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) lease: i64,
 }
 
-/// Returns `true` for the id that stands for no lease.
-const fn is_none(lease: &i64) -> bool {
+const fn is_zero(lease: &i64) -> bool {
     *lease == 0
 }
 
@@ -51,10 +51,10 @@ struct Export {
     console: Arc<ConsoleState>,
     caller: Caller,
     peer: ConnectionInfo,
-    request: ListRequest,
-    /// Keys that are listed but not sent yet.
-    listed: VecDeque<KeyValue>,
-    is_listed: bool,
+    request: PrefixListingRequest,
+    /// Keys that were listed but not yet sent.
+    pending: VecDeque<ListedKey>,
+    is_last_page: bool,
 }
 
 pub(crate) async fn export(
@@ -64,99 +64,83 @@ pub(crate) async fn export(
     query: Result<Query<KeysQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let mut export = Export {
-        request: ListRequest {
+        request: PrefixListingRequest {
             delimiter: Vec::new(),
             limit: PAGE_KEYS,
             ..parameters(query)?.parse()?
         },
-        listed: VecDeque::new(),
-        is_listed: false,
+        pending: VecDeque::new(),
+        is_last_page: false,
         console,
         caller,
         peer,
     };
 
-    // An error at the beginning is an answer; a later one breaks the connection, so that no client takes half a file
-    // for a whole one.
+    // An error on the first page becomes an error response. A later one aborts the connection, so that the client
+    // cannot mistake a truncated file for a complete one.
     export.list().await?;
     let name = format!(
         "attachment; filename=\"keys-at-{}.jsonl\"",
         export.request.revision
     );
-    let parts = stream::try_unfold(export, Export::next_part);
-    let parts = parts.map(|part| part.map_err(|error: StoreError| error.to_string()));
+    let chunks = stream::try_unfold(export, Export::next_chunk);
 
     let headers = [
         (header::CONTENT_TYPE, "application/x-ndjson".to_owned()),
         (header::CONTENT_DISPOSITION, name),
         (header::CACHE_CONTROL, "no-store".to_owned()),
     ];
-    Ok((headers, Body::from_stream(parts)).into_response())
+    Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
 impl Export {
-    /// Lists the next keys, all at the revision of the first ones.
+    /// Fetches the next page. All pages are read at the revision of the first.
     async fn list(&mut self) -> Result<(), StoreError> {
-        let by = self.caller.auth_info();
-        let page = self.console.source.list(by, self.request.clone()).await?;
+        let auth_info = self.caller.auth_info();
+        let page = self
+            .console
+            .store
+            .list(auth_info, self.request.clone())
+            .await?;
         self.request.revision = page.revision;
-        self.listed = page.entries.into_iter().filter_map(key_of).collect();
-        self.is_listed = page.next.is_none();
+        self.pending = listed_keys(page.entries).collect();
+        self.is_last_page = page.next.is_none();
         self.request.from = page.next.unwrap_or_default();
         Ok(())
     }
 
-    /// Returns the next part of the file; `None` at its end.
-    async fn next_part(mut self) -> Result<Option<(Bytes, Self)>, StoreError> {
-        if !self.console.gate.may_go_on(&self.caller, &self.peer) {
-            return Err(StoreError::Unavailable("the session has ended".to_owned()));
+    /// Returns the next chunk of the file, or `None` at the end.
+    async fn next_chunk(mut self) -> Result<Option<(Bytes, Self)>, StoreError> {
+        if !self.console.gate.should_continue(&self.caller, &self.peer) {
+            return Err(StoreError::session_ended());
         }
 
-        let mut part = Vec::new();
-        while part.len() < PART_BYTES {
-            let Some(kv) = self.listed.pop_front() else {
-                if self.is_listed {
+        let mut chunk = Vec::new();
+        while chunk.len() < CHUNK_BYTES {
+            let Some(kv) = self.pending.pop_front() else {
+                if self.is_last_page {
                     break;
                 }
                 self.list().await?;
                 continue;
             };
 
-            let store = &*self.console.source;
-            let by = self.caller.auth_info();
+            let store = &self.console.store;
+            let auth_info = self.caller.auth_info();
             let line = FileLine {
-                key: base64::encode(&kv.key),
-                lease: kv.lease,
-                value: base64::encode(&whole_value(store, by, kv, self.request.revision).await?),
+                key: base64::encode(&kv.pair.key),
+                lease: kv.pair.lease,
+                value: base64::encode(
+                    &store
+                        .full_value(auth_info, kv, self.request.revision)
+                        .await?,
+                ),
             };
-            serde_json::to_writer(&mut part, &line)
+            serde_json::to_writer(&mut chunk, &line)
                 .map_err(|error| StoreError::Unavailable(error.to_string()))?;
-            part.push(b'\n');
+            chunk.push(b'\n');
         }
 
-        Ok((!part.is_empty()).then(|| (part.into(), self)))
+        Ok((!chunk.is_empty()).then(|| (chunk.into(), self)))
     }
-}
-
-/// Returns the key of an entry that is no folder.
-pub(crate) fn key_of(entry: ListingEntry) -> Option<KeyValue> {
-    match entry {
-        ListingEntry::Key(kv) => Some(kv),
-        ListingEntry::Folder { .. } => None,
-    }
-}
-
-/// Returns the complete value of a listed key.
-pub(crate) async fn whole_value(
-    store: &dyn StoreAccess,
-    by: AuthInfo,
-    kv: KeyValue,
-    revision: i64,
-) -> Result<Vec<u8>, StoreError> {
-    if kv.value.len() as u64 == kv.value_bytes {
-        return Ok(kv.value);
-    }
-    let at = store.get(by, kv.key, revision).await?;
-    // Only a compaction removes what was listed at the same revision.
-    at.found.map(|kv| kv.value).ok_or(StoreError::Compacted)
 }

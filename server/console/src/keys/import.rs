@@ -1,5 +1,5 @@
-//! Import of a file of JSON lines, as written by the export: first compared with the store, then written. The file is
-//! read line by line while it arrives.
+//! Import of an exported JSON Lines file. The client uploads it twice: first to compare it with the store, then to
+//! write it. The upload is processed line by line as it arrives.
 
 use std::sync::Arc;
 
@@ -14,24 +14,25 @@ use kvorum_console_api::{BulkChange, BulkChangeKind, base64};
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::ConnectionInfo;
 
-use crate::audit_record::to_the_end;
+use crate::audit_record::run_to_completion;
 use crate::error::ApiError;
 use crate::keys::bulk::{Batch, BulkPermit};
 use crate::keys::export::FileLine;
-use crate::keys::json_views::readable;
+use crate::keys::json_views::quote;
 use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::access::{KeyChange, StoreAccess, StoreError};
+use crate::store::error::StoreError;
+use crate::store::keys::{KeyChange, KeyStore};
 use crate::web::query::ImportQuery;
 use crate::web::response::{json_response, parameters};
 use crate::web::upload::Upload;
 
-/// Longest line of a file, bytes. Room for the largest value that a member accepts by default, as base64.
+/// Line length limit, in bytes. Fits the largest value that a member accepts by default, in base64.
 const LINE_BYTES_MAX: usize = 4 << 20;
-/// Lines after which other tasks get a turn.
-const LINES_PER_TURN: u64 = 64;
+/// Number of lines after which the task yields.
+const LINES_PER_YIELD: u64 = 64;
 
-/// Compares a file with the store, or writes it over the state that was compared.
+/// Compares a file with the store or, given the revision of that comparison, imports it.
 pub(crate) async fn import(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
@@ -43,10 +44,17 @@ pub(crate) async fn import(
     let (seen, prefix) = parameters(query)?.parse()?;
     let size = headers.get(header::CONTENT_LENGTH);
     let size = size.and_then(|size| size.to_str().ok()?.parse().ok());
-    let change = to_the_end(async move {
+    let change = run_to_completion(async move {
         let mut lines = Lines::new(body, prefix);
-        let author = (caller, peer);
-        let change = receive(&console, author, &mut lines, size.unwrap_or_default(), seen).await;
+        let change = receive(
+            &console,
+            caller,
+            peer,
+            &mut lines,
+            size.unwrap_or_default(),
+            seen,
+        )
+        .await;
         lines.upload.discard_rest().await;
         change
     });
@@ -56,35 +64,51 @@ pub(crate) async fn import(
 /// Compares or imports a file of `size` bytes, and returns the result.
 async fn receive(
     console: &Arc<ConsoleState>,
-    author: (Caller, ConnectionInfo),
+    caller: Caller,
+    peer: ConnectionInfo,
     lines: &mut Lines,
     size: u64,
     seen: Option<i64>,
 ) -> Result<Option<BulkChange>, ApiError> {
-    let store = &*console.source;
-    let current = console.source.overview().now.store.revision;
+    let store = &console.store;
+    let current = console.member.status().revision;
     let Some(seen) = seen else {
-        let about = (&b""[..], current);
-        let permit = BulkPermit::begin(console, author, BulkChangeKind::Compare, about, size)?;
+        let permit = BulkPermit::acquire(
+            console,
+            caller,
+            peer,
+            BulkChangeKind::Compare,
+            b"",
+            current,
+            size,
+        )?;
         let result = read_file(store, &permit, lines, None).await;
         return Ok(permit.finish(&result));
     };
 
-    // Nothing would count as changed since then.
+    // With a future revision, no key would ever count as modified since the comparison.
     if seen > current {
         return Err(StoreError::FutureRevision.into());
     }
 
-    let about = (&b""[..], seen);
-    let permit = BulkPermit::begin(console, author, BulkChangeKind::Import, about, size)?;
-    permit.record("begun".to_owned(), &Ok(())).await?;
+    let permit = BulkPermit::acquire(
+        console,
+        caller,
+        peer,
+        BulkChangeKind::Import,
+        b"",
+        seen,
+        size,
+    )?;
+    permit.record("started".to_owned(), &Ok(())).await?;
     let result = read_file(store, &permit, lines, Some(seen)).await;
-    permit.end(&result).await
+    permit.finish_and_record(&result).await
 }
 
-/// Compares each key of a file with the store. With `seen`, writes those that differ and have not changed since.
+/// Compares each key in the file with the store. If `seen` is set, also writes the keys that differ and were not
+/// modified after that revision.
 async fn read_file(
-    store: &dyn StoreAccess,
+    store: &KeyStore,
     permit: &BulkPermit,
     lines: &mut Lines,
     seen: Option<i64>,
@@ -96,24 +120,28 @@ async fn read_file(
         permit.update(|change| change.done = lines.read_bytes);
         let (key, value, lease) = lines.parse(&line)?;
 
-        // Without its lease, the key of a lock or an election would never go away.
+        // Without its lease, a lock or election key would never expire.
         if lease != 0 {
             match seen {
                 Some(_) => permit.skip(&key),
-                // A comparison names only the keys that it would replace.
+                // A comparison lists only the keys that would be replaced.
                 None => permit.update(|change| change.skipped += 1),
             }
             continue;
         }
 
-        let now = store.get(permit.author(), key.clone(), 0).await?.found;
-        let mod_revision = now.as_ref().map_or(0, |now| now.mod_revision);
-        match (now, seen) {
-            (Some(now), _) if now.value == value => permit.update(|change| change.unchanged += 1),
+        let existing = store.get(permit.author(), key.clone(), 0).await?.found;
+        let mod_revision = existing
+            .as_ref()
+            .map_or(0, |existing| existing.mod_revision);
+        match (existing, seen) {
+            (Some(existing), _) if existing.value == value => {
+                permit.update(|change| change.unchanged += 1)
+            }
             (None, None) => permit.update(|change| change.created += 1),
             (Some(_), None) => {
                 permit.update(|change| change.replaced += 1);
-                permit.name(&key);
+                permit.report_key(&key);
             }
             (Some(_), Some(seen)) if mod_revision > seen => permit.skip(&key),
             (None, Some(seen)) if existed(store, permit.author(), &key, seen).await? => {
@@ -135,37 +163,37 @@ async fn read_file(
 
 /// Returns `true` if a key existed when the file was compared.
 async fn existed(
-    store: &dyn StoreAccess,
-    by: AuthInfo,
+    store: &KeyStore,
+    auth_info: AuthInfo,
     key: &[u8],
     seen: i64,
 ) -> Result<bool, StoreError> {
-    let at = store.get(by, key.to_vec(), seen);
+    let at = store.get(auth_info, key.to_vec(), seen);
     match at.await {
         Ok(at) => Ok(at.found.is_some()),
         Err(StoreError::Compacted) => Err(StoreError::Invalid(format!(
-            "revision {seen}, with which the file was compared, is compacted; compare it again"
+            "revision {seen}, at which the file was compared, has been compacted; compare it again"
         ))),
         Err(error) => Err(error),
     }
 }
 
-/// Returns key, value and lease of a line.
+/// Returns the key, value and lease of a line.
 fn parse(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>, i64)> {
     let line: FileLine = serde_json::from_slice(line).ok()?;
     let key = base64::decode(&line.key).filter(|key| !key.is_empty())?;
     Some((key, base64::decode(&line.value)?, line.lease))
 }
 
-/// Lines of a file that is being received.
+/// Line reader over an upload.
 struct Lines {
     upload: Upload,
     /// Prefix that all keys must have.
     prefix: Vec<u8>,
     buffer: BytesMut,
-    /// Bytes at the start of the buffer that have no line end.
+    /// Number of leading bytes in the buffer known to contain no newline.
     searched: usize,
-    /// Number of the last line.
+    /// Number of the line returned last.
     number: u64,
     read_bytes: u64,
 }
@@ -182,13 +210,13 @@ impl Lines {
         }
     }
 
-    /// Returns the next line that is not empty; `None` at the end, or if the change is to stop.
+    /// Returns the next non-empty line; `None` at the end or if a stop was requested.
     async fn next(&mut self, permit: &BulkPermit) -> Result<Option<BytesMut>, StoreError> {
         loop {
             let line = match self.buffered_line() {
                 Some(line) => line,
                 None if self.receive().await? => {
-                    if permit.may_go_on()? {
+                    if permit.should_continue()? {
                         continue;
                     } else {
                         return Ok(None);
@@ -199,7 +227,7 @@ impl Lines {
             };
             self.number += 1;
             self.read_bytes += line.len() as u64;
-            if self.number.is_multiple_of(LINES_PER_TURN) {
+            if self.number.is_multiple_of(LINES_PER_YIELD) {
                 tokio::task::yield_now().await;
             }
 
@@ -209,10 +237,7 @@ impl Lines {
         }
     }
 
-    /// Returns key, value and lease of the last line.
-    ///
-    /// # Errors
-    /// Returns an error if they are missing, or the key has another prefix.
+    /// Parses the line returned last, and checks that its key is under the required prefix.
     fn parse(&self, line: &[u8]) -> Result<(Vec<u8>, Vec<u8>, i64), StoreError> {
         let number = self.number;
         let Some(parsed) = parse(line) else {
@@ -225,9 +250,9 @@ impl Lines {
             Ok(parsed)
         } else {
             Err(StoreError::Invalid(format!(
-                "line {number} has the key {}, which is not under {}; import the file at all keys",
-                readable(&parsed.0),
-                readable(&self.prefix)
+                "line {number}: key {} is not under {}; import the file from the top level instead",
+                quote(&parsed.0),
+                quote(&self.prefix)
             )))
         }
     }
@@ -243,7 +268,7 @@ impl Lines {
         Some(line)
     }
 
-    /// Receives more of the file. Returns `false` at its end.
+    /// Appends the next chunk to the buffer. Returns `false` at the end of the file.
     async fn receive(&mut self) -> Result<bool, StoreError> {
         if self.buffer.len() > LINE_BYTES_MAX {
             return Err(StoreError::TooLarge(format!(
@@ -253,9 +278,9 @@ impl Lines {
             )));
         }
 
-        let piece = self.upload.next().await?;
+        let chunk = self.upload.next().await?;
         self.buffer
-            .extend_from_slice(piece.as_deref().unwrap_or_default());
-        Ok(piece.is_some())
+            .extend_from_slice(chunk.as_deref().unwrap_or_default());
+        Ok(chunk.is_some())
     }
 }

@@ -1,26 +1,25 @@
-//! Conversion of the store's records to JSON. The size is limited: only the start of a large value is included.
+//! Converts store results to API types. Large values are truncated.
 
 use kvorum_console_api::{
     ByteString, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyOutline,
     KeySearchPage, KeySummary, KeyVersion, base64,
 };
 use kvorum_core::mvcc::listing_outline::ListingOutline;
+use kvorum_member::key_search::KeySearchResult;
+use kvorum_member::prefix_listing::{self, KeyListingEntry};
+use kvorum_proto::mvccpb::KeyValue;
 
 use crate::keys::value_text;
-use crate::store::access::{
-    KeyAt, KeyRevisions, KeyValue, ListRequest, ListingEntry, ListingPage, SearchPage,
-};
+use crate::store::keys::{KeyAt, KeyRevisions, PREVIEW_BYTES};
 
-/// Bytes of a value in an entry of a listing or history.
-pub(crate) const PREVIEW_BYTES: usize = 120;
-/// Bytes of a value in the view of one key.
+/// Value size limit in the detail view of a key, in bytes.
 const VALUE_BYTES: usize = 256 * 1024;
-/// Bytes of a value in a history, enough to compare two versions.
+/// Value size limit in a key's history, in bytes. Enough to compare two versions.
 const HISTORY_BYTES: usize = 1024;
 
-pub(crate) fn listing(request: &ListRequest, page: ListingPage) -> KeyListing {
+pub(crate) fn listing(prefix: &[u8], page: prefix_listing::KeyListing) -> KeyListing {
     let mut listing = KeyListing {
-        prefix: ByteString::new(&request.prefix),
+        prefix: ByteString::new(prefix),
         revision: page.revision,
         current_revision: page.current_revision,
         count: page.count,
@@ -31,7 +30,7 @@ pub(crate) fn listing(request: &ListRequest, page: ListingPage) -> KeyListing {
 
     for entry in page.entries {
         match entry {
-            ListingEntry::Folder {
+            KeyListingEntry::CommonPrefix {
                 prefix,
                 count,
                 count_capped,
@@ -42,7 +41,11 @@ pub(crate) fn listing(request: &ListRequest, page: ListingPage) -> KeyListing {
                     count_capped,
                 });
             }
-            ListingEntry::Key(kv) => listing.keys.push(row(&kv, PREVIEW_BYTES)),
+            KeyListingEntry::Key { pair, value_bytes } => {
+                listing
+                    .keys
+                    .push(summary(&pair, value_bytes, PREVIEW_BYTES))
+            }
         }
     }
 
@@ -55,40 +58,43 @@ pub(crate) fn view(at: KeyAt) -> Option<KeyDetail> {
     Some(KeyDetail {
         revision: at.revision,
         current_revision: at.current_revision,
-        row: row(&kv, PREVIEW_BYTES),
-        value: ByteString::new(beginning(&kv.value, VALUE_BYTES)),
+        row: summary(&kv, kv.value.len(), PREVIEW_BYTES),
+        value: ByteString::new(truncate_utf8(&kv.value, VALUE_BYTES)),
         value_cut: kv.value.len() > VALUE_BYTES,
-        yaml: value_text::readable(&kv.value),
+        yaml: value_text::to_yaml(&kv.value),
     })
 }
 
-pub(crate) fn history(key: &[u8], past: KeyRevisions) -> KeyHistory {
+pub(crate) fn history(key: &[u8], revisions: KeyRevisions) -> KeyHistory {
     let version = |((revision, found), unix_s): ((i64, Option<KeyValue>), _)| KeyVersion {
         revision,
         unix_s,
         change: match found {
             Some(kv) => ChangeKind::Put {
-                row: row(&kv, HISTORY_BYTES),
+                row: summary(&kv, kv.value.len(), HISTORY_BYTES),
             },
             None => ChangeKind::Delete,
         },
     };
     KeyHistory {
         key: ByteString::new(key),
-        versions: past
+        versions: revisions
             .changes
             .into_iter()
-            .zip(past.times)
+            .zip(revisions.times)
             .map(version)
             .collect(),
-        compact_revision: past.compact_revision,
-        current_revision: past.current_revision,
-        cut: past.cut,
+        compact_revision: revisions.compact_revision,
+        current_revision: revisions.current_revision,
+        cut: revisions.is_truncated,
     }
 }
 
-pub(crate) fn matches(page: SearchPage, total: Option<u64>) -> KeySearchPage {
-    let rows = page.matches.iter().map(|kv| row(kv, PREVIEW_BYTES));
+pub(crate) fn matches(page: KeySearchResult, total: Option<u64>) -> KeySearchPage {
+    let rows = page
+        .matches
+        .iter()
+        .map(|found| summary(&found.pair, found.value_bytes, PREVIEW_BYTES));
     KeySearchPage {
         revision: page.revision,
         matches: rows.collect(),
@@ -113,11 +119,12 @@ pub(crate) fn outline(outline: ListingOutline, has_kubernetes: bool) -> KeyOutli
     }
 }
 
-fn row(kv: &KeyValue, preview_bytes: usize) -> KeySummary {
+/// Summarizes a key. `value_bytes` is the full size of the value, which `kv` may hold only part of.
+fn summary(kv: &KeyValue, value_bytes: usize, preview_bytes: usize) -> KeySummary {
     KeySummary {
         key: ByteString::new(&kv.key),
-        preview: ByteString::new(beginning(&kv.value, preview_bytes)),
-        value_bytes: kv.value_bytes,
+        preview: ByteString::new(truncate_utf8(&kv.value, preview_bytes)),
+        value_bytes: value_bytes as u64,
         create_revision: kv.create_revision,
         mod_revision: kv.mod_revision,
         version: kv.version,
@@ -130,43 +137,43 @@ fn row(kv: &KeyValue, preview_bytes: usize) -> KeySummary {
 }
 
 /// Returns at most the first `limit` bytes, without splitting a UTF-8 character.
-pub(crate) fn beginning(bytes: &[u8], limit: usize) -> &[u8] {
-    let Some(cut) = bytes.get(..limit) else {
+pub(crate) fn truncate_utf8(bytes: &[u8], limit: usize) -> &[u8] {
+    let Some(head) = bytes.get(..limit) else {
         return bytes;
     };
-    match std::str::from_utf8(cut) {
-        // An error without a length means that a character was cut at the end.
-        Err(error) if error.error_len().is_none() => &cut[..error.valid_up_to()],
-        _ => cut,
+    match std::str::from_utf8(head) {
+        // An error without a length means that the input ends inside a character.
+        Err(error) if error.error_len().is_none() => &head[..error.valid_up_to()],
+        _ => head,
     }
 }
 
-/// Characters of a key in the audit log.
+/// Maximum length of a key in the audit log, in characters.
 const RECORDED_CHARS: usize = 200;
 
-/// Formats a key for the audit log; different keys look different.
-pub(crate) fn readable(key: &[u8]) -> String {
-    let whole = match std::str::from_utf8(key) {
+/// Quotes and escapes a key or name for the audit log.
+pub(crate) fn quote(key: &[u8]) -> String {
+    let escaped = match std::str::from_utf8(key) {
         Ok(text) => format!("{text:?}"),
         Err(_) => key.escape_ascii().to_string(),
     };
-    whole.chars().take(RECORDED_CHARS).collect()
+    escaped.chars().take(RECORDED_CHARS).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::beginning;
+    use super::truncate_utf8;
 
     #[test]
-    fn a_cut_never_splits_a_character() {
+    fn truncates_at_character_boundary() {
         let text = "aé".as_bytes();
-        assert_eq!(beginning(text, 2), b"a");
-        assert_eq!(beginning(text, 3), text);
-        assert_eq!(beginning(text, 99), text);
+        assert_eq!(truncate_utf8(text, 2), b"a");
+        assert_eq!(truncate_utf8(text, 3), text);
+        assert_eq!(truncate_utf8(text, 99), text);
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_cut_anywhere() {
-        assert_eq!(beginning(&[0xff, 0xfe, 0xfd], 2), [0xff, 0xfe]);
+    fn truncates_binary_data_at_limit() {
+        assert_eq!(truncate_utf8(&[0xff, 0xfe, 0xfd], 2), [0xff, 0xfe]);
     }
 }

@@ -9,7 +9,6 @@ pub(crate) mod deletions;
 pub(crate) mod export;
 pub(crate) mod import;
 pub(crate) mod json_views;
-pub(crate) mod listing;
 pub(crate) mod reads;
 pub(crate) mod search;
 pub(crate) mod value_text;

@@ -24,10 +24,10 @@ pub(crate) async fn keys(
 ) -> Result<Response, ApiError> {
     let request = parameters(query)?.parse()?;
     let page = console
-        .source
+        .store
         .list(caller.auth_info(), request.clone())
         .await?;
-    Ok(json_response(&json_views::listing(&request, page)))
+    Ok(json_response(&json_views::listing(&request.prefix, page)))
 }
 
 pub(crate) async fn key(
@@ -36,24 +36,18 @@ pub(crate) async fn key(
     query: Result<Query<KeyQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let (key, revision) = parameters(query)?.parse()?;
-    let at = console
-        .source
-        .get(caller.auth_info(), key, revision)
-        .await?;
+    let at = console.store.get(caller.auth_info(), key, revision).await?;
     Ok(json_response(&json_views::view(at)))
 }
 
-/// Returns the whole value of a key as a file, which browsers name by the link to it.
+/// Returns the full value of a key as a download. Browsers take the file name from the link.
 pub(crate) async fn value(
     State(console): ConsoleStateExt,
     Extension(caller): Extension<Caller>,
     query: Result<Query<KeyQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let (key, revision) = parameters(query)?.parse()?;
-    let at = console
-        .source
-        .get(caller.auth_info(), key, revision)
-        .await?;
+    let at = console.store.get(caller.auth_info(), key, revision).await?;
     let missing = || ApiError::new(ErrorCode::NotFound, "the key does not exist");
     let value = at.found.ok_or_else(missing)?.value;
 
@@ -71,9 +65,9 @@ pub(crate) async fn history(
     query: Result<Query<KeyQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let (key, _) = parameters(query)?.parse()?;
-    let past = console
-        .source
+    let revisions = console
+        .store
         .history(caller.auth_info(), key.clone(), HISTORY_LIMIT)
         .await?;
-    Ok(json_response(&json_views::history(&key, past)))
+    Ok(json_response(&json_views::history(&key, revisions)))
 }

@@ -1,5 +1,5 @@
-//! Routes that search keys and outline listings. A search is done in parts of limited time, each of which is a request:
-//! a client that has seen enough stops asking.
+//! Search and outline routes. A search is split into time-limited pages, one per request, so it stops as soon as the
+//! client stops requesting more.
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
@@ -11,7 +11,8 @@ use crate::error::ApiError;
 use crate::keys::json_views;
 use crate::login::Caller;
 use crate::state::ConsoleStateExt;
-use crate::store::access::{ListRequest, StoreAccess, StoreError};
+use crate::store::error::StoreError;
+use crate::store::keys::KeyStore;
 use crate::web::query::{KeysQuery, SearchQuery};
 use crate::web::response::{json_response, parameters};
 
@@ -23,21 +24,19 @@ pub(crate) async fn search(
     Extension(caller): Extension<Caller>,
     query: Result<Query<SearchQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    let store = &*console.source;
-    let by = caller.auth_info();
+    let store = &console.store;
+    let auth_info = caller.auth_info();
     let mut request = parameters(query)?.parse()?;
     let mut total = None;
     if request.from.is_empty() {
-        let all = ListRequest {
-            prefix: request.prefix.clone(),
-            revision: request.revision,
-            ..ListRequest::default()
-        };
-        let outline = store.outline(by.clone(), all).await?;
-        (total, request.revision) = (Some(outline.entries), outline.revision);
+        let outline = store
+            .outline(auth_info.clone(), &request.prefix, b"", request.revision)
+            .await?;
+        total = Some(outline.entries);
+        request.revision = outline.revision;
     }
 
-    let page = store.search(by, request).await?;
+    let page = store.search(auth_info, request).await?;
     Ok(json_response(&json_views::matches(page, total)))
 }
 
@@ -46,19 +45,26 @@ pub(crate) async fn outline(
     Extension(caller): Extension<Caller>,
     query: Result<Query<KeysQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    let store = &*console.source;
-    let by = caller.auth_info();
+    let store = &console.store;
+    let auth_info = caller.auth_info();
     let request = parameters(query)?.parse()?;
-    let prefix = request.prefix.clone();
-    let outline = store.outline(by.clone(), request).await?;
-    let has_kubernetes = has_kubernetes(store, by, &prefix, outline.revision).await?;
+    let outline = store
+        .outline(
+            auth_info.clone(),
+            &request.prefix,
+            &request.delimiter,
+            request.revision,
+        )
+        .await?;
+    let has_kubernetes =
+        has_kubernetes(store, auth_info, &request.prefix, outline.revision).await?;
     Ok(json_response(&json_views::outline(outline, has_kubernetes)))
 }
 
-/// Returns `true` if there are keys of kube-apiserver under the prefix.
+/// Returns `true` if any key under `prefix` belongs to kube-apiserver.
 async fn has_kubernetes(
-    store: &dyn StoreAccess,
-    by: AuthInfo,
+    store: &KeyStore,
+    auth_info: AuthInfo,
     prefix: &[u8],
     revision: i64,
 ) -> Result<bool, StoreError> {
@@ -66,11 +72,8 @@ async fn has_kubernetes(
         return Ok(false);
     }
 
-    let request = ListRequest {
-        prefix: prefix.max(KUBERNETES).to_vec(),
-        delimiter: b"/".to_vec(),
-        revision,
-        ..ListRequest::default()
-    };
-    Ok(store.outline(by, request).await?.entries > 0)
+    let outline = store
+        .outline(auth_info, prefix.max(KUBERNETES), b"/", revision)
+        .await?;
+    Ok(outline.entries > 0)
 }

@@ -1,31 +1,31 @@
-//! Readable text of structured values: JSON, and the protobuf objects that Kubernetes stores, as YAML.
+//! Renders structured values (JSON and Kubernetes protobuf objects) as YAML.
 //!
-//! Any client may have written a value, so that nothing here fails: what cannot be read is shown as bytes, and large
-//! values are cut.
+//! Values are untrusted, so rendering never fails: undecodable parts are shown as bytes, and large values are
+//! truncated.
 
 mod json;
 mod kubernetes;
 mod yaml;
 
-/// Maximum size of a text, bytes.
+/// Maximum size of the output, in bytes.
 const TEXT_BYTES_MAX: usize = 256 * 1024;
 /// Maximum number of scalars, lists and maps of a value.
 const NODES_MAX: usize = 100_000;
-/// Depth from which on nested values are not taken apart.
+/// Maximum nesting depth that is decoded.
 const DEPTH_MAX: usize = 32;
 
 /// Structured value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Node {
-    /// Number, truth value or null, as it is written.
+    /// Number, boolean or null, verbatim.
     Literal(String),
     Text(String),
     List(Vec<Node>),
-    /// Names and values in the order of the original, which may repeat names.
+    /// Entries in their original order. Names may repeat.
     Map(Vec<(String, Node)>),
 }
 
-/// Position in a value that is being read.
+/// Limits on the work spent decoding one value.
 #[derive(Debug)]
 struct Budget {
     depth: usize,
@@ -34,7 +34,7 @@ struct Budget {
 }
 
 impl Budget {
-    /// Reads a nested value, or returns `None` if it is too deep or there were too many before.
+    /// Decodes a nested value, or returns `None` if the depth or node limit is reached.
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> T) -> Option<T> {
         if self.depth >= DEPTH_MAX || self.nodes == 0 {
             return None;
@@ -47,8 +47,8 @@ impl Budget {
     }
 }
 
-/// Returns a value as YAML; `None` if it has no structure that is known.
-pub(crate) fn readable(value: &[u8]) -> Option<String> {
+/// Returns a value as YAML, or `None` if its format is not recognized.
+pub(crate) fn to_yaml(value: &[u8]) -> Option<String> {
     let mut budget = Budget {
         depth: 0,
         nodes: NODES_MAX,
@@ -57,9 +57,9 @@ pub(crate) fn readable(value: &[u8]) -> Option<String> {
         Some(object) => kubernetes::object(object, &mut budget),
         None => json::document(value, &mut budget)?,
     };
-    let (mut text, is_cut) = yaml::write(&node, TEXT_BYTES_MAX);
-    if is_cut || budget.nodes == 0 {
-        text.push_str("\n# The value goes on; only its beginning is shown.\n");
+    let (mut text, is_truncated) = yaml::write(&node, TEXT_BYTES_MAX);
+    if is_truncated || budget.nodes == 0 {
+        text.push_str("\n# Value truncated.\n");
     }
 
     Some(text)

@@ -1,4 +1,5 @@
-//! Leases, locks and elections: their lists, and the changes of leases. Every attempted change is recorded in the audit log.
+//! Routes that list leases, locks and elections, and that grant, renew and revoke leases. Every attempted change is
+//! recorded in the audit log.
 
 use std::fmt::Write as _;
 use std::future::Future;
@@ -9,23 +10,24 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
 use kvorum_console_api::{
-    Empty, ErrorCode, GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, MemberResponse,
-    MemberReport, lease_id_text, parse_lease_id,
+    Empty, ErrorCode, GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, MemberReport,
+    MemberResponse, lease_id_text, parse_lease_id,
 };
 use kvorum_core::MemberId;
 use kvorum_member::{AuthInfo, ClientOrigin, ConnectionInfo, Error};
+use kvorum_proto::etcdserverpb as pb;
 use serde::Deserialize;
 
-use crate::audit_record::{AuditRecord, record, to_the_end};
+use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
-use crate::keys::json_views::readable;
-use crate::login::{Caller, Posted};
-use crate::members::queries::{MemberQuery, ask_all, ask_one};
+use crate::keys::json_views::quote;
+use crate::login::{Caller, JsonBody};
+use crate::members::queries::MemberQuery;
 use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::access::{StoreError, WatchedRange};
+use crate::store::error::StoreError;
 use crate::web::response::{json_response, parameters};
 
-/// Number of deleted keys that the audit log names.
+/// Maximum number of deleted keys listed in an audit event.
 const RECORDED_KEYS: usize = 5;
 
 /// Parameters of `/admin/v1/leases`.
@@ -33,12 +35,12 @@ const RECORDED_KEYS: usize = 5;
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LeasesQuery {
-    /// Only the lease with this id, hexadecimal.
+    /// Returns only the lease with this hexadecimal ID.
     #[param(pattern = "^0*[1-9a-fA-F][0-9a-fA-F]{0,15}$")]
     id: Option<String>,
 }
 
-/// Returns the leases that end first, or the one with the requested id.
+/// Returns the leases closest to expiry, or the one with the requested ID.
 pub(crate) async fn list(
     State(console): ConsoleStateExt,
     Extension(caller): Extension<Caller>,
@@ -50,57 +52,63 @@ pub(crate) async fn list(
     Ok(json_response(&report))
 }
 
-/// Returns the locks and elections with the leases behind them.
+/// Returns the locks and elections with their leases.
 pub(crate) async fn locks(
     State(console): ConsoleStateExt,
     Extension(caller): Extension<Caller>,
 ) -> Result<Response, ApiError> {
-    let by = caller.auth_info();
-    let mut locks = console.source.locks(by.clone()).await.map_err(refusal)?;
-    let places = locks.locks.iter().flat_map(|lock| &lock.queue);
-    let ids = places.filter_map(|place| parse_lease_id(&place.lease_id));
-    let leases = report(&console, &by, Some(ids.collect())).await?;
-    for place in locks.locks.iter_mut().flat_map(|lock| &mut lock.queue) {
+    let auth_info = caller.auth_info();
+    let inspector = console.member.inspector();
+    let current = console.store.current(auth_info.clone());
+    // The report scans every key.
+    let locks = tokio::task::spawn_blocking(move || inspector.lock_report(&current)).await;
+    let mut locks = locks.unwrap_or(Err(Error::Stopped)).map_err(api_error)?;
+
+    let queue = locks.locks.iter().flat_map(|lock| &lock.queue);
+    let ids = queue.filter_map(|entry| parse_lease_id(&entry.lease_id));
+    let leases = report(&console, &auth_info, Some(ids.collect())).await?;
+    for entry in locks.locks.iter_mut().flat_map(|lock| &mut lock.queue) {
         let mut found = leases.leases.iter();
-        place.lease = found.find(|it| it.id == place.lease_id).cloned();
+        entry.lease = found.find(|lease| lease.id == entry.lease_id).cloned();
     }
 
     locks.unreachable_members = leases.unreachable_members;
     Ok(json_response(&locks))
 }
 
-/// Asks the leader for the leases, and all members who renews them.
+/// Queries the leader for the leases, and all members for the clients that renew them.
 async fn report(
     console: &ConsoleState,
-    by: &AuthInfo,
+    auth_info: &AuthInfo,
     ids: Option<Vec<i64>>,
 ) -> Result<LeaseReport, ApiError> {
-    let leader = console.source.overview().raft.leader_id;
-    let leader = u64::from_str_radix(&leader, 16).map_err(|_| refusal(Error::NoLeader))?;
+    let leader = console.status.overview().raft.leader_id;
+    let leader = u64::from_str_radix(&leader, 16).map_err(|_| api_error(Error::NoLeader))?;
     let query = MemberQuery::Leases {
-        user: by.user_name().unwrap_or_default().to_owned(),
+        user: auth_info.user_name().unwrap_or_default().to_owned(),
         ids,
     };
-    let answer = ask_one(&*console.members, MemberId(leader), query).await;
-    let answer: Result<LeaseReport, u32> = answer.map_err(|reason| {
-        let text = format!("only the leader knows the leases, and does not tell them: {reason}");
+    let response = console.members.query_one(MemberId(leader), query).await;
+    let response: Result<LeaseReport, u32> = response.map_err(|reason| {
+        let text = format!("failed to get leases from the leader: {reason}");
         ApiError::new(ErrorCode::Unavailable, text)
     })?;
-    let mut report = answer.map_err(|code| refusal(Error::from_code(code)))?;
+    let mut report = response.map_err(|code| api_error(Error::from_code(code)))?;
     let ids = report.leases.iter();
     let ids = ids.filter_map(|lease| parse_lease_id(&lease.id)).collect();
 
-    // Who renews a lease tells of other clients.
-    let everything = WatchedRange::prefix(b"");
-    let renewals = match console.source.check_read(by.clone(), &everything) {
-        Ok(()) => ask_all(&*console.members, MemberQuery::LeaseRenewals { ids }).await,
+    // Renewals and cluster-wide totals reveal other clients, so they require read access to all keys.
+    let renewals = match console.store.check_read_all(auth_info.clone()) {
+        Ok(()) => {
+            console
+                .members
+                .query_all(MemberQuery::LeaseRenewals { ids })
+                .await
+        }
         Err(_) => {
-            // So do the numbers of all leases and their keys.
-            let shown = || report.leases.iter();
-            (report.late, report.keys) = (
-                shown().filter(|lease| lease.is_late).count() as u64,
-                shown().map(|lease| lease.key_count).sum(),
-            );
+            let visible = || report.leases.iter();
+            report.late = visible().filter(|lease| lease.is_late).count() as u64;
+            report.keys = visible().map(|lease| lease.key_count).sum();
             Vec::new()
         }
     };
@@ -108,11 +116,11 @@ async fn report(
     Ok(report)
 }
 
-/// Adds the last renewal of each lease, whichever member it went through. Puts the leases that nobody renews first and
-/// the others in the order of their ids, so that none moves away under the pointer.
+/// Adds each lease's latest renewal across all members. Sorts overdue leases first and the rest by ID, so that rows do
+/// not move between refreshes.
 fn add_renewals(report: &mut LeaseReport, members: Vec<MemberReport<Vec<Option<LeaseRenewal>>>>) {
     for member in members {
-        match member.answer {
+        match member.response {
             MemberResponse::Report(renewals) => {
                 for (lease, renewal) in report.leases.iter_mut().zip(renewals) {
                     let known = lease.renewal.take().into_iter().chain(renewal);
@@ -123,8 +131,13 @@ fn add_renewals(report: &mut LeaseReport, members: Vec<MemberReport<Vec<Option<L
         }
     }
     report.leases.sort_by(|a, b| {
-        let late_ms =
-            |it: &kvorum_console_api::LeaseSummary| if it.is_late { it.left_ms } else { u64::MAX };
+        let late_ms = |lease: &kvorum_console_api::LeaseSummary| {
+            if lease.is_late {
+                lease.left_ms
+            } else {
+                u64::MAX
+            }
+        };
         (late_ms(a), &a.id).cmp(&(late_ms(b), &b.id))
     });
 }
@@ -133,21 +146,26 @@ pub(crate) async fn grant(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(wish): Posted<GrantLeaseRequest>,
+    JsonBody(request): JsonBody<GrantLeaseRequest>,
 ) -> Result<Response, ApiError> {
-    let id = match wish.id.trim() {
+    let id = match request.id.trim() {
         "" => 0,
         id => parse(id)?,
     };
-    let ttl_s = wish.ttl_s;
+    let ttl_s = request.ttl_s;
     if ttl_s < 1 {
-        let text = format!("ttl_s is {ttl_s}; it must be a number of seconds from 1");
+        let text = format!("invalid ttl_s {ttl_s}: must be at least 1 second");
         return Err(ApiError::invalid(text));
     }
 
-    let source = Arc::clone(&console.source);
-    let by = caller.auth_info();
-    let granted = async move { source.grant_lease(by, id, ttl_s).await.map(lease_id_text) };
+    let member = console.member.clone();
+    let auth_info = console.store.current(caller.auth_info());
+    let granted = async move {
+        let response = member
+            .lease_grant(&auth_info, pb::LeaseGrantRequest { ttl: ttl_s, id })
+            .await?;
+        Ok(lease_id_text(response.id))
+    };
     let attempt = AuditRecord {
         what: "lease granted",
         detail: format!("for {ttl_s} s"),
@@ -160,9 +178,9 @@ pub(crate) async fn keep_alive(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(wish): Posted<LeaseRef>,
+    JsonBody(request): JsonBody<LeaseRef>,
 ) -> Result<Response, ApiError> {
-    let id = parse(&wish.id)?;
+    let id = parse(&request.id)?;
     let client = ClientOrigin {
         address: Some(peer.address),
         port: 0,
@@ -170,11 +188,18 @@ pub(crate) async fn keep_alive(
         user_agent: "console".to_owned(),
     };
 
-    let source = Arc::clone(&console.source);
-    let by = caller.auth_info();
+    let member = console.member.clone();
+    let auth_info = console.store.current(caller.auth_info());
     let renewed = async move {
-        let renewed = source.renew_lease(by, client, id).await;
-        renewed.map(|()| String::new())
+        let request = pb::LeaseKeepAliveRequest { id };
+        match member
+            .lease_keep_alive(&auth_info, &Arc::new(client), request)
+            .await?
+            .ttl
+        {
+            0 => Err(Error::LeaseNotFound),
+            _ => Ok(String::new()),
+        }
     };
     let attempt = AuditRecord {
         what: "lease renewed",
@@ -188,14 +213,21 @@ pub(crate) async fn revoke(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(wish): Posted<LeaseRef>,
+    JsonBody(request): JsonBody<LeaseRef>,
 ) -> Result<Response, ApiError> {
-    let id = parse(&wish.id)?;
-    let source = Arc::clone(&console.source);
-    let by = caller.auth_info();
+    let id = parse(&request.id)?;
+    let member = console.member.clone();
+    let auth_info = console.store.current(caller.auth_info());
     let revoked = async move {
-        let keys = source.revoke_lease(by, id).await?;
-        Ok(name_keys(&keys))
+        // The keys are only needed for the audit log. A user who may not read them may still revoke the lease.
+        let lookup = pb::LeaseTimeToLiveRequest { id, keys: true };
+        let lease = member.lease_time_to_live(&auth_info, lookup).await;
+        member
+            .lease_revoke(&auth_info, pb::LeaseRevokeRequest { id })
+            .await?;
+        Ok(describe_keys(
+            &lease.map(|lease| lease.keys).unwrap_or_default(),
+        ))
     };
     let attempt = AuditRecord {
         what: "lease revoked",
@@ -205,7 +237,7 @@ pub(crate) async fn revoke(
     Ok(json_response(&Empty {}))
 }
 
-/// Makes and records a change, whose result is added to the record and returned.
+/// Runs and audits a change. Its output is appended to the audit detail and returned.
 async fn change(
     console: Arc<ConsoleState>,
     caller: Caller,
@@ -213,8 +245,8 @@ async fn change(
     mut attempt: AuditRecord,
     change: impl Future<Output = Result<String, Error>> + Send + 'static,
 ) -> Result<String, ApiError> {
-    to_the_end(async move {
-        let changed = change.await.map_err(refusal);
+    run_to_completion(async move {
+        let changed = change.await.map_err(api_error);
         if let Ok(result) = &changed
             && !result.is_empty()
         {
@@ -226,9 +258,12 @@ async fn change(
     .await
 }
 
-/// Names the keys that a revoked lease had; empty without keys.
-fn name_keys(keys: &[Vec<u8>]) -> String {
-    let named = keys.iter().take(RECORDED_KEYS).map(|key| readable(key));
+/// Describes a revoked lease's keys for the audit log; empty if it had none.
+fn describe_keys(keys: &[impl AsRef<[u8]>]) -> String {
+    let named = keys
+        .iter()
+        .take(RECORDED_KEYS)
+        .map(|key| quote(key.as_ref()));
     let mut text = named.collect::<Vec<_>>().join(", ");
     if keys.len() > RECORDED_KEYS {
         let _ = write!(text, " and {} more", keys.len() - RECORDED_KEYS);
@@ -243,31 +278,35 @@ fn name_keys(keys: &[Vec<u8>]) -> String {
 
 fn parse(id: &str) -> Result<i64, ApiError> {
     parse_lease_id(id).ok_or_else(|| {
-        let text = format!("{id:?} is no lease id: it has 1 to 16 hexadecimal digits, not all 0");
+        let text =
+            format!("invalid lease ID {id:?}: expected 1 to 16 hexadecimal digits, not all 0");
         ApiError::invalid(text)
     })
 }
 
-/// Says why the cluster has refused a request about leases, and what to do about it.
-fn refusal(error: Error) -> ApiError {
+/// Converts a lease error to an API error with advice.
+fn api_error(error: Error) -> ApiError {
     let (code, message) = match error {
-        Error::UserEmpty => return StoreError::Nobody.into(),
+        Error::UserEmpty => return StoreError::Unauthenticated.into(),
         Error::PermissionDenied | Error::UserNotFound => (
             ErrorCode::Forbidden,
-            "your roles do not allow this for the keys of this lease",
+            "permission denied: your roles do not cover this lease's keys",
         ),
-        Error::LeaseNotFound => (ErrorCode::NotFound, "this lease has ended already"),
+        Error::LeaseNotFound => (
+            ErrorCode::NotFound,
+            "lease not found: it has expired or was revoked",
+        ),
         Error::LeaseExists => (
             ErrorCode::Conflict,
-            "there is a lease with this id: choose another, or none",
+            "a lease with this ID already exists: choose another ID, or leave it empty",
         ),
         Error::LeaseTtlTooLarge => (
             ErrorCode::InvalidArgument,
-            "the time is too long: at most 9,000,000,000 seconds are possible",
+            "TTL is too large: the maximum is 9,000,000,000 seconds",
         ),
         Error::NoLeader | Error::NotExecuted | Error::NotLeader | Error::LeaderChanged => (
             ErrorCode::Unavailable,
-            "the cluster has no leader now, and only the leader counts the time of leases: wait a moment",
+            "leases are unavailable while the cluster has no leader: try again shortly",
         ),
         other => return ApiError::new(ErrorCode::Unavailable, other.to_string()),
     };
@@ -279,11 +318,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_record_of_a_revocation_names_the_first_keys() {
-        assert_eq!(name_keys(&[]), "");
+    fn audit_detail_lists_first_keys() {
+        assert_eq!(describe_keys(&[""; 0]), "");
         let keys: Vec<Vec<u8>> = (0..7).map(|number| format!("k{number}").into()).collect();
-        assert_eq!(name_keys(&keys[..1]), "with the keys \"k0\"");
-        let text = name_keys(&keys);
+        assert_eq!(describe_keys(&keys[..1]), "with the keys \"k0\"");
+        let text = describe_keys(&keys);
         assert!(text.ends_with("\"k4\" and 2 more"), "{text}");
     }
 }

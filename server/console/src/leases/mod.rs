@@ -2,5 +2,4 @@
 //!
 //! Start reading at [`handlers`].
 
-pub(crate) mod access;
 pub(crate) mod handlers;

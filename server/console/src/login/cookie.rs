@@ -9,8 +9,8 @@ pub(super) struct Cookie {
 }
 
 impl Cookie {
-    /// Creates the cookie of the session. Over TLS the `__Host-` prefix makes browsers accept and send it only for this
-    /// host. Over plain HTTP, used for loopback and tests, no browser accepts the prefix.
+    /// Describes the session cookie. Over TLS, the `__Host-` prefix binds it to this host. Browsers reject that prefix
+    /// over plain HTTP, which is used for loopback and tests.
     pub(super) fn session(https: bool) -> Self {
         if https {
             Self {
@@ -25,7 +25,8 @@ impl Cookie {
         }
     }
 
-    /// Returns the value in a request, not yet verified; `None` if there are two, as one of them was planted.
+    /// Returns the unverified cookie value. Returns `None` if it occurs twice, because one copy must have been
+    /// injected.
     pub(super) fn read<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let lines = headers.get_all(header::COOKIE).iter();
         let pairs = lines
@@ -39,7 +40,7 @@ impl Cookie {
         values.next().is_none().then_some(value)
     }
 
-    /// Returns the header that sets the cookie. The session's has no expiry, as the session expires on the server.
+    /// Returns the header that sets the cookie. It has no expiry attribute, because the server enforces session expiry.
     pub(super) fn set(&self, value: &str) -> Option<HeaderValue> {
         let mut header =
             HeaderValue::try_from(format!("{}={value}; {}", self.name, self.attributes)).ok()?;
@@ -67,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn one_cookie_is_a_session_and_two_are_none() {
+    fn rejects_duplicate_cookie() {
         let id = format!("__Host-kvorum={}", "a1".repeat(32));
         assert!(read(&[&id]));
         assert!(read(&[&format!("theme=dark; {id}; x=y")]));

@@ -1,15 +1,16 @@
 //! Identifies the caller of a request by its session.
 
 use std::collections::VecDeque;
+#[cfg(test)]
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::http::{HeaderMap, HeaderValue};
 use kvorum_core::auth::AuthInfo;
-use kvorum_member::ConnectionInfo;
+use kvorum_member::{ConnectionInfo, MemberHandle};
 
 use super::cookie::Cookie;
 use super::session::{LoginMethod, Session, SessionSigner};
-use crate::users::store::UserStore;
 
 /// Login requirement of the console.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,7 +18,7 @@ pub enum Login {
     /// No login: every client that can connect may use the console.
     #[default]
     Off,
-    /// Every route except for those of the login requires a session.
+    /// Every route except the login routes requires a session.
     Required,
 }
 
@@ -27,15 +28,15 @@ const ENDED_MAX: usize = 256;
 /// Login state of a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Caller {
-    /// The console has no login.
-    Anybody,
+    /// Login is disabled for this console.
+    AuthDisabled,
     /// Not signed in.
-    Nobody,
+    Anonymous,
     /// Signed in.
     SignedIn(SignedIn),
 }
 
-/// User of a request.
+/// Signed-in user of a request.
 #[derive(Clone, Debug)]
 pub(crate) struct SignedIn {
     pub(super) session: Arc<Session>,
@@ -48,41 +49,54 @@ impl Caller {
     pub(crate) fn user(&self) -> Option<&str> {
         match self {
             Self::SignedIn(user) => Some(&user.session.user),
-            Self::Anybody | Self::Nobody => None,
+            Self::AuthDisabled | Self::Anonymous => None,
         }
     }
 
-    /// Returns `true` for a signed-in user with the role root.
+    /// Returns `true` for a signed-in user with the root role.
     pub(crate) const fn is_root(&self) -> bool {
         matches!(self, Self::SignedIn(user) if user.is_root)
     }
 
-    /// Returns the user for the permission checks of the store.
+    /// Returns the identity for the store's permission checks.
     pub(crate) fn auth_info(&self) -> AuthInfo {
         match self {
             Self::SignedIn(user) => user.auth_info.clone(),
-            Self::Anybody | Self::Nobody => AuthInfo::anonymous(),
+            Self::AuthDisabled | Self::Anonymous => AuthInfo::anonymous(),
         }
     }
 }
 
-/// Login of a console.
+/// Authenticates requests and manages sessions.
 pub(crate) struct Gate {
     pub(super) login: Login,
-    pub(super) users: Arc<dyn UserStore>,
+    pub(super) member: MemberHandle,
     pub(super) cookie: Cookie,
-    /// Sessions that were ended here, in case the cluster has no quorum to tell the other members.
+    /// Sessions ended on this member, in case there is no quorum to replicate that.
     ended: Mutex<VecDeque<String>>,
+    /// Added to the cluster time, so that tests can expire sessions and links.
+    #[cfg(test)]
+    pub(crate) clock_offset_ms: AtomicI64,
 }
 
 impl Gate {
-    pub(crate) fn new(login: Login, https: bool, users: Arc<dyn UserStore>) -> Self {
+    pub(crate) fn new(login: Login, https: bool, member: MemberHandle) -> Self {
         Self {
             login,
-            users,
+            member,
             cookie: Cookie::session(https),
             ended: Mutex::default(),
+            #[cfg(test)]
+            clock_offset_ms: AtomicI64::default(),
         }
+    }
+
+    /// Returns the cluster time, in Unix milliseconds.
+    pub(super) fn now_ms(&self) -> i64 {
+        let now_ms = self.member.time().now_ms;
+        #[cfg(test)]
+        let now_ms = now_ms + self.clock_offset_ms.load(Ordering::Relaxed);
+        now_ms
     }
 
     pub(super) fn remember_ended(&self, session: &str) {
@@ -95,15 +109,10 @@ impl Gate {
 
     fn has_ended(&self, session: &str) -> bool {
         let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
-        ended.iter().any(|it| it == session) || self.users.console().has_ended(session.as_bytes())
+        ended.iter().any(|id| id == session) || self.member.console().has_ended(session.as_bytes())
     }
 
-    /// Returns the users who can sign in.
-    pub(crate) fn users(&self) -> &dyn UserStore {
-        &*self.users
-    }
-
-    /// Returns the name of the session cookie; `None` on a console without a login.
+    /// Returns the name of the session cookie, or `None` if login is disabled.
     pub(crate) fn cookie_name(&self) -> Option<&'static str> {
         (self.login == Login::Required).then_some(self.cookie.name)
     }
@@ -111,15 +120,15 @@ impl Gate {
     /// Returns the login state of a request.
     pub(crate) fn caller(&self, headers: &HeaderMap, peer: &ConnectionInfo) -> Caller {
         if self.login == Login::Off {
-            return Caller::Anybody;
+            return Caller::AuthDisabled;
         }
         let session = self.session_of(headers);
         let session = session.filter(|session| self.is_live(session, peer));
-        session.map_or(Caller::Nobody, |session| self.signed_in(session))
+        session.map_or(Caller::Anonymous, |session| self.signed_in(session))
     }
 
     pub(super) fn signed_in(&self, session: Session) -> Caller {
-        let users = self.users.users();
+        let users = self.member.auth();
         Caller::SignedIn(SignedIn {
             auth_info: AuthInfo::console_user(&*session.user, users.revision()),
             is_root: users.is_root(&session.user),
@@ -128,63 +137,64 @@ impl Gate {
     }
 
     pub(super) fn signer(&self) -> Option<SessionSigner> {
-        let console = self.users.console();
+        let console = self.member.console();
         console.session_key().map(|key| SessionSigner::new(key))
     }
 
-    /// Returns the session in a request's cookie, whether it is valid or not.
+    /// Returns the session in a request's cookie if the signature is valid. It may have expired or ended.
     pub(super) fn session_of(&self, headers: &HeaderMap) -> Option<Session> {
         self.signer()?.verify(self.cookie.read(headers)?)
     }
 
     /// Returns `true` if a session may be used on this connection now.
     fn is_live(&self, session: &Session, peer: &ConnectionInfo) -> bool {
-        session.is_active(self.users.now_ms()) && self.is_valid(session, peer)
+        session.is_active(self.now_ms()) && self.is_valid(session, peer)
     }
 
-    /// Returns `true` if a session has not ended, apart from a long time without use.
+    /// Returns `true` if a session is valid, ignoring the idle timeout.
     pub(super) fn is_valid(&self, session: &Session, peer: &ConnectionInfo) -> bool {
-        let users = self.users.users();
+        let users = self.member.auth();
         let (Some(signer), Some(user)) = (self.signer(), users.user(&session.user)) else {
             return false;
         };
 
-        let fits = match &session.via {
+        let matches_connection = match &session.via {
             LoginMethod::Certificate(serial) => peer
                 .admin
                 .as_ref()
                 .is_some_and(|admin| admin.user == session.user && admin.serial == *serial),
             LoginMethod::Password | LoginMethod::SetupLink => true,
         };
-        fits && session.is_young(self.users.now_ms())
+        matches_connection
+            && session.is_within_lifetime(self.now_ms())
             && signer.has_password(session, &user.password)
             && !self.has_ended(&session.id)
     }
 
-    /// Returns `true` while an event stream may continue. A browser that is still in use opens another with its newer
+    /// Returns `true` while an event stream may continue. A browser that is still in use reconnects with its renewed
     /// cookie.
     pub(crate) fn may_stream(&self, caller: &Caller, peer: &ConnectionInfo) -> bool {
         match caller {
-            Caller::Anybody => self.login == Login::Off,
-            Caller::Nobody => false,
+            Caller::AuthDisabled => self.login == Login::Off,
+            Caller::Anonymous => false,
             Caller::SignedIn(user) => self.is_live(&user.session, peer),
         }
     }
 
-    /// Returns `true` while long work that this client has begun may continue, also if the client is silent.
-    pub(crate) fn may_go_on(&self, caller: &Caller, peer: &ConnectionInfo) -> bool {
+    /// Returns `true` while a long-running operation started by this caller may continue. Ignores the idle timeout.
+    pub(crate) fn should_continue(&self, caller: &Caller, peer: &ConnectionInfo) -> bool {
         match caller {
             Caller::SignedIn(user) => self.is_valid(&user.session, peer),
-            Caller::Anybody | Caller::Nobody => self.may_stream(caller, peer),
+            Caller::AuthDisabled | Caller::Anonymous => self.may_stream(caller, peer),
         }
     }
 
-    /// Returns the header with a newer cookie for a session that is used, from time to time.
+    /// Returns a `Set-Cookie` value that extends the session's idle timeout, if a renewal is due.
     pub(crate) fn renew(&self, caller: &Caller) -> Option<HeaderValue> {
         let Caller::SignedIn(user) = caller else {
             return None;
         };
-        let renewed = user.session.renew(self.users.now_ms())?;
+        let renewed = user.session.renew(self.now_ms())?;
         self.cookie.set(&self.signer()?.sign(&renewed).ok()?)
     }
 }

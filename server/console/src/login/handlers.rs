@@ -1,4 +1,4 @@
-//! Routes of the login and of the audit log.
+//! Login and audit log routes.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use kvorum_proto::kvorumpb;
 use kvorum_proto::prefix_range_end;
 use serde::Deserialize;
 
-use super::posted::Posted;
+use super::json_body::JsonBody;
 use super::session::Session;
 use super::{Caller, Gate};
 use crate::error::ApiError;
@@ -28,14 +28,14 @@ use crate::web::response::json_response;
 /// Events per page.
 const EVENTS_PAGE: usize = 100;
 
-type From = Extension<ConnectionInfo>;
-type By = Extension<Caller>;
+type PeerExt = Extension<ConnectionInfo>;
+type CallerExt = Extension<Caller>;
 
-/// Returns the login state, and counts as a use of the session. Public, as the page requests it before signing in.
+/// Returns the login state and counts as session activity. Public, because the page requests it before signing in.
 pub(crate) async fn session(
     State(console): ConsoleStateExt,
-    Extension(peer): From,
-    Extension(caller): By,
+    Extension(peer): PeerExt,
+    Extension(caller): CallerExt,
 ) -> Response {
     let mut response = json_response(&state(&console.gate, &caller, &peer));
     if let Some(cookie) = console.gate.renew(&caller) {
@@ -45,10 +45,10 @@ pub(crate) async fn session(
 }
 
 fn state(gate: &Gate, caller: &Caller, peer: &ConnectionInfo) -> SessionState {
-    let users = gate.users.users();
+    let users = gate.member.auth();
     match caller {
-        Caller::Anybody => SessionState::LoginDisabled,
-        Caller::Nobody => SessionState::SignedOut {
+        Caller::AuthDisabled => SessionState::LoginDisabled,
+        Caller::Anonymous => SessionState::SignedOut {
             first_run: users.users().all(|user| user.password.is_empty()),
             certificate: peer.admin.as_ref().map(|admin| admin.user.clone()),
         },
@@ -61,7 +61,7 @@ fn state(gate: &Gate, caller: &Caller, peer: &ConnectionInfo) -> SessionState {
                 readable: if user.is_root {
                     Vec::new()
                 } else {
-                    readable(&users, known)
+                    readable_prefixes(&users, known)
                 },
                 ends_unix_ms: user.session.ends_unix_ms(),
             }
@@ -70,115 +70,119 @@ fn state(gate: &Gate, caller: &Caller, peer: &ConnectionInfo) -> SessionState {
 }
 
 /// Returns `true` if a permission is for all keys. (etcd: a range from and to a zero byte)
-fn is_everything(permission: &Permission) -> bool {
+fn covers_all_keys(permission: &Permission) -> bool {
     permission.key[..] == [0] && permission.range_end[..] == [0]
 }
 
-/// Returns the prefixes and keys that a user may read. Other ranges have no listing.
-fn readable(users: &AuthStore, user: Option<&User>) -> Vec<ByteString> {
+/// Returns the prefixes and single keys that a user may read. Other ranges cannot be listed, so they are omitted.
+fn readable_prefixes(users: &AuthStore, user: Option<&User>) -> Vec<ByteString> {
     let roles = user.into_iter().flat_map(|user| &user.roles);
     let permissions = roles.filter_map(|role| users.permissions(role).ok());
-    let is_listed = |it: &Permission| {
-        it.perm_type() != Type::Write
-            && (it.range_end.is_empty()
-                || prefix_range_end(&it.key).as_deref() == Some(&it.range_end)
-                || is_everything(it))
+    let is_listed = |permission: &Permission| {
+        permission.perm_type() != Type::Write
+            && (permission.range_end.is_empty()
+                || prefix_range_end(&permission.key).as_deref() == Some(&permission.range_end)
+                || covers_all_keys(permission))
     };
     let listed = permissions.flatten().filter(is_listed);
-    let prefixes = listed.map(|it| {
-        if is_everything(&it) {
+    let prefixes = listed.map(|permission| {
+        if covers_all_keys(&permission) {
             ByteString::new(b"")
         } else {
-            ByteString::new(&it.key)
+            ByteString::new(&permission.key)
         }
     });
     prefixes.collect()
 }
 
 /// Returns the response that sets the cookie and describes the session.
-fn opened(gate: &Gate, session: Session, peer: &ConnectionInfo) -> Result<Response, ApiError> {
-    let broken = || ApiError::new(ErrorCode::Internal, "the cookie cannot be written");
-    let signer = gate.signer().ok_or_else(broken)?;
+fn session_response(
+    gate: &Gate,
+    session: Session,
+    peer: &ConnectionInfo,
+) -> Result<Response, ApiError> {
+    let cookie_error = || ApiError::new(ErrorCode::Internal, "failed to create session cookie");
+    let signer = gate.signer().ok_or_else(cookie_error)?;
     let cookie = gate.cookie.set(&signer.sign(&session)?);
     let mut response = json_response(&state(gate, &gate.signed_in(session), peer));
     let headers = response.headers_mut();
-    headers.insert(header::SET_COOKIE, cookie.ok_or_else(broken)?);
+    headers.insert(header::SET_COOKIE, cookie.ok_or_else(cookie_error)?);
     Ok(response)
 }
 
 pub(crate) async fn sign_in(
     State(console): ConsoleStateExt,
-    Extension(peer): From,
+    Extension(peer): PeerExt,
     headers: HeaderMap,
-    Posted(body): Posted<LoginRequest>,
+    JsonBody(body): JsonBody<LoginRequest>,
 ) -> Result<Response, ApiError> {
     let gate = &console.gate;
     let session = gate.sign_in(body.user, body.password, &headers, &peer);
-    opened(gate, session.await?, &peer)
+    session_response(gate, session.await?, &peer)
 }
 
 pub(crate) async fn sign_in_by_certificate(
     State(console): ConsoleStateExt,
-    Extension(peer): From,
+    Extension(peer): PeerExt,
     headers: HeaderMap,
-    Posted(Empty {}): Posted<Empty>,
+    JsonBody(Empty {}): JsonBody<Empty>,
 ) -> Result<Response, ApiError> {
     let session = console.gate.sign_in_by_certificate(&headers, &peer).await?;
-    opened(&console.gate, session, &peer)
+    session_response(&console.gate, session, &peer)
 }
 
 pub(crate) async fn set_up_check(
     State(console): ConsoleStateExt,
-    Posted(body): Posted<SetupLinkCheckRequest>,
+    JsonBody(body): JsonBody<SetupLinkCheckRequest>,
 ) -> Result<Response, ApiError> {
     Ok(json_response(&console.gate.link(&body.code)?))
 }
 
 pub(crate) async fn set_up(
     State(console): ConsoleStateExt,
-    Extension(peer): From,
+    Extension(peer): PeerExt,
     headers: HeaderMap,
-    Posted(body): Posted<SetupRequest>,
+    JsonBody(body): JsonBody<SetupRequest>,
 ) -> Result<Response, ApiError> {
     let session = console.gate.set_up(body, &headers, &peer).await?;
-    opened(&console.gate, session, &peer)
+    session_response(&console.gate, session, &peer)
 }
 
 /// Signs out. Public, as it has no effect without a session.
 pub(crate) async fn sign_out(
     State(console): ConsoleStateExt,
-    Extension(peer): From,
+    Extension(peer): PeerExt,
     headers: HeaderMap,
-    Posted(Empty {}): Posted<Empty>,
+    JsonBody(Empty {}): JsonBody<Empty>,
 ) -> Result<Response, ApiError> {
     console.gate.sign_out(&headers, &peer).await;
     let caller = match console.gate.login {
-        super::Login::Off => Caller::Anybody,
-        super::Login::Required => Caller::Nobody,
+        super::Login::Off => Caller::AuthDisabled,
+        super::Login::Required => Caller::Anonymous,
     };
     let mut response = json_response(&state(&console.gate, &caller, &peer));
     if let Some(cookie) = console.gate.cookie.clear() {
         response.headers_mut().insert(header::SET_COOKIE, cookie);
     }
 
-    let everything = HeaderValue::from_static("\"cache\"");
-    response.headers_mut().insert("clear-site-data", everything);
+    let directive = HeaderValue::from_static("\"cache\"");
+    response.headers_mut().insert("clear-site-data", directive);
     Ok(response)
 }
 
 pub(crate) async fn change_password(
     State(console): ConsoleStateExt,
-    Extension(peer): From,
-    Extension(caller): By,
+    Extension(peer): PeerExt,
+    Extension(caller): CallerExt,
     headers: HeaderMap,
-    Posted(body): Posted<ChangePasswordRequest>,
+    JsonBody(body): JsonBody<ChangePasswordRequest>,
 ) -> Result<Response, ApiError> {
     let gate = Arc::clone(&console.gate);
     let user = caller
         .user()
         .ok_or_else(|| ApiError::invalid("this console has no login"))?;
-    let session = gate.change_password(body, user, (&headers, &peer)).await?;
-    opened(&gate, session, &peer)
+    let session = gate.change_password(body, user, &headers, &peer).await?;
+    session_response(&gate, session, &peer)
 }
 
 /// Parameters of `/admin/v1/audit`.
@@ -186,7 +190,7 @@ pub(crate) async fn change_password(
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AuditQuery {
-    /// `next` of the page before.
+    /// `next` from the previous page.
     before: Option<i64>,
 }
 
@@ -195,7 +199,7 @@ pub(crate) async fn audit(
     query: Result<Query<AuditQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let query = query.map_err(|rejection| ApiError::invalid(rejection.body_text()))?;
-    let tables = console.gate.users.console();
+    let tables = console.member.console();
     let before = query.before.unwrap_or(i64::MAX).max(0).unsigned_abs();
     let mut older = tables.events(before);
     let events: Vec<AuditEvent> = older.by_ref().take(EVENTS_PAGE).map(event).collect();

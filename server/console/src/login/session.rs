@@ -1,5 +1,5 @@
-//! Sessions. The browser keeps all of a session in a cookie, signed with a key that all members have, so that any of them
-//! accepts it and none stores it.
+//! Stateless sessions. The cookie holds the whole session, signed with a replicated key, so every member accepts it and
+//! none has to store it.
 
 use kvorum_console_api::{ErrorCode, base64};
 use ring::hmac;
@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
 
-/// Time without use after which a session ends, milliseconds.
+/// Idle timeout of a session, in milliseconds.
 pub(super) const IDLE_MS: i64 = 30 * 60 * 1000;
-/// Maximum lifetime of a session, milliseconds.
+/// Maximum lifetime of a session, in milliseconds.
 const LIFETIME_MS: i64 = 12 * 60 * 60 * 1000;
-/// Minimum time between two cookies for the uses of one session, milliseconds.
+/// Minimum interval between cookie renewals, in milliseconds.
 const RENEWAL_MS: i64 = 60 * 1000;
 const ID_BYTES: usize = 16;
 
@@ -29,7 +29,7 @@ pub(super) enum LoginMethod {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Session {
     pub(super) user: String,
-    /// Random number, hexadecimal.
+    /// Random ID, in hexadecimal.
     pub(super) id: String,
     pub(super) via: LoginMethod,
     opened_unix_ms: i64,
@@ -39,23 +39,23 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Returns the latest time at which the session ends, milliseconds since 1970.
+    /// Returns the session's absolute expiry time, in Unix milliseconds.
     pub(super) fn ends_unix_ms(&self) -> i64 {
         self.opened_unix_ms.saturating_add(LIFETIME_MS)
     }
 
-    /// Returns `true` if the session is not too old. Tolerates a clock that is behind by up to a lifetime, so that a
-    /// session from a clock that was a year ahead does not last a year.
-    pub(super) fn is_young(&self, now_ms: i64) -> bool {
+    /// Returns `true` if the session is within its maximum lifetime. The check is symmetric, so a session opened while
+    /// the clock was a year ahead does not last a year.
+    pub(super) fn is_within_lifetime(&self, now_ms: i64) -> bool {
         now_ms.abs_diff(self.opened_unix_ms) < LIFETIME_MS.unsigned_abs()
     }
 
-    /// Returns `true` if the session was used a short time ago.
+    /// Returns `true` if the idle timeout has not elapsed.
     pub(super) fn is_active(&self, now_ms: i64) -> bool {
         now_ms.saturating_sub(self.used_unix_ms) < IDLE_MS
     }
 
-    /// Returns the session as used now, if the browser needs another cookie for that.
+    /// Returns the session with its last use set to now, if a renewal is due.
     pub(super) fn renew(&self, now_ms: i64) -> Option<Self> {
         let is_due = now_ms.saturating_sub(self.used_unix_ms) >= RENEWAL_MS;
         is_due.then(|| Self {
@@ -73,7 +73,7 @@ impl SessionSigner {
         Self(hmac::Key::new(hmac::HMAC_SHA256, key))
     }
 
-    /// Returns a new session of a user with this password hash, which is empty for a user without a password.
+    /// Creates a session. `password_hash` is empty for a user without a password.
     pub(super) fn open(
         &self,
         user: String,
@@ -83,7 +83,7 @@ impl SessionSigner {
     ) -> Result<Session, ApiError> {
         let mut id = [0; ID_BYTES];
         getrandom::fill(&mut id).map_err(|error| {
-            let text = format!("the system provides no random numbers: {error}");
+            let text = format!("failed to generate session ID: {error}");
             ApiError::new(ErrorCode::Internal, text)
         })?;
 
@@ -97,7 +97,7 @@ impl SessionSigner {
         })
     }
 
-    /// Returns `true` if the password is still the one with which the session was opened.
+    /// Returns `true` if the password has not changed since the session was opened.
     pub(super) fn has_password(&self, session: &Session, password_hash: &[u8]) -> bool {
         session.password == self.fingerprint(&session.user, password_hash)
     }
@@ -128,7 +128,7 @@ impl SessionSigner {
     }
 }
 
-/// Tells signatures of cookies from fingerprints of passwords.
+/// Adds a domain separator, so that a password fingerprint can never pass as a cookie signature.
 fn signed_text(content: &str) -> String {
     format!("session\0{content}")
 }
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_unchanged_cookie_of_this_key_is_a_session() {
+    fn rejects_tampered_or_foreign_cookie() {
         let signer = SessionSigner::new(&[1; 32]);
         let session = signer.open("ada".into(), b"$2a$", LoginMethod::Password, 1000);
         let session = session.expect("random numbers");
@@ -150,13 +150,15 @@ mod tests {
         assert_eq!(signer.verify(&cookie), Some(session.clone()));
         assert_eq!(SessionSigner::new(&[2; 32]).verify(&cookie), None);
 
-        for place in 0..cookie.len() {
+        for index in 0..cookie.len() {
             let mut bytes = cookie.clone().into_bytes();
-            bytes[place] = if bytes[place] == b'A' { b'B' } else { b'A' };
+            bytes[index] = if bytes[index] == b'A' { b'B' } else { b'A' };
             let changed = String::from_utf8(bytes).expect("ASCII");
             assert!(
-                // The last letter of base64 has bits that carry nothing.
-                signer.verify(&changed).is_none_or(|it| it == session),
+                // The last base64 digit has unused bits.
+                signer
+                    .verify(&changed)
+                    .is_none_or(|verified| verified == session),
                 "{changed}"
             );
         }

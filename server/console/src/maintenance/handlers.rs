@@ -13,21 +13,22 @@ use kvorum_console_api::{
     parse_hex_id,
 };
 use kvorum_member::{ConnectionInfo, Error};
-use kvorum_proto::etcdserverpb::{AlarmMember, AlarmType};
+use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
+use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
 use serde::Deserialize;
 
-use crate::audit_record::{AuditRecord, record, to_the_end};
+use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
-use crate::login::{Caller, Posted};
-use crate::members::queries::{MemberQuery, ask_all};
+use crate::login::{Caller, JsonBody};
+use crate::members::queries::MemberQuery;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::web::response::{json_response, parameters};
 
-/// Interval between checks for room after a compaction.
+/// Interval between checks for free space after a compaction.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Time after which every member that answers has begun a compaction.
-const BEGIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time after which the alarm is left to the administrator, in case a compaction cannot go on.
+/// Time within which every reachable member is expected to start compacting.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which the alarm is left to the administrator, in case the compaction is stuck.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Parameters of `GET /admin/v1/compactions`.
@@ -35,44 +36,50 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3600);
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PlansQuery {
-    /// Number of revisions to keep in one of the compactions.
+    /// Number of revisions that one of the proposed compactions keeps.
     keep: i64,
 }
 
-/// Describes the compactions to choose from: those that keep the last hour, the given number of revisions, or nothing.
+/// Previews three compactions, which keep the last hour, the given number of revisions, or no history.
 pub(crate) async fn plans(
     State(console): ConsoleStateExt,
     query: Result<Query<PlansQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    let kept = vec![
+    let kept = [
         KeptHistory::LastHour,
         KeptHistory::Revisions(parameters(query)?.keep.max(1).unsigned_abs()),
         KeptHistory::Revisions(0),
     ];
-    let plans = console.source.plan_compactions(kept).await;
-    Ok(json_response(&plans.map_err(refusal)?))
+    let inspector = console.member.inspector();
+
+    // Planning scans all keys and reads some values from disk.
+    let plans = tokio::task::spawn_blocking(move || inspector.plan_compactions(&kept)).await;
+    let plans = plans.unwrap_or(Err(Error::Stopped)).map_err(api_error)?;
+    Ok(json_response(&plans))
 }
 
 pub(crate) async fn compact(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(wish): Posted<CompactRequest>,
+    JsonBody(request): JsonBody<CompactRequest>,
 ) -> Result<Response, ApiError> {
-    to_the_end(async move {
-        let compacted = console
-            .source
-            .compact(caller.auth_info(), wish.revision)
-            .await;
-        let compacted = compacted.map_err(refusal);
+    run_to_completion(async move {
+        let auth_info = console.store.current(caller.auth_info());
+        let compaction = CompactionRequest {
+            revision: request.revision,
+            physical: false,
+        };
+        let compacted = console.member.compact(&auth_info, compaction).await;
+        let compacted = compacted.map_err(api_error);
         let attempt = AuditRecord {
             what: "history compacted",
-            detail: format!("at revision {}", format::signed(wish.revision)),
+            detail: format!("at revision {}", format::signed(request.revision)),
         };
         record(&console.gate, &caller, &peer, attempt, &compacted).await?;
         compacted?;
-        if wish.clear_alarm {
-            tokio::spawn(clear_once_solved(console, caller, peer));
+        if request.clear_alarm {
+            tokio::spawn(clear_when_resolved(console, caller, peer));
         }
 
         Ok(())
@@ -85,9 +92,9 @@ pub(crate) async fn clear_alarm(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(alarm): Posted<Alarm>,
+    JsonBody(alarm): JsonBody<Alarm>,
 ) -> Result<Response, ApiError> {
-    to_the_end(async move {
+    run_to_completion(async move {
         let obstacle = if alarm.kind == AlarmType::Nospace.as_str_name() {
             find_alarm_obstacle(&disks(&console).await)
         } else {
@@ -100,35 +107,35 @@ pub(crate) async fn clear_alarm(
     Ok(json_response(&Empty {}))
 }
 
-/// Clears the alarms about space as soon as all members have room again. Gives up if there is still none once the old
-/// versions are removed.
-async fn clear_once_solved(console: Arc<ConsoleState>, caller: Caller, peer: ConnectionInfo) {
-    let begun = Instant::now();
+/// Clears the `NOSPACE` alarms as soon as all members have free space again. Gives up if there is still none after the
+/// compaction.
+async fn clear_when_resolved(console: Arc<ConsoleState>, caller: Caller, peer: ConnectionInfo) {
+    let started = Instant::now();
     loop {
-        let mut alarms = console.source.overview().alarms;
+        let mut alarms = console.status.overview().alarms;
         alarms.retain(|alarm| alarm.kind == AlarmType::Nospace.as_str_name());
         let disks = disks(&console).await;
         let is_done = |alarm: &Alarm| {
-            let mut of_member = disks
+            let mut member_disks = disks
                 .iter()
                 .filter(|disk| disk.member_id == alarm.member_id);
-            of_member.any(|disk| disk.report().is_some_and(|disk| !disk.is_compacting))
+            member_disks.any(|disk| disk.report().is_some_and(|disk| !disk.is_compacting))
         };
         if alarms.iter().all(is_done) && find_alarm_obstacle(&disks).is_none() {
             for alarm in alarms {
-                // The result is in the audit log, and the alarm on the page.
+                // A failure is recorded in the audit log, and the alarm stays visible.
                 let _ = clear(&console, &caller, &peer, &alarm, None).await;
             }
             return;
         }
 
-        let mut answered = disks.iter().filter_map(MemberReport::report);
-        let timeout = if answered.any(|disk| disk.is_compacting) {
+        let mut reports = disks.iter().filter_map(MemberReport::report);
+        let timeout = if reports.any(|disk| disk.is_compacting) {
             REMOVAL_TIMEOUT
         } else {
-            BEGIN_TIMEOUT
+            START_TIMEOUT
         };
-        if begun.elapsed() > timeout {
+        if started.elapsed() > timeout {
             return;
         }
 
@@ -137,10 +144,10 @@ async fn clear_once_solved(console: Arc<ConsoleState>, caller: Caller, peer: Con
 }
 
 async fn disks(console: &ConsoleState) -> Vec<MemberReport<DiskReport>> {
-    ask_all(&*console.members, MemberQuery::Disk).await
+    console.members.query_all(MemberQuery::Disk).await
 }
 
-/// Clears an alarm unless there is an obstacle, and records the attempt.
+/// Clears an alarm unless `obstacle` is set, and audits the attempt.
 async fn clear(
     console: &ConsoleState,
     caller: &Caller,
@@ -152,18 +159,21 @@ async fn clear(
     let kind = kind.ok_or_else(|| ApiError::invalid("kind is not NOSPACE or CORRUPT"))?;
     let member_id = parse_hex_id(&alarm.member_id);
     let member_id = member_id.ok_or_else(|| ApiError::invalid("member_id is not hexadecimal"))?;
-    let raised = AlarmMember {
+    let request = AlarmRequest {
+        action: AlarmAction::Deactivate.into(),
         member_id,
         alarm: kind.into(),
     };
 
+    let auth_info = console.store.current(caller.auth_info());
     let cleared = match obstacle {
         Some(obstacle) => Err(obstacle),
         None => console
-            .source
-            .clear_alarm(caller.auth_info(), raised)
+            .member
+            .alarm(&auth_info, request)
             .await
-            .map_err(refusal),
+            .map(drop)
+            .map_err(api_error),
     };
     let attempt = AuditRecord {
         what: "alarm cleared",
@@ -173,12 +183,12 @@ async fn clear(
     cleared
 }
 
-/// Says why the cluster has refused a change, and what to do about it.
-fn refusal(error: Error) -> ApiError {
+/// Converts a maintenance error to an API error with advice.
+fn api_error(error: Error) -> ApiError {
     let (code, message) = match error {
         Error::Compacted => (
             ErrorCode::Conflict,
-            "the history is compacted up to this revision already",
+            "the history is already compacted up to this revision",
         ),
         Error::FutureRevision => (
             ErrorCode::FutureRevision,
@@ -186,7 +196,7 @@ fn refusal(error: Error) -> ApiError {
         ),
         Error::Corrupt => (
             ErrorCode::Conflict,
-            "the alarm CORRUPT is raised, so that nothing is changed: clear it first",
+            "changes are rejected while the CORRUPT alarm is active: clear it first",
         ),
         Error::NoLeader
         | Error::NotExecuted
@@ -194,7 +204,7 @@ fn refusal(error: Error) -> ApiError {
         | Error::LeaderChanged
         | Error::Timeout => (
             ErrorCode::Unavailable,
-            "the cluster has not confirmed it in time, and may still do it: check that most voters answer, and try again",
+            "request timed out and may still be applied: check that a majority of voters is online, then try again",
         ),
         other => return ApiError::new(ErrorCode::Unavailable, other.to_string()),
     };

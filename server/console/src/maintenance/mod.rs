@@ -2,6 +2,5 @@
 //!
 //! Start reading at [`handlers`].
 
-pub(crate) mod access;
 pub(crate) mod handlers;
 pub(crate) mod snapshots;

@@ -1,4 +1,4 @@
-//! Snapshots: download of a new one, and the check of a file.
+//! Routes that download a snapshot and verify an uploaded snapshot file.
 
 use std::sync::Arc;
 
@@ -7,7 +7,6 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use kvorum_console_api::{ErrorCode, MemberIdentity, SnapshotSummary, format};
 use kvorum_member::{
@@ -18,47 +17,52 @@ use crate::audit_record::{AuditRecord, record};
 use crate::error::ApiError;
 use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::member::unix_ms;
+use crate::store::error::StoreError;
+use crate::time::unix_ms;
 use crate::web::response::json_response;
 use crate::web::upload::Upload;
 
-/// SHA-256 at the end of a snapshot file.
+/// Length of the SHA-256 digest at the end of a snapshot file.
 const DIGEST_BYTES: u64 = 32;
 
-/// Takes a snapshot and sends it as a file. Recorded in the audit log, as it contains all data.
+/// Takes a snapshot and sends it as a file. The download is audited, because it contains all data.
 pub(crate) async fn download(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
 ) -> Result<Response, ApiError> {
-    let begun = begin(&console, &caller).await;
+    let started = start(&console, &caller).await;
     let attempt = AuditRecord {
         what: "snapshot downloaded",
-        detail: match &begun {
+        detail: match &started {
             Ok((_, first)) => format!("at revision {}", format::signed(first.revision)),
             Err(_) => String::new(),
         },
     };
-    record(&console.gate, &caller, &peer, attempt, &begun).await?;
+    record(&console.gate, &caller, &peer, attempt, &started).await?;
 
-    let (snapshot, first) = begun?;
+    let (snapshot, first) = started?;
     let bytes = first.blob.len() as u64 + first.remaining_bytes + DIGEST_BYTES;
-    let identity = console.source.overview().identity;
+    let identity = console.status.overview().identity;
     let name = file_name(&identity, first.revision, unix_ms());
     let gate = Arc::clone(&console.gate);
     let rest = stream::try_unfold(snapshot, move |mut snapshot| {
-        let may_go_on = gate.may_go_on(&caller, &peer);
+        let should_continue = gate.should_continue(&caller, &peer);
         async move {
-            if !may_go_on {
-                return Err("the session has ended".to_owned());
+            if !should_continue {
+                return Err(StoreError::session_ended());
             }
-            let chunk = snapshot.next().await.map_err(|error| error.to_string())?;
+            let chunk = snapshot
+                .next()
+                .await
+                .map_err(|error| StoreError::Unavailable(error.to_string()))?;
             Ok(chunk.map(|chunk| (chunk.blob, snapshot)))
         }
     });
 
-    let first = stream::iter([Ok::<Bytes, String>(first.blob)]);
-    // An error, or an end before the announced size, breaks the connection: no browser takes half a file for a whole one.
+    let first = stream::iter([Ok(first.blob)]);
+    // An error, or a body shorter than `Content-Length`, aborts the connection, so a browser cannot mistake a truncated
+    // file for a complete one.
     let file = first.chain(rest).take_until(console.feed.stopped());
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
@@ -72,16 +76,17 @@ pub(crate) async fn download(
     Ok((headers, Body::from_stream(file)).into_response())
 }
 
-/// Starts a snapshot, and waits for its first part, which exists once the whole file does.
-async fn begin(
+/// Starts a snapshot and waits for its first chunk, which is available once the whole file has been written.
+async fn start(
     console: &ConsoleState,
     caller: &Caller,
 ) -> Result<(SnapshotStream, SnapshotChunk), ApiError> {
     let unavailable =
         |error: SnapshotError| ApiError::new(ErrorCode::Unavailable, error.to_string());
+    let auth_info = console.store.current(caller.auth_info());
     let mut snapshot = console
-        .source
-        .snapshot(caller.auth_info())
+        .member
+        .snapshot(&auth_info)
         .await
         .map_err(unavailable)?;
     let first = snapshot.next().await.map_err(unavailable)?;
@@ -89,7 +94,7 @@ async fn begin(
     Ok((snapshot, first.ok_or_else(stopped)?))
 }
 
-/// Returns the name of a file with the cluster, the revision and the time.
+/// Returns a file name made of the cluster name, the revision and the time.
 fn file_name(identity: &MemberIdentity, revision: i64, unix_ms: u64) -> String {
     let cluster = match identity.cluster_name.as_str() {
         "" => &identity.cluster_id,
@@ -105,7 +110,7 @@ fn file_name(identity: &MemberIdentity, revision: i64, unix_ms: u64) -> String {
     format!("{cluster}-revision-{revision}-{time}.db")
 }
 
-/// Checks a snapshot file that is sent as the body.
+/// Verifies the snapshot file in the request body.
 pub(crate) async fn check(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
@@ -113,25 +118,27 @@ pub(crate) async fn check(
     body: Body,
 ) -> Result<Response, ApiError> {
     let mut upload = Upload::new(body);
-    let summary = receive(&console, (&caller, &peer), &mut upload).await;
+    let summary = receive(&console, &caller, &peer, &mut upload).await;
     upload.discard_rest().await;
     Ok(json_response(&summary?))
 }
 
 async fn receive(
     console: &ConsoleState,
-    (caller, peer): (&Caller, &ConnectionInfo),
+    caller: &Caller,
+    peer: &ConnectionInfo,
     upload: &mut Upload,
 ) -> Result<SnapshotSummary, ApiError> {
-    let mut file = console.source.receive_snapshot(&caller.auth_info())?;
-    while let Some(piece) = upload.next().await? {
-        if !console.gate.may_go_on(caller, peer) {
+    let auth_info = console.store.current(caller.auth_info());
+    let mut file = console.member.receive_snapshot(&auth_info)?;
+    while let Some(chunk) = upload.next().await? {
+        if !console.gate.should_continue(caller, peer) {
             return Err(ApiError::new(
                 ErrorCode::SignInRequired,
                 "the session has ended",
             ));
         }
-        file = blocking(move || file.write(&piece).map(|()| file)).await?;
+        file = blocking(move || file.write(&chunk).map(|()| file)).await?;
     }
 
     let status = blocking(move || file.check()).await?;
@@ -143,7 +150,7 @@ async fn receive(
     })
 }
 
-/// Does something that waits for a disk.
+/// Runs disk I/O on the blocking pool.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SnapshotUploadError> + Send + 'static,
 ) -> Result<T, ApiError> {
@@ -171,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_named_after_its_cluster_and_content() {
+    fn sanitizes_file_name() {
         let identity = MemberIdentity {
             cluster_name: "my \"cluster\"/ä".into(),
             ..MemberIdentity::default()

@@ -1,4 +1,4 @@
-//! Members of the cluster: what each says about its process, and their changes. Every attempted change is recorded in the
+//! Routes that list, promote and remove members, and transfer leadership. Every attempted change is recorded in the
 //! audit log.
 
 use std::sync::Arc;
@@ -14,43 +14,48 @@ use kvorum_console_api::{
 use kvorum_core::MemberId;
 use kvorum_member::{ConnectionInfo, Error};
 
-use crate::audit_record::{AuditRecord, record, to_the_end};
+use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
-use crate::login::{Caller, Posted};
-use crate::members::queries::{ChangeMemberError, MemberQuery, ask_all};
+use crate::login::{Caller, JsonBody};
+use crate::members::queries::{ChangeMemberError, MemberQuery};
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::web::response::json_response;
 
-/// Returns the process of each member.
+/// Returns the version and uptime of each member.
 pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
-    json_response(&ask_all::<MemberProcess>(&*console.members, MemberQuery::Process).await)
+    json_response(
+        &console
+            .members
+            .query_all::<MemberProcess>(MemberQuery::Process)
+            .await,
+    )
 }
 
 pub(crate) async fn promote(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(wish): Posted<ChangeMemberRequest>,
+    JsonBody(request): JsonBody<ChangeMemberRequest>,
 ) -> Result<Response, ApiError> {
-    change(console, caller, peer, MemberAction::Promote, &wish).await
+    change(console, caller, peer, MemberAction::Promote, &request).await
 }
 
 pub(crate) async fn remove(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(wish): Posted<ChangeMemberRequest>,
+    JsonBody(request): JsonBody<ChangeMemberRequest>,
 ) -> Result<Response, ApiError> {
-    change(console, caller, peer, MemberAction::Remove, &wish).await
+    change(console, caller, peer, MemberAction::Remove, &request).await
 }
 
-pub(crate) async fn make_leader(
+pub(crate) async fn transfer_leadership(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(wish): Posted<ChangeMemberRequest>,
+    JsonBody(request): JsonBody<ChangeMemberRequest>,
 ) -> Result<Response, ApiError> {
-    change(console, caller, peer, MemberAction::Lead, &wish).await
+    change(console, caller, peer, MemberAction::Lead, &request).await
 }
 
 /// Changes a member and records the attempt.
@@ -59,16 +64,16 @@ async fn change(
     caller: Caller,
     peer: ConnectionInfo,
     action: MemberAction,
-    wish: &ChangeMemberRequest,
+    request: &ChangeMemberRequest,
 ) -> Result<Response, ApiError> {
-    let id = parse_hex_id(&wish.member_id);
+    let id = parse_hex_id(&request.member_id);
     let id = id.ok_or_else(|| ApiError::invalid("member_id is not hexadecimal"))?;
     let what = match action {
         MemberAction::Lead => "leadership handed over",
         MemberAction::Promote => "member promoted",
         MemberAction::Remove => "member removed",
     };
-    to_the_end(async move {
+    run_to_completion(async move {
         let (name, changed) = attempt(&console, &caller, action, MemberId(id)).await;
         let detail = match name {
             Some(name) => format!("{name}, id {id:x}"),
@@ -89,10 +94,10 @@ async fn attempt(
     action: MemberAction,
     id: MemberId,
 ) -> (Option<String>, Result<(), ApiError>) {
-    let overview = console.source.overview();
+    let overview = console.status.overview();
     let hex = format!("{:x}", id.0);
     let Some(member) = overview.members.iter().find(|member| member.id == hex) else {
-        return (None, Err(refusal(Error::MemberNotFound)));
+        return (None, Err(api_error(Error::MemberNotFound)));
     };
 
     let name = Some(member_label(member));
@@ -105,69 +110,71 @@ async fn attempt(
         .then(|| find_successor(&overview, member))
         .flatten();
     let changed = match successor {
-        // Writes would otherwise wait for an election.
+        // Transfer leadership first, so that writes do not have to wait for an election.
         Some(successor) => {
             let lead = console
                 .members
                 .change(MemberAction::Lead, successor, by.clone());
             match lead.await {
                 Ok(()) => console.members.change(action, id, by).await,
-                refused => refused,
+                failed => failed,
             }
         }
         None => console.members.change(action, id, by).await,
     };
 
     let changed = changed.map_err(|error| match error {
-        ChangeMemberError::Refused(error) => refusal(error),
-        ChangeMemberError::NoAnswer(reason) => ApiError::new(
+        ChangeMemberError::Rejected(error) => api_error(error),
+        ChangeMemberError::NoResponse(reason) => ApiError::new(
             ErrorCode::Unavailable,
             format!(
-                "the leader has not confirmed the change ({reason}): look who leads, and try again"
+                "the leader did not confirm the change ({reason}): check which member is the leader, then try again"
             ),
         ),
     });
     (name, changed)
 }
 
-/// Returns the voter that is to lead before `member` is removed, if that leads now.
+/// If `member` is the leader, returns the reachable follower with the least lag.
 fn find_successor(overview: &Overview, member: &MemberStatus) -> Option<MemberId> {
-    let voters = overview.members.iter().filter(|it| {
-        it.role == MemberRole::Follower && it.unreachable_since_unix_ms.is_none() && it.id != member.id
+    let voters = overview.members.iter().filter(|voter| {
+        voter.role == MemberRole::Follower
+            && voter.unreachable_since_unix_ms.is_none()
+            && voter.id != member.id
     });
-    let newest = voters.min_by_key(|it| it.behind.unwrap_or(u64::MAX))?;
+    let most_current = voters.min_by_key(|voter| voter.behind.unwrap_or(u64::MAX))?;
     let is_leader = member.role == MemberRole::Leader;
-    is_leader.then(|| parse_hex_id(&newest.id).map(MemberId))?
+    is_leader.then(|| parse_hex_id(&most_current.id).map(MemberId))?
 }
 
-/// Says why the cluster has refused a change that looked possible here, and what to do about it.
-fn refusal(error: Error) -> ApiError {
+/// Converts the cluster's rejection of a membership change to an API error with advice.
+fn api_error(error: Error) -> ApiError {
     let (code, message) = match error {
         Error::MemberNotFound => (
             ErrorCode::NotFound,
-            "this member is not in the cluster any more",
+            "this member is no longer in the cluster",
         ),
-        Error::MemberNotLearner => (ErrorCode::Conflict, "this member votes already"),
+        Error::MemberNotLearner => (ErrorCode::Conflict, "this member is already a voter"),
         Error::LearnerNotReady => (
             ErrorCode::Conflict,
             "this member has not caught up with the leader: wait until it is up to date",
         ),
         Error::NotEnoughStarted => (
             ErrorCode::Conflict,
-            "too few voters would be left that have ever started: start the new ones first",
+            "too few started voters would remain: start the new members first",
         ),
         Error::Unhealthy => (
             ErrorCode::Conflict,
-            "the quorum would be at risk, as a voter is not connected or has been for less than five seconds: wait a \
-             moment, or start the voter again",
+            "the quorum would be at risk, because a voter is disconnected or connected less than five seconds ago: \
+             wait a moment, or restart that voter",
         ),
         Error::BadLeaderTransferee => (
             ErrorCode::Conflict,
-            "only a voter can lead: promote this member first",
+            "only a voter can become the leader: promote this member first",
         ),
         Error::TransferTimeout => (
             ErrorCode::Unavailable,
-            "this member did not take over in time: check that it is up to date, and try again",
+            "leadership transfer timed out: check that the member is up to date, and try again",
         ),
         Error::NoLeader | Error::NotExecuted | Error::NotLeader | Error::LeaderChanged => (
             ErrorCode::Unavailable,
@@ -175,10 +182,21 @@ fn refusal(error: Error) -> ApiError {
         ),
         Error::Timeout => (
             ErrorCode::Unavailable,
-            "the cluster has not confirmed the change in time, and may still make it: look at the members before you try \
-             again",
+            "request timed out and may still be applied: check the member list before trying again",
         ),
         other => return ApiError::new(ErrorCode::Unavailable, other.to_string()),
     };
     ApiError::new(code, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lagging_learner_is_a_conflict() {
+        let error = api_error(Error::LearnerNotReady);
+        assert_eq!(error.code, ErrorCode::Conflict);
+        assert!(error.message.contains("has not caught up"), "{error}");
+    }
 }

@@ -1,8 +1,8 @@
-//! Members of the cluster: their changes, settings and logs.
+//! Cluster members: membership changes, settings and logs.
 //!
 //! Start reading at [`queries`], which collects the reports of all members.
 
 pub(crate) mod handlers;
-pub(crate) mod program_access;
-pub(crate) mod program_reports;
+pub(crate) mod process_info;
+pub(crate) mod process_reports;
 pub(crate) mod queries;

@@ -1,10 +1,11 @@
-//! Questions that every member answers for itself. The console asks all of them and shows the answers side by side.
+//! Queries that each member serves from its local state. The console sends them to all members and shows the responses
+//! side by side.
 
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
 use kvorum_console_api::{
-    LogRequest, MemberAction, MemberResponse, MemberProcess, MemberReport, base64,
+    LogRequest, MemberAction, MemberProcess, MemberReport, MemberResponse, base64,
 };
 use kvorum_core::MemberId;
 use kvorum_member::peer::PeerRequestError;
@@ -12,78 +13,72 @@ use kvorum_member::{AuthInfo, Error, MemberHandle, RequiredPermission};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::members::program_access::ProcessInfo;
+use crate::members::process_info::ProcessInfo;
 use crate::watches::watch_report;
 
-/// Maximum time for the answer of another member.
-const TIMEOUT: Duration = Duration::from_secs(3);
-/// The same for leader changes: a new one is wanted while the old leader hangs, and the others know it.
+/// Timeout for another member's response.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Shorter timeout for leader changes: they matter most while the old leader is stalled, and the other members know
+/// them too.
 const LEADERS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Question to one member.
+/// Query to one member. Sent between members as JSON, so variant and field names must stay stable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum MemberQuery {
-    /// Figures of the last `span_s` seconds: seconds per point, and the points.
+    /// Metrics of the last `span_s` seconds. The response is the step in seconds, and the points.
     History {
-        /// End of the span, seconds since 1970.
+        /// End of the span, in Unix seconds.
         end_unix_s: u64,
-        /// Length of the span, seconds.
+        /// Length of the span, in seconds.
         span_s: u64,
-        /// Earlier points are left out, seconds since 1970.
+        /// Earlier points are omitted. In Unix seconds.
         since_unix_s: u64,
     },
-    /// Leader changes that the member remembers.
+    /// Leader changes that the member has recorded.
     Leaders,
-    /// Use of the disk.
+    /// Disk usage.
     Disk,
-    /// Requests that took long.
+    /// Recent slow requests.
     SlowRequests,
-    /// What takes the room under a prefix.
+    /// Storage usage under a prefix.
     PrefixUsage {
         /// The prefix as URL-safe base64.
         prefix64: String,
     },
-    /// Watches of its clients, a `WatchReport`.
+    /// Watches of the member's clients, as a `WatchReport`.
     Watches,
-    /// Cancels a watch. The answer describes it, or is `None` if it does not exist.
-    CancelWatch {
-        /// Id of the watch.
-        id: String,
-    },
-    /// Leases that end first, or those with these ids, which only the leader knows: a `Result` with a `LeaseReport` or
-    /// the code of an [`Error`].
+    /// Cancels a watch. The response describes it, or is `None` if it does not exist.
+    CancelWatch { id: String },
+    /// The leases closest to expiry, or those in `ids`. Only the leader can serve this. The response is a `Result` with
+    /// a `LeaseReport` or an [`Error`] code.
     Leases {
-        /// User who asks; empty for a console without login.
+        /// Requesting user; empty if login is disabled.
         user: String,
-        /// Ids of leases.
         ids: Option<Vec<i64>>,
     },
     /// Last renewal of each of these leases through this member.
-    LeaseRenewals {
-        /// Ids of leases.
-        ids: Vec<i64>,
-    },
-    /// Its process, a `MemberProcess`.
+    LeaseRenewals { ids: Vec<i64> },
+    /// Version and uptime, as a `MemberProcess`.
     Process,
-    /// Its settings in force, a list of `SettingReport`.
+    /// Effective settings, as a list of `SettingReport`.
     Settings,
-    /// The backups that it saves, a `BackupReport` or none.
+    /// Backup status, as a list of at most one `BackupReport`.
     Backups,
-    /// Its conditions that need attention, a list of `HealthSummary`.
+    /// Failing health checks, as a list of `HealthSummary`.
     Notices,
-    /// The newest lines of its log, a `LogPage`.
+    /// Recent log lines, as a `LogPage`.
     Log(LogRequest),
-    /// Hands over the leadership, which only the leader can do. The answer is a `Result` with the code of an [`Error`].
+    /// Transfers leadership. Only the leader can serve this. The response is a `Result` with an [`Error`] code.
     TransferLeadership {
-        /// Id of the new leader.
+        /// ID of the new leader.
         to: u64,
-        /// User who asks for it.
+        /// Requesting user.
         by: String,
     },
 }
 
-/// Member that can be asked.
+/// Target of a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QueriedMember {
     pub(crate) id: MemberId,
@@ -91,148 +86,94 @@ pub(crate) struct QueriedMember {
     pub(crate) is_self: bool,
 }
 
-/// Answer as JSON, or the reason why there is none.
+/// JSON response, or an error message. The error is a string because it is sent between members and shown as is.
 pub(crate) type QueryResult = Result<serde_json::Value, String>;
 
-/// Reason for which a member was not changed.
+/// Error of a membership change or leadership transfer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ChangeMemberError {
-    /// Refused by the rules for members, or there is no leader.
-    Refused(Error),
-    /// The leader has not answered, for this reason. The change may have been made.
-    NoAnswer(String),
+    /// The cluster rejected the change, or there is no leader.
+    Rejected(Error),
+    /// The leader did not respond, for this reason. The change may have been applied.
+    NoResponse(String),
 }
 
 impl From<Error> for ChangeMemberError {
     fn from(error: Error) -> Self {
-        Self::Refused(error)
+        Self::Rejected(error)
     }
 }
 
-/// Access to all members of the cluster.
-pub(crate) trait MemberQueries: Send + Sync + 'static {
-    /// Returns all members, sorted by name.
-    fn members(&self) -> Vec<QueriedMember>;
-
-    /// Asks one member.
-    fn ask(&self, member: MemberId, query: MemberQuery) -> BoxFuture<'_, QueryResult>;
-
-    /// Changes a member for the user `by`.
-    fn change(
-        &self,
-        action: MemberAction,
-        member: MemberId,
-        by: AuthInfo,
-    ) -> BoxFuture<'_, Result<(), ChangeMemberError>>;
+fn decode<T: DeserializeOwned>(response: serde_json::Value) -> Result<T, String> {
+    serde_json::from_value(response).map_err(|error| {
+        format!("invalid response ({error}); the member may be running a different version")
+    })
 }
 
-/// Asks all members at once.
-pub(crate) async fn ask_all<T: DeserializeOwned>(
-    members: &dyn MemberQueries,
-    query: MemberQuery,
-) -> Vec<MemberReport<T>> {
-    ask_each(members, |_| Some(query.clone())).await
-}
-
-/// Asks all members at once, each its own question. Leaves out those without one.
-pub(crate) async fn ask_each<T: DeserializeOwned>(
-    members: &dyn MemberQueries,
-    query: impl Fn(MemberId) -> Option<MemberQuery>,
-) -> Vec<MemberReport<T>> {
-    let asked = members.members().into_iter().filter_map(|member| {
-        let answer = members.ask(member.id, query(member.id)?);
-        Some(async move {
-            let report = answer.await.and_then(read);
-            MemberReport {
-                member_id: format!("{:x}", member.id.0),
-                member_name: member.name,
-                is_self: member.is_self,
-                answer: report.map_or_else(MemberResponse::Missing, MemberResponse::Report),
-            }
-        })
-    });
-    join_all(asked).await
-}
-
-/// Asks one member.
-///
-/// # Errors
-/// Returns the reason why there is no answer.
-pub(crate) async fn ask_one<T: DeserializeOwned>(
-    members: &dyn MemberQueries,
-    member: MemberId,
-    query: MemberQuery,
-) -> Result<T, String> {
-    members.ask(member, query).await.and_then(read)
-}
-
-fn read<T: DeserializeOwned>(answer: serde_json::Value) -> Result<T, String> {
-    serde_json::from_value(answer)
-        .map_err(|error| format!("its answer cannot be read ({error}); it may run another version"))
-}
-
-/// Answers the questions of other members' consoles until the member stops.
-pub async fn serve_queries(handle: MemberHandle, program: ProcessInfo) {
-    let mut queries = handle.console_queries();
-    while let Some(asked) = queries.recv().await {
+/// Serves queries from other members' consoles until the member stops.
+pub async fn serve_queries(handle: MemberHandle, process: ProcessInfo) {
+    let mut queries = handle.inspector().console_queries();
+    while let Some(incoming) = queries.recv().await {
         let handle = handle.clone();
-        let program = program.clone();
+        let process = process.clone();
         tokio::spawn(async move {
-            let answer: QueryResult = match serde_json::from_slice(&asked.query) {
-                Ok(query) => answer(&handle, &program, query).await,
-                Err(error) => Err(format!("this member does not know the question ({error})")),
+            let response: QueryResult = match serde_json::from_slice(&incoming.query) {
+                Ok(query) => serve_locally(&handle, &process, query).await,
+                Err(error) => Err(format!("unknown query ({error})")),
             };
-            match serde_json::to_vec(&answer) {
-                Ok(body) => asked.answer(body),
-                Err(error) => tracing::warn!(%error, "an answer to a console could not be encoded"),
+            match serde_json::to_vec(&response) {
+                Ok(body) => incoming.respond(body),
+                Err(error) => tracing::warn!(%error, "failed to encode console query response"),
             }
         });
     }
 }
 
-/// Answers a question for this member.
-async fn answer(handle: &MemberHandle, program: &ProcessInfo, query: MemberQuery) -> QueryResult {
+async fn serve_locally(
+    handle: &MemberHandle,
+    process: &ProcessInfo,
+    query: MemberQuery,
+) -> QueryResult {
+    let inspector = handle.inspector();
     match query {
         MemberQuery::History {
             end_unix_s,
             span_s,
             since_unix_s,
         } => {
-            let (step_s, mut points) = handle.history(end_unix_s, span_s);
+            let (step_s, mut points) = inspector.history(end_unix_s, span_s);
             points.retain(|point| point.unix_s >= since_unix_s);
             json((step_s, points))
         }
-        MemberQuery::Leaders => json(handle.leader_changes()),
-        MemberQuery::SlowRequests => json(handle.slow_requests()),
+        MemberQuery::Leaders => json(inspector.leader_changes()),
+        MemberQuery::SlowRequests => json(inspector.slow_requests()),
         MemberQuery::Disk => {
-            let handle = handle.clone();
-            // Looks at files, which takes long on a hanging disk.
-            let report = tokio::task::spawn_blocking(move || handle.disk_report()).await;
+            // Accesses the file system, which blocks on a stalled disk.
+            let report = tokio::task::spawn_blocking(move || inspector.disk_report()).await;
             json(report.map_err(|error| error.to_string())?)
         }
         MemberQuery::PrefixUsage { prefix64 } => {
-            let handle = handle.clone();
             let prefix = base64::decode(&prefix64).ok_or("the prefix is not base64")?;
-            let usage = tokio::task::spawn_blocking(move || handle.prefix_usage(&prefix, b"/"));
+            let usage = tokio::task::spawn_blocking(move || inspector.prefix_usage(&prefix, b"/"));
             let usage = usage.await.map_err(|error| error.to_string())?;
             json(usage.map_err(|error| error.to_string())?)
         }
-        MemberQuery::Watches => json(watch_report::report(handle)),
-        MemberQuery::CancelWatch { id } => json(watch_report::cancel_here(handle, &id)),
+        MemberQuery::Watches => json(watch_report::report(&inspector)),
+        MemberQuery::CancelWatch { id } => json(watch_report::cancel(&inspector, &id)),
         MemberQuery::Leases { user, ids } => {
             let by = AuthInfo::console_user(user, handle.auth().revision());
-            let report = handle.lease_report(&by, ids).await;
+            let report = inspector.lease_report(&by, ids).await;
             json(report.map_err(Error::code))
         }
-        MemberQuery::LeaseRenewals { ids } => json(handle.lease_renewals(&ids)),
+        MemberQuery::LeaseRenewals { ids } => json(inspector.lease_renewals(&ids)),
         MemberQuery::Process => json(MemberProcess {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_s: handle.status().uptime_s,
         }),
-        MemberQuery::Settings => json(&program.settings.borrow()[..]),
-        MemberQuery::Backups => json(program.backups.borrow().iter().collect::<Vec<_>>()),
+        MemberQuery::Settings => json(&process.settings.borrow()[..]),
+        MemberQuery::Backups => json(process.backups.borrow().iter().collect::<Vec<_>>()),
         MemberQuery::Notices => json(handle.notices().list()),
-        MemberQuery::Log(request) => json((program.read_log)(&request)),
+        MemberQuery::Log(request) => json((process.read_log)(&request)),
         MemberQuery::TransferLeadership { to, by } => {
             let moved = handle.transfer_leadership(MemberId(to), &by).await;
             json(moved.map_err(Error::code))
@@ -240,63 +181,110 @@ async fn answer(handle: &MemberHandle, program: &ProcessInfo, query: MemberQuery
     }
 }
 
-fn json(answer: impl Serialize) -> QueryResult {
-    serde_json::to_value(answer).map_err(|error| error.to_string())
+fn json(response: impl Serialize) -> QueryResult {
+    serde_json::to_value(response).map_err(|error| error.to_string())
 }
 
-/// Members of a running cluster.
+/// Client for querying and changing the members of the cluster.
 pub(crate) struct ClusterQueries {
     handle: MemberHandle,
-    program: ProcessInfo,
+    process: ProcessInfo,
 }
 
 impl ClusterQueries {
-    pub(crate) const fn new(handle: MemberHandle, program: ProcessInfo) -> Self {
-        Self { handle, program }
+    pub(crate) const fn new(handle: MemberHandle, process: ProcessInfo) -> Self {
+        Self { handle, process }
     }
 
-    async fn ask_peer(&self, member: MemberId, query: &MemberQuery) -> QueryResult {
+    /// Queries all members concurrently.
+    pub(crate) async fn query_all<T: DeserializeOwned>(
+        &self,
+        query: MemberQuery,
+    ) -> Vec<MemberReport<T>> {
+        self.query_each(|_| Some(query.clone())).await
+    }
+
+    /// Sends each member its own query, concurrently. Skips members for which `query` returns `None`.
+    pub(crate) async fn query_each<T: DeserializeOwned>(
+        &self,
+        query: impl Fn(MemberId) -> Option<MemberQuery>,
+    ) -> Vec<MemberReport<T>> {
+        let mut reports = Vec::new();
+        for member in self.members() {
+            let Some(query) = query(member.id) else {
+                continue;
+            };
+            reports.push(async move {
+                let result = self.query_one(member.id, query).await;
+                MemberReport {
+                    member_id: format!("{:x}", member.id.0),
+                    member_name: member.name,
+                    is_self: member.is_self,
+                    response: result.map_or_else(MemberResponse::Missing, MemberResponse::Report),
+                }
+            });
+        }
+
+        join_all(reports).await
+    }
+
+    /// Queries one member, which may be the local one.
+    pub(crate) async fn query_one<T: DeserializeOwned>(
+        &self,
+        member: MemberId,
+        query: MemberQuery,
+    ) -> Result<T, String> {
+        let response = if member == self.handle.identity().member_id {
+            serve_locally(&self.handle, &self.process, query).await
+        } else {
+            self.query_peer(member, &query).await
+        };
+        response.and_then(decode)
+    }
+
+    async fn query_peer(&self, member: MemberId, query: &MemberQuery) -> QueryResult {
         let peers = self.handle.peers();
         if let Some(peer) = peers.iter().find(|peer| peer.id == member)
             && !peer.is_connected
         {
-            return Err("it does not answer".to_owned());
+            return Err("the member is unreachable".to_owned());
         }
 
         let timeout = match query {
             MemberQuery::Leaders => LEADERS_TIMEOUT,
-            _ => TIMEOUT,
+            _ => QUERY_TIMEOUT,
         };
         let query = serde_json::to_vec(query).map_err(|error| error.to_string())?;
-        let answer = self.handle.query_console(member, query, timeout).await;
-        let answer = answer.map_err(|error| match error {
-            // Versions without such questions refuse them all.
+        let response = self
+            .handle
+            .inspector()
+            .query_console(member, query, timeout)
+            .await;
+        let response = response.map_err(|error| match error {
+            // Versions that predate console queries reject all of them.
             PeerRequestError::Rejected(reason) => {
-                format!("it refuses the question ({reason}); it may run an older version")
+                format!("query rejected ({reason}); the member may be running an older version")
             }
             PeerRequestError::Unreachable(_) | PeerRequestError::Stopping => error.to_string(),
         })?;
-        serde_json::from_slice::<QueryResult>(&answer).map_err(|error| error.to_string())?
+        serde_json::from_slice::<QueryResult>(&response).map_err(|error| error.to_string())?
     }
-}
 
-impl ClusterQueries {
-    /// Asks the leader to hand over to another member.
+    /// Asks the leader to transfer leadership to `to`.
     async fn move_leader(&self, to: MemberId, by: String) -> Result<(), ChangeMemberError> {
         let leader = match self.handle.leader() {
             0 => return Err(Error::NoLeader.into()),
             leader => MemberId(leader),
         };
         let query = MemberQuery::TransferLeadership { to: to.0, by };
-        let answer: Result<(), u32> = ask_one(self, leader, query)
+        let response: Result<(), u32> = self
+            .query_one(leader, query)
             .await
-            .map_err(ChangeMemberError::NoAnswer)?;
-        answer.map_err(|code| Error::from_code(code).into())
+            .map_err(ChangeMemberError::NoResponse)?;
+        response.map_err(|code| Error::from_code(code).into())
     }
-}
-
-impl MemberQueries for ClusterQueries {
-    fn members(&self) -> Vec<QueriedMember> {
+    /// Returns all members, sorted by name.
+    pub(crate) fn members(&self) -> Vec<QueriedMember> {
         let own = self.handle.identity().member_id;
         let members = self.handle.members().into_iter();
         let mut members: Vec<_> = members
@@ -310,36 +298,25 @@ impl MemberQueries for ClusterQueries {
         members
     }
 
-    fn ask(&self, member: MemberId, query: MemberQuery) -> BoxFuture<'_, QueryResult> {
-        Box::pin(async move {
-            if member == self.handle.identity().member_id {
-                answer(&self.handle, &self.program, query).await
-            } else {
-                self.ask_peer(member, &query).await
-            }
-        })
-    }
-
-    fn change(
+    /// Applies `action` to a member on behalf of the user `by`.
+    pub(crate) async fn change(
         &self,
         action: MemberAction,
         member: MemberId,
         by: AuthInfo,
-    ) -> BoxFuture<'_, Result<(), ChangeMemberError>> {
-        Box::pin(async move {
-            let by = by.at_revision(self.handle.auth().revision());
-            self.handle
-                .authorize(&by, &[RequiredPermission::RootRole])?;
-            match action {
-                MemberAction::Lead => {
-                    let by = by.user_name().unwrap_or_default().to_owned();
-                    return self.move_leader(member, by).await;
-                }
-                MemberAction::Promote => self.handle.member_promote(&by, member).await?,
-                MemberAction::Remove => self.handle.member_remove(&by, member).await?,
-            };
+    ) -> Result<(), ChangeMemberError> {
+        let by = by.at_revision(self.handle.auth().revision());
+        self.handle
+            .authorize(&by, &[RequiredPermission::RootRole])?;
+        match action {
+            MemberAction::Lead => {
+                let by = by.user_name().unwrap_or_default().to_owned();
+                return self.move_leader(member, by).await;
+            }
+            MemberAction::Promote => self.handle.member_promote(&by, member).await?,
+            MemberAction::Remove => self.handle.member_remove(&by, member).await?,
+        };
 
-            Ok(())
-        })
+        Ok(())
     }
 }

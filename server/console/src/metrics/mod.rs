@@ -4,4 +4,5 @@
 
 pub(crate) mod history;
 pub(crate) mod overview;
+pub(crate) mod overview_reader;
 pub(crate) mod overview_stream;

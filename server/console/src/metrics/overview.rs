@@ -12,10 +12,10 @@ use crate::state::{ConsoleStateExt, event_stream};
 use crate::web::response::json_response;
 
 pub(crate) async fn overview(State(console): ConsoleStateExt) -> Response {
-    json_response(&console.source.overview())
+    json_response(&console.status.overview())
 }
 
-/// Streams the statistics of each second, as long as the client's session is valid.
+/// Streams one update per second while the client's session is valid.
 pub(crate) async fn events(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,

@@ -1,4 +1,4 @@
-//! Live statistics: one sampler for all browser tabs, a ring buffer of the last minutes, and a bounded stream per tab.
+//! Live metrics: one sampler for all browser tabs, a ring buffer of recent samples, and a bounded stream per tab.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -11,29 +11,29 @@ use kvorum_console_api::{MetricsSample, Overview, OverviewEvent};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, watch};
 use tokio::time::MissedTickBehavior;
 
-use crate::store::access::StoreAccess;
+use crate::metrics::overview_reader::OverviewReader;
 
 /// Number of stored samples, ten minutes at one per second.
 const SAMPLES_KEPT: usize = 600;
-/// Messages that a slow tab may lag behind before it receives the full state again.
+/// Number of messages a slow tab may lag behind before it is sent the full state again.
 const BACKLOG: usize = 16;
 /// Maximum number of connected tabs.
 const STREAMS_MAX: usize = 64;
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which a browser connects again. At an address of several members, another one answers then.
+/// Browser reconnect delay. If several members share an address, the browser may then reach another one.
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 
 /// Stored samples and the connected tabs.
 pub(crate) struct OverviewStream {
     latest: Mutex<Latest>,
-    news: broadcast::Sender<Message>,
+    updates: broadcast::Sender<Message>,
     streams: Arc<Semaphore>,
     stopping: Option<watch::Receiver<bool>>,
 }
 
 #[derive(Default)]
 struct Latest {
-    /// Number of the newest message, also its event id.
+    /// Number of the latest message, also its event ID.
     id: u64,
     overview: Overview,
     samples: VecDeque<MetricsSample>,
@@ -49,17 +49,17 @@ struct Message {
 impl OverviewStream {
     /// Takes a first sample and starts the sampling task.
     pub(crate) fn start(
-        source: Arc<dyn StoreAccess>,
+        reader: Arc<OverviewReader>,
         stopping: Option<watch::Receiver<bool>>,
     ) -> Arc<Self> {
         let feed = Arc::new(Self {
             latest: Mutex::default(),
-            news: broadcast::channel(BACKLOG).0,
+            updates: broadcast::channel(BACKLOG).0,
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             stopping: stopping.clone(),
         });
-        feed.take(source.overview());
-        tokio::spawn(sample(Arc::downgrade(&feed), source, stopping));
+        feed.publish(reader.overview());
+        tokio::spawn(sample(Arc::downgrade(&feed), reader, stopping));
         feed
     }
 
@@ -68,15 +68,15 @@ impl OverviewStream {
         self: &Arc<Self>,
     ) -> Option<impl Stream<Item = Result<sse::Event, Infallible>> + use<>> {
         let permit = Arc::clone(&self.streams).try_acquire_owned().ok()?;
-        let reader = Subscriber {
-            news: self.news.subscribe(),
+        let subscriber = Subscriber {
+            updates: self.updates.subscribe(),
             feed: Arc::downgrade(self),
             seen: None,
             _permit: permit,
         };
-        let messages = stream::unfold(reader, |mut reader| async move {
-            let message = reader.next().await?;
-            Some((message, reader))
+        let messages = stream::unfold(subscriber, |mut subscriber| async move {
+            let message = subscriber.next().await?;
+            Some((message, subscriber))
         });
         Some(messages.map(|message| {
             Ok(sse::Event::default()
@@ -92,7 +92,7 @@ impl OverviewStream {
     }
 
     /// Adds a sample and sends it to all tabs.
-    fn take(&self, overview: Overview) {
+    fn publish(&self, overview: Overview) {
         let sample = overview.now;
         let event = {
             let mut latest = self.latest();
@@ -102,7 +102,7 @@ impl OverviewStream {
                 latest.samples.pop_front();
             }
 
-            let changed = !same_but_figures(&latest.overview, &overview);
+            let changed = !same_status(&latest.overview, &overview);
             latest.overview = overview;
             let event = if changed {
                 OverviewEvent::Update {
@@ -116,7 +116,7 @@ impl OverviewStream {
         };
 
         // Fails if no tab is connected.
-        let _ = self.news.send(event);
+        let _ = self.updates.send(event);
     }
 
     fn state(&self) -> Message {
@@ -129,16 +129,16 @@ impl OverviewStream {
     }
 
     fn latest(&self) -> MutexGuard<'_, Latest> {
-        // Code that holds the lock does not panic, and a sample is complete or absent in any case.
+        // Poisoning is harmless: a sample is either complete or absent.
         self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Event stream of one tab.
 struct Subscriber {
-    news: broadcast::Receiver<Message>,
+    updates: broadcast::Receiver<Message>,
     feed: Weak<OverviewStream>,
-    /// Id of the newest message sent; `None` before the full state.
+    /// ID of the latest message sent; `None` before the full state.
     seen: Option<u64>,
     _permit: OwnedSemaphorePermit,
 }
@@ -146,10 +146,10 @@ struct Subscriber {
 impl Subscriber {
     async fn next(&mut self) -> Option<Message> {
         let Some(mut seen) = self.seen else {
-            return self.start_over();
+            return self.resync();
         };
         loop {
-            match self.news.recv().await {
+            match self.updates.recv().await {
                 // The full state includes all messages sent between subscribing and reading it.
                 Ok(message) if message.id <= seen => {}
                 Ok(message) => {
@@ -158,13 +158,13 @@ impl Subscriber {
                     return Some(message);
                 }
                 // The tab is too slow for updates, and the oldest were dropped.
-                Err(broadcast::error::RecvError::Lagged(_)) => return self.start_over(),
+                Err(broadcast::error::RecvError::Lagged(_)) => return self.resync(),
                 Err(broadcast::error::RecvError::Closed) => return None,
             }
         }
     }
 
-    fn start_over(&mut self) -> Option<Message> {
+    fn resync(&mut self) -> Option<Message> {
         let message = self.feed.upgrade()?.state();
         self.seen = Some(message.id);
         Some(message)
@@ -173,7 +173,7 @@ impl Subscriber {
 
 async fn sample(
     feed: Weak<OverviewStream>,
-    source: Arc<dyn StoreAccess>,
+    reader: Arc<OverviewReader>,
     stopping: Option<watch::Receiver<bool>>,
 ) {
     let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + INTERVAL, INTERVAL);
@@ -186,7 +186,7 @@ async fn sample(
             () = &mut stopped => return,
         }
         let Some(feed) = feed.upgrade() else { return };
-        feed.take(source.overview());
+        feed.publish(reader.overview());
     }
 }
 
@@ -210,10 +210,10 @@ fn message(id: u64, event: &OverviewEvent) -> Message {
     }
 }
 
-fn same_but_figures(one: &Overview, other: &Overview) -> bool {
-    one.identity == other.identity
-        && one.raft == other.raft
-        && one.members == other.members
-        && one.alarms == other.alarms
-        && one.notices == other.notices
+fn same_status(a: &Overview, b: &Overview) -> bool {
+    a.identity == b.identity
+        && a.raft == b.raft
+        && a.members == b.members
+        && a.alarms == b.alarms
+        && a.notices == b.notices
 }

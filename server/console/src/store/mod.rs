@@ -1,6 +1,7 @@
-//! Access to the key-value store of the member.
+//! Access to the member's key-value store.
 //!
-//! Start reading at [`access`].
+//! Start reading at [`keys`].
 
-pub(crate) mod access;
-pub(crate) mod member;
+pub(crate) mod error;
+pub(crate) mod key_range;
+pub(crate) mod keys;

@@ -4,15 +4,17 @@
 //!
 //! | subject | tests |
 //! |---|---|
-//! | first run | `a_link_is_refused_…`, `a_weak_password_does_not_burn_the_link`; on the machine: `tests/it/console.rs` |
-//! | password | `login/password.rs`, `an_unknown_name_is_answered_like_a_known_one` |
-//! | session | `a_planted_session_id_…`, `login.rs` (signed out, new password, expiry); another member: `tests/it/console/cluster.rs` |
-//! | CSRF | `only_the_consoles_own_page_signs_in`; by a real browser: `tests/browser/login.mjs` |
-//! | rebinding | `malformed_requests.rs`, `request_guard.rs`; over TLS: `tests/it/console/certificate_files.rs` |
-//! | headers | `tests.rs`, `a_browser_insists_on_tls_…`; in a real browser: `tests/browser` |
+//! | first run | `rejects_reused_expired_or_unneeded_link`, `short_password_does_not_consume_link`; over the admin
+//! socket: `tests/it/console.rs` |
+//! | password | `login/password.rs`, `unknown_user_is_indistinguishable` |
+//! | session | `prevents_session_fixation`, `login.rs` (logout, password change, expiry); across members:
+//! `tests/it/console/cluster.rs` |
+//! | CSRF | `login_requires_same_origin`; in a real browser: `tests/browser/login.mjs` |
+//! | DNS rebinding | `malformed_requests.rs`, `request_guard.rs`; over TLS: `tests/it/console/certificate_files.rs` |
+//! | headers | `tests.rs`, `sends_hsts_only_with_public_certificate`; in a real browser: `tests/browser` |
 //! | rate limit | `member/src/auth/login_rate_limit.rs` |
-//! | mTLS login | `login.rs`; revoked while a connection is open: `tests/it/console/certificate.rs` |
-//! | audit | `login.rs`: `what_happened_is_told_without_secrets`; `recording_ca.rs` |
+//! | mTLS login | `login.rs`; revocation during a connection: `tests/it/console/certificate.rs` |
+//! | audit | `login.rs`: `audit_log_contains_no_secrets`; `ca.rs` |
 
 use std::sync::Arc;
 
@@ -23,19 +25,17 @@ use kvorum_member::ConnectionInfo;
 use serde_json::json;
 use tokio::sync::watch;
 
-use super::ask;
-use super::login::{CODE, ConsoleWithLogin, PASSWORD, refused};
-use super::memory_store::InMemoryStore;
-use super::memory_users::InMemoryUsers;
-use super::recording_ca::RecordingCaService;
+use super::fetch;
+use super::harness::{PASSWORD, TestConsole, TestMember};
+use super::login::{CODE, assert_error};
+use crate::AdminOptions;
 use crate::login::Caller;
 use crate::web::route_rule::{RouteAccess, RouteRule};
 use crate::web::routes::{RULES, RouteDecision, authorize_route};
-use crate::{AdminOptions, router_over};
 
-/// Sends a sign-in request with these headers besides the host. Others are those of the console's page.
+/// Sends a login request with the headers of the console's page, replaced or removed as listed in `changed`.
 async fn sign_in_with(
-    console: &ConsoleWithLogin,
+    console: &TestConsole,
     method: &str,
     changed: &[(&str, Option<&str>)],
 ) -> ErrorBody {
@@ -58,8 +58,8 @@ async fn sign_in_with(
 
     let body = json!({"user": "ada", "password": PASSWORD}).to_string();
     let request = request.body(Body::from(body)).expect("a valid request");
-    let answer = console.send(request, &ConnectionInfo::default()).await;
-    if answer.status == StatusCode::OK {
+    let response = console.send(request, &ConnectionInfo::default()).await;
+    if response.status == StatusCode::OK {
         return ErrorBody {
             code: ErrorCode::Internal,
             message: "signed in".into(),
@@ -67,19 +67,19 @@ async fn sign_in_with(
         };
     }
 
-    assert_eq!(answer.header("set-cookie"), "");
-    answer.json()
+    assert_eq!(response.header("set-cookie"), "");
+    response.json()
 }
 
 #[tokio::test]
-async fn only_the_consoles_own_page_signs_in() {
-    let console = ConsoleWithLogin::with_ada().await;
-    let fine = sign_in_with(&console, "POST", &[]).await;
-    assert_eq!(fine.message, "signed in");
+async fn login_requires_same_origin() {
+    let console = TestConsole::with_ada().await;
+    let accepted = sign_in_with(&console, "POST", &[]).await;
+    assert_eq!(accepted.message, "signed in");
 
     let older_browser = sign_in_with(&console, "POST", &[("sec-fetch-site", None)]).await;
     assert_eq!(older_browser.message, "signed in");
-    let before = console.users.changes();
+    let before = console.member.handle.console();
     use ErrorCode::{Forbidden, HostNotAllowed, MethodNotAllowed, NotJson};
 
     for (header, value, code) in [
@@ -120,23 +120,30 @@ async fn only_the_consoles_own_page_signs_in() {
         ("host", Some("evil.example"), HostNotAllowed),
         ("host", Some("console.example.evil.example"), HostNotAllowed),
     ] {
-        let answer = sign_in_with(&console, "POST", &[(header, value)]).await;
-        assert_eq!(answer.code, code, "{header}: {value:?}: {}", answer.message);
+        let response = sign_in_with(&console, "POST", &[(header, value)]).await;
+        assert_eq!(
+            response.code, code,
+            "{header}: {value:?}: {}",
+            response.message
+        );
     }
 
     for method in ["PUT", "PATCH", "DELETE"] {
-        let answer = sign_in_with(&console, method, &[]).await;
-        assert_eq!(answer.code, MethodNotAllowed, "{method}");
+        let response = sign_in_with(&console, method, &[]).await;
+        assert_eq!(response.code, MethodNotAllowed, "{method}");
     }
 
     let read = sign_in_with(&console, "GET", &[]).await;
     assert_eq!(read.code, MethodNotAllowed);
-    assert_eq!(console.users.changes(), before, "nothing was tried");
+    assert!(
+        Arc::ptr_eq(&console.member.handle.console(), &before),
+        "no login was attempted"
+    );
 }
 
 #[tokio::test]
-async fn every_route_is_in_the_table_and_strangers_get_the_login_only() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn enforces_access_rule_of_every_route() {
+    let console = TestConsole::with_ada().await;
     let open: Vec<&str> = RULES
         .iter()
         .filter(|rule| rule.access == RouteAccess::Public)
@@ -158,13 +165,13 @@ async fn every_route_is_in_the_table_and_strangers_get_the_login_only() {
         .iter()
         .filter(|rule| rule.access != RouteAccess::Public)
     {
-        let answer = if rule.method.is_safe() {
+        let response = if rule.method.is_safe() {
             browser.get(rule.path).await
         } else {
             browser.post(rule.path, json!({})).await
         };
-        assert_eq!(answer.status, StatusCode::UNAUTHORIZED, "{}", rule.path);
-        refused(&answer, ErrorCode::SignInRequired, "sign in");
+        assert_eq!(response.status, StatusCode::UNAUTHORIZED, "{}", rule.path);
+        assert_error(&response, ErrorCode::SignInRequired, "sign in");
     }
 
     for path in [
@@ -183,16 +190,16 @@ async fn every_route_is_in_the_table_and_strangers_get_the_login_only() {
         );
     }
 
-    console.users.add("bob", PASSWORD, ("app", "app/"));
+    console.member.add_user("bob", "app/").await;
     browser.sign_in("bob", PASSWORD).await;
     let for_root = |rule: &&RouteRule| rule.access == RouteAccess::Root;
     for rule in RULES.iter().filter(for_root) {
-        let answer = if rule.method.is_safe() {
+        let response = if rule.method.is_safe() {
             browser.get(rule.path).await
         } else {
             browser.post(rule.path, json!({})).await
         };
-        refused(&answer, ErrorCode::Forbidden, "role root");
+        assert_error(&response, ErrorCode::Forbidden, "root role");
     }
 
     browser.sign_in("ada", PASSWORD).await;
@@ -212,17 +219,17 @@ async fn every_route_is_in_the_table_and_strangers_get_the_login_only() {
 
 /// The guard rejects a route that is added to the router without a rule.
 #[test]
-fn a_route_outside_the_table_is_refused() {
+fn rejects_unlisted_route() {
     let method = axum::http::Method::GET;
-    let verdict = authorize_route(&method, "/admin/v1/backdoor", &Caller::Nobody);
-    assert_eq!(verdict, RouteDecision::SignInFirst);
-    let verdict = authorize_route(&method, "/admin/v1/backdoor", &Caller::Anybody);
-    assert_eq!(verdict, RouteDecision::NoRoute);
+    let decision = authorize_route(&method, "/admin/v1/backdoor", &Caller::Anonymous);
+    assert_eq!(decision, RouteDecision::SignInRequired);
+    let decision = authorize_route(&method, "/admin/v1/backdoor", &Caller::AuthDisabled);
+    assert_eq!(decision, RouteDecision::NoRoute);
 }
 
 #[tokio::test]
-async fn another_spelling_of_a_path_is_no_way_around_the_table() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn path_variants_do_not_bypass_access_rules() {
+    let console = TestConsole::with_ada().await;
     let browser = console.browser();
     let page = browser.get("/").await.body;
     for path in [
@@ -233,19 +240,19 @@ async fn another_spelling_of_a_path_is_no_way_around_the_table() {
         "/x/../admin/v1/overview",
         "/admin%2fv1/overview",
     ] {
-        let answer = browser.get(path).await;
-        let is_page = answer.status == StatusCode::OK && answer.body == page;
-        let is_refused = matches!(
-            answer.status,
+        let response = browser.get(path).await;
+        let is_page = response.status == StatusCode::OK && response.body == page;
+        let is_rejected = matches!(
+            response.status,
             StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED
         );
-        assert!(is_page || is_refused, "{path}: {}", answer.status);
+        assert!(is_page || is_rejected, "{path}: {}", response.status);
     }
 }
 
 #[tokio::test]
-async fn a_planted_session_id_is_never_taken_over() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn prevents_session_fixation() {
+    let console = TestConsole::with_ada().await;
     let planted = format!("__Host-kvorum={}", "ab".repeat(32));
     let mut victim = console.browser();
     victim.cookie = Some(planted.clone());
@@ -259,7 +266,7 @@ async fn a_planted_session_id_is_never_taken_over() {
     attacker.cookie = Some(planted);
     assert!(!attacker.may_read().await);
 
-    // Signing in again creates a new id and ends the old session.
+    // Signing in again creates a new ID and ends the old session.
     let first = victim.cookie.clone();
     victim.sign_in("ada", PASSWORD).await;
     attacker.cookie = first;
@@ -268,66 +275,72 @@ async fn a_planted_session_id_is_never_taken_over() {
 }
 
 #[tokio::test]
-async fn an_unknown_name_is_answered_like_a_known_one() {
-    let console = ConsoleWithLogin::with_ada().await;
-    let told = |name: &'static str, address: &'static str| {
+async fn unknown_user_is_indistinguishable() {
+    let console = TestConsole::with_ada().await;
+    let attempts = |name: &'static str, address: &'static str| {
         let console = &console;
         async move {
             let mut browser = console.browser_at(address);
-            let mut answers = Vec::new();
+            let mut responses = Vec::new();
             for _ in 0..8 {
-                let answer = browser.sign_in(name, "no such password").await;
-                let body: ErrorBody = answer.json();
-                answers.push((answer.status, body.code, body.message));
+                let response = browser.sign_in(name, "no such password").await;
+                let body: ErrorBody = response.json();
+                responses.push((response.status, body.code, body.message));
             }
-            answers
+            responses
         }
     };
 
-    let known = told("ada", "203.0.113.7").await;
-    let unknown = told("nobody", "203.0.113.8").await;
+    let known = attempts("ada", "203.0.113.7").await;
+    let unknown = attempts("nobody", "203.0.113.8").await;
     assert_eq!(known, unknown);
 
-    let odd = told("no name at all \u{0} ' OR 1=1", "203.0.113.9").await;
+    let odd = attempts("no name at all \u{0} ' OR 1=1", "203.0.113.9").await;
     assert_eq!(known, odd);
 }
 
 #[tokio::test]
-async fn a_link_is_refused_when_used_twice_late_or_not_needed() {
-    let console = ConsoleWithLogin::new();
+async fn rejects_reused_expired_or_unneeded_link() {
+    let console = TestConsole::before_setup().await;
     let mut browser = console.browser();
-    let answer = browser.set_up(CODE, PASSWORD).await;
-    refused(&answer, ErrorCode::LinkUnusable, "kvorum admin login-link");
-    assert_eq!(console.users.link(CODE, true), Ok(()));
-    assert_eq!(console.users.link("another", true), Ok(()));
+    let response = browser.set_up(CODE, PASSWORD).await;
+    assert_error(
+        &response,
+        ErrorCode::LinkUnusable,
+        "kvorum admin login-link",
+    );
+    assert_eq!(console.member.create_link(CODE).await, Ok(()));
+    assert_eq!(console.member.create_link("another").await, Ok(()));
 
-    console.users.pass(15 * 60 * 1000);
-    let answer = browser.set_up(CODE, PASSWORD).await;
-    refused(&answer, ErrorCode::LinkUnusable, "expired");
-    assert_eq!(console.users.link("third", true), Ok(()));
-    assert_eq!(console.users.link("fourth", true), Ok(()));
+    console.advance_clock(15 * 60 * 1000);
+    let response = browser.set_up(CODE, PASSWORD).await;
+    assert_error(&response, ErrorCode::LinkUnusable, "expired");
+    console.advance_clock(-15 * 60 * 1000);
+
+    assert_eq!(console.member.create_link("third").await, Ok(()));
+    assert_eq!(console.member.create_link("fourth").await, Ok(()));
     assert_eq!(
         browser.set_up("third", PASSWORD).await.status,
         StatusCode::OK
     );
 
     let mut thief = console.browser_at("203.0.113.7");
-    let answer = thief.set_up("third", PASSWORD).await;
-    refused(&answer, ErrorCode::LinkUnusable, "used already");
-    let answer = thief.set_up("fourth", PASSWORD).await;
-    refused(&answer, ErrorCode::LinkUnusable, "there is one already");
+    let response = thief.set_up("third", PASSWORD).await;
+    assert_error(&response, ErrorCode::LinkUnusable, "used already");
+    let response = thief.set_up("fourth", PASSWORD).await;
+    assert_error(&response, ErrorCode::LinkUnusable, "there is one already");
     assert!(!thief.may_read().await && thief.cookie.is_none());
 }
 
 #[tokio::test]
-async fn a_weak_password_does_not_burn_the_link() {
-    let console = ConsoleWithLogin::new();
-    assert_eq!(console.users.link(CODE, true), Ok(()));
+async fn short_password_does_not_consume_link() {
+    let console = TestConsole::before_setup().await;
+    assert_eq!(console.member.create_link(CODE).await, Ok(()));
     let mut browser = console.browser();
-    for password in ["short", "password1234"] {
-        let answer = browser.set_up(CODE, password).await;
+    for password in ["short", "elevenchars"] {
+        let response = browser.set_up(CODE, password).await;
         assert_eq!(
-            answer.status,
+            response.status,
             StatusCode::UNPROCESSABLE_ENTITY,
             "{password}"
         );
@@ -337,8 +350,8 @@ async fn a_weak_password_does_not_burn_the_link() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_none_is_refused_and_never_quoted() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn rejects_invalid_body_without_echoing_it() {
+    let console = TestConsole::with_ada().await;
     for body in [
         "",
         "null",
@@ -355,25 +368,25 @@ async fn a_body_that_is_none_is_refused_and_never_quoted() {
             .header("content-type", "application/json; charset=utf-8")
             .body(Body::from(body.to_owned()));
         let request = request.expect("a valid request");
-        let answer = console.send(request, &ConnectionInfo::default()).await;
-        let told: ErrorBody = answer.json();
+        let response = console.send(request, &ConnectionInfo::default()).await;
+        let error: ErrorBody = response.json();
         assert!(matches!(
-            told.code,
+            error.code,
             ErrorCode::InvalidArgument | ErrorCode::TooLarge
         ));
-        assert!(!told.message.contains("canary"), "{}", told.message);
+        assert!(!error.message.contains("canary"), "{}", error.message);
     }
 }
 
 #[tokio::test]
-async fn a_browser_insists_on_tls_only_where_the_certificate_is_a_public_one() {
-    let shown = |not_after_unix_s| PublicCertificateStatus {
+async fn sends_hsts_only_with_public_certificate() {
+    let certificate = |not_after_unix_s| PublicCertificateStatus {
         names: vec!["console.example".into()],
         directory_url: "https://ca.example/dir".into(),
         not_after_unix_s,
         ..PublicCertificateStatus::default()
     };
-    let (status, seen) = watch::channel(shown(None));
+    let (status, seen) = watch::channel(certificate(None));
 
     let options = AdminOptions {
         https: true,
@@ -382,25 +395,19 @@ async fn a_browser_insists_on_tls_only_where_the_certificate_is_a_public_one() {
         ..AdminOptions::default()
     };
 
-    let console = router_over(
-        Arc::new(InMemoryStore::with_some_keys()),
-        InMemoryUsers::new(),
-        Arc::new(RecordingCaService::default()),
-        Arc::new(super::fake_members::FakeMembers),
-        options,
-    );
-    let told = async |host: &str| {
-        let answer = ask(&console, "/", &[("host", host)]).await;
-        assert_eq!(answer.status, StatusCode::OK, "{host}");
-        answer.header("strict-transport-security").to_owned()
+    let console = TestConsole::with_options(TestMember::with_sample_keys().await, options);
+    let hsts = async |host: &str| {
+        let response = fetch(&console, "/", &[("host", host)]).await;
+        assert_eq!(response.status, StatusCode::OK, "{host}");
+        response.header("strict-transport-security").to_owned()
     };
-    assert_eq!(told("console.example").await, "");
+    assert_eq!(hsts("console.example").await, "");
 
-    status.send_replace(shown(Some(i64::MAX)));
-    assert_eq!(told("Console.Example:2382").await, "max-age=2592000");
-    assert_eq!(told("node1.example").await, "");
-    assert_eq!(told("localhost").await, "");
+    status.send_replace(certificate(Some(i64::MAX)));
+    assert_eq!(hsts("Console.Example:2382").await, "max-age=2592000");
+    assert_eq!(hsts("node1.example").await, "");
+    assert_eq!(hsts("localhost").await, "");
 
-    status.send_replace(shown(Some(1)));
-    assert_eq!(told("console.example").await, "");
+    status.send_replace(certificate(Some(1)));
+    assert_eq!(hsts("console.example").await, "");
 }

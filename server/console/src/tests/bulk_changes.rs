@@ -1,32 +1,34 @@
-//! Deletion of prefixes, restoration, export and import through the router.
+//! Prefix deletion, restore, export and import.
 
 use std::io;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use kvorum_console_api::{
-    AuditPage, BulkChange, BulkChangeKind, BulkChangeState, ByteString, ErrorCode, KeyOutline,
-    PrefixDeletion, base64,
+    AuditPage, BulkChange, BulkChangeKind, BulkChangeState, ByteString, ErrorCode, KeyDetail,
+    KeyOutline, PrefixDeletion, base64,
 };
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
-use super::Answer;
-use super::login::{Browser, ConsoleWithLogin, PASSWORD, refused};
+use super::TestResponse;
+use super::harness::{PASSWORD, TestConsole};
+use super::login::{Browser, assert_error};
 
 const DELETE: &str = "/admin/v1/keys/delete";
 const RESTORE: &str = "/admin/v1/keys/restore";
 const STOP: &str = "/admin/v1/keys/bulk/stop";
 
-/// Waits for the end of the newest change.
+/// Waits for the latest operation to finish.
 async fn finished(browser: &Browser<'_>) -> BulkChange {
     loop {
         let change: BulkChange = browser.get("/admin/v1/keys/bulk").await.json();
         if change.state != BulkChangeState::Running {
             return change;
         }
-        tokio::task::yield_now().await;
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
@@ -35,25 +37,25 @@ async fn deletions(browser: &Browser<'_>) -> Vec<PrefixDeletion> {
 }
 
 async fn exported(browser: &Browser<'_>, query: &str) -> String {
-    let answer = browser.get(&format!("/admin/v1/keys/export?{query}")).await;
-    assert_eq!(answer.status, StatusCode::OK);
+    let response = browser.get(&format!("/admin/v1/keys/export?{query}")).await;
+    assert_eq!(response.status, StatusCode::OK);
     assert!(
-        answer
+        response
             .header("content-disposition")
             .starts_with("attachment")
     );
-    String::from_utf8(answer.body).expect("JSON")
+    String::from_utf8(response.body).expect("JSON")
 }
 
-async fn import(browser: &Browser<'_>, seen: Option<i64>, file: &str) -> Answer {
-    // Lines are cut anywhere on their way.
-    let pieces: Vec<_> = file.as_bytes().chunks(61).map(<[u8]>::to_vec).collect();
-    let pieces = pieces.into_iter().map(Ok::<_, io::Error>);
-    let body = Body::from_stream(futures_util::stream::iter(pieces));
+async fn import(browser: &Browser<'_>, seen: Option<i64>, file: &str) -> TestResponse {
+    // Chunk boundaries fall inside lines.
+    let chunks: Vec<_> = file.as_bytes().chunks(61).map(<[u8]>::to_vec).collect();
+    let chunks = chunks.into_iter().map(Ok::<_, io::Error>);
+    let body = Body::from_stream(futures_util::stream::iter(chunks));
     import_body(browser, seen, body).await
 }
 
-async fn import_body(browser: &Browser<'_>, seen: Option<i64>, body: Body) -> Answer {
+async fn import_body(browser: &Browser<'_>, seen: Option<i64>, body: Body) -> TestResponse {
     let query = seen.map_or(String::new(), |seen| format!("?seen_revision={seen}"));
     let request = Request::post(format!("/admin/v1/keys/import{query}"))
         .header("host", "console.example:2382")
@@ -71,11 +73,19 @@ async fn put(browser: &mut Browser<'_>, key: &str, value: &str, seen_revision: i
         "value": ByteString::new(value.as_bytes()),
         "seen_revision": seen_revision,
     });
-    let answer: serde_json::Value = browser.post("/admin/v1/key", body).await.json();
-    answer["revision"].as_i64().expect("it was written")
+    let response: serde_json::Value = browser.post("/admin/v1/key", body).await.json();
+    response["revision"].as_i64().expect("it was written")
 }
 
-/// Returns number of created, replaced, deleted, unchanged and skipped keys.
+async fn mod_revision(browser: &Browser<'_>, key: &str) -> i64 {
+    let detail: KeyDetail = browser
+        .get(&format!("/admin/v1/key?key={key}"))
+        .await
+        .json();
+    detail.row.mod_revision
+}
+
+/// Returns the numbers of created, replaced, deleted, unchanged and skipped keys.
 fn counts(change: &BulkChange) -> [u64; 5] {
     let BulkChange {
         created,
@@ -89,8 +99,8 @@ fn counts(change: &BulkChange) -> [u64; 5] {
 }
 
 #[tokio::test]
-async fn an_undone_deletion_brings_back_what_it_has_deleted_and_touches_nothing_newer() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn undo_restores_only_deleted_keys() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
     let line = |number: usize| {
@@ -104,19 +114,28 @@ async fn an_undone_deletion_brings_back_what_it_has_deleted_and_touches_nothing_
 
     let before = exported(&browser, "prefix=many/").await;
     assert_eq!(before, file);
-    put(&mut browser, "many/leased", "lock", 0).await;
+    console.member.grant_lease(1, 600).await;
+    console
+        .member
+        .put_with_lease("many/leased", b"lock", 1)
+        .await;
     let path = "/admin/v1/keys/outline?prefix=many/";
     let seen = browser.get(path).await.json::<KeyOutline>().revision;
-    let changed = put(&mut browser, "many/0700", "newer", seen - 800).await;
+    let imported = mod_revision(&browser, "many/0700").await;
+    let changed = put(&mut browser, "many/0700", "newer", imported).await;
     put(&mut browser, "many/new", "newer", 0).await;
 
-    let by_hand = json!({"key": ByteString::new(b"many/0002"), "seen_revision": 12});
-    let answer = browser.post("/admin/v1/key/delete", by_hand).await;
-    assert_eq!(answer.status, StatusCode::OK);
+    let imported = mod_revision(&browser, "many/0002").await;
+    let single_delete = json!({"key": ByteString::new(b"many/0002"), "seen_revision": imported});
+    let response = browser.post("/admin/v1/key/delete", single_delete).await;
+    assert_eq!(response.status, StatusCode::OK);
 
-    let wish = json!({"prefix": ByteString::new(b"many/"), "revision": seen});
-    let begun: BulkChange = browser.post(DELETE, wish).await.json();
-    assert_eq!((begun.kind, begun.total), (BulkChangeKind::Delete, 1501));
+    let request = json!({"prefix": ByteString::new(b"many/"), "revision": seen});
+    let started: BulkChange = browser.post(DELETE, request).await.json();
+    assert_eq!(
+        (started.kind, started.total),
+        (BulkChangeKind::Delete, 1501)
+    );
 
     let end = finished(&browser).await;
     assert_eq!((end.state, end.done), (BulkChangeState::Done, 1501));
@@ -125,7 +144,7 @@ async fn an_undone_deletion_brings_back_what_it_has_deleted_and_touches_nothing_
     let skipped: Vec<_> = end.keys.iter().map(|key| key.text.clone()).collect();
     assert_eq!(skipped, [Some("many/0700".into()), Some("many/new".into())]);
 
-    // One came back meanwhile, and stays as it is. Other changes of many keys do not forget the deletion.
+    // A recreated key is left alone, and a later bulk operation does not remove the undo offer.
     put(&mut browser, "many/0001", "again", 0).await;
     import(&browser, None, "").await;
     let [deletion] = &deletions(&browser).await[..] else {
@@ -145,31 +164,31 @@ async fn an_undone_deletion_brings_back_what_it_has_deleted_and_touches_nothing_
     assert!(changed > seen);
 
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let told: Vec<(&str, &str)> = log
+    let recorded: Vec<(&str, &str)> = log
         .events
         .iter()
         .take(4)
-        .map(|e| (&*e.what, &*e.detail))
+        .map(|event| (&*event.what, &*event.detail))
         .collect();
     assert_eq!(
-        told[0],
+        recorded[0],
         (
             "prefix restored",
             "ended: 1,497 created, 1 skipped; \"many/\""
         )
     );
-    assert_eq!(told[1].0, "prefix restored");
+    assert_eq!(recorded[1].0, "prefix restored");
 
     assert!(
         log.events
             .iter()
-            .any(|e| e.detail == "ended: 1,499 deleted, 2 skipped; \"many/\"")
+            .any(|event| event.detail == "ended: 1,499 deleted, 2 skipped; \"many/\"")
     );
 }
 
 #[tokio::test]
-async fn an_exported_file_is_compared_and_then_imported_over_what_was_compared() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn import_skips_keys_modified_since_comparison() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
     let file = exported(&browser, "").await;
@@ -188,14 +207,14 @@ async fn an_exported_file_is_compared_and_then_imported_over_what_was_compared()
     );
 
     let leased = format!("{{\"key\":\"{}\",\"lease\":7}}", base64::encode(b"lock"));
-    let left_out: BulkChange = import(&browser, Some(9), &leased).await.json();
-    assert_eq!(counts(&left_out), [0, 0, 0, 0, 1]);
+    let skipped: BulkChange = import(&browser, Some(9), &leased).await.json();
+    assert_eq!(counts(&skipped), [0, 0, 0, 0, 1]);
 
     put(&mut browser, "motd", "other", 9).await;
-    let wish = json!({"key": ByteString::new(b"app/b"), "seen_revision": 3});
-    browser.post("/admin/v1/key/delete", wish).await;
+    let request = json!({"key": ByteString::new(b"app/b"), "seen_revision": 3});
+    browser.post("/admin/v1/key/delete", request).await;
 
-    // The last line may have no line end, and etcdctl writes more than key and value.
+    // The last line may lack a newline, and etcdctl writes additional fields.
     let more = format!("{{\"key\":\"{}\",\"version\":1}}", base64::encode(b"empty"));
     let file = format!("{file}\r\n{more}");
     let compared: BulkChange = import(&browser, None, &file).await.json();
@@ -203,8 +222,8 @@ async fn an_exported_file_is_compared_and_then_imported_over_what_was_compared()
     assert_eq!(compared.keys, [ByteString::new(b"motd")]);
 
     put(&mut browser, "empty", "mine", 0).await;
-    let wish = json!({"key": ByteString::new(b"app/config/x"), "seen_revision": 4});
-    browser.post("/admin/v1/key/delete", wish).await;
+    let request = json!({"key": ByteString::new(b"app/config/x"), "seen_revision": 4});
+    browser.post("/admin/v1/key/delete", request).await;
     let written: BulkChange = import(&browser, Some(compared.revision), &file)
         .await
         .json();
@@ -213,19 +232,19 @@ async fn an_exported_file_is_compared_and_then_imported_over_what_was_compared()
     let skipped = [&b"app/config/x"[..], b"empty"].map(ByteString::new);
     assert_eq!(written.keys, skipped);
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let told = "ended: 1 created, 1 replaced, 2 skipped; first keys: \"app/b\", \"motd\"";
-    assert_eq!(log.events[0].detail, told);
+    let recorded = "ended: 1 created, 1 replaced, 2 skipped; first keys: \"app/b\", \"motd\"";
+    assert_eq!(log.events[0].detail, recorded);
 
     let last: BulkChange = import(&browser, None, &file).await.json();
     assert_eq!(counts(&last), [1, 1, 0, 5, 0]);
     let early = import(&browser, Some(i64::MAX), &file).await;
-    refused(&early, ErrorCode::FutureRevision, "revision");
+    assert_error(&early, ErrorCode::FutureRevision, "revision");
 }
 
-/// An author who sends empty lines for ever does not keep the permission.
+/// A client that sends empty lines forever must not be able to hold the permit.
 #[tokio::test]
-async fn an_import_ends_on_request_and_with_its_session() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn import_ends_on_stop_or_logout() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     let late = format!("{{\"key\":\"{}\"}}\n", base64::encode(b"late"));
     for is_signing_out in [false, true] {
@@ -234,7 +253,7 @@ async fn an_import_ends_on_request_and_with_its_session() {
             cookie: browser.cookie.clone(),
             ..console.browser()
         };
-        let (pieces, received) = mpsc::unbounded_channel::<io::Result<String>>();
+        let (chunks, received) = mpsc::unbounded_channel::<io::Result<String>>();
         let body = Body::from_stream(UnboundedReceiverStream::new(received));
 
         let ending = async {
@@ -249,7 +268,7 @@ async fn an_import_ends_on_request_and_with_its_session() {
             if is_signing_out {
                 browser.post("/admin/v1/logout", json!({})).await;
             } else {
-                // A late click, meant for the change before, stops nothing.
+                // A stale request for the previous operation stops nothing.
                 for (number, requests) in [(change.number - 1, 0), (change.number, 1)] {
                     browser.post(STOP, json!({"number": number})).await;
                     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
@@ -259,16 +278,16 @@ async fn an_import_ends_on_request_and_with_its_session() {
                 }
             }
 
-            pieces.send(Ok("\n".into())).expect("it is received");
-            // The permission is free although the file has not ended.
+            chunks.send(Ok("\n".into())).expect("it is received");
+            // The permit is released although the upload has not ended.
             browser.sign_in("ada", PASSWORD).await;
             finished(&browser).await;
-            pieces.send(Ok(late.clone())).expect("the rest is received");
-            drop(pieces);
+            chunks.send(Ok(late.clone())).expect("the rest is received");
+            drop(chunks);
         };
 
-        let (answer, ()) = tokio::join!(import_body(&author, Some(9), body), ending);
-        let change: BulkChange = answer.json();
+        let (response, ()) = tokio::join!(import_body(&author, Some(9), body), ending);
+        let change: BulkChange = response.json();
         let end = if is_signing_out {
             (BulkChangeState::Failed, "the session has ended")
         } else {
@@ -280,13 +299,13 @@ async fn an_import_ends_on_request_and_with_its_session() {
 }
 
 #[tokio::test]
-async fn a_file_with_a_wrong_line_ends_there_and_names_it() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn import_fails_at_invalid_line() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
     let line = |key: &[u8]| format!("{{\"key\":\"{}\"}}\n", base64::encode(key));
-    for wrong in ["{}", "{\"key\":\"\"}", "{\"key\":\"*\"}", "key,value", "\0"] {
-        let file = format!("{}\n{wrong}\n{}", line(b"a"), line(b"b"));
+    for invalid in ["{}", "{\"key\":\"\"}", "{\"key\":\"*\"}", "key,value", "\0"] {
+        let file = format!("{}\n{invalid}\n{}", line(b"a"), line(b"b"));
         let change: BulkChange = import(&browser, None, &file).await.json();
         assert_eq!(change.state, BulkChangeState::Failed);
         assert!(
@@ -304,7 +323,7 @@ async fn a_file_with_a_wrong_line_ends_there_and_names_it() {
         (DELETE, 99, ErrorCode::FutureRevision),
         (RESTORE, 99, ErrorCode::FutureRevision),
     ] {
-        let wish = json!({"prefix": ByteString::new(b""), "revision": revision});
-        refused(&browser.post(path, wish).await, code, "revision");
+        let request = json!({"prefix": ByteString::new(b""), "revision": revision});
+        assert_error(&browser.post(path, request).await, code, "revision");
     }
 }

@@ -1,15 +1,16 @@
-//! Changes of keys through the router.
+//! Puts and deletes of single keys.
 
 use axum::http::StatusCode;
 use kvorum_console_api::{AuditPage, ByteString, ErrorCode, KeyChangeResponse, KeyDetail, base64};
 use serde_json::{Value, json};
 
-use super::login::{ConsoleWithLogin, PASSWORD, refused};
+use super::harness::{PASSWORD, TestConsole};
+use super::login::assert_error;
 
 const PUT: &str = "/admin/v1/key";
 const DELETE: &str = "/admin/v1/key/delete";
 
-fn wish(key: &[u8], value: Option<&[u8]>, seen_revision: i64) -> Value {
+fn change_body(key: &[u8], value: Option<&[u8]>, seen_revision: i64) -> Value {
     let key = ByteString::new(key);
     match value {
         Some(value) => {
@@ -20,24 +21,24 @@ fn wish(key: &[u8], value: Option<&[u8]>, seen_revision: i64) -> Value {
 }
 
 #[tokio::test]
-async fn a_change_is_made_only_over_the_version_that_was_read() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn change_requires_current_revision() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
     let key = b"new/\xff\0";
     let mut seen = 0;
 
-    // Each change makes the one before it outdated, a deletion included.
+    // Every change, including a deletion, invalidates the previously read revision.
     for value in [Some(&b"one"[..]), Some(b"\0two"), None, Some(b"")] {
         let path = if value.is_some() { PUT } else { DELETE };
         for outdated in [seen + 1, 9_999] {
-            let answer = browser.post(path, wish(key, value, outdated)).await;
-            refused(&answer, ErrorCode::Conflict, "somebody else");
-            assert_eq!(answer.status, StatusCode::CONFLICT);
+            let response = browser.post(path, change_body(key, value, outdated)).await;
+            assert_error(&response, ErrorCode::Conflict, "another client");
+            assert_eq!(response.status, StatusCode::CONFLICT);
         }
 
-        let answer = browser.post(path, wish(key, value, seen)).await;
-        let revision = answer.json::<KeyChangeResponse>().revision;
+        let response = browser.post(path, change_body(key, value, seen)).await;
+        let revision = response.json::<KeyChangeResponse>().revision;
         assert!(revision > seen);
         seen = if value.is_some() { revision } else { 0 };
     }
@@ -51,39 +52,41 @@ async fn a_change_is_made_only_over_the_version_that_was_read() {
         .events
         .iter()
         .filter(|event| event.what.starts_with("key "));
-    let recorded: Vec<(&str, bool)> = changes.map(|e| (&*e.what, e.result == "ok")).collect();
+    let recorded: Vec<(&str, bool)> = changes
+        .map(|event| (&*event.what, event.result == "ok"))
+        .collect();
     assert_eq!(recorded.len(), 12);
     assert_eq!(recorded.iter().filter(|(_, ok)| *ok).count(), 4);
     assert_eq!(recorded[0], ("key created", true), "the newest");
 }
 
 #[tokio::test]
-async fn a_malformed_change_says_what_is_wrong() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn rejects_malformed_change() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
-    let empty = browser.post(PUT, wish(b"", Some(b"x"), 0)).await;
-    refused(&empty, ErrorCode::Unprocessable, "key is empty");
+    let empty = browser.post(PUT, change_body(b"", Some(b"x"), 0)).await;
+    assert_error(&empty, ErrorCode::Unprocessable, "key is empty");
 
     for (path, body, word) in [
-        (PUT, wish(b"k", Some(b"x"), -1), "seen_revision"),
-        (DELETE, wish(b"k", None, 0), "seen_revision"),
+        (PUT, change_body(b"k", Some(b"x"), -1), "seen_revision"),
+        (DELETE, change_body(b"k", None, 0), "seen_revision"),
         (
             PUT,
             json!({"key": {"base64": "a"}, "value": {"base64": ""}, "seen_revision": 0}),
             "key.base64",
         ),
-        (PUT, wish(b"k", None, 0), "not valid JSON"),
+        (PUT, change_body(b"k", None, 0), "not valid JSON"),
     ] {
-        refused(
+        assert_error(
             &browser.post(path, body).await,
             ErrorCode::InvalidArgument,
             word,
         );
     }
 
-    let large = wish(b"k", Some(&vec![0; 4 << 20]), 0);
-    refused(
+    let large = change_body(b"k", Some(&vec![0; 4 << 20]), 0);
+    assert_error(
         &browser.post(PUT, large).await,
         ErrorCode::TooLarge,
         "4096 KiB",

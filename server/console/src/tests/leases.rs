@@ -1,129 +1,149 @@
-//! Leases and locks through the router: their lists, and their changes with the audit log.
+//! Lease and lock listings, and audited lease changes.
+
+use std::sync::Arc;
 
 use axum::http::StatusCode;
-use futures_util::future::{BoxFuture, ready};
-use kvorum_console_api::{
-    AuditPage, ByteString, ErrorCode, LeaseRef, LeaseReport, LockEntry, LockReport, LockSummary,
-    lease_id_text,
-};
-use kvorum_member::{AuthInfo, ClientOrigin, Error};
+use kvorum_console_api::{AuditPage, ErrorCode, LeaseRef, LeaseReport, LockReport, parse_lease_id};
+use kvorum_member::{AuthInfo, ClientOrigin};
+use kvorum_proto::etcdserverpb::LeaseKeepAliveRequest;
 use serde_json::json;
 
-use super::fake_members::EVES_LEASE;
-use super::login::{ConsoleWithLogin, PASSWORD, refused};
-use super::memory_store::InMemoryStore;
-use super::{ask, console, send};
-use crate::store::access::LeaseAccess;
+use super::harness::{DegradedCluster, PASSWORD, TestConsole, wait_until};
+use super::login::assert_error;
+use super::{console, send};
 
 const GRANT: &str = "/admin/v1/leases/grant";
 const RENEW: &str = "/admin/v1/leases/renew";
 const REVOKE: &str = "/admin/v1/leases/revoke";
 
-/// The store has Eve's lease, with a lock for which a lease waits that has just ended.
-impl LeaseAccess for InMemoryStore {
-    fn locks(&self, _: AuthInfo) -> BoxFuture<'_, Result<LockReport, Error>> {
-        let place = |lease: i64| LockEntry {
-            key: ByteString::new(format!("deploy/{lease:x}").as_bytes()),
-            lease_id: lease_id_text(lease),
-            ..LockEntry::default()
-        };
-        let lock = LockSummary {
-            name: ByteString::new(b"deploy"),
-            queue_length: 2,
-            places: vec![place(EVES_LEASE), place(9)],
-            ..LockSummary::default()
-        };
-        Box::pin(ready(Ok(LockReport {
-            locks: vec![lock],
-            ..LockReport::default()
-        })))
-    }
-
-    fn grant_lease(&self, _: AuthInfo, id: i64, _: i64) -> BoxFuture<'_, Result<i64, Error>> {
-        Box::pin(ready(match id {
-            EVES_LEASE => Err(Error::LeaseExists),
-            0 => Ok(0x2b),
-            id => Ok(id),
-        }))
-    }
-
-    fn renew_lease(
-        &self,
-        _: AuthInfo,
-        client: ClientOrigin,
-        id: i64,
-    ) -> BoxFuture<'_, Result<(), Error>> {
-        assert_eq!(client.user, "ada");
-        Box::pin(ready(match id {
-            EVES_LEASE => Ok(()),
-            _ => Err(Error::LeaseNotFound),
-        }))
-    }
-
-    fn revoke_lease(&self, _: AuthInfo, id: i64) -> BoxFuture<'_, Result<Vec<Vec<u8>>, Error>> {
-        Box::pin(ready(match id {
-            EVES_LEASE => Ok(vec![b"deploy/1a".to_vec()]),
-            7 => Err(Error::PermissionDenied),
-            _ => Err(Error::LeaseNotFound),
-        }))
-    }
-}
-
 #[tokio::test]
-async fn leases_are_listed_with_who_renews_them_and_those_that_nobody_renews_first() {
-    let console = console();
-    let all: LeaseReport = ask(&console, "/admin/v1/leases", &[]).await.json();
-    let found: Vec<_> = all.leases.iter().map(|it| (&*it.id, it.is_late)).collect();
-    let late = ("0000000000000007", true);
-    assert_eq!(found, [late, ("000000000000001a", false)]);
+async fn lists_leases_with_renewals_overdue_first() {
+    let cluster = DegradedCluster::start().await;
+    let console = TestConsole::with_login(cluster.a);
+    let member = &console.member;
+    let browser = console.sign_up_ada().await;
+    member.add_user("bob", "deploy/").await;
+
+    // Eve holds a lock and renews her lease. The waiter's lease is never renewed.
+    member.grant_lease(0x1a, 600).await;
+    member.put_with_lease("deploy/1a", b"", 0x1a).await;
+    let eve = Arc::new(ClientOrigin {
+        user: "eve".into(),
+        ..ClientOrigin::default()
+    });
+    let request = LeaseKeepAliveRequest { id: 0x1a };
+    let renewed = member
+        .handle
+        .lease_keep_alive(&AuthInfo::anonymous(), &eve, request)
+        .await;
+    renewed.expect("the lease exists");
+    member.grant_lease(0x2b, 16).await;
+    member.put_with_lease("deploy/2b", b"", 0x2b).await;
+    member.put_with_lease("secret", b"", 0x2b).await;
+
+    let list = async |query: &str| browser.get(&format!("/admin/v1/leases{query}")).await;
+    wait_until("a lease is overdue", async || {
+        list("").await.json::<LeaseReport>().late == 1
+    })
+    .await;
+    let all: LeaseReport = list("").await.json();
+    let found: Vec<_> = all
+        .leases
+        .iter()
+        .map(|lease| (&*lease.id, lease.is_late))
+        .collect();
+    assert_eq!(
+        found,
+        [("000000000000002b", true), ("000000000000001a", false)]
+    );
     assert_eq!(all.leases[0].renewal, None);
 
-    let renewal = all.leases[1].renewal.as_ref().expect("eve renews it");
-    assert_eq!((&*renewal.client.user, renewal.age_ms), ("eve", 900));
+    let renewal = all.leases[1].renewal.as_ref().expect("eve renewed it");
+    assert_eq!((&*renewal.client.user, &*renewal.member_name), ("eve", "a"));
+    assert!(renewal.age_ms >= 7000, "{renewal:?}");
     assert_eq!(all.unreachable_members, ["b"]);
 
-    let one: LeaseReport = ask(&console, "/admin/v1/leases?id=1A", &[]).await.json();
-    assert_eq!(one.leases, all.leases[1..]);
-    for wrong in ["id=", "id=x", "id=0", "name=7"] {
-        let answer = ask(&console, &format!("/admin/v1/leases?{wrong}"), &[]).await;
-        assert_eq!(answer.status, StatusCode::BAD_REQUEST, "{wrong}");
+    let one: LeaseReport = list("?id=1A").await.json();
+    let ids: Vec<_> = one.leases.iter().map(|lease| &*lease.id).collect();
+    assert_eq!(ids, ["000000000000001a"]);
+    for invalid in ["?id=", "?id=x", "?id=0", "?name=7"] {
+        assert_eq!(
+            list(invalid).await.status,
+            StatusCode::BAD_REQUEST,
+            "{invalid}"
+        );
     }
 
-    let locks: LockReport = ask(&console, "/admin/v1/locks", &[]).await.json();
-    let places = &locks.locks[0].queue;
-    assert_eq!(places[0].lease, Some(all.leases[1].clone()));
-    assert_eq!(places[1].lease, None, "it has just ended");
+    let locks: LockReport = browser.get("/admin/v1/locks").await.json();
+    let holder = locks.locks[0].queue[0]
+        .lease
+        .as_ref()
+        .expect("the lease exists");
+    assert_eq!(
+        (&holder.id, &holder.keys),
+        (&all.leases[1].id, &all.leases[1].keys)
+    );
+    assert_eq!(
+        holder.renewal.as_ref().map(|renewal| &*renewal.client.user),
+        Some("eve")
+    );
     assert_eq!(locks.unreachable_members, ["b"]);
+
+    let mut bob = console.browser();
+    bob.sign_in("bob", PASSWORD).await;
+    let locks: LockReport = bob.get("/admin/v1/locks").await.json();
+    assert_eq!(
+        locks.locks[0].queue[1].lease, None,
+        "it has a key that bob may not read"
+    );
 }
 
 #[tokio::test]
-async fn every_change_of_a_lease_is_recorded() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn audits_lease_changes() {
+    let console = TestConsole::with_ada().await;
+    console.member.add_user("bob", "app/").await;
+    for (lease, key) in [(0x1a, "deploy/1a"), (7, "secret")] {
+        console.member.grant_lease(lease, 600).await;
+        console.member.put_with_lease(key, b"", lease).await;
+    }
+
     let mut browser = console.browser();
     for path in [GRANT, RENEW, REVOKE] {
-        let stranger = browser.post(path, json!({"id": "1a", "ttl_s": 60})).await;
-        refused(&stranger, ErrorCode::SignInRequired, "sign in");
+        let anonymous = browser.post(path, json!({"id": "1a", "ttl_s": 60})).await;
+        assert_error(&anonymous, ErrorCode::SignInRequired, "sign in");
     }
 
     browser.sign_in("ada", PASSWORD).await;
     let granted = browser.post(GRANT, json!({"ttl_s": 60})).await;
-    assert_eq!(granted.json::<LeaseRef>().id, "000000000000002b");
+    let granted = granted.json::<LeaseRef>().id;
+    assert!(
+        granted.len() == 16 && parse_lease_id(&granted).is_some(),
+        "{granted}"
+    );
 
     for path in [RENEW, REVOKE] {
-        let answer = browser.post(path, json!({"id": "1a"})).await;
-        assert_eq!(answer.status, StatusCode::OK, "{path}");
+        let response = browser.post(path, json!({"id": "1a"})).await;
+        assert_eq!(response.status, StatusCode::OK, "{path}");
     }
 
-    for (path, wish, code, word) in [
+    let mut bob = console.browser();
+    bob.sign_in("bob", PASSWORD).await;
+    assert_error(
+        &bob.post(REVOKE, json!({"id": "7"})).await,
+        ErrorCode::Forbidden,
+        "roles",
+    );
+
+    for (path, request, code, word) in [
         (
             GRANT,
             json!({"ttl_s": 0}),
             ErrorCode::InvalidArgument,
-            "seconds from 1",
+            "at least 1 second",
         ),
         (
             GRANT,
-            json!({"ttl_s": 9, "id": "1a"}),
+            json!({"ttl_s": 9, "id": "7"}),
             ErrorCode::Conflict,
             "choose another",
         ),
@@ -133,43 +153,46 @@ async fn every_change_of_a_lease_is_recorded() {
             ErrorCode::InvalidArgument,
             "hexadecimal",
         ),
-        (REVOKE, json!({"id": "7"}), ErrorCode::Forbidden, "roles"),
-        (RENEW, json!({"id": "9"}), ErrorCode::NotFound, "has ended"),
+        (RENEW, json!({"id": "9"}), ErrorCode::NotFound, "not found"),
     ] {
-        refused(&browser.post(path, wish).await, code, word);
+        assert_error(&browser.post(path, request).await, code, word);
     }
 
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let attempts = log.events.iter().filter(|it| it.what.starts_with("lease"));
+    let attempts = log
+        .events
+        .iter()
+        .filter(|event| event.what.starts_with("lease"));
     let attempts: Vec<_> = attempts
-        .map(|it| (&*it.what, &*it.detail, it.result == "ok"))
+        .map(|event| (&*event.what, &*event.detail, event.result == "ok"))
         .collect();
     assert_eq!(
         attempts,
         [
             ("lease renewed", "0000000000000009", false),
-            ("lease revoked", "0000000000000007", false),
             ("lease granted", "for 9 s", false),
+            ("lease revoked", "0000000000000007", false),
             (
                 "lease revoked",
                 "000000000000001a, with the keys \"deploy/1a\"",
                 true
             ),
             ("lease renewed", "000000000000001a", true),
-            ("lease granted", "for 60 s, 000000000000002b", true),
+            ("lease granted", &*format!("for 60 s, {granted}"), true),
         ]
     );
 }
 
 #[tokio::test]
-async fn without_a_login_nobody_changes_a_lease() {
+async fn lease_changes_require_login() {
+    let console = console().await;
     let headers = [
         ("content-type", "application/json"),
         ("origin", "http://localhost:2382"),
         ("x-kvorum", "1"),
     ];
     for path in [GRANT, RENEW, REVOKE] {
-        let answer = send(&console(), "POST", path, &headers).await;
-        refused(&answer, ErrorCode::Forbidden, "login");
+        let response = send(&console, "POST", path, &headers).await;
+        assert_error(&response, ErrorCode::Forbidden, "login");
     }
 }

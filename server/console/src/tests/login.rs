@@ -1,9 +1,8 @@
-//! Signing in and out through the whole router.
+//! Login, logout and session expiry, and the simulated browser that other tests use.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use http_body_util::BodyExt;
@@ -13,75 +12,24 @@ use kvorum_proto::kvorumpb::auth_op;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use super::memory_store::InMemoryStore;
-use super::memory_users::InMemoryUsers;
-use super::recording_ca::RecordingCaService;
-use super::{Answer, next_event};
-use crate::members::queries::MemberQueries;
-use crate::store::access::StoreAccess;
-use crate::{AdminOptions, Login, router_over};
+use super::harness::{PASSWORD, TestConsole};
+use super::{TestResponse, next_event};
 
 pub(super) const CODE: &str = "00112233445566778899aabbccddeeff";
-pub(super) const PASSWORD: &str = "vier gelbe Kähne";
 const HOST: &str = "console.example:2382";
 const ORIGIN: &str = "https://console.example:2382";
 
-/// Console with a login and its users.
-pub(super) struct ConsoleWithLogin {
-    pub(super) router: Router,
-    pub(super) users: Arc<InMemoryUsers>,
-    pub(super) council: Arc<RecordingCaService>,
-}
-
 /// Browser that stores its cookie and sends a browser's headers.
 pub(super) struct Browser<'a> {
-    pub(super) console: &'a ConsoleWithLogin,
+    pub(super) console: &'a TestConsole,
     pub(super) cookie: Option<String>,
     pub(super) peer: ConnectionInfo,
 }
 
-impl ConsoleWithLogin {
-    pub(super) fn new() -> Self {
-        let memory = Arc::new(InMemoryStore::with_some_keys());
-        Self::over(memory, Arc::new(super::fake_members::FakeMembers))
-    }
-
-    pub(super) fn over(source: Arc<dyn StoreAccess>, members: Arc<dyn MemberQueries>) -> Self {
-        Self::with_users(source, members, InMemoryUsers::new())
-    }
-
-    fn with_users(
-        source: Arc<dyn StoreAccess>,
-        members: Arc<dyn MemberQueries>,
-        users: Arc<InMemoryUsers>,
-    ) -> Self {
-        let options = AdminOptions {
-            host_names: vec!["console.example".into()],
-            login: Login::Required,
-            https: true,
-            ..AdminOptions::default()
-        };
-
-        let login = Arc::clone(&users) as Arc<dyn crate::users::store::UserStore>;
-        let council = Arc::new(RecordingCaService::default());
-        let authority = Arc::clone(&council) as Arc<dyn crate::ca::CaService>;
-        Self {
-            router: router_over(source, login, authority, members, options),
-            users,
-            council,
-        }
-    }
-
-    /// Creates the console with the user `ada`, who has the role root.
-    pub(super) async fn with_ada() -> Self {
-        let console = Self::new();
-        console.users.add("ada", PASSWORD, ("root", ""));
-        console
-    }
-
-    /// Adds `ada`, who has the role root, and signs in.
+impl TestConsole {
+    /// Adds the administrator `ada` and signs in.
     pub(super) async fn sign_up_ada(&self) -> Browser<'_> {
-        self.users.add("ada", PASSWORD, ("root", ""));
+        self.member.add_admin("ada", PASSWORD).await;
         let mut browser = self.browser();
         browser.sign_in("ada", PASSWORD).await;
         browser
@@ -107,12 +55,16 @@ impl ConsoleWithLogin {
     }
 
     /// Sends a request unchanged.
-    pub(super) async fn send(&self, mut request: Request<Body>, peer: &ConnectionInfo) -> Answer {
+    pub(super) async fn send(
+        &self,
+        mut request: Request<Body>,
+        peer: &ConnectionInfo,
+    ) -> TestResponse {
         request.extensions_mut().insert(peer.clone());
         let response = self.router.clone().oneshot(request).await;
         let (parts, body) = response.expect("the router cannot fail").into_parts();
         let body = body.collect().await.expect("a body in memory");
-        Answer {
+        TestResponse {
             status: parts.status,
             headers: parts.headers,
             body: body.to_bytes().to_vec(),
@@ -121,7 +73,7 @@ impl ConsoleWithLogin {
 }
 
 impl Browser<'_> {
-    pub(super) async fn get(&self, path: &str) -> Answer {
+    pub(super) async fn get(&self, path: &str) -> TestResponse {
         let mut request = Request::get(path)
             .header("host", HOST)
             .header("sec-fetch-site", "same-origin");
@@ -132,11 +84,11 @@ impl Browser<'_> {
         self.console.send(request, &self.peer).await
     }
 
-    pub(super) async fn post(&mut self, path: &str, body: Value) -> Answer {
+    pub(super) async fn post(&mut self, path: &str, body: Value) -> TestResponse {
         self.post_file(path, body.to_string().into()).await
     }
 
-    pub(super) async fn post_file(&mut self, path: &str, body: Vec<u8>) -> Answer {
+    pub(super) async fn post_file(&mut self, path: &str, body: Vec<u8>) -> TestResponse {
         let mut request = Request::post(path)
             .header("host", HOST)
             .header("origin", ORIGIN)
@@ -148,33 +100,33 @@ impl Browser<'_> {
         }
 
         let request = request.body(Body::from(body)).expect("a valid request");
-        let answer = self.console.send(request, &self.peer).await;
-        let set = answer.header("set-cookie");
+        let response = self.console.send(request, &self.peer).await;
+        let set = response.header("set-cookie");
         if let Some((pair, attributes)) = set.split_once("; ") {
-            let gone = attributes.contains("Max-Age=0");
-            self.cookie = (!gone).then(|| pair.to_owned());
+            let is_cleared = attributes.contains("Max-Age=0");
+            self.cookie = (!is_cleared).then(|| pair.to_owned());
         }
 
-        answer
+        response
     }
 
-    pub(super) async fn set_up(&mut self, code: &str, password: &str) -> Answer {
+    pub(super) async fn set_up(&mut self, code: &str, password: &str) -> TestResponse {
         let body = json!({"code": code, "password": password});
         self.post("/admin/v1/setup", body).await
     }
 
-    pub(super) async fn sign_in(&mut self, user: &str, password: &str) -> Answer {
+    pub(super) async fn sign_in(&mut self, user: &str, password: &str) -> TestResponse {
         let body = json!({"user": user, "password": password});
         self.post("/admin/v1/login", body).await
     }
 
-    /// Asks for the login state as a page does when its user types, and keeps the newer cookie.
-    async fn report_presence(&mut self) -> bool {
-        let answer = self.get("/admin/v1/session").await;
-        if let Some((pair, _)) = answer.header("set-cookie").split_once("; ") {
+    /// Requests the login state, as the page does on user activity, and stores the renewed cookie.
+    async fn report_activity(&mut self) -> bool {
+        let response = self.get("/admin/v1/session").await;
+        if let Some((pair, _)) = response.header("set-cookie").split_once("; ") {
             self.cookie = Some(pair.to_owned());
         }
-        matches!(answer.json(), SessionState::SignedIn { .. })
+        matches!(response.json(), SessionState::SignedIn { .. })
     }
 
     pub(super) async fn signed_in_as(&self) -> Option<String> {
@@ -185,24 +137,24 @@ impl Browser<'_> {
     }
 
     pub(super) async fn may_read(&self) -> bool {
-        let answer = self.get("/admin/v1/overview").await;
+        let response = self.get("/admin/v1/overview").await;
         assert!(matches!(
-            answer.status,
+            response.status,
             StatusCode::OK | StatusCode::UNAUTHORIZED
         ));
-        answer.status == StatusCode::OK
+        response.status == StatusCode::OK
     }
 }
 
-pub(super) fn refused(answer: &Answer, code: ErrorCode, word: &str) {
-    let body: ErrorBody = answer.json();
+pub(super) fn assert_error(response: &TestResponse, code: ErrorCode, word: &str) {
+    let body: ErrorBody = response.json();
     assert_eq!(body.code, code, "{}", body.message);
     assert!(body.message.contains(word), "{}", body.message);
 }
 
 #[tokio::test]
-async fn the_first_run_makes_root_and_signs_in() {
-    let console = ConsoleWithLogin::new();
+async fn first_run_creates_root_and_signs_in() {
+    let console = TestConsole::before_setup().await;
     let mut browser = console.browser();
     let state: SessionState = browser.get("/admin/v1/session").await.json();
     let first_run = SessionState::SignedOut {
@@ -211,14 +163,14 @@ async fn the_first_run_makes_root_and_signs_in() {
     };
     assert_eq!(state, first_run);
     assert!(!browser.may_read().await);
-    assert_eq!(console.users.link(CODE, true), Ok(()));
+    assert_eq!(console.member.create_link(CODE).await, Ok(()));
 
     let check = browser.post("/admin/v1/setup/check", json!({"code": CODE}));
     assert_eq!(check.await.status, StatusCode::OK);
-    let answer = browser.set_up(CODE, PASSWORD).await;
-    assert_eq!(answer.status, StatusCode::OK);
+    let response = browser.set_up(CODE, PASSWORD).await;
+    assert_eq!(response.status, StatusCode::OK);
 
-    let cookie = answer.header("set-cookie");
+    let cookie = response.header("set-cookie");
     assert!(cookie.starts_with("__Host-kvorum="), "{cookie}");
     assert!(
         cookie.ends_with("; Path=/; Secure; HttpOnly; SameSite=Strict"),
@@ -230,8 +182,8 @@ async fn the_first_run_makes_root_and_signs_in() {
 }
 
 #[tokio::test]
-async fn a_password_opens_a_session_and_signing_out_ends_it() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn logout_ends_session() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     assert_eq!(
         browser.sign_in("ada", PASSWORD).await.status,
@@ -245,91 +197,88 @@ async fn a_password_opens_a_session_and_signing_out_ends_it() {
     assert!(browser.cookie.is_none());
 
     browser.cookie = kept;
-    assert!(
-        !browser.may_read().await,
-        "the session lives on after signing out"
-    );
+    assert!(!browser.may_read().await, "the session survived logout");
 }
 
 #[tokio::test]
-async fn a_new_password_ends_the_other_sessions() {
-    let console = ConsoleWithLogin::with_ada().await;
-    let mut here = console.browser();
-    let mut there = console.browser();
-    here.sign_in("ada", PASSWORD).await;
-    there.sign_in("ada", PASSWORD).await;
+async fn password_change_ends_other_sessions() {
+    let console = TestConsole::with_ada().await;
+    let mut current = console.browser();
+    let mut other = console.browser();
+    current.sign_in("ada", PASSWORD).await;
+    other.sign_in("ada", PASSWORD).await;
 
-    let old = here.cookie.clone();
+    let old = current.cookie.clone();
     let new = "fünf rote Fähren";
     let wrong = json!({"current": "not the password", "new": new});
-    let answer = here.post("/admin/v1/password", wrong).await;
-    refused(
-        &answer,
+    let response = current.post("/admin/v1/password", wrong).await;
+    assert_error(
+        &response,
         ErrorCode::WrongCredentials,
-        "current password is wrong",
+        "current password is incorrect",
     );
 
-    let easy = json!({"current": PASSWORD, "new": "password1234"});
-    let answer = here.post("/admin/v1/password", easy).await;
-    refused(&answer, ErrorCode::Unprocessable, "first that are guessed");
+    let short = json!({"current": PASSWORD, "new": "elevenchars"});
+    let response = current.post("/admin/v1/password", short).await;
+    assert_error(&response, ErrorCode::Unprocessable, "too short");
     let right = json!({"current": PASSWORD, "new": new});
     assert_eq!(
-        here.post("/admin/v1/password", right).await.status,
+        current.post("/admin/v1/password", right).await.status,
         StatusCode::OK
     );
-    assert!(here.may_read().await);
-    assert!(!there.may_read().await, "a session outlived its password");
-    assert_ne!(here.cookie, old, "the session's id is a new one");
+    assert!(current.may_read().await);
+    assert!(!other.may_read().await, "a session outlived its password");
+    assert_ne!(current.cookie, old, "the session ID is new");
 
-    here.cookie = old;
-    assert!(!here.may_read().await);
+    current.cookie = old;
+    assert!(!current.may_read().await);
     let mut again = console.browser();
-    let answer = again.sign_in("ada", PASSWORD).await;
-    refused(&answer, ErrorCode::WrongCredentials, "wrong");
+    let response = again.sign_in("ada", PASSWORD).await;
+    assert_error(&response, ErrorCode::WrongCredentials, "invalid");
     assert_eq!(again.sign_in("ada", new).await.status, StatusCode::OK);
 }
 
 #[tokio::test]
-async fn a_session_ends_by_silence_and_writes_nothing() {
+async fn session_expires_without_replicated_writes() {
     const MINUTE: i64 = 60_000;
 
-    let console = ConsoleWithLogin::with_ada().await;
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
-    let before = console.users.changes();
+    let before = console.member.handle.console();
 
-    // An hour in which the page reports its user every few minutes keeps the session alive.
+    // Regular activity keeps the session alive for an hour.
     for _ in 0..12 {
-        console.users.pass(5 * MINUTE);
-        assert!(browser.report_presence().await);
+        console.advance_clock(5 * MINUTE);
+        assert!(browser.report_activity().await);
     }
 
     for minute in 1..=30 {
-        console.users.pass(MINUTE);
+        console.advance_clock(MINUTE);
         let is_open = browser.may_read().await;
-        assert_eq!(is_open, minute < 30, "a page that only reads, {minute} min");
+        assert_eq!(is_open, minute < 30, "after {minute} min of reads only");
     }
 
-    assert_eq!(console.users.changes(), before);
+    assert!(Arc::ptr_eq(&console.member.handle.console(), &before));
     browser.sign_in("ada", PASSWORD).await;
     for _ in 0..12 * 60 / 20 {
-        console.users.pass(20 * MINUTE);
-        browser.report_presence().await;
+        console.advance_clock(20 * MINUTE);
+        browser.report_activity().await;
     }
 
     assert!(
         !browser.may_read().await,
-        "twelve hours end a session that is used"
+        "an active session expires after twelve hours"
     );
 }
 
 #[tokio::test]
-async fn a_certificate_signs_in_and_its_session_needs_it() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn certificate_session_requires_same_certificate() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
-    let answer = browser.post("/admin/v1/login/certificate", json!({})).await;
-    refused(
-        &answer,
+    let response = browser.post("/admin/v1/login/certificate", json!({})).await;
+    assert_error(
+        &response,
         ErrorCode::WrongCredentials,
         "no administrator certificate",
     );
@@ -338,9 +287,9 @@ async fn a_certificate_signs_in_and_its_session_needs_it() {
         serial: "0a".into(),
     });
 
-    let answer = browser.post("/admin/v1/login/certificate", json!({})).await;
-    refused(&answer, ErrorCode::WrongCredentials, "no such user");
-    console.users.add("root", "", ("root", ""));
+    let response = browser.post("/admin/v1/login/certificate", json!({})).await;
+    assert_error(&response, ErrorCode::WrongCredentials, "no such user");
+    console.member.add_admin("root", "").await;
     let state: SessionState = browser.get("/admin/v1/session").await.json();
     let expected = SessionState::SignedOut {
         first_run: false,
@@ -348,8 +297,8 @@ async fn a_certificate_signs_in_and_its_session_needs_it() {
     };
     assert_eq!(state, expected);
 
-    let answer = browser.post("/admin/v1/login/certificate", json!({})).await;
-    assert_eq!(answer.status, StatusCode::OK);
+    let response = browser.post("/admin/v1/login/certificate", json!({})).await;
+    assert_eq!(response.status, StatusCode::OK);
     assert!(browser.may_read().await);
 
     for other in [None, Some(("root", "0b")), Some(("eve", "0a"))] {
@@ -362,31 +311,35 @@ async fn a_certificate_signs_in_and_its_session_needs_it() {
 }
 
 #[tokio::test]
-async fn a_session_ends_with_its_user_and_a_lost_role_counts_at_once() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn role_and_user_removal_apply_immediately() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
     let audit = async |browser: &Browser<'_>| browser.get("/admin/v1/audit").await.status;
     assert_eq!(audit(&browser).await, StatusCode::OK);
 
-    console.users.change_auth(auth_op::Op::UserRevokeRole(
-        kvorum_proto::kvorumpb::UserRole {
-            user: "ada".into(),
-            role: "root".into(),
-        },
-    ));
+    console
+        .member
+        .change_auth(auth_op::Op::UserRevokeRole(
+            kvorum_proto::kvorumpb::UserRole {
+                user: "ada".into(),
+                role: "root".into(),
+            },
+        ))
+        .await;
     assert_eq!(audit(&browser).await, StatusCode::FORBIDDEN);
     assert!(browser.may_read().await);
 
     console
-        .users
-        .change_auth(auth_op::Op::UserDelete("ada".into()));
+        .member
+        .change_auth(auth_op::Op::UserDelete("ada".into()))
+        .await;
     assert!(!browser.may_read().await);
 }
 
 #[tokio::test]
-async fn what_happened_is_told_without_secrets() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn audit_log_contains_no_secrets() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser_at("192.0.2.9");
     browser.sign_in("ada", "canary-wrong-password").await;
     browser
@@ -394,8 +347,8 @@ async fn what_happened_is_told_without_secrets() {
         .await;
     browser.sign_in("ada", PASSWORD).await;
 
-    let answer = browser.get("/admin/v1/audit").await;
-    let audit: AuditPage = answer.json();
+    let response = browser.get("/admin/v1/audit").await;
+    let audit: AuditPage = response.json();
     let line = |event: &kvorum_console_api::AuditEvent| {
         format!("{} {} {}", event.who, event.what, event.result)
     };
@@ -411,15 +364,15 @@ async fn what_happened_is_told_without_secrets() {
 
     let id = browser.cookie.clone().expect("signed in");
     let id = id.split_once('=').expect("a pair").1.to_owned();
-    let everything = console.users.told() + &String::from_utf8_lossy(&answer.body);
+    let everything = console.member.raft_log_text() + &String::from_utf8_lossy(&response.body);
     for secret in ["canary", PASSWORD, &id] {
-        assert!(!everything.contains(secret), "{secret} was told");
+        assert!(!everything.contains(secret), "{secret} was leaked");
     }
 }
 
 #[tokio::test]
-async fn events_come_in_pages() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn paginates_audit_log() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
     for n in 0..250u64 {
@@ -427,8 +380,7 @@ async fn events_come_in_pages() {
             what: format!("event {n}"),
             ..Default::default()
         };
-        let op = kvorum_proto::kvorumpb::console_op::Op::Audit(event);
-        assert_eq!(console.users.run(op), Ok(()));
+        assert_eq!(console.member.handle.audit(event).await, Ok(()));
     }
 
     let mut path = "/admin/v1/audit".to_owned();
@@ -445,8 +397,8 @@ async fn events_come_in_pages() {
 }
 
 #[tokio::test]
-async fn an_open_stream_ends_with_its_session() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn stream_ends_with_session() {
+    let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
     let cookie = browser.cookie.clone().expect("signed in");
@@ -467,10 +419,10 @@ async fn an_open_stream_ends_with_its_session() {
 }
 
 #[tokio::test]
-async fn without_a_login_the_routes_of_the_login_say_so() {
-    let console = super::console();
-    let answer = super::ask(&console, "/admin/v1/session", &[]).await;
-    assert_eq!(answer.json::<SessionState>(), SessionState::LoginDisabled);
+async fn login_routes_report_disabled_login() {
+    let console = super::console().await;
+    let response = super::fetch(&console, "/admin/v1/session", &[]).await;
+    assert_eq!(response.json::<SessionState>(), SessionState::LoginDisabled);
 
     let body = json!({"user": "ada", "password": PASSWORD}).to_string();
     let request = Request::post("/admin/v1/login")
@@ -479,7 +431,11 @@ async fn without_a_login_the_routes_of_the_login_say_so() {
         .header("x-kvorum", "1")
         .header("content-type", "application/json")
         .body(Body::from(body));
-    let response = console.oneshot(request.expect("a valid request")).await;
+    let response = console
+        .router
+        .clone()
+        .oneshot(request.expect("a valid request"))
+        .await;
     let response = response.expect("the router cannot fail");
     assert_eq!(response.status(), StatusCode::CONFLICT);
 }

@@ -1,146 +1,52 @@
-//! Compactions, alarms and snapshots of a running member.
+//! Compaction, alarms and snapshots.
 
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use futures_util::future::{BoxFuture, ready};
 use kvorum_console_api::space::{Benefit, Remedy, advise};
 use kvorum_console_api::{
-    AuditPage, CompactionPlan, DiskReport, ErrorCode, KeptHistory, LogPage, MemberReport,
-    SnapshotSummary,
+    AuditPage, CompactionPlan, DiskReport, ErrorCode, KeptHistory, MemberReport, SnapshotSummary,
 };
-use kvorum_member::peer::{PeerOptions, Peers};
-use kvorum_member::{
-    AuthInfo, Error, Member, MemberHandle, MemberOptions, SnapshotError, SnapshotStream,
-    SnapshotUpload, SnapshotUploadError,
-};
-use kvorum_proto::etcdserverpb::{AlarmMember, PutRequest};
-use kvorum_proto::kvorumpb::{UserAdd, UserRole, auth_op};
+use kvorum_member::{AuthInfo, Error, MemberOptions};
+use kvorum_proto::etcdserverpb::PutRequest;
 use serde_json::json;
 
-use super::login::{ConsoleWithLogin, refused};
-use super::memory_store::InMemoryStore;
-use crate::members::program_access::ProcessInfo;
-use crate::members::queries::ClusterQueries;
-use crate::store::access::MaintenanceAccess;
-use crate::store::member::MemberStoreAccess;
+use super::harness::{TestConsole, TestMember, member_options};
+use super::login::assert_error;
 
 const COMPACTIONS: &str = "/admin/v1/compactions";
 const CLEAR: &str = "/admin/v1/alarms/clear";
 
-/// A store in memory needs no maintenance.
-impl MaintenanceAccess for InMemoryStore {
-    fn plan_compactions(
-        &self,
-        _: Vec<KeptHistory>,
-    ) -> BoxFuture<'_, Result<Vec<CompactionPlan>, Error>> {
-        Box::pin(ready(Err(Error::Stopped)))
-    }
-
-    fn compact(&self, _: AuthInfo, _: i64) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(ready(Err(Error::Stopped)))
-    }
-
-    fn clear_alarm(&self, _: AuthInfo, _: AlarmMember) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(ready(Err(Error::Stopped)))
-    }
-
-    fn snapshot(&self, _: AuthInfo) -> BoxFuture<'_, Result<SnapshotStream, SnapshotError>> {
-        Box::pin(ready(Err(SnapshotError::TooMany)))
-    }
-
-    fn receive_snapshot(&self, _: &AuthInfo) -> Result<SnapshotUpload, SnapshotUploadError> {
-        Err(SnapshotError::TooMany.into())
-    }
+async fn console_with_quota(quota_backend_bytes: i64) -> TestConsole {
+    let options = MemberOptions {
+        quota_backend_bytes,
+        ..member_options()
+    };
+    TestConsole::with_login(TestMember::start(options).await)
 }
 
-/// Running member, stopped on drop.
-struct Running {
-    member: Option<Member>,
-    handle: MemberHandle,
-    directory: PathBuf,
-}
-
-impl Running {
-    async fn start(name: &str, quota_backend_bytes: i64) -> Self {
-        let name = format!("kvorum-maintenance-{name}-{}", std::process::id());
-        let directory = std::env::temp_dir().join(name);
-        let options = MemberOptions {
-            data_dir: directory.clone(),
-            log_segment_bytes: 1 << 20,
-            quota_backend_bytes,
-            ..Default::default()
-        };
-
-        let peers = Peers::start(PeerOptions::default()).expect("a thread");
-        let member = Member::start(options, peers).expect("a member starts");
-        let handle = member.spawn_handle().expect("a port");
-        member.ready().await;
-
-        // The user with whom the tests sign in, whose permissions this store checks, too.
-        let add = auth_op::Op::UserAdd(UserAdd {
-            name: "ada".into(),
-            ..Default::default()
-        });
-        let grant = auth_op::Op::UserGrantRole(UserRole {
-            user: "ada".into(),
-            role: "root".into(),
-        });
-        for change in [add, grant] {
-            let changed = handle.auth_change(&AuthInfo::internal(), change).await;
-            changed.expect("nobody is there yet");
-        }
-
-        Self {
-            member: Some(member),
-            handle,
-            directory,
-        }
-    }
-
-    fn console(&self) -> ConsoleWithLogin {
-        let source = MemberStoreAccess::new(self.handle.clone(), "shop".into());
-        let program = ProcessInfo {
-            settings: tokio::sync::watch::channel(Arc::default()).1,
-            read_log: |_| LogPage::default(),
-            backups: tokio::sync::watch::channel(None).1,
-        };
-        let members = ClusterQueries::new(self.handle.clone(), program);
-        ConsoleWithLogin::over(Arc::new(source), Arc::new(members))
-    }
-
-    async fn put(&self, key: &str) -> Result<(), Error> {
-        let request = PutRequest {
-            key: key.to_owned().into(),
-            value: vec![b'x'; 1000].into(),
-            ..Default::default()
-        };
-        let written = self.handle.put(&AuthInfo::internal(), request).await;
-        written.map(drop)
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if let Some(member) = self.member.take() {
-            member.stop();
-            // Each test has its own directory.
-            let _left = std::fs::remove_dir_all(&self.directory);
-        }
-    }
+async fn put(member: &TestMember, key: &str) -> Result<(), Error> {
+    let request = PutRequest {
+        key: key.to_owned().into(),
+        value: vec![b'x'; 1000].into(),
+        ..Default::default()
+    };
+    member
+        .handle
+        .put(&AuthInfo::internal(), request)
+        .await
+        .map(drop)
 }
 
 #[tokio::test]
-async fn a_full_store_gets_the_remedy_that_helps_and_its_alarm_is_cleared() {
-    let running = Running::start("full", 200 << 10).await;
-    let console = running.console();
+async fn compaction_clears_nospace_alarm() {
+    let console = console_with_quota(200 << 10).await;
+    let member = &console.member;
     let mut browser = console.sign_up_ada().await;
-    while running.put("k").await.is_ok() {}
-    let member_id = format!("{:x}", running.handle.identity().member_id.0);
+    while put(member, "k").await.is_ok() {}
+    let member_id = format!("{:x}", member.handle.identity().member_id.0);
     let alarm = json!({"kind": "NOSPACE", "member_id": member_id});
-    refused(
+    assert_error(
         &browser.post(CLEAR, alarm).await,
         ErrorCode::Conflict,
         "could raise the alarm again",
@@ -165,22 +71,25 @@ async fn a_full_store_gets_the_remedy_that_helps_and_its_alarm_is_cleared() {
         "{advice:?}"
     );
 
-    let wish = json!({"revision": plans[0].revision, "clear_alarm": true});
-    let done = browser.post(COMPACTIONS, wish.clone()).await;
+    let request = json!({"revision": plans[0].revision, "clear_alarm": true});
+    let done = browser.post(COMPACTIONS, request.clone()).await;
     assert_eq!(done.status, StatusCode::OK);
 
-    while !running.handle.status().alarms.is_empty() {
+    while !member.handle.status().alarms.is_empty() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 
-    running.put("k").await.expect("there is room again");
-    let size = running.handle.status().db_size;
+    put(member, "k").await.expect("space was freed");
+    let size = member.handle.status().db_size;
     assert!(size < 50_000, "{size} bytes are left of ten versions");
 
-    let again = browser.post(COMPACTIONS, wish).await;
-    refused(&again, ErrorCode::Conflict, "compacted up to this revision");
+    let again = browser.post(COMPACTIONS, request).await;
+    assert_error(&again, ErrorCode::Conflict, "compacted up to this revision");
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let recorded = log.events.iter().map(|it| (&*it.what, it.result == "ok"));
+    let recorded = log
+        .events
+        .iter()
+        .map(|event| (&*event.what, event.result == "ok"));
     let recorded: Vec<_> = recorded.take(4).collect();
     assert_eq!(
         recorded,
@@ -194,12 +103,12 @@ async fn a_full_store_gets_the_remedy_that_helps_and_its_alarm_is_cleared() {
 }
 
 #[tokio::test]
-async fn a_downloaded_snapshot_is_intact_and_one_flipped_bit_is_found() {
-    let running = Running::start("snapshot", 0).await;
-    let console = running.console();
+async fn downloads_snapshot_and_detects_corruption() {
+    let console = console_with_quota(0).await;
+    let member = &console.member;
     let mut browser = console.sign_up_ada().await;
     for key in ["a", "b", "a"] {
-        running.put(key).await.expect("there is room");
+        put(member, key).await.expect("within the quota");
     }
 
     let mut file = browser.get("/admin/v1/snapshot").await;
@@ -217,16 +126,16 @@ async fn a_downloaded_snapshot_is_intact_and_one_flipped_bit_is_found() {
 
     let middle = file.body.len() / 2;
     file.body[middle] ^= 1;
-    let cut = file.body[..middle].to_vec();
-    for damaged in [file.body, cut, Vec::new()] {
-        let answer = browser.post_file("/admin/v1/snapshot/check", damaged).await;
-        refused(&answer, ErrorCode::Unprocessable, "take another snapshot");
+    let truncated = file.body[..middle].to_vec();
+    for corrupt in [file.body, truncated, Vec::new()] {
+        let response = browser.post_file("/admin/v1/snapshot/check", corrupt).await;
+        assert_error(&response, ErrorCode::Unprocessable, "take another snapshot");
     }
 
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let newest = &log.events[0];
+    let latest = &log.events[0];
     assert_eq!(
-        (&*newest.what, &*newest.detail),
+        (&*latest.what, &*latest.detail),
         ("snapshot downloaded", "at revision 4")
     );
 }

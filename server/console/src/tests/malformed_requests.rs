@@ -1,19 +1,19 @@
-//! Malformed requests, one test for each kind, with the returned error.
+//! Malformed requests, and the errors they return.
 
 use axum::http::StatusCode;
 use kvorum_console_api::{ErrorBody, ErrorCode};
 
-use super::{Answer, ask, console, send};
+use super::{TestResponse, console, fetch, send};
 
-fn refused(answer: &Answer, status: StatusCode, code: ErrorCode, message: &str) {
-    assert_eq!(answer.status, status);
-    let body = answer.json::<ErrorBody>();
+fn assert_error(response: &TestResponse, status: StatusCode, code: ErrorCode, message: &str) {
+    assert_eq!(response.status, status);
+    let body = response.json::<ErrorBody>();
     assert_eq!((body.code, body.message.as_str()), (code, message));
 }
 
 #[tokio::test]
-async fn a_host_that_is_more_than_a_host_is_refused() {
-    let console = console();
+async fn rejects_malformed_host() {
+    let console = console().await;
     for host in [
         "localhost:80@evil",
         "localhost@evil.example",
@@ -25,26 +25,24 @@ async fn a_host_that_is_more_than_a_host_is_refused() {
         "local host",
         "evil.example#localhost",
     ] {
-        let answer = ask(&console, "/admin/v1/overview", &[("host", host)]).await;
-        let message = format!(
-            "this console does not answer for host {host:?}; add it to the console's host names"
-        );
+        let response = fetch(&console, "/admin/v1/overview", &[("host", host)]).await;
+        let message = format!("host {host:?} is not allowed; add it to the console's host names");
         let status = StatusCode::MISDIRECTED_REQUEST;
-        refused(&answer, status, ErrorCode::HostNotAllowed, &message);
+        assert_error(&response, status, ErrorCode::HostNotAllowed, &message);
     }
 
-    let answer = ask(
+    let response = fetch(
         &console,
         "/",
         &[("host", "localhost"), ("host", "evil.example")],
     )
     .await;
-    assert_eq!(answer.status, StatusCode::MISDIRECTED_REQUEST);
+    assert_eq!(response.status, StatusCode::MISDIRECTED_REQUEST);
 }
 
 #[tokio::test]
-async fn an_origin_that_is_not_this_console_is_refused() {
-    let console = console();
+async fn rejects_foreign_origin() {
+    let console = console().await;
     for (origin, allowed) in [
         ("http://localhost:2382", true),
         ("http://127.0.0.1:2382", true),
@@ -56,20 +54,21 @@ async fn an_origin_that_is_not_this_console_is_refused() {
         ("null", false),
         ("", false),
     ] {
-        let answer = ask(&console, "/admin/v1/overview", &[("origin", origin)]).await;
+        let response = fetch(&console, "/admin/v1/overview", &[("origin", origin)]).await;
         if allowed {
-            assert_eq!(answer.status, StatusCode::OK, "{origin}");
+            assert_eq!(response.status, StatusCode::OK, "{origin}");
         } else {
-            let message = "requests from other sites are refused";
+            let message = "cross-site requests are not allowed";
             let status = StatusCode::MISDIRECTED_REQUEST;
-            refused(&answer, status, ErrorCode::HostNotAllowed, message);
+            assert_error(&response, status, ErrorCode::HostNotAllowed, message);
         }
-        assert_eq!(answer.header("access-control-allow-origin"), "");
+        assert_eq!(response.header("access-control-allow-origin"), "");
     }
 }
 
 #[tokio::test]
-async fn a_route_that_does_not_exist_is_named_as_such() {
+async fn unknown_route_returns_not_found() {
+    let console = console().await;
     for path in [
         "/admin/v1/nothing",
         "/admin/v2/overview",
@@ -77,15 +76,21 @@ async fn a_route_that_does_not_exist_is_named_as_such() {
         "/admin",
         "/admin/v1/key/history/more",
     ] {
-        let answer = ask(&console(), path, &[]).await;
+        let response = fetch(&console, path, &[]).await;
         let message = "no such route; the API is under /admin/v1";
-        refused(&answer, StatusCode::NOT_FOUND, ErrorCode::NotFound, message);
+        assert_error(
+            &response,
+            StatusCode::NOT_FOUND,
+            ErrorCode::NotFound,
+            message,
+        );
     }
 }
 
-/// No route accepts a body with this method, which is therefore rejected before type and size matter.
+/// The route accepts no body, so the method is rejected before the content type and size matter.
 #[tokio::test]
-async fn a_body_of_any_type_and_size_is_refused_by_its_method() {
+async fn rejects_method_before_reading_body() {
+    let console = console().await;
     let types = [
         "text/plain",
         "application/json",
@@ -96,19 +101,20 @@ async fn a_body_of_any_type_and_size_is_refused_by_its_method() {
     for kind in types {
         let headers = [("content-type", kind), ("content-length", "999999999999")];
         for method in ["POST", "PUT", "PATCH", "DELETE", "OPTIONS"] {
-            let answer = send(&console(), method, "/admin/v1/keys", &headers).await;
-            let message = "this route takes only GET, HEAD";
+            let response = send(&console, method, "/admin/v1/keys", &headers).await;
+            let message = "method not allowed; use GET, HEAD";
             let status = StatusCode::METHOD_NOT_ALLOWED;
-            refused(&answer, status, ErrorCode::MethodNotAllowed, message);
+            assert_error(&response, status, ErrorCode::MethodNotAllowed, message);
         }
-        let answer = ask(&console(), "/admin/v1/keys", &[("content-type", kind)]).await;
-        assert_eq!(answer.status, StatusCode::OK, "{kind}");
+        let response = fetch(&console, "/admin/v1/keys", &[("content-type", kind)]).await;
+        assert_eq!(response.status, StatusCode::OK, "{kind}");
     }
 }
 
 #[tokio::test]
-async fn a_path_cannot_leave_the_assets() {
-    let page = ask(&console(), "/", &[]).await.body;
+async fn prevents_path_traversal() {
+    let console = console().await;
+    let page = fetch(&console, "/", &[]).await.body;
     for path in [
         "/../../../etc/passwd",
         "/%2e%2e/%2e%2e/etc/passwd",
@@ -120,17 +126,17 @@ async fn a_path_cannot_leave_the_assets() {
         "/Cargo.toml",
         "/.env",
     ] {
-        let answer = ask(&console(), path, &[]).await;
-        let is_page = answer.status == StatusCode::OK && answer.body == page;
-        let is_missing = answer.status == StatusCode::NOT_FOUND && answer.body.is_empty();
-        assert!(is_page || is_missing, "{path}: {:?}", answer.status);
+        let response = fetch(&console, path, &[]).await;
+        let is_page = response.status == StatusCode::OK && response.body == page;
+        let is_missing = response.status == StatusCode::NOT_FOUND && response.body.is_empty();
+        assert!(is_page || is_missing, "{path}: {:?}", response.status);
     }
 }
 
 #[tokio::test]
-async fn ranges_are_ignored_and_odd_encodings_get_plain_bytes() {
-    let console = console();
-    let plain = ask(&console, "/", &[]).await;
+async fn ignores_ranges_and_unknown_encodings() {
+    let console = console().await;
+    let plain = fetch(&console, "/", &[]).await;
     for range in [
         "bytes=0-0",
         "bytes=-1",
@@ -138,10 +144,10 @@ async fn ranges_are_ignored_and_odd_encodings_get_plain_bytes() {
         "bytes=0-18446744073709551616",
         &format!("bytes=0-{}", ",0-".repeat(1000)),
     ] {
-        let answer = ask(&console, "/", &[("range", range)]).await;
-        assert_eq!(answer.status, StatusCode::OK, "{range}");
-        assert_eq!(answer.body, plain.body);
-        assert_eq!(answer.header("content-range"), "");
+        let response = fetch(&console, "/", &[("range", range)]).await;
+        assert_eq!(response.status, StatusCode::OK, "{range}");
+        assert_eq!(response.body, plain.body);
+        assert_eq!(response.header("content-range"), "");
     }
 
     for encodings in [
@@ -151,17 +157,18 @@ async fn ranges_are_ignored_and_odd_encodings_get_plain_bytes() {
         "bogus",
         ";;;,,,q=",
     ] {
-        let answer = ask(&console, "/", &[("accept-encoding", encodings)]).await;
-        assert_eq!(answer.header("content-encoding"), "", "{encodings}");
-        assert_eq!(answer.body, plain.body);
+        let response = fetch(&console, "/", &[("accept-encoding", encodings)]).await;
+        assert_eq!(response.header("content-encoding"), "", "{encodings}");
+        assert_eq!(response.body, plain.body);
     }
 }
 
-/// Cookies are shared by all ports of a host, so that those of other servers on localhost arrive here, too.
+/// Cookies are shared across the ports of a host, so those of other servers on localhost arrive here too.
 #[tokio::test]
-async fn a_long_cookie_is_ignored() {
+async fn ignores_unrelated_long_cookie() {
+    let console = console().await;
     let cookie = format!("session={}", "x".repeat(8 * 1024));
-    let answer = ask(&console(), "/admin/v1/overview", &[("cookie", &cookie)]).await;
-    assert_eq!(answer.status, StatusCode::OK);
-    assert_eq!(answer.header("set-cookie"), "");
+    let response = fetch(&console, "/admin/v1/overview", &[("cookie", &cookie)]).await;
+    assert_eq!(response.status, StatusCode::OK);
+    assert_eq!(response.header("set-cookie"), "");
 }

@@ -1,15 +1,15 @@
-//! Manual: every page is served to every client, and its links lead somewhere.
+//! The manual is served without login, and its internal links resolve.
 
 use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
 
-use super::login::ConsoleWithLogin;
-use super::{ask, console};
+use super::harness::TestConsole;
+use super::{console, fetch};
 
 const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../assets/manual");
 
-/// Returns the addresses of all pages.
+/// Returns the paths of all pages.
 fn pages() -> Vec<String> {
     let entries = std::fs::read_dir(MANUAL).expect("the manual is in the repository");
     let names = entries.map(|entry| entry.expect("the directory is readable").file_name());
@@ -21,10 +21,10 @@ fn pages() -> Vec<String> {
     pages.collect()
 }
 
-async fn html(path: &str) -> String {
-    let answer = ask(&console(), path, &[]).await;
-    assert_eq!(answer.status, StatusCode::OK, "{path}");
-    String::from_utf8(answer.body).expect("a page is UTF-8 text")
+async fn html(console: &TestConsole, path: &str) -> String {
+    let response = fetch(console, path, &[]).await;
+    assert_eq!(response.status, StatusCode::OK, "{path}");
+    String::from_utf8(response.body).expect("a page is UTF-8 text")
 }
 
 /// Returns the values of an attribute in a page.
@@ -36,31 +36,32 @@ fn values<'a>(page: &'a str, attribute: &str) -> Vec<&'a str> {
 }
 
 #[tokio::test]
-async fn every_page_is_served_without_login() {
-    let console = ConsoleWithLogin::new().router;
+async fn serves_every_page_without_login() {
+    let console = TestConsole::before_setup().await;
     assert!(pages().len() > 5);
     for path in pages() {
-        let answer = ask(&console, &path, &[("accept-encoding", "br")]).await;
-        assert_eq!(answer.status, StatusCode::OK, "{path}");
-        assert_eq!(answer.header("content-type"), "text/html; charset=utf-8");
-        assert_eq!(answer.header("content-encoding"), "br");
+        let response = fetch(&console, &path, &[("accept-encoding", "br")]).await;
+        assert_eq!(response.status, StatusCode::OK, "{path}");
+        assert_eq!(response.header("content-type"), "text/html; charset=utf-8");
+        assert_eq!(response.header("content-encoding"), "br");
         assert!(
-            answer
+            response
                 .header("content-security-policy")
                 .starts_with("default-src 'none'")
         );
 
-        let tag = answer.header("etag");
-        let again = ask(&console, &path, &[("if-none-match", tag)]).await;
+        let tag = response.header("etag");
+        let again = fetch(&console, &path, &[("if-none-match", tag)]).await;
         assert_eq!(again.status, StatusCode::NOT_MODIFIED, "{path}");
     }
 }
 
 #[tokio::test]
-async fn links_within_the_manual_lead_to_pages_and_headings() {
+async fn internal_links_resolve() {
+    let console = console().await;
     let mut checked = BTreeSet::new();
     for from in pages() {
-        let page = html(&from).await;
+        let page = html(&console, &from).await;
         let links = values(&page, " href")
             .into_iter()
             .chain(values(&page, " src"));
@@ -72,12 +73,12 @@ async fn links_within_the_manual_lead_to_pages_and_headings() {
             }
 
             assert!(path.starts_with("/manual"), "{from} links to {link}");
-            let status = ask(&console(), path, &[]).await.status;
+            let status = fetch(&console, path, &[]).await.status;
             assert_eq!(status, StatusCode::OK, "{from} links to {link}");
 
             if !id.is_empty() {
                 assert!(
-                    values(&html(path).await, " id").contains(&id),
+                    values(&html(&console, path).await, " id").contains(&id),
                     "{from} links to {link}"
                 );
             }
@@ -86,21 +87,22 @@ async fn links_within_the_manual_lead_to_pages_and_headings() {
 }
 
 #[tokio::test]
-async fn an_unknown_page_is_missing_and_lists_the_others() {
+async fn unknown_page_lists_available_pages() {
+    let console = console().await;
     for path in ["/manual/nothing", "/manual/a/b", "/manual/../x"] {
-        let answer = ask(&console(), path, &[("if-none-match", "*")]).await;
-        assert_eq!(answer.status, StatusCode::NOT_FOUND, "{path}");
-        let page = String::from_utf8(answer.body).expect("a page is UTF-8 text");
+        let response = fetch(&console, path, &[("if-none-match", "*")]).await;
+        assert_eq!(response.status, StatusCode::NOT_FOUND, "{path}");
+        let page = String::from_utf8(response.body).expect("a page is UTF-8 text");
         assert!(
             page.contains("no such page") && page.contains("href=\"/manual/install\""),
             "{path}"
         );
     }
 
-    let page = ask(&console(), "/manuals", &[]).await;
+    let page = fetch(&console, "/manuals", &[]).await;
     assert_eq!(
         page.status,
         StatusCode::OK,
-        "other addresses are the console's"
+        "other paths belong to the console"
     );
 }

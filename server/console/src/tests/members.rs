@@ -1,56 +1,66 @@
-//! Changes of the members through the router.
-
-use std::sync::Arc;
+//! Membership changes and leadership transfer.
 
 use axum::http::StatusCode;
 use kvorum_console_api::{
     AuditPage, ErrorCode, LeaderChange, LeaderChangeCause, MemberProcess, MemberReport,
 };
+use kvorum_member::AuthInfo;
 use serde_json::json;
 
-use super::fake_members::FakeMembers;
-use super::login::{ConsoleWithLogin, PASSWORD, refused};
-use super::memory_store::InMemoryStore;
-use super::memory_users::InMemoryUsers;
-use super::recording_ca::RecordingCaService;
-use super::{ask, console, send};
-use crate::{AdminOptions, router_over};
+use super::harness::{DegradedCluster, TestConsole};
+use super::login::assert_error;
+use super::{console, get, send};
 
 const PROMOTE: &str = "/admin/v1/members/promote";
 const REMOVE: &str = "/admin/v1/members/remove";
 const LEADER: &str = "/admin/v1/members/leader";
 
 #[tokio::test]
-async fn an_administrator_changes_members_and_is_told_what_stands_in_the_way() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn changes_members_or_explains_obstacle() {
+    let cluster = DegradedCluster::start().await;
+    let [a, b, c] = [cluster.a.id(), cluster.b_id, cluster.c.id()].map(|id| format!("{:x}", id.0));
+    let console = TestConsole::with_login(cluster.a);
     let mut browser = console.browser();
     for path in [PROMOTE, REMOVE, LEADER] {
-        let stranger = browser.post(path, json!({"member_id": "2"})).await;
-        refused(&stranger, ErrorCode::SignInRequired, "sign in");
+        let anonymous = browser.post(path, json!({"member_id": "2"})).await;
+        assert_error(&anonymous, ErrorCode::SignInRequired, "sign in");
     }
 
-    browser.sign_in("ada", PASSWORD).await;
+    let mut browser = console.sign_up_ada().await;
     let processes: Vec<MemberReport<MemberProcess>> = browser.get("/admin/v1/members").await.json();
-    let answered: Vec<bool> = processes.iter().map(|it| it.report().is_some()).collect();
-    assert_eq!(answered, [true, false], "the silent member is shown too");
+    let responded: Vec<bool> = processes
+        .iter()
+        .map(|process| process.report().is_some())
+        .collect();
+    assert_eq!(
+        responded,
+        [true, false, true],
+        "the unreachable member is listed too"
+    );
 
-    for (path, id) in [(LEADER, "3"), (REMOVE, "2")] {
-        let answer = browser.post(path, json!({"member_id": id})).await;
-        assert_eq!(answer.status, StatusCode::OK, "{path}");
+    let urls = ["http://127.0.0.1:1".to_owned()];
+    let learner = console
+        .member
+        .handle
+        .member_add(&AuthInfo::internal(), &urls, true)
+        .await;
+    let learner = format!("{:x}", learner.expect("the URL is unused").member.id);
+    for (path, id, code, word) in [
+        (REMOVE, &*c, ErrorCode::Conflict, "restart b"),
+        (REMOVE, &*a, ErrorCode::Conflict, "restart b"),
+        (REMOVE, "9", ErrorCode::NotFound, "no longer in the cluster"),
+        (REMOVE, "x", ErrorCode::InvalidArgument, "hexadecimal"),
+        (LEADER, &*b, ErrorCode::Conflict, "is unreachable"),
+        (LEADER, &*learner, ErrorCode::Conflict, "has not started"),
+        (PROMOTE, &*learner, ErrorCode::Conflict, "has not started"),
+    ] {
+        let response = browser.post(path, json!({"member_id": id})).await;
+        assert_error(&response, code, word);
     }
 
-    for (path, id, code, word) in [
-        (REMOVE, "3", ErrorCode::Conflict, "start b again"),
-        (REMOVE, "1", ErrorCode::Conflict, "start b again"),
-        (REMOVE, "9", ErrorCode::NotFound, "not in the cluster"),
-        (REMOVE, "x", ErrorCode::InvalidArgument, "hexadecimal"),
-        (LEADER, "2", ErrorCode::Conflict, "does not answer"),
-        (LEADER, "4", ErrorCode::Conflict, "promote it first"),
-        // Only the leader knows this one.
-        (PROMOTE, "4", ErrorCode::Conflict, "has not caught up"),
-    ] {
-        let answer = browser.post(path, json!({"member_id": id})).await;
-        refused(&answer, code, word);
+    for (path, id) in [(REMOVE, &b), (LEADER, &c)] {
+        let response = browser.post(path, json!({"member_id": id})).await;
+        assert_eq!(response.status, StatusCode::OK, "{path}");
     }
 
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
@@ -63,41 +73,44 @@ async fn an_administrator_changes_members_and_is_told_what_stands_in_the_way() {
     assert_eq!(changes.len(), 8, "{changes:?}");
 
     assert_eq!(
-        changes[6..],
+        changes[..2],
         [
-            ("member removed", "b, id 2", true),
-            ("leadership handed over", "c, id 3", true),
+            ("leadership handed over", &*format!("c, id {c}"), true),
+            ("member removed", &*format!("b, id {b}"), true),
         ]
     );
 }
 
 #[tokio::test]
-async fn without_a_login_nobody_changes_members() {
+async fn member_changes_require_login() {
+    let console = console().await;
     let headers = [
         ("content-type", "application/json"),
         ("origin", "http://localhost:2382"),
         ("x-kvorum", "1"),
     ];
     for path in [PROMOTE, REMOVE, LEADER] {
-        let answer = send(&console(), "POST", path, &headers).await;
-        refused(&answer, ErrorCode::Forbidden, "login");
+        let response = send(&console, "POST", path, &headers).await;
+        assert_error(&response, ErrorCode::Forbidden, "login");
     }
 }
 
 #[tokio::test]
-async fn only_readers_of_every_key_see_who_moved_the_leader() {
-    for (is_locked, user) in [(false, "root"), (true, "")] {
-        let mut memory = InMemoryStore::with_some_keys();
-        memory.is_locked = is_locked;
-        let console = router_over(
-            Arc::new(memory),
-            InMemoryUsers::new(),
-            Arc::new(RecordingCaService::default()),
-            Arc::new(FakeMembers),
-            AdminOptions::default(),
-        );
-        let changes: Vec<LeaderChange> = ask(&console, "/admin/v1/leaders", &[]).await.json();
-        let by = user.to_owned();
-        assert_eq!(changes[1].cause, LeaderChangeCause::Requested { by });
-    }
+async fn hides_transfer_requester_without_full_read_access() {
+    let cluster = DegradedCluster::start().await;
+    let console = TestConsole::without_login(cluster.a);
+    let cause = async || {
+        let changes: Vec<LeaderChange> = get(&console, "/admin/v1/leaders").await;
+        changes[0].cause.clone()
+    };
+    assert_eq!(
+        cause().await,
+        LeaderChangeCause::Requested { by: "root".into() }
+    );
+
+    console.member.enable_auth().await;
+    assert_eq!(
+        cause().await,
+        LeaderChangeCause::Requested { by: String::new() }
+    );
 }

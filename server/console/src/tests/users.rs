@@ -1,4 +1,4 @@
-//! Users and roles through the router.
+//! User and role management.
 
 use axum::http::StatusCode;
 use kvorum_console_api::{
@@ -6,14 +6,15 @@ use kvorum_console_api::{
 };
 use serde_json::{Value, json};
 
-use super::login::{Browser, ConsoleWithLogin, PASSWORD, refused};
+use super::harness::{PASSWORD, TestConsole};
+use super::login::{Browser, assert_error};
 use super::{console, send};
 
 const USERS: &str = "/admin/v1/users";
 const CHANGE: &str = "/admin/v1/users/change";
 const SECRET: &str = "sieben graue Boote";
 
-/// Returns the keys from `key` to `end`, or one key if `end` is empty.
+/// Returns the range from `key` to `end`, or a single key if `end` is empty.
 fn keys(key: &[u8], end: &[u8]) -> Value {
     let end = (!end.is_empty()).then(|| ByteString::new(end));
     json!({"key": ByteString::new(key), "range_end": end})
@@ -23,23 +24,23 @@ fn grant(role: &str, access: &str, keys: Value) -> Value {
     json!({"grant_permission": {"role": role, "permission": {"keys": keys, "access": access}}})
 }
 
-async fn signed_in(console: &ConsoleWithLogin) -> Browser<'_> {
+async fn signed_in(console: &TestConsole) -> Browser<'_> {
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
     browser
 }
 
-async fn make(browser: &mut Browser<'_>, changes: impl IntoIterator<Item = Value>) {
+async fn apply(browser: &mut Browser<'_>, changes: impl IntoIterator<Item = Value>) {
     for change in changes {
-        let answer = browser.post(CHANGE, change.clone()).await;
-        let body = String::from_utf8_lossy(&answer.body);
-        assert_eq!(answer.status, StatusCode::OK, "{change}: {body}");
+        let response = browser.post(CHANGE, change.clone()).await;
+        let body = String::from_utf8_lossy(&response.body);
+        assert_eq!(response.status, StatusCode::OK, "{change}: {body}");
     }
 }
 
 #[tokio::test]
-async fn users_and_roles_are_changed_listed_and_recorded_without_passwords() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn applies_and_audits_changes_without_passwords() {
+    let console = TestConsole::with_ada().await;
     let mut browser = signed_in(&console).await;
     let app = || keys(b"app/", b"app0");
     let changes = [
@@ -61,18 +62,18 @@ async fn users_and_roles_are_changed_listed_and_recorded_without_passwords() {
     ];
 
     let count = changes.len();
-    make(&mut browser, changes).await;
+    apply(&mut browser, changes).await;
     let store: UsersResponse = browser.get(USERS).await.json();
-    let users = store.users.iter().filter(|it| it.name != "ada");
+    let users = store.users.iter().filter(|user| user.name != "ada");
     let users: Vec<_> = users
-        .map(|it| (&*it.name, it.has_password, it.roles.join(" ")))
+        .map(|user| (&*user.name, user.has_password, user.roles.join(" ")))
         .collect();
     assert_eq!(
         users,
         [("bob", true, "app".into()), ("web", false, String::new())]
     );
 
-    let role = store.roles.iter().find(|it| it.name == "app");
+    let role = store.roles.iter().find(|role| role.name == "app");
     let permissions = json!(role.expect("it is there").permissions);
     assert_eq!(
         permissions,
@@ -80,31 +81,33 @@ async fn users_and_roles_are_changed_listed_and_recorded_without_passwords() {
     );
 
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let newest: Vec<_> = log.events.iter().take(count).collect();
+    let latest: Vec<_> = log.events.iter().take(count).collect();
     assert!(
-        newest.iter().all(|event| event.result == "ok"),
-        "{newest:?}"
+        latest.iter().all(|event| event.result == "ok"),
+        "{latest:?}"
     );
 
-    let granted = newest.iter().find(|it| it.what == "permission granted");
+    let granted = latest
+        .iter()
+        .find(|event| event.what == "permission granted");
     assert_eq!(
         granted.expect("it is recorded").detail,
         "write \"motd\", to role \"app\""
     );
-    assert!(!console.users.told().contains(SECRET));
+    assert!(!console.member.raft_log_text().contains(SECRET));
 }
 
 #[tokio::test]
-async fn a_refusal_has_etcds_text_and_advice() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn errors_have_etcd_message_and_advice() {
+    let console = TestConsole::with_ada().await;
     let mut browser = signed_in(&console).await;
     let on = || json!({"set_authentication": {"enabled": true}});
-    refused(
+    assert_error(
         &browser.post(CHANGE, on()).await,
         ErrorCode::Conflict,
         "root user does not exist: add",
     );
-    make(
+    apply(
         &mut browser,
         [
             json!({"add_user": {"name": "root", "password": null}}),
@@ -119,7 +122,7 @@ async fn a_refusal_has_etcds_text_and_advice() {
         (
             json!({"delete_user": {"name": "root"}}),
             ErrorCode::Conflict,
-            "must stay",
+            "must keep",
         ),
         (
             json!({"add_user": {"name": "root", "password": SECRET}}),
@@ -157,15 +160,15 @@ async fn a_refusal_has_etcds_text_and_advice() {
             "not valid JSON",
         ),
     ] {
-        refused(&browser.post(CHANGE, change).await, code, word);
+        assert_error(&browser.post(CHANGE, change).await, code, word);
     }
 }
 
 #[tokio::test]
-async fn it_says_who_may_use_a_key_and_why() {
-    let console = ConsoleWithLogin::with_ada().await;
+async fn explains_access_decision() {
+    let console = TestConsole::with_ada().await;
     let mut browser = signed_in(&console).await;
-    make(
+    apply(
         &mut browser,
         [
             json!({"add_role": {"name": "app"}}),
@@ -176,16 +179,16 @@ async fn it_says_who_may_use_a_key_and_why() {
     )
     .await;
 
-    // `app/x` in base64, too.
+    // `YXBwL3g` is `app/x` in base64.
     for query in ["key=app/x", "key64=YXBwL3g", "prefix=app/"] {
         let path = format!("{USERS}/access?user=bob&{query}");
-        let answer: AccessResponse = browser.get(&path).await.json();
-        let (AccessDecision::Allowed(by), AccessDecision::Denied(near)) =
-            (&answer.read, &answer.write)
+        let response: AccessResponse = browser.get(&path).await.json();
+        let (AccessDecision::Allowed(by), AccessDecision::Denied(closest)) =
+            (&response.read, &response.write)
         else {
-            panic!("{answer:?}")
+            panic!("{response:?}")
         };
-        assert_eq!((by, &*by[0].role), (near, "app"));
+        assert_eq!((by, &*by[0].role), (closest, "app"));
     }
 
     for (query, code, word) in [
@@ -194,19 +197,20 @@ async fn it_says_who_may_use_a_key_and_why() {
         ("prefix=", ErrorCode::InvalidArgument, "user"),
     ] {
         let path = format!("{USERS}/access?{query}");
-        refused(&browser.get(&path).await, code, word);
+        assert_error(&browser.get(&path).await, code, word);
     }
 }
 
 #[tokio::test]
-async fn without_a_login_nobody_sees_or_changes_users() {
+async fn user_routes_require_login() {
+    let console = console().await;
     let headers = [
         ("content-type", "application/json"),
         ("origin", "http://localhost:2382"),
         ("x-kvorum", "1"),
     ];
     for (method, path) in [("GET", USERS), ("POST", CHANGE)] {
-        let answer = send(&console(), method, path, &headers).await;
-        refused(&answer, ErrorCode::Forbidden, "login");
+        let response = send(&console, method, path, &headers).await;
+        assert_error(&response, ErrorCode::Forbidden, "login");
     }
 }

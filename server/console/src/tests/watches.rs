@@ -1,95 +1,126 @@
-//! The list of watches, how one is canceled, and the live tail.
+//! Listing and canceling watches, and the live tail.
 
-use std::sync::Arc;
-
-use axum::Router;
 use axum::body::{Body, BodyDataStream};
 use axum::http::{Request, StatusCode};
 use futures_util::StreamExt;
 use kvorum_console_api::{
     AuditPage, ErrorCode, MemberReport, SessionState, TailMessage, WatchReport,
 };
+use kvorum_member::{AuthInfo, ClientOrigin};
+use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
+use kvorum_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use serde_json::json;
 use tower::ServiceExt;
 
-use super::fake_members::{FakeMembers, OPEN_WATCH};
-use super::login::{ConsoleWithLogin, PASSWORD, refused};
-use super::memory_store::InMemoryStore;
-use super::memory_users::InMemoryUsers;
-use super::recording_ca::RecordingCaService;
-use super::{ask, console, send};
-use crate::{AdminOptions, router_over};
+use super::harness::{DegradedCluster, TestConsole};
+use super::login::assert_error;
+use super::{console, fetch, send};
 
 const CANCEL: &str = "/admin/v1/watches/cancel";
 
 #[tokio::test]
-async fn the_watches_of_all_members_are_listed_and_one_is_canceled() {
-    let console = ConsoleWithLogin::with_ada().await;
-    let mut browser = console.browser();
-    let wish = |member: &str, id: &str| json!({"member_id": member, "id": id});
-    let stranger = browser.post(CANCEL, wish("1", OPEN_WATCH)).await;
-    refused(&stranger, ErrorCode::SignInRequired, "sign in");
-    browser.sign_in("ada", PASSWORD).await;
+async fn lists_and_cancels_watches() {
+    let cluster = DegradedCluster::start().await;
+    let [a, b] = [cluster.a.id(), cluster.b_id].map(|id| format!("{:x}", id.0));
+    let console = TestConsole::with_login(cluster.a);
 
+    let eve = ClientOrigin {
+        address: Some([10, 0, 0, 7].into()),
+        user: "eve".into(),
+        ..ClientOrigin::default()
+    };
+    let create = RequestUnion::CreateRequest(WatchCreateRequest {
+        key: "a".into(),
+        ..Default::default()
+    });
+    let mut watch = console.member.handle.watch(eve, usize::MAX);
+    watch.request(
+        &AuthInfo::anonymous(),
+        WatchRequest {
+            request_union: Some(create),
+        },
+    );
+
+    let mut browser = console.sign_up_ada().await;
     let reports: Vec<MemberReport<WatchReport>> = browser.get("/admin/v1/watches").await.json();
-    let answered: Vec<bool> = reports.iter().map(|it| it.report().is_some()).collect();
-    assert_eq!(answered, [true, false], "the silent member is shown too");
+    let responded: Vec<bool> = reports
+        .iter()
+        .map(|member| member.report().is_some())
+        .collect();
+    assert_eq!(
+        responded,
+        [true, false, true],
+        "the unreachable member is listed too"
+    );
 
-    let done = browser.post(CANCEL, wish("1", OPEN_WATCH)).await;
+    let id = &reports[0].report().expect("a responds").watches[0].id;
+    let cancel = |member: &str| json!({"member_id": member, "id": id});
+    let anonymous = console.browser().post(CANCEL, cancel(&a)).await;
+    assert_error(&anonymous, ErrorCode::SignInRequired, "sign in");
+
+    let done = browser.post(CANCEL, cancel(&a)).await;
     assert_eq!(done.status, StatusCode::OK);
-    for (wish, code, word) in [
-        (wish("1", "1-0-8"), ErrorCode::NotFound, "has ended"),
-        (wish("2", OPEN_WATCH), ErrorCode::Unavailable, "not answer"),
-        (
-            wish("x", OPEN_WATCH),
-            ErrorCode::InvalidArgument,
-            "hexadecimal",
-        ),
+    for (request, code, word) in [
+        (cancel(&a), ErrorCode::NotFound, "already ended"),
+        (cancel(&b), ErrorCode::Unavailable, "unreachable"),
+        (cancel("x"), ErrorCode::InvalidArgument, "hexadecimal"),
     ] {
-        refused(&browser.post(CANCEL, wish).await, code, word);
+        assert_error(&browser.post(CANCEL, request).await, code, word);
     }
 
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let attempts = log.events.iter().filter(|it| it.what == "watch canceled");
-    let results: Vec<_> = attempts.map(|it| (&*it.detail, &*it.result)).collect();
+    let attempts = log
+        .events
+        .iter()
+        .filter(|event| event.what == "watch canceled");
+    let results: Vec<_> = attempts
+        .map(|event| (&*event.detail, &*event.result))
+        .collect();
     assert_eq!(
         results,
         [
-            ("1-0-7 at member 2", "it does not answer"),
-            ("1-0-8 at member 1", "this watch has ended already"),
-            ("\"a\", watched by eve at member 1", "ok"),
+            (&*format!("{id} at member {b}"), "the member is unreachable"),
+            (
+                &*format!("{id} at member {a}"),
+                "this watch has already ended"
+            ),
+            (
+                &*format!("\"a\", watched by eve at 10.0.0.7 at member {a}"),
+                "ok"
+            ),
         ]
     );
 }
 
 #[tokio::test]
-async fn without_a_login_nobody_cancels_a_watch() {
+async fn canceling_requires_login() {
+    let console = console().await;
     let headers = [
         ("content-type", "application/json"),
         ("origin", "http://localhost:2382"),
         ("x-kvorum", "1"),
     ];
-    let answer = send(&console(), "POST", CANCEL, &headers).await;
-    refused(&answer, ErrorCode::Forbidden, "login");
-    let session: SessionState = ask(&console(), "/admin/v1/session", &[]).await.json();
+    let response = send(&console, "POST", CANCEL, &headers).await;
+    assert_error(&response, ErrorCode::Forbidden, "login");
+    let session: SessionState = fetch(&console, "/admin/v1/session", &[]).await.json();
     assert_eq!(session, SessionState::LoginDisabled);
 }
 
 /// Opens a live tail.
-async fn tail(console: &Router, query: &str) -> Result<BodyDataStream, StatusCode> {
+async fn tail(console: &TestConsole, query: &str) -> Result<BodyDataStream, StatusCode> {
     let request = Request::get(format!("/admin/v1/watches/tail?{query}"))
         .header("host", "localhost")
         .body(Body::empty());
     let request = request.expect("a valid request");
-    let answer = console.clone().oneshot(request).await;
-    let answer = answer.expect("the router cannot fail");
-    match answer.status() {
-        StatusCode::OK => Ok(answer.into_body().into_data_stream()),
+    let response = console.router.clone().oneshot(request).await;
+    let response = response.expect("the router cannot fail");
+    match response.status() {
+        StatusCode::OK => Ok(response.into_body().into_data_stream()),
         status => Err(status),
     }
 }
 
-/// Reads the next message of a tail that has events.
+/// Returns the next message that has events.
 async fn next(tail: &mut BodyDataStream) -> TailMessage {
     loop {
         let chunk = tail.next().await.expect("it is open").expect("in memory");
@@ -103,26 +134,15 @@ async fn next(tail: &mut BodyDataStream) -> TailMessage {
     }
 }
 
-fn with_tail(memory: &Arc<InMemoryStore>) -> Router {
-    router_over(
-        Arc::clone(memory) as Arc<dyn crate::store::access::StoreAccess>,
-        InMemoryUsers::new(),
-        Arc::new(RecordingCaService::default()),
-        Arc::new(FakeMembers),
-        AdminOptions::default(),
-    )
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_tail_shows_each_change_with_the_value_before_and_says_what_it_skips() {
-    let memory = Arc::new(InMemoryStore::with_some_keys());
-    let console = with_tail(&memory);
+#[tokio::test]
+async fn tail_reports_previous_values_and_skipped_events() {
+    let console = console().await;
     let mut folder = tail(&console, "prefix=app/").await.expect("opens");
     let mut single = tail(&console, "key=app/a").await.expect("opens");
     let large = vec![b'x'; 100_000];
-    memory.put(b"app/a", &large);
-    memory.put(b"other", b"1");
-    memory.delete(b"app/b");
+    console.member.put("app/a", &large).await;
+    console.member.put("other", b"1").await;
+    console.member.delete("app/b").await;
 
     let mut events = next(&mut folder).await.events;
     if events.len() == 1 {
@@ -141,7 +161,10 @@ async fn a_tail_shows_each_change_with_the_value_before_and_says_what_it_skips()
     assert_eq!(next(&mut single).await.events.len(), 1);
 
     for number in 0..1000 {
-        memory.put(b"app/a", format!("{number}").as_bytes());
+        console
+            .member
+            .put("app/a", format!("{number}").as_bytes())
+            .await;
     }
 
     let mut seen = 0;
@@ -152,23 +175,27 @@ async fn a_tail_shows_each_change_with_the_value_before_and_says_what_it_skips()
         assert!(message.events.len() <= 50);
         seen += message.events.len() as u64;
         skipped += message.skipped;
-        let newest = message.events.last().and_then(|it| it.value.clone());
-        last = newest.and_then(|it| it.start.text).expect("a number");
+        let latest = message.events.last().and_then(|event| event.value.clone());
+        last = latest.and_then(|value| value.start.text).expect("a number");
     }
 
     assert_eq!(seen + skipped, 1000);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_tail_needs_one_range_and_a_free_place() {
-    let console = with_tail(&Arc::default());
-    for (wrong, status) in [
+#[tokio::test]
+async fn tail_validates_range_and_limits_streams() {
+    let console = console().await;
+    for (invalid, status) in [
         ("key=a&prefix=a", StatusCode::UNPROCESSABLE_ENTITY),
         ("key=", StatusCode::UNPROCESSABLE_ENTITY),
         ("key=a&key64=YQ", StatusCode::UNPROCESSABLE_ENTITY),
         ("key64=%", StatusCode::BAD_REQUEST),
     ] {
-        assert_eq!(tail(&console, wrong).await.err(), Some(status), "{wrong}");
+        assert_eq!(
+            tail(&console, invalid).await.err(),
+            Some(status),
+            "{invalid}"
+        );
     }
 
     let mut open = Vec::new();

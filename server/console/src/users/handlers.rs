@@ -1,5 +1,5 @@
-//! Users and roles: their list, their changes, and what a user may do. Every attempted change is recorded in the audit
-//! log, without passwords.
+//! Routes that list and change users and roles, and explain a user's access. Every attempted change is recorded in the
+//! audit log, without passwords.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use kvorum_console_api::{
 };
 use kvorum_core::auth::{self, AuthStore, KeyAccess};
 use kvorum_core::mvcc::Interval;
-use kvorum_member::{ConnectionInfo, Error, PasswordError, RequiredPermission};
+use kvorum_member::{ConnectionInfo, Error, MemberHandle, PasswordError, RequiredPermission};
 use kvorum_pki::check_subject_name;
 use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::kvorumpb::{
@@ -21,13 +21,12 @@ use kvorum_proto::kvorumpb::{
 };
 use prost::bytes::Bytes;
 
-use crate::audit_record::{AuditRecord, record, to_the_end};
+use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
-use crate::keys::changes::bytes;
-use crate::keys::json_views::readable;
-use crate::login::{Caller, Gate, Posted, check_password};
+use crate::keys::changes::decode_bytes;
+use crate::keys::json_views::quote;
+use crate::login::{Caller, JsonBody, Password, check_password};
 use crate::state::ConsoleStateExt;
-use crate::users::store::{Password, UserStore};
 use crate::web::query::{AccessQuery, not_empty};
 use crate::web::response::{json_response, parameters};
 
@@ -36,7 +35,7 @@ pub(crate) async fn list(
     State(console): ConsoleStateExt,
     Extension(caller): Extension<Caller>,
 ) -> Result<Response, ApiError> {
-    let store = read(&console.gate, &caller)?;
+    let store = auth_store(&console.member, &caller)?;
     let users = store.users().map(|user| UserSummary {
         name: text(&user.name),
         has_password: !user.password.is_empty(),
@@ -55,20 +54,20 @@ pub(crate) async fn list(
     }))
 }
 
-/// Says whether a user may read and write keys, and why.
+/// Explains whether a user may read and write a key range.
 pub(crate) async fn access(
     State(console): ConsoleStateExt,
     Extension(caller): Extension<Caller>,
     query: Result<Query<AccessQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let (user, range) = parameters(query)?.parse()?;
-    let store = read(&console.gate, &caller)?;
+    let store = auth_store(&console.member, &caller)?;
     let keys = Interval::new(&range.key, &range.range_end);
     let decide = |access| {
         let decision = store.decide_access(&user, access, keys);
         decision
             .map(view)
-            .ok_or_else(|| refusal(Error::UserNotFound))
+            .ok_or_else(|| api_error(Error::UserNotFound))
     };
     let read = decide(KeyAccess::Read)?;
     let write = decide(KeyAccess::Write)?;
@@ -86,11 +85,11 @@ pub(crate) async fn change(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(change): Posted<UserChange>,
+    JsonBody(change): JsonBody<UserChange>,
 ) -> Result<Response, ApiError> {
-    to_the_end(async move {
+    run_to_completion(async move {
         let (what, detail) = describe(&change);
-        let changed = make(&console.gate, &caller, change).await;
+        let changed = apply(&console.member, &caller, change).await;
         let attempt = AuditRecord { what, detail };
         record(&console.gate, &caller, &peer, attempt, &changed).await?;
         changed
@@ -99,41 +98,41 @@ pub(crate) async fn change(
     Ok(json_response(&Empty {}))
 }
 
-/// Returns users and roles. On a console without a login, the store decides who may read them.
-fn read(gate: &Gate, caller: &Caller) -> Result<Arc<AuthStore>, ApiError> {
-    let store = gate.users().users();
+/// Returns the users and roles after checking that the caller has the root role.
+fn auth_store(member: &MemberHandle, caller: &Caller) -> Result<Arc<AuthStore>, ApiError> {
+    let store = member.auth();
     let needed = [RequiredPermission::RootRole];
     store
         .authorize(&caller.auth_info(), &needed)
-        .map_err(refusal)?;
+        .map_err(api_error)?;
     Ok(store)
 }
 
-async fn make(gate: &Gate, caller: &Caller, change: UserChange) -> Result<(), ApiError> {
+async fn apply(member: &MemberHandle, caller: &Caller, change: UserChange) -> Result<(), ApiError> {
     if let UserChange::SetPassword { name, .. } = &change {
-        check_can_have_password(&*read(gate, caller)?, name)?;
+        check_can_have_password(&*auth_store(member, caller)?, name)?;
     }
-    let op = operation(gate.users(), change).await?;
-    let changed = gate.users().change_users(caller.auth_info(), op).await;
-    changed.map_err(refusal)
+    let op = operation(member, change).await?;
+    let changed = member.auth_change(&caller.auth_info(), op).await;
+    changed.map(drop).map_err(api_error)
 }
 
-/// Returns an error for a user that was added without a password: the store keeps it that way, and says nothing.
+/// Rejects a user that was created without a password, for whom the store would silently ignore a new one.
 fn check_can_have_password(store: &AuthStore, name: &str) -> Result<(), ApiError> {
     let options = store.user(name).and_then(|user| user.options.as_ref());
     if options.is_some_and(|options| options.no_password) {
         Err(ApiError::new(
             ErrorCode::Conflict,
-            "this user was added without a password and never gets one: delete it, and add it again with one",
+            "this user was created without a password and cannot be given one: delete the user and add it again",
         ))
     } else {
         Ok(())
     }
 }
 
-/// Returns the change as the store makes it. Names that cannot be in a certificate, such as very long ones, come from
-/// etcd's API only.
-async fn operation(users: &dyn UserStore, change: UserChange) -> Result<Op, ApiError> {
+/// Converts a request to an auth operation. Rejects new names that do not fit in a certificate, which only the etcd API
+/// can create.
+async fn operation(member: &MemberHandle, change: UserChange) -> Result<Op, ApiError> {
     if let UserChange::AddUser { name, .. } | UserChange::AddRole { name } = &change {
         check_subject_name(name).map_err(|error| ApiError::unprocessable(error.to_string()))?;
     }
@@ -141,14 +140,14 @@ async fn operation(users: &dyn UserStore, change: UserChange) -> Result<Op, ApiE
         UserChange::AddUser { name, password } => Op::UserAdd(UserAdd {
             no_password: password.is_none(),
             password_hash: match password {
-                Some(password) => hash(users, &name, password).await?,
+                Some(password) => hash(member, password).await?,
                 None => Bytes::new(),
             },
             name,
         }),
         UserChange::DeleteUser { name } => Op::UserDelete(name),
         UserChange::SetPassword { name, password } => Op::UserChangePassword(UserPassword {
-            password_hash: hash(users, &name, password).await?,
+            password_hash: hash(member, password).await?,
             name,
         }),
         UserChange::GrantRole { user, role } => Op::UserGrantRole(UserRole { user, role }),
@@ -185,17 +184,13 @@ async fn operation(users: &dyn UserStore, change: UserChange) -> Result<Op, ApiE
     })
 }
 
-async fn hash(
-    users: &dyn UserStore,
-    user: &str,
-    Secret(password): Secret,
-) -> Result<Bytes, ApiError> {
+async fn hash(member: &MemberHandle, Secret(password): Secret) -> Result<Bytes, ApiError> {
     let password = Password::new(password);
-    check_password(&password, user)?;
-    let hash = users.hash_password(password).await;
+    check_password(&password)?;
+    let hash = member.hash_password(password).await;
     hash.map_err(|error| match error {
         PasswordError::TooLong => {
-            ApiError::unprocessable("the password is too long: 72 bytes are the limit")
+            ApiError::unprocessable("the password is too long: the limit is 72 bytes")
         }
         PasswordError::Busy => ApiError::new(
             ErrorCode::Unavailable,
@@ -205,11 +200,11 @@ async fn hash(
     })
 }
 
-/// Returns key and end of a range as the store has them.
+/// Decodes and validates a key range.
 fn interval(keys: &KeyRange) -> Result<(Bytes, Bytes), ApiError> {
-    let key = not_empty(bytes("key", &keys.key)?)?;
+    let key = not_empty(decode_bytes("key", &keys.key)?)?;
     let end = keys.range_end.as_ref();
-    let end = end.map_or(Ok(Vec::new()), |end| bytes("range_end", end))?;
+    let end = end.map_or(Ok(Vec::new()), |end| decode_bytes("range_end", end))?;
     match end[..] {
         [] | [0] => {}
         _ if key < end => {}
@@ -225,9 +220,9 @@ fn interval(keys: &KeyRange) -> Result<(Bytes, Bytes), ApiError> {
 
 /// Describes a change for the audit log, without its password.
 fn describe(change: &UserChange) -> (&'static str, String) {
-    let name = |name: &String| readable(name.as_bytes());
-    // The text of a byte string may differ from its bytes.
-    let raw = |given: &ByteString| readable(&base64::decode(&given.base64).unwrap_or_default());
+    let name = |name: &String| quote(name.as_bytes());
+    // Only the base64 is authoritative; a client could send different text.
+    let raw = |encoded: &ByteString| quote(&base64::decode(&encoded.base64).unwrap_or_default());
     let range = |keys: &KeyRange| match &keys.range_end {
         None => raw(&keys.key),
         Some(end) => format!("{} to {}", raw(&keys.key), raw(end)),
@@ -270,26 +265,26 @@ fn describe(change: &UserChange) -> (&'static str, String) {
     }
 }
 
-/// Returns etcd's text for a refused change, and what to do about it.
-fn refusal(error: Error) -> ApiError {
+/// Converts an auth error to an API error with etcd's message, followed by advice.
+fn api_error(error: Error) -> ApiError {
     let (code, advice) = match error {
         Error::UserExists | Error::RoleExists => (ErrorCode::Conflict, "choose another one"),
         Error::UserNotFound => (ErrorCode::NotFound, "check the name in the list of users"),
         Error::RoleNotFound => (ErrorCode::NotFound, "add the role first"),
         Error::UserEmpty | Error::RoleEmpty => (ErrorCode::Unprocessable, "enter one"),
         Error::RoleNotGranted | Error::PermissionNotGranted => {
-            (ErrorCode::Conflict, "somebody may have revoked it already")
+            (ErrorCode::Conflict, "it may already have been revoked")
         }
         Error::RootUserNotExist => (ErrorCode::Conflict, "add the user root first"),
         Error::RootRoleNotExist => (ErrorCode::Conflict, "grant it first"),
         Error::InvalidAuthMgmt => (
             ErrorCode::Conflict,
-            "the user root and its role root must stay while authentication is on",
+            "the root user must keep the root role while authentication is enabled",
         ),
-        Error::PermissionDenied => (ErrorCode::Forbidden, "this needs the role root"),
+        Error::PermissionDenied => (ErrorCode::Forbidden, "the root role is required"),
         Error::AuthOldRevision => (
             ErrorCode::Conflict,
-            "users or roles have changed meanwhile, so look at them and try again",
+            "users or roles were modified concurrently; review them and try again",
         ),
         other => return ApiError::new(ErrorCode::Unavailable, other.to_string()),
     };
@@ -298,10 +293,10 @@ fn refusal(error: Error) -> ApiError {
 
 fn view(decision: auth::AccessDecision<'_>) -> AccessDecision {
     let named = |permissions: Vec<auth::RolePermission<'_>>| {
-        let named = permissions.into_iter().filter_map(|it| {
+        let named = permissions.into_iter().filter_map(|granted| {
             Some(RolePermission {
-                role: it.role.to_owned(),
-                permission: summary(it.permission)?,
+                role: granted.role.to_owned(),
+                permission: summary(granted.permission)?,
             })
         });
         named.collect()
@@ -309,11 +304,11 @@ fn view(decision: auth::AccessDecision<'_>) -> AccessDecision {
     match decision {
         auth::AccessDecision::Root => AccessDecision::Root,
         auth::AccessDecision::Allowed(by) => AccessDecision::Allowed(named(by)),
-        auth::AccessDecision::Denied(near) => AccessDecision::Denied(named(near)),
+        auth::AccessDecision::Denied(closest) => AccessDecision::Denied(named(closest)),
     }
 }
 
-/// Returns `None` for a kind of permission that only later versions know. It permits nothing.
+/// Returns `None` for a permission type from a later version, which grants nothing here.
 fn summary(permission: &Permission) -> Option<KeyPermission> {
     let access = match Type::try_from(permission.perm_type).ok()? {
         Type::Read => GrantedAccess::Read,

@@ -3,4 +3,3 @@
 //! Start reading at [`handlers`].
 
 pub(crate) mod handlers;
-pub(crate) mod store;

@@ -1,4 +1,4 @@
-//! Watches of all clients: their list, and how one is canceled.
+//! Routes that list and cancel the watches of all clients.
 
 use axum::Extension;
 use axum::extract::State;
@@ -7,29 +7,31 @@ use kvorum_console_api::{CancelWatchRequest, Empty, ErrorCode, WatchReport, pars
 use kvorum_core::MemberId;
 use kvorum_member::ConnectionInfo;
 
-use crate::audit_record::{AuditRecord, record, to_the_end};
+use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
-use crate::login::{Caller, Posted};
-use crate::members::queries::{MemberQuery, ask_all, ask_one};
+use crate::login::{Caller, JsonBody};
+use crate::members::queries::MemberQuery;
 use crate::state::ConsoleStateExt;
-use crate::store::access::{StoreError, WatchedRange};
+use crate::store::error::StoreError;
 use crate::web::response::json_response;
 
-/// Returns the watches of all members. They tell names of keys, so only those who may read every key see them.
+/// Returns the watches of all members. They reveal key names, so this requires read access to all keys.
 pub(crate) async fn list(
     State(console): ConsoleStateExt,
     Extension(caller): Extension<Caller>,
 ) -> Result<Response, ApiError> {
-    let everything = WatchedRange::prefix(b"");
-    let allowed = console.source.check_read(caller.auth_info(), &everything);
-    allowed.map_err(|refused| match refused {
+    let allowed = console.store.check_read_all(caller.auth_info());
+    allowed.map_err(|error| match error {
         StoreError::Forbidden => ApiError::new(
             ErrorCode::Forbidden,
-            "watches name keys, so only users who may read all keys see them; the live tail shows the changes of yours",
+            "listing watches requires read access to all keys; use the live tail to follow your own keys",
         ),
         other => other.into(),
     })?;
-    let reports = ask_all::<WatchReport>(&*console.members, MemberQuery::Watches).await;
+    let reports = console
+        .members
+        .query_all::<WatchReport>(MemberQuery::Watches)
+        .await;
     Ok(json_response(&reports))
 }
 
@@ -37,17 +39,17 @@ pub(crate) async fn cancel(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    Posted(wish): Posted<CancelWatchRequest>,
+    JsonBody(request): JsonBody<CancelWatchRequest>,
 ) -> Result<Response, ApiError> {
-    let member = parse_hex_id(&wish.member_id).map(MemberId);
+    let member = parse_hex_id(&request.member_id).map(MemberId);
     let member = member.ok_or_else(|| ApiError::invalid("member_id is not hexadecimal"))?;
-    to_the_end(async move {
+    run_to_completion(async move {
         let query = MemberQuery::CancelWatch {
-            id: wish.id.clone(),
+            id: request.id.clone(),
         };
         let mut members = console.members.members().into_iter();
-        let canceled = if members.any(|it| it.id == member) {
-            ask_one(&*console.members, member, query).await
+        let canceled = if members.any(|known| known.id == member) {
+            console.members.query_one(member, query).await
         } else {
             Ok(None)
         };
@@ -55,15 +57,15 @@ pub(crate) async fn cancel(
             Ok(Some(watch)) => Ok(watch),
             Ok(None) => Err(ApiError::new(
                 ErrorCode::NotFound,
-                "this watch has ended already",
+                "this watch has already ended",
             )),
             Err(reason) => Err(ApiError::new(ErrorCode::Unavailable, reason)),
         };
 
-        let watch = canceled.clone().unwrap_or(wish.id);
+        let watch = canceled.clone().unwrap_or(request.id);
         let attempt = AuditRecord {
             what: "watch canceled",
-            detail: format!("{watch} at member {}", wish.member_id),
+            detail: format!("{watch} at member {}", request.member_id),
         };
         record(&console.gate, &caller, &peer, attempt, &canceled).await?;
         canceled

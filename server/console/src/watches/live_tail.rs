@@ -1,4 +1,4 @@
-//! Live tail: the changes of a key or prefix as they happen, at a pace that a reader and a browser can follow.
+//! Live tail: streams the changes to a key or prefix, throttled to a rate that a person and a browser can follow.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{Response, sse};
-use futures_util::StreamExt;
+use futures_util::{Stream, StreamExt};
 use kvorum_console_api::{ByteString, ErrorCode, TailEvent, TailMessage, ValueStart};
 use kvorum_member::{ClientOrigin, ConnectionInfo};
 use kvorum_proto::mvccpb::{self, event::EventType};
@@ -15,21 +15,20 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::error::ApiError;
-use crate::keys::json_views::beginning;
+use crate::keys::json_views::truncate_utf8;
 use crate::login::Caller;
 use crate::state::{ConsoleStateExt, event_stream};
-use crate::store::access::KeyEvents;
 use crate::web::query::TailQuery;
 use crate::web::response::parameters;
 
 /// Minimum time between two messages.
-const PACE: Duration = Duration::from_millis(500);
-/// Number of paces after which a message is sent even if it is empty. It shows that the connection is alive, and finds
-/// out if the session has ended.
-const SILENT_PACES_MAX: u32 = 8;
-/// Maximum number of events in a message; the newest stay.
+const MESSAGE_INTERVAL: Duration = Duration::from_millis(500);
+/// Number of idle intervals after which an empty message is sent, to keep the connection alive and to notice an ended
+/// session.
+const IDLE_TICKS_MAX: u32 = 8;
+/// Maximum number of events per message. Older ones are dropped.
 const EVENTS_MAX: usize = 50;
-/// Bytes of a value in an event.
+/// Value size limit in an event, in bytes.
 const VALUE_BYTES_MAX: usize = 8 * 1024;
 
 /// Streams the changes of a key or prefix, as long as the client's session is valid.
@@ -52,30 +51,34 @@ pub(crate) async fn tail(
         address: Some(peer.address),
         port: 0,
         user: caller.user().unwrap_or_default().to_owned(),
-        user_agent: "live tail in the console".to_owned(),
+        user_agent: "console live tail".to_owned(),
     };
-    let events = console.source.watch(caller.auth_info(), client, &range)?;
+    let events = console.store.watch(caller.auth_info(), client, &range)?;
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(collect(events, sender));
 
     let messages = ReceiverStream::new(receiver).map(move |message: TailMessage| {
-        // Held by the stream, so that the permit is free once the browser has left.
+        // The stream owns the permit, so it is released when the browser disconnects.
         let _open = &permit;
         sse::Event::default().json_data(message)
     });
     Ok(event_stream(&console, caller, peer, messages))
 }
 
-/// Collects events and sends them at a limited pace until the receiver is dropped. The events are read at once, so that
-/// a slow browser misses some and the member keeps none for it.
-async fn collect(mut events: KeyEvents, sender: mpsc::Sender<TailMessage>) {
+/// Collects events and sends them at a limited rate until the receiver is dropped. Events are read eagerly, so a slow
+/// browser misses some instead of making the member buffer them.
+async fn collect(
+    events: impl Stream<Item = Vec<mvccpb::Event>>,
+    sender: mpsc::Sender<TailMessage>,
+) {
+    let mut events = std::pin::pin!(events);
     let mut pending = PendingEvents::default();
-    let mut pace = interval(PACE);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut silent_paces = 0;
+    let mut ticks = interval(MESSAGE_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut idle_ticks = 0;
     loop {
-        let turn = async {
-            pace.tick().await;
+        let next_slot = async {
+            ticks.tick().await;
             sender.reserve().await
         };
         tokio::select! {
@@ -83,22 +86,22 @@ async fn collect(mut events: KeyEvents, sender: mpsc::Sender<TailMessage>) {
                 Some(batch) => pending.add(batch),
                 None => return,
             },
-            place = turn => {
-                let Ok(place) = place else { return };
-                silent_paces += 1;
-                if !pending.events.is_empty() || silent_paces > SILENT_PACES_MAX {
-                    silent_paces = 0;
-                    place.send(std::mem::take(&mut pending).into());
+            slot = next_slot => {
+                let Ok(slot) = slot else { return };
+                idle_ticks += 1;
+                if !pending.events.is_empty() || idle_ticks > IDLE_TICKS_MAX {
+                    idle_ticks = 0;
+                    slot.send(std::mem::take(&mut pending).into());
                 }
             }
         }
     }
 }
 
-/// Events that wait for the next message.
+/// Events buffered for the next message.
 #[derive(Debug, Default)]
 struct PendingEvents {
-    /// The newest events, with only the start of their values.
+    /// The latest events, with truncated values.
     events: Vec<PendingEvent>,
     skipped: u64,
 }
@@ -113,20 +116,20 @@ struct PendingEvent {
 
 impl PendingEvents {
     fn add(&mut self, batch: Vec<mvccpb::Event>) {
-        let passed = batch.len().saturating_sub(EVENTS_MAX);
-        let newest = batch.into_iter().skip(passed);
-        self.events.extend(newest.filter_map(PendingEvent::new));
+        let dropped = batch.len().saturating_sub(EVENTS_MAX);
+        let latest = batch.into_iter().skip(dropped);
+        self.events.extend(latest.filter_map(PendingEvent::new));
         let excess = self.events.len().saturating_sub(EVENTS_MAX);
         self.events.drain(..excess);
-        self.skipped += (passed + excess) as u64;
+        self.skipped += (dropped + excess) as u64;
     }
 }
 
 impl PendingEvent {
-    /// Copies what is shown, as an event shares its memory with all others of a response.
+    /// Copies the displayed parts, because an event shares its buffer with the whole watch response.
     fn new(event: mvccpb::Event) -> Option<Self> {
         let value = |kv: &mvccpb::KeyValue| {
-            let start = beginning(&kv.value, VALUE_BYTES_MAX);
+            let start = truncate_utf8(&kv.value, VALUE_BYTES_MAX);
             (start.to_vec(), kv.value.len() as u64)
         };
         let is_put = event.r#type() == EventType::Put;

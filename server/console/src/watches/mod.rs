@@ -2,7 +2,6 @@
 //!
 //! Start reading at [`list`].
 
-pub(crate) mod access;
 pub(crate) mod list;
 pub(crate) mod live_tail;
 pub(crate) mod tail_limit;

@@ -1,11 +1,11 @@
-//! Limit of the live tails that a user has open.
+//! Per-user limit on open live tails.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Maximum number of open tails of each user.
+/// Maximum number of open tails per user.
 const TAILS_MAX: usize = 16;
 
 /// Permits for open tails, by user.
@@ -13,10 +13,10 @@ const TAILS_MAX: usize = 16;
 pub(crate) struct TailLimit(Mutex<BTreeMap<String, Arc<Semaphore>>>);
 
 impl TailLimit {
-    /// Returns a permit for one more tail of a user; `None` if there are too many.
+    /// Acquires a permit for one tail, or returns `None` if the user has reached the limit.
     pub(crate) fn acquire(&self, user: &str) -> Option<OwnedSemaphorePermit> {
         let mut users = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Those without an open tail need no entry.
+        // Drop the entries of users without an open tail.
         users.retain(|_, permits| permits.available_permits() < TAILS_MAX);
         let permits = users
             .entry(user.to_owned())

@@ -1,32 +1,35 @@
 //! Watches of this member, as reported to the console of any member.
 
 use kvorum_console_api::{ByteString, ClientOrigin, WatchClient, WatchReport, WatchSummary};
-use kvorum_member::{ClientWatch, MemberHandle};
+use kvorum_member::{ClientWatch, Inspector};
 
-use crate::keys::json_views::{beginning, readable};
+use crate::keys::json_views::{quote, truncate_utf8};
 
-/// Maximum number of watches in the answer of one member.
+/// Maximum number of watches in one member's response.
 const WATCHES_MAX: usize = 500;
-/// Bytes of a key in the list.
+/// Key size limit in the list, in bytes.
 const KEY_BYTES_MAX: usize = 512;
 
 /// Returns the watches of this member.
-pub(crate) fn report(handle: &MemberHandle) -> WatchReport {
-    let list = handle.watches(WATCHES_MAX);
+pub(crate) fn report(inspector: &Inspector) -> WatchReport {
+    let list = inspector.watches(WATCHES_MAX);
     let watches = list.watches.iter().filter_map(|watch| {
         let client = watch.client.without_port();
-        let place = list.clients.iter().position(|it| it.client == client)?;
-        Some(summary(watch, place))
+        let client_index = list
+            .clients
+            .iter()
+            .position(|entry| entry.client == client)?;
+        Some(summary(watch, client_index))
     });
 
-    let clients = list.clients.iter().map(|it| WatchClient {
-        client: origin(&it.client),
-        streams: it.streams,
-        watches: it.watches,
-        late: it.late,
-        behind_revisions: it.lag.revisions,
-        waiting_bytes: it.lag.bytes,
-        opened_last_minute: it.opened,
+    let clients = list.clients.iter().map(|entry| WatchClient {
+        client: origin(&entry.client),
+        streams: entry.streams,
+        watches: entry.watches,
+        late: entry.late,
+        behind_revisions: entry.lag.revisions,
+        waiting_bytes: entry.lag.bytes,
+        opened_last_minute: entry.opened,
     });
 
     WatchReport {
@@ -38,17 +41,17 @@ pub(crate) fn report(handle: &MemberHandle) -> WatchReport {
 }
 
 /// Cancels a watch of this member. Returns its description for the audit log, or `None` if it does not exist.
-pub(crate) fn cancel_here(handle: &MemberHandle, id: &str) -> Option<String> {
-    let watch = handle.cancel_watch(id.parse().ok()?)?;
+pub(crate) fn cancel(inspector: &Inspector, id: &str) -> Option<String> {
+    let watch = inspector.cancel_watch(id.parse().ok()?)?;
     Some(describe(&watch))
 }
 
 fn describe(watch: &ClientWatch) -> String {
-    let key = readable(&watch.status.first_key);
+    let key = quote(&watch.status.first_key);
     let range = match &watch.status.range_end[..] {
         [] => key,
         [0] => format!("{key} and all that follow"),
-        end => format!("{key} to {}", readable(end)),
+        end => format!("{key} to {}", quote(end)),
     };
 
     let client = &watch.client;
@@ -64,7 +67,7 @@ fn summary(watch: &ClientWatch, client: usize) -> WatchSummary {
     let status = &watch.status;
     let key = &status.first_key;
     let end = &status.range_end;
-    let start = |bytes| ByteString::new(beginning(bytes, KEY_BYTES_MAX));
+    let start = |bytes| ByteString::new(truncate_utf8(bytes, KEY_BYTES_MAX));
 
     WatchSummary {
         id: watch.id.to_string(),

@@ -1,4 +1,4 @@
-//! OpenAPI document of the API, made from the routes and the types of their requests and answers.
+//! OpenAPI document, generated from the route table and its request and response types.
 
 use axum::http::Method;
 use kvorum_console_api::ErrorBody;
@@ -17,21 +17,20 @@ use utoipa::{PartialSchema, ToSchema};
 use crate::web::route_docs::{RouteDocs, Schemas};
 use crate::web::route_rule::{RouteAccess, RouteRule};
 
-const DESCRIPTION: &str = "Everything that the console can do. Requests carry the session cookie of a login. Changes \
-    also need the headers `X-Kvorum` and `Origin`, and `Content-Type: application/json`, whatever the body is.
+const DESCRIPTION: &str = "The API behind the console. Requests carry the session cookie from a login. Changes also \
+    require the headers `X-Kvorum`, `Origin` and `Content-Type: application/json`, regardless of the body.
 
-Keys and prefixes in a query are text, as in `prefix=app/`. With `64` after the name they are base64, as in \
-    `prefix64=YXBwLw==`, which can have any bytes. In bodies they are always base64.
+Keys and prefixes in a query string are text, as in `prefix=app/`. For binary data, append `64` to the parameter name \
+    and use base64, as in `prefix64=YXBwLw==`. In bodies they are always base64.
 
-Errors have a `code` for programs and a `message` for users. The status is 400 if the request does not have the form that \
-    this document describes, and 422 if its values do not go together or break a rule. Also: 401 without a valid login, 403 \
-    without the permission, 404 for what does not exist, 409 if something has changed meanwhile or the state of the \
-    cluster does not permit it, 410 for a compacted revision or a used link, 416 for a revision that does not exist yet, \
-    429 after too many wrong passwords, and 503 if the member cannot answer now.";
+Errors have a machine-readable `code` and a human-readable `message`. The status is 400 for a malformed request, 401 \
+    without a valid session, 403 without permission, 404 for a missing resource, 409 for a concurrent modification or \
+    a conflicting cluster state, 410 for a compacted revision or a used link, 416 for a future revision, 422 for \
+    inconsistent or disallowed values, 429 after too many failed logins, and 503 if the member is unavailable.";
 /// Name of the session cookie in the document.
 const SESSION: &str = "session";
 
-/// Returns the document of a console with this session cookie, or without a login.
+/// Builds the document. `cookie` is the session cookie's name, or `None` if login is disabled.
 pub(crate) fn document(rules: &[RouteRule], cookie: Option<&str>) -> OpenApi {
     let mut schemas = Schemas::new();
     ErrorBody::schemas(&mut schemas);
@@ -61,8 +60,8 @@ pub(crate) fn document(rules: &[RouteRule], cookie: Option<&str>) -> OpenApi {
         .build()
 }
 
-/// Returns the headers that protect changes from other sites.
-fn headers_of_changes() -> [Parameter; 2] {
+/// Returns the headers that protect against cross-site request forgery.
+fn csrf_headers() -> [Parameter; 2] {
     let text = || ObjectBuilder::new().schema_type(Type::String);
     let header = |name, description, schema: ObjectBuilder| {
         ParameterBuilder::new()
@@ -75,23 +74,23 @@ fn headers_of_changes() -> [Parameter; 2] {
     };
     [
         header("X-Kvorum", "Always 1", text().enum_values(Some(["1"]))),
-        header("Origin", "Address of the console, without a path", text()),
+        header("Origin", "URL of the console, without a path", text()),
     ]
 }
 
 fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathItem {
     let access = match rule.access {
-        RouteAccess::Public => "Needs no login.",
+        RouteAccess::Public => "No login required.",
         RouteAccess::SignedIn => {
-            "Needs a login, if the console has one. What shows keys needs a role that allows to read them."
+            "Requires a session if login is enabled. Responses that contain keys require read permission for them."
         }
-        RouteAccess::User => "Needs a user, whose roles decide about the keys.",
-        RouteAccess::Root => "Needs the role root.",
+        RouteAccess::User => "Requires a user whose roles grant access to the keys.",
+        RouteAccess::Root => "Requires the root role.",
     };
 
-    let (media_type, answer) = docs.answer;
-    let ok = ResponseBuilder::new().description("Done");
-    let error = ResponseBuilder::new().description("Refused, with the reason");
+    let (media_type, response) = docs.response;
+    let ok = ResponseBuilder::new().description("Success");
+    let error = ResponseBuilder::new().description("Error");
     let error_body = utoipa::openapi::Ref::from_schema_name(ErrorBody::name());
     let error = error.content("application/json", Content::new(Some(error_body)));
     let body = docs.body.map(|(media_type, content)| {
@@ -106,7 +105,7 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathI
         _ => HttpMethod::Get,
     };
     if method == HttpMethod::Post {
-        docs.parameters.extend(headers_of_changes());
+        docs.parameters.extend(csrf_headers());
     }
 
     let mut operation = OperationBuilder::new()
@@ -114,7 +113,7 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathI
         .description(Some(access))
         .parameters(Some(docs.parameters))
         .request_body(body)
-        .response("200", ok.content(media_type, answer).build())
+        .response("200", ok.content(media_type, response).build())
         .response("default", error.build());
     if is_protected {
         operation = operation.security(SecurityRequirement::new(SESSION, [""; 0]));
@@ -129,7 +128,7 @@ mod tests {
     use crate::web::routes::RULES;
 
     #[test]
-    fn every_route_and_every_schema_that_is_named_is_there() {
+    fn documents_all_routes_and_schemas() {
         let document = serde_json::to_value(document(RULES, None)).expect("it is JSON");
         for rule in RULES {
             let method = rule.method.as_str().to_ascii_lowercase();

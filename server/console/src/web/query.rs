@@ -1,20 +1,25 @@
-//! Validation of the key routes' parameters. An error names the invalid one.
+//! Query parameters of the key routes, and their validation. Errors name the invalid parameter.
 
 use std::ops::RangeInclusive;
 
 use kvorum_console_api::base64;
+use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
+use kvorum_member::key_search::KeySearchRequest;
 use serde::Deserialize;
 
 use crate::error::ApiError;
-use crate::store::access::{ListRequest, SearchRequest, WatchedRange};
+use crate::store::key_range::KeyInterval;
+use crate::store::keys::PREVIEW_BYTES;
 
 /// Maximum number of entries per page.
 pub(crate) const LIMIT_MAX: usize = 1000;
 const LIMIT_DEFAULT: usize = 100;
-/// Longest text that is searched, characters.
+/// Maximum number of matches per search page.
+const MATCHES_MAX: usize = 100;
+/// Maximum length of a search text, in characters.
 const TEXT_CHARS_MAX: usize = 1024;
-/// Maximum number of lines to leave out before a page; larger than the distance of two marks in an outline of a
-/// million lines.
+/// Maximum number of entries to skip before a page. Larger than the distance between two marks in the outline of a
+/// million entries.
 const SKIP_MAX: usize = 1_000_000;
 
 /// Parameters of `/admin/v1/keys`.
@@ -22,23 +27,23 @@ const SKIP_MAX: usize = 1_000_000;
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct KeysQuery {
-    /// Prefix of the keys. Without it, all keys are meant.
+    /// Key prefix. Defaults to all keys.
     prefix: Option<String>,
     /// `prefix` as base64.
     #[param(format = Byte)]
     prefix64: Option<String>,
-    /// Text that ends the name of a folder, such as `/`. Without it, there are no folders.
+    /// Delimiter that groups keys into folders, such as `/`. By default, keys are not grouped.
     delimiter: Option<String>,
-    /// Start of the page: `next_cursor` of the page before, or any key as base64.
+    /// Start of the page: `next_cursor` from the previous page, or any key as base64.
     #[param(format = Byte)]
     cursor: Option<String>,
-    /// Number of entries to leave out before the page.
+    /// Number of entries to skip before the page.
     #[param(value_type = Option<i64>, minimum = 0, maximum = 1_000_000)]
     skip: Option<String>,
-    /// Maximum number of entries, 100 without it.
+    /// Maximum number of entries. Defaults to 100.
     #[param(value_type = Option<i64>, minimum = 1, maximum = 1000)]
     limit: Option<String>,
-    /// Revision to read at; 0 for the newest.
+    /// Revision to read at; 0 for the latest.
     #[param(value_type = Option<i64>, minimum = 0)]
     revision: Option<String>,
 }
@@ -48,12 +53,12 @@ pub(crate) struct KeysQuery {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TailQuery {
-    /// The only key.
+    /// A single key.
     key: Option<String>,
     /// `key` as base64.
     #[param(format = Byte)]
     key64: Option<String>,
-    /// Prefix of the keys. Without it and a key, all keys are meant.
+    /// Key prefix. Without a prefix or a key, all keys are selected.
     prefix: Option<String>,
     /// `prefix` as base64.
     #[param(format = Byte)]
@@ -67,12 +72,12 @@ pub(crate) struct TailQuery {
 pub(crate) struct AccessQuery {
     /// Name of the user.
     user: String,
-    /// The only key.
+    /// A single key.
     key: Option<String>,
     /// `key` as base64.
     #[param(format = Byte)]
     key64: Option<String>,
-    /// Prefix of the keys. Without it and a key, all keys are meant.
+    /// Key prefix. Without a prefix or a key, all keys are selected.
     prefix: Option<String>,
     /// `prefix` as base64.
     #[param(format = Byte)]
@@ -87,7 +92,7 @@ pub(crate) struct SearchQuery {
     /// Text to find. The case of ASCII letters is ignored.
     #[param(min_length = 1, max_length = 1024)]
     text: String,
-    /// Searches values, too.
+    /// Whether to search values as well.
     #[serde(default)]
     values: bool,
     /// Prefix of the searched keys.
@@ -95,10 +100,10 @@ pub(crate) struct SearchQuery {
     /// `prefix` as base64.
     #[param(format = Byte)]
     prefix64: Option<String>,
-    /// `next_cursor` of the part before.
+    /// `next_cursor` from the previous page.
     #[param(format = Byte)]
     cursor: Option<String>,
-    /// Revision to read at; 0 for the newest.
+    /// Revision to read at; 0 for the latest.
     #[param(value_type = Option<i64>, minimum = 0)]
     revision: Option<String>,
 }
@@ -108,7 +113,7 @@ pub(crate) struct SearchQuery {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ImportQuery {
-    /// Revision of the comparison that the author has read; without it, the file is only compared.
+    /// Revision returned by a previous comparison. If omitted, the file is only compared.
     #[param(value_type = Option<i64>, minimum = 0)]
     seen_revision: Option<String>,
     /// Prefix that all keys of the file must have.
@@ -128,7 +133,7 @@ pub(crate) struct KeyQuery {
     /// `key` as base64.
     #[param(format = Byte)]
     key64: Option<String>,
-    /// Revision to read at; 0 for the newest.
+    /// Revision to read at; 0 for the latest.
     #[param(value_type = Option<i64>, minimum = 0)]
     revision: Option<String>,
 }
@@ -138,7 +143,7 @@ pub(crate) struct KeyQuery {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PrefixQuery {
-    /// Prefix of the keys. Without it, all keys are meant.
+    /// Key prefix. Defaults to all keys.
     prefix: Option<String>,
     /// `prefix` as base64.
     #[param(format = Byte)]
@@ -146,9 +151,9 @@ pub(crate) struct PrefixQuery {
 }
 
 impl KeysQuery {
-    pub(crate) fn parse(self) -> Result<ListRequest, ApiError> {
+    pub(crate) fn parse(self) -> Result<PrefixListingRequest, ApiError> {
         let prefix = prefix(self.prefix, self.prefix64)?;
-        Ok(ListRequest {
+        Ok(PrefixListingRequest {
             delimiter: self.delimiter.unwrap_or_default().into_bytes(),
             from: cursor(self.cursor, &prefix)?,
             prefix,
@@ -168,21 +173,21 @@ impl KeyQuery {
 }
 
 impl TailQuery {
-    pub(crate) fn parse(self) -> Result<WatchedRange, ApiError> {
+    pub(crate) fn parse(self) -> Result<KeyInterval, ApiError> {
         let key = text_or_base64("key", self.key, self.key64)?;
         match (key, self.prefix.is_some() || self.prefix64.is_some()) {
             (Some(_), true) => Err(ApiError::unprocessable(
-                "key and prefix exclude each other; send one",
+                "key and prefix are mutually exclusive",
             )),
-            (Some(key), false) => Ok(WatchedRange::key(not_empty(key)?)),
-            (None, _) => Ok(WatchedRange::prefix(&prefix(self.prefix, self.prefix64)?)),
+            (Some(key), false) => Ok(KeyInterval::key(not_empty(key)?)),
+            (None, _) => Ok(KeyInterval::prefix(&prefix(self.prefix, self.prefix64)?)),
         }
     }
 }
 
 impl AccessQuery {
     /// Returns the name of the user and the keys.
-    pub(crate) fn parse(self) -> Result<(String, WatchedRange), ApiError> {
+    pub(crate) fn parse(self) -> Result<(String, KeyInterval), ApiError> {
         let keys = TailQuery {
             key: self.key,
             key64: self.key64,
@@ -200,7 +205,7 @@ impl PrefixQuery {
 }
 
 impl SearchQuery {
-    pub(crate) fn parse(self) -> Result<SearchRequest, ApiError> {
+    pub(crate) fn parse(self) -> Result<KeySearchRequest, ApiError> {
         let length = self.text.chars().count();
         if !(1..=TEXT_CHARS_MAX).contains(&length) {
             return Err(ApiError::invalid(format!(
@@ -209,11 +214,13 @@ impl SearchQuery {
         }
 
         let prefix = prefix(self.prefix, self.prefix64)?;
-        Ok(SearchRequest {
+        Ok(KeySearchRequest {
             text: self.text.into_bytes(),
             in_values: self.values,
             from: cursor(self.cursor, &prefix)?,
             prefix,
+            limit: MATCHES_MAX,
+            value_bytes: PREVIEW_BYTES,
             revision: revision(self.revision.as_deref())?,
         })
     }
@@ -228,14 +235,11 @@ impl ImportQuery {
     }
 }
 
-/// Returns the key if it is one.
-///
-/// # Errors
-/// Returns an error if it is empty, which no key is.
+/// Rejects the empty key.
 pub(crate) fn not_empty(key: Vec<u8>) -> Result<Vec<u8>, ApiError> {
     if key.is_empty() {
         Err(ApiError::unprocessable(
-            "key is empty; a key has at least one byte",
+            "key is empty; a key must have at least one byte",
         ))
     } else {
         Ok(key)
@@ -243,29 +247,29 @@ pub(crate) fn not_empty(key: Vec<u8>) -> Result<Vec<u8>, ApiError> {
 }
 
 /// Returns the prefix; empty if it is missing.
-fn prefix(text: Option<String>, coded: Option<String>) -> Result<Vec<u8>, ApiError> {
-    Ok(text_or_base64("prefix", text, coded)?.unwrap_or_default())
+fn prefix(text: Option<String>, encoded: Option<String>) -> Result<Vec<u8>, ApiError> {
+    Ok(text_or_base64("prefix", text, encoded)?.unwrap_or_default())
 }
 
-/// Returns the bytes of a parameter that has a second form for binary data, with `64` after its name.
+/// Decodes a parameter that is given either as text (`name`) or as base64 (`name64`).
 fn text_or_base64(
     name: &str,
     text: Option<String>,
-    coded: Option<String>,
+    encoded: Option<String>,
 ) -> Result<Option<Vec<u8>>, ApiError> {
-    match (text, coded) {
+    match (text, encoded) {
         (Some(_), Some(_)) => Err(ApiError::unprocessable(format!(
-            "{name} and {name}64 exclude each other; send one"
+            "{name} and {name}64 are mutually exclusive"
         ))),
         (Some(text), None) => Ok(Some(text.into_bytes())),
-        (None, Some(coded)) => bytes(&format!("{name}64"), &coded).map(Some),
+        (None, Some(encoded)) => bytes(&format!("{name}64"), &encoded).map(Some),
         (None, None) => Ok(None),
     }
 }
 
 /// Returns the start of a page; empty for the first one.
-fn cursor(coded: Option<String>, prefix: &[u8]) -> Result<Vec<u8>, ApiError> {
-    let from = coded.map_or(Ok(Vec::new()), |coded| bytes("cursor", &coded))?;
+fn cursor(encoded: Option<String>, prefix: &[u8]) -> Result<Vec<u8>, ApiError> {
+    let from = encoded.map_or(Ok(Vec::new()), |encoded| bytes("cursor", &encoded))?;
     if from.is_empty() || from.starts_with(prefix) {
         Ok(from)
     } else {
@@ -275,9 +279,9 @@ fn cursor(coded: Option<String>, prefix: &[u8]) -> Result<Vec<u8>, ApiError> {
     }
 }
 
-fn bytes(name: &str, coded: &str) -> Result<Vec<u8>, ApiError> {
-    base64::decode(coded)
-        .ok_or_else(|| ApiError::invalid(format!("{name} is not base64: {coded:?}")))
+fn bytes(name: &str, encoded: &str) -> Result<Vec<u8>, ApiError> {
+    base64::decode(encoded)
+        .ok_or_else(|| ApiError::invalid(format!("{name} is not base64: {encoded:?}")))
 }
 
 fn number(
@@ -289,9 +293,9 @@ fn number(
     let Some(text) = text else { return Ok(default) };
     let number = text.parse().ok().filter(|number| allowed.contains(number));
     number.ok_or_else(|| {
-        let (least, most) = allowed.into_inner();
+        let (min, max) = allowed.into_inner();
         ApiError::invalid(format!(
-            "{name} is {text:?}; it must be a number from {least} to {most}"
+            "invalid {name} {text:?}: must be a number from {min} to {max}"
         ))
     })
 }
@@ -303,7 +307,7 @@ fn revision(text: Option<&str>) -> Result<i64, ApiError> {
         .filter(|revision| *revision >= 0)
         .ok_or_else(|| {
             ApiError::invalid(format!(
-                "revision is {text:?}; it must be a number from 0, 0 meaning newest"
+                "invalid revision {text:?}: must be a positive number, or 0 for the latest"
             ))
         })
 }

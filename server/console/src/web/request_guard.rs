@@ -1,4 +1,4 @@
-//! Checks of every request (host, origin, session, access rule), and the headers of every response.
+//! Middleware that checks every request (host, origin, session, access rule) and sets the security headers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use crate::AdminOptions;
 use crate::error::ApiError;
 use crate::login::{Gate, is_json};
-use crate::store::member::unix_s;
+use crate::time::unix_s;
 use crate::web::routes::{self, RouteDecision};
 
 /// Permits only the console's own scripts, styles and connections, and the compilation of its WebAssembly.
@@ -28,10 +28,10 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self' 'wa
 /// browsers that do not trust the cluster CA.
 const STRICT_TRANSPORT: &str = "max-age=2592000";
 const REQUEST_ID: &str = "x-request-id";
-/// Header that marks requests of the console's page. Forms cannot set it, and other sites may not.
-const OWN_HEADER: &str = "x-kvorum";
+/// Header that marks requests from the console's page. Forms cannot set it, and CORS blocks it for other sites.
+const CSRF_HEADER: &str = "x-kvorum";
 
-/// Hosts of this console.
+/// Host names and addresses that this console serves.
 #[derive(Debug)]
 pub(crate) struct AllowedHosts {
     names: Vec<String>,
@@ -52,33 +52,33 @@ impl AllowedHosts {
         Self {
             names: names.map(|name| name.to_ascii_lowercase()).collect(),
             addresses: options.listen_addresses.clone(),
-            // Ids of two runs of the process do not collide: a run has fewer requests than nanoseconds.
+            // IDs do not collide across restarts, because a process serves less than one request per nanosecond.
             next_request: AtomicU64::new(now.as_nanos() as u64),
         }
     }
 
     /// Returns `true` if `authority` (`host` or `host:port`) names this console. The address that the client connected
     /// to is also accepted, as another site cannot rebind an address.
-    pub(crate) fn allow(&self, authority: &str, reached: Option<IpAddr>) -> bool {
+    pub(crate) fn allow(&self, authority: &str, local_address: Option<IpAddr>) -> bool {
         let Some(host) = host_of(authority) else {
             return false;
         };
 
         let host = host.to_ascii_lowercase();
         if let Ok(address) = host.parse::<IpAddr>() {
-            let reached = reached.map(|reached| reached.to_canonical());
+            let local_address = local_address.map(|local_address| local_address.to_canonical());
             return address.is_loopback()
                 || self.addresses.contains(&address)
-                || reached == Some(address.to_canonical());
+                || local_address == Some(address.to_canonical());
         }
 
         let host = host.strip_suffix('.').unwrap_or(&host);
-        host == "localhost" || self.names.iter().any(|name| covers(name, host))
+        host == "localhost" || self.names.iter().any(|name| name_matches(name, host))
     }
 }
 
 /// Returns `true` if a certificate name, which may begin with `*.`, matches this host.
-fn covers(name: &str, host: &str) -> bool {
+fn name_matches(name: &str, host: &str) -> bool {
     match name.strip_prefix("*.") {
         Some(parent) => host
             .split_once('.')
@@ -103,10 +103,10 @@ pub(crate) fn with_guard(router: Router, gate: Arc<Gate>, options: AdminOptions)
         https: options.https,
         public: options.public,
     };
-    router.layer(from_fn_with_state(Arc::new(guard), pass))
+    router.layer(from_fn_with_state(Arc::new(guard), guard_request))
 }
 
-async fn pass(
+async fn guard_request(
     State(guard): State<Arc<RequestGuard>>,
     mut request: Request,
     next: Next,
@@ -128,7 +128,7 @@ async fn pass(
         response = error.with_request_id(&id);
     }
 
-    secure(response.headers_mut(), &id);
+    add_security_headers(response.headers_mut(), &id);
     if strict {
         let strict = HeaderValue::from_static(STRICT_TRANSPORT);
         response
@@ -140,8 +140,8 @@ async fn pass(
 }
 
 impl RequestGuard {
-    /// Rejects requests that another site could have sent, and those that lack a required session. Attaches the login
-    /// state to accepted ones.
+    /// Rejects cross-site requests and those without the required session. Attaches the
+    /// [`Caller`](crate::login::Caller) to accepted requests.
     fn admit(&self, request: &mut Request) -> Result<(), ApiError> {
         let peer = request.extensions().get::<ConnectionInfo>().cloned();
         let peer = peer.unwrap_or_default();
@@ -153,27 +153,27 @@ impl RequestGuard {
         if self.is_cross_site(request.headers(), &peer) {
             return Err(ApiError::new(
                 ErrorCode::HostNotAllowed,
-                "requests from other sites are refused",
+                "cross-site requests are not allowed",
             ));
         }
 
         let caller = self.gate.caller(request.headers(), &peer);
         match routes::authorize_route(request.method(), path, &caller) {
             RouteDecision::Allow => {}
-            RouteDecision::SignInFirst => {
+            RouteDecision::SignInRequired => {
                 return Err(ApiError::new(ErrorCode::SignInRequired, "sign in first"));
             }
-            RouteDecision::LoginIsOff => {
+            RouteDecision::LoginDisabled => {
                 return Err(ApiError::new(
                     ErrorCode::Forbidden,
-                    "this console has no login, and this needs a user: enable the login (--console-login \
-                     required), or use kvorum and etcdctl",
+                    "this requires a user, but the console has no login: enable it (--console-login required), or use \
+                     the kvorum or etcdctl command",
                 ));
             }
             RouteDecision::RootOnly => {
                 return Err(ApiError::new(
                     ErrorCode::Forbidden,
-                    "this needs the role root: ask an administrator",
+                    "the root role is required: ask an administrator",
                 ));
             }
             RouteDecision::NoRoute => {
@@ -182,7 +182,7 @@ impl RequestGuard {
                     "no such route; the API is under /admin/v1",
                 ));
             }
-            RouteDecision::OtherMethod(methods) => return Err(takes(methods)),
+            RouteDecision::MethodNotAllowed(methods) => return Err(method_not_allowed(methods)),
         }
 
         if !request.method().is_safe() {
@@ -206,18 +206,20 @@ impl RequestGuard {
         let public = public.borrow();
         let mut names = public.names.iter();
         names.any(|name| name.eq_ignore_ascii_case(host))
-            && public.not_after_unix_s.is_some_and(|ends| ends > unix_s())
+            && public
+                .not_after_unix_s
+                .is_some_and(|expires| expires > unix_s())
     }
 
     fn scheme(&self) -> &'static str {
         if self.https { "https://" } else { "http://" }
     }
 
-    /// Returns the host of a request, which must be this console.
+    /// Returns the request's host after checking that it names this console.
     fn host(&self, request: &Request, peer: &ConnectionInfo) -> Result<String, ApiError> {
-        let mut named = request.headers().get_all(header::HOST).iter();
-        let first = named.next();
-        let second = named.next();
+        let mut hosts = request.headers().get_all(header::HOST).iter();
+        let first = hosts.next();
+        let second = hosts.next();
         let authority = request
             .uri()
             .authority()
@@ -228,9 +230,7 @@ impl RequestGuard {
             let host = host_of(authority).unwrap_or(authority);
             return Err(ApiError::new(
                 ErrorCode::HostNotAllowed,
-                format!(
-                    "this console does not answer for host {host:?}; add it to the console's host names"
-                ),
+                format!("host {host:?} is not allowed; add it to the console's host names"),
             ));
         }
 
@@ -249,12 +249,12 @@ impl RequestGuard {
         matches!(site, Some(b"cross-site" | b"same-site")) || origins.any(|origin| !is_own(origin))
     }
 
-    /// Checks that a change comes from the console's own page: it must have the page's header, which forms cannot set
-    /// and other sites may not, the console's origin, and a JSON body.
+    /// Checks that a change comes from the console's own page: it must have the CSRF header, the console's origin and a
+    /// JSON content type.
     fn check_csrf(&self, headers: &HeaderMap, authority: &str) -> Result<(), ApiError> {
-        let forbidden = |what: &str| Err(ApiError::new(ErrorCode::Forbidden, what));
-        if headers.get(OWN_HEADER).map(HeaderValue::as_bytes) != Some(b"1") {
-            return forbidden("changes need the header X-Kvorum: 1");
+        let forbidden = |message: &str| Err(ApiError::new(ErrorCode::Forbidden, message));
+        if headers.get(CSRF_HEADER).map(HeaderValue::as_bytes) != Some(b"1") {
+            return forbidden("changes require the header X-Kvorum: 1");
         }
 
         let own = format!("{}{authority}", self.scheme());
@@ -263,17 +263,17 @@ impl RequestGuard {
         let second = origins.next();
         let origin = origin.and_then(|origin| origin.to_str().ok());
         if second.is_some() || !origin.is_some_and(|origin| origin.eq_ignore_ascii_case(&own)) {
-            return forbidden("changes need the header Origin with this console's own address");
+            return forbidden("changes require an Origin header with this console's URL");
         }
 
         let site = headers.get("sec-fetch-site").map(HeaderValue::as_bytes);
         if site.is_some_and(|site| site != b"same-origin") {
-            return forbidden("changes are taken from this console's own pages only");
+            return forbidden("changes are accepted only from this console's own pages");
         }
         if !is_json(headers) {
             return Err(ApiError::new(
                 ErrorCode::NotJson,
-                "changes are sent as content-type: application/json",
+                "changes require Content-Type: application/json",
             ));
         }
 
@@ -281,24 +281,24 @@ impl RequestGuard {
     }
 }
 
-/// Permits only reads of the page and its files, which are public as they contain no data.
+/// Permits only reads of static files, which are public because they contain no data.
 fn check_static_request(method: &Method) -> Result<(), ApiError> {
     if matches!(*method, Method::GET | Method::HEAD) {
         Ok(())
     } else {
-        Err(takes("GET, HEAD"))
+        Err(method_not_allowed("GET, HEAD"))
     }
 }
 
-/// Returns the error for a method that a route does not have. `methods` are those that it has.
-fn takes(methods: &'static str) -> ApiError {
-    let text = format!("this route takes only {methods}");
+/// Returns a 405 error that lists the allowed `methods`.
+fn method_not_allowed(methods: &'static str) -> ApiError {
+    let text = format!("method not allowed; use {methods}");
     let mut error = ApiError::new(ErrorCode::MethodNotAllowed, text);
     error.header = Some((header::ALLOW, HeaderValue::from_static(methods)));
     error
 }
 
-fn secure(headers: &mut HeaderMap, request_id: &str) {
+fn add_security_headers(headers: &mut HeaderMap, request_id: &str) {
     let fixed = [
         (
             header::CONTENT_SECURITY_POLICY.as_str(),
@@ -324,18 +324,18 @@ fn host_of(authority: &str) -> Option<&str> {
         Some(bracketed) => bracketed.split_once(']')?,
         None => authority.split_at(authority.find(':').unwrap_or(authority.len())),
     };
-    let of_names = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    let of_addresses = |byte: u8| byte.is_ascii_hexdigit() || b":.".contains(&byte);
-    let fits = if authority.starts_with('[') {
-        host.bytes().all(of_addresses)
+    let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    let is_address_byte = |byte: u8| byte.is_ascii_hexdigit() || b":.".contains(&byte);
+    let is_valid_host = if authority.starts_with('[') {
+        host.bytes().all(is_address_byte)
     } else {
-        host.bytes().all(of_names)
+        host.bytes().all(is_name_byte)
     };
 
     let port = rest.strip_prefix(':').unwrap_or(rest);
-    let port_fits =
+    let is_valid_port =
         (rest.is_empty() || rest.starts_with(':')) && port.bytes().all(|b| b.is_ascii_digit());
-    (fits && port_fits && !host.is_empty()).then_some(host)
+    (is_valid_host && is_valid_port && !host.is_empty()).then_some(host)
 }
 
 #[cfg(test)]
@@ -343,13 +343,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_the_certificate_and_the_address_that_was_reached_are_this_console() {
+    fn allows_configured_names_and_local_address() {
         let options = AdminOptions {
             host_names: vec!["Node1.example".into(), "*.wild.example".into()],
             ..AdminOptions::default()
         };
         let hosts = AllowedHosts::new(&options);
-        let reached = Some("::ffff:192.0.2.7".parse().expect("an address"));
+        let local_address = Some("::ffff:192.0.2.7".parse().expect("an address"));
 
         for (host, allowed) in [
             ("node1.example", true),
@@ -363,7 +363,7 @@ mod tests {
             ("[::ffff:192.0.2.7]", true),
             ("127.0.0.1", true),
         ] {
-            assert_eq!(hosts.allow(host, reached), allowed, "{host}");
+            assert_eq!(hosts.allow(host, local_address), allowed, "{host}");
         }
 
         assert!(!hosts.allow("192.0.2.7", None));

@@ -7,46 +7,46 @@ use utoipa::{IntoParams, ToSchema};
 
 pub(crate) type Schemas = Vec<(String, RefOr<Schema>)>;
 
-/// What a route does, and the types of its parameters, body and answer.
+/// Summary of a route, and the types of its parameters, body and response.
 pub(crate) struct RouteDocs {
     pub(crate) summary: &'static str,
     pub(crate) parameters: Vec<Parameter>,
     /// Media type and schema.
     pub(crate) body: Option<(&'static str, Content)>,
-    pub(crate) answer: (&'static str, Content),
-    /// Schemas that the others refer to.
+    pub(crate) response: (&'static str, Content),
+    /// Schemas referenced by the body and the response.
     pub(crate) schemas: Schemas,
 }
 
-/// Returns the schema of a type, and adds those that it refers to.
+/// Returns the schema of a type, and adds the schemas it references.
 fn schema_of<T: ToSchema>(schemas: &mut Schemas) -> Content {
     T::schemas(schemas);
     Content::new(Some(T::schema()))
 }
 
-/// Forbids other properties in the variant of an enum, as serde does.
-fn close(schema: &mut RefOr<Schema>) {
+/// Forbids additional properties in an enum variant, as serde does.
+fn deny_unknown_fields(schema: &mut RefOr<Schema>) {
     if let RefOr::T(Schema::Object(object)) = schema
         && !object.properties.is_empty()
     {
         object.additional_properties = Some(Box::new(AdditionalProperties::FreeForm(false)));
-        object.properties.values_mut().for_each(close);
+        object.properties.values_mut().for_each(deny_unknown_fields);
     }
 }
 
-/// Describes a route that answers with JSON.
+/// Describes a route that responds with JSON.
 pub(crate) fn json<T: ToSchema>(summary: &'static str) -> RouteDocs {
     let mut schemas = Vec::new();
     RouteDocs {
         summary,
         parameters: Vec::new(),
         body: None,
-        answer: ("application/json", schema_of::<T>(&mut schemas)),
+        response: ("application/json", schema_of::<T>(&mut schemas)),
         schemas,
     }
 }
 
-/// Describes a route that answers with a stream of server-sent events, whose data is JSON.
+/// Describes a route that responds with a stream of server-sent events, whose data is JSON.
 pub(crate) fn events<T: ToSchema>(summary: &'static str) -> RouteDocs {
     let data = ObjectBuilder::new()
         .schema_type(Type::String)
@@ -54,18 +54,18 @@ pub(crate) fn events<T: ToSchema>(summary: &'static str) -> RouteDocs {
         .content_schema(Some(T::schema()));
     let event = ObjectBuilder::new().property("data", data).required("data");
     RouteDocs {
-        answer: ("text/event-stream", Content::new(Some(event))),
+        response: ("text/event-stream", Content::new(Some(event))),
         ..json::<T>(summary)
     }
 }
 
-/// Describes a route that answers with a file.
+/// Describes a route that responds with a file.
 pub(crate) fn file(summary: &'static str, media_type: &'static str) -> RouteDocs {
     RouteDocs {
         summary,
         parameters: Vec::new(),
         body: None,
-        answer: (media_type, Content::default()),
+        response: (media_type, Content::default()),
         schemas: Vec::new(),
     }
 }
@@ -84,13 +84,13 @@ impl RouteDocs {
         T::schemas(&mut self.schemas);
         let mut schema = T::schema();
         if let RefOr::T(Schema::OneOf(variants)) = &mut schema {
-            variants.items.iter_mut().for_each(close);
+            variants.items.iter_mut().for_each(deny_unknown_fields);
         }
         self.body = Some(("application/json", Content::new(Some(schema))));
         self
     }
 
-    /// Adds a file as body. It is declared as JSON like all bodies, which forms of other sites cannot do.
+    /// Adds a file upload as the body. Like every body it must be declared as JSON, which cross-site forms cannot do.
     pub(crate) fn upload(self) -> Self {
         Self {
             body: Some(("application/json", Content::default())),

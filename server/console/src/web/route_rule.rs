@@ -1,4 +1,4 @@
-//! Row of the route table: path, access rule, handler and documentation.
+//! Entry of the route table: path, access rule, handler and documentation.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use crate::web::route_docs::RouteDocs;
 /// Clients that a route accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RouteAccess {
-    /// All clients; only routes of the login itself.
+    /// Any client. Only for the login routes.
     Public,
-    /// Signed-in clients; all clients if there is no login.
+    /// Signed-in clients, or any client if login is disabled.
     SignedIn,
-    /// Signed-in users; the handler lets the store check what their roles allow, with `Caller::auth_info`. Without a
-    /// login such requests are rejected, as nobody could be recorded for them.
+    /// Signed-in users. The handler passes `Caller::auth_info` to the store, which checks their permissions. Rejected
+    /// if login is disabled, because there would be no user to audit.
     User,
-    /// Signed-in users with the role `root`.
+    /// Signed-in users with the root role.
     Root,
 }
 

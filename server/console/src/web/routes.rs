@@ -1,4 +1,4 @@
-//! Access rules of the API: one table from which the router is built, so that no route exists without a rule.
+//! Route table. The router is built from it, so no route can exist without an access rule.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use crate::leases::handlers::LeasesQuery;
 use crate::login::{self, AuditQuery, Caller};
 use crate::maintenance::handlers::PlansQuery;
 use crate::maintenance::{self, snapshots};
-use crate::members::program_reports::{self, LogQuery};
+use crate::members::process_reports::{self, LogQuery};
 use crate::members::{self};
 use crate::metrics::history::{self, HistoryQuery};
 use crate::metrics::overview;
@@ -66,7 +66,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/session",
         Public,
         || get(login::session),
-        || json::<SessionState>("Login state of the browser. Counts as a use of the session"),
+        || json::<SessionState>("Login state of the browser. Counts as session activity"),
     ),
     changes(
         "/admin/v1/login",
@@ -85,7 +85,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         Public,
         || post(login::set_up_check),
         || {
-            json::<SetupLinkCheckResponse>("Says for whom a setup link is")
+            json::<SetupLinkCheckResponse>("Validates a setup link and returns its user")
                 .body::<SetupLinkCheckRequest>()
         },
     ),
@@ -94,7 +94,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         Public,
         || post(login::set_up),
         || {
-            json::<SessionState>("Sets a password by a setup link, and signs in")
+            json::<SessionState>("Sets a password with a setup link, and signs in")
                 .body::<SetupRequest>()
         },
     ),
@@ -108,7 +108,10 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/password",
         SignedIn,
         || post(login::change_password),
-        || json::<SessionState>("Changes the own password").body::<ChangePasswordRequest>(),
+        || {
+            json::<SessionState>("Changes the current user's password")
+                .body::<ChangePasswordRequest>()
+        },
     ),
     reads(
         "/admin/v1/audit",
@@ -138,7 +141,10 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/authority/revoke",
         Root,
         || post(ca::revoke),
-        || json::<Empty>("Revokes a certificate or all of a user").body::<RevocationTarget>(),
+        || {
+            json::<Empty>("Revokes a certificate or all certificates of a user")
+                .body::<RevocationTarget>()
+        },
     ),
     changes(
         "/admin/v1/authority/allow",
@@ -150,7 +156,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/authority/rotate",
         Root,
         || post(ca::rotate),
-        || json::<Empty>("Replaces the root CA in steps").body::<RotateCaRequest>(),
+        || json::<Empty>("Rotates the root CA").body::<RotateCaRequest>(),
     ),
     reads(
         "/admin/v1/overview",
@@ -168,7 +174,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/history",
         SignedIn,
         || get(history::history),
-        || json::<HistoryResponse>("Recorded figures of all members").query::<HistoryQuery>(),
+        || json::<HistoryResponse>("Metrics history of all members").query::<HistoryQuery>(),
     ),
     reads(
         "/admin/v1/leaders",
@@ -180,19 +186,19 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/disk/prefixes",
         SignedIn,
         || get(history::prefixes),
-        || json::<Vec<PrefixUsage>>("What takes the room under a prefix").query::<PrefixQuery>(),
+        || json::<Vec<PrefixUsage>>("Storage usage under a prefix").query::<PrefixQuery>(),
     ),
     reads(
         "/admin/v1/slow",
         SignedIn,
         || get(history::slow),
-        || json::<Vec<MemberReport<Vec<SlowRequest>>>>("Requests that took long, of each member"),
+        || json::<Vec<MemberReport<Vec<SlowRequest>>>>("Slow requests of each member"),
     ),
     reads(
         "/admin/v1/disk",
         SignedIn,
         || get(history::disk),
-        || json::<Vec<MemberReport<DiskReport>>>("Disks of all members"),
+        || json::<Vec<MemberReport<DiskReport>>>("Disk usage of all members"),
     ),
     reads(
         "/admin/v1/members",
@@ -204,38 +210,38 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/members/promote",
         Root,
         || post(members::handlers::promote),
-        || json::<Empty>("Makes a learner a voter").body::<ChangeMemberRequest>(),
+        || json::<Empty>("Promotes a learner to voter").body::<ChangeMemberRequest>(),
     ),
     changes(
         "/admin/v1/members/remove",
         Root,
         || post(members::handlers::remove),
-        || json::<Empty>("Removes a member for ever").body::<ChangeMemberRequest>(),
+        || json::<Empty>("Removes a member permanently").body::<ChangeMemberRequest>(),
     ),
     changes(
         "/admin/v1/members/leader",
         Root,
-        || post(members::handlers::make_leader),
-        || json::<Empty>("Hands the leadership over to a member").body::<ChangeMemberRequest>(),
+        || post(members::handlers::transfer_leadership),
+        || json::<Empty>("Transfers leadership to a member").body::<ChangeMemberRequest>(),
     ),
     reads(
         "/admin/v1/settings",
         Root,
-        || get(program_reports::settings),
-        || json::<Vec<MemberReport<Vec<SettingReport>>>>("Settings in force at all members"),
+        || get(process_reports::settings),
+        || json::<Vec<MemberReport<Vec<SettingReport>>>>("Effective settings of all members"),
     ),
     reads(
         "/admin/v1/backups",
         Root,
-        || get(program_reports::backups),
-        || json::<Vec<MemberReport<Vec<BackupReport>>>>("Backups, of the member that saves them"),
+        || get(process_reports::backups),
+        || json::<Vec<MemberReport<Vec<BackupReport>>>>("Backup status of each member"),
     ),
     reads(
         "/admin/v1/log",
         Root,
-        || get(program_reports::log),
+        || get(process_reports::log),
         || {
-            json::<Vec<MemberReport<LogPage>>>("Newest log lines of the members")
+            json::<Vec<MemberReport<LogPage>>>("Recent log lines of the members")
                 .query::<LogQuery>()
         },
     ),
@@ -243,7 +249,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/compactions",
         Root,
         || get(maintenance::handlers::plans),
-        || json::<Vec<CompactionPlan>>("What compactions would remove").query::<PlansQuery>(),
+        || json::<Vec<CompactionPlan>>("Previews of possible compactions").query::<PlansQuery>(),
     ),
     changes(
         "/admin/v1/compactions",
@@ -263,7 +269,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         || get(snapshots::download),
         || {
             file(
-                "Snapshot of the store as a file of etcd",
+                "Snapshot of the store in etcd's file format",
                 "application/octet-stream",
             )
         },
@@ -272,7 +278,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/snapshot/check",
         Root,
         || post(snapshots::check),
-        || json::<SnapshotSummary>("Checks a snapshot file").upload(),
+        || json::<SnapshotSummary>("Verifies a snapshot file").upload(),
     ),
     reads(
         "/admin/v1/keys",
@@ -284,14 +290,14 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/keys/search",
         SignedIn,
         || get(search::search),
-        || json::<KeySearchPage>("Part of a search in keys and values").query::<SearchQuery>(),
+        || json::<KeySearchPage>("One page of search results").query::<SearchQuery>(),
     ),
     reads(
         "/admin/v1/keys/outline",
         SignedIn,
         || get(search::outline),
         || {
-            json::<KeyOutline>("Number of entries of a listing, and marks to jump to")
+            json::<KeyOutline>("Size of a listing, and cursors for seeking in it")
                 .query::<KeysQuery>()
         },
     ),
@@ -301,7 +307,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         || get(export::export),
         || {
             file(
-                "Keys and values under a prefix, a JSON object in each line",
+                "Keys and values under a prefix, as JSON Lines",
                 "application/x-ndjson",
             )
             .query::<KeysQuery>()
@@ -311,16 +317,13 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/keys/bulk",
         SignedIn,
         || get(bulk::status),
-        || json::<Option<BulkChange>>("Newest change of many keys at this member"),
+        || json::<Option<BulkChange>>("Latest bulk operation on this member"),
     ),
     changes(
         "/admin/v1/keys/bulk/stop",
         User,
         || post(bulk::stop),
-        || {
-            json::<Option<BulkChange>>("Stops a change of many keys")
-                .body::<StopBulkChangeRequest>()
-        },
+        || json::<Option<BulkChange>>("Stops a bulk operation").body::<StopBulkChangeRequest>(),
     ),
     changes(
         "/admin/v1/keys/delete",
@@ -332,14 +335,14 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/keys/deletions",
         SignedIn,
         || get(deletions::deletions),
-        || json::<Vec<PrefixDeletion>>("Deletions of prefixes that can be undone, newest first"),
+        || json::<Vec<PrefixDeletion>>("Prefix deletions that can be undone, newest first"),
     ),
     changes(
         "/admin/v1/keys/restore",
         User,
         || post(bulk::restore),
         || {
-            json::<Option<BulkChange>>("Restores the keys with a prefix as they were")
+            json::<Option<BulkChange>>("Restores the keys with a prefix from an earlier revision")
                 .body::<BulkChangeRequest>()
         },
     ),
@@ -348,7 +351,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         User,
         || post(import::import),
         || {
-            json::<Option<BulkChange>>("Compares a file of keys with the store, or writes it")
+            json::<Option<BulkChange>>("Compares a file of keys with the store, or imports it")
                 .query::<ImportQuery>()
                 .upload()
         },
@@ -367,7 +370,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         User,
         || post(changes::put),
         || {
-            json::<KeyChangeResponse>("Writes a key if it is as it was read")
+            json::<KeyChangeResponse>("Writes a key unless it was modified since it was read")
                 .body::<PutKeyRequest>()
         },
     ),
@@ -376,7 +379,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         User,
         || post(changes::delete),
         || {
-            json::<KeyChangeResponse>("Deletes a key if it is as it was read")
+            json::<KeyChangeResponse>("Deletes a key unless it was modified since it was read")
                 .body::<DeleteKeyRequest>()
         },
     ),
@@ -384,7 +387,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/key/value",
         SignedIn,
         || get(reads::value),
-        || file("The whole value of a key", "application/octet-stream").query::<KeyQuery>(),
+        || file("Full value of a key", "application/octet-stream").query::<KeyQuery>(),
     ),
     reads(
         "/admin/v1/key/history",
@@ -433,7 +436,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         Root,
         || get(users::handlers::access),
         || {
-            json::<AccessResponse>("Says whether a user may read and write keys, and why")
+            json::<AccessResponse>("Explains whether a user may read and write keys")
                 .query::<AccessQuery>()
         },
     ),
@@ -453,31 +456,31 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/watches/cancel",
         Root,
         || post(list::cancel),
-        || json::<Empty>("Ends a watch").body::<CancelWatchRequest>(),
+        || json::<Empty>("Cancels a watch").body::<CancelWatchRequest>(),
     ),
     reads(
         "/admin/v1/watches/tail",
         SignedIn,
         || get(live_tail::tail),
-        || events::<TailMessage>("Changes of a key or prefix as they happen").query::<TailQuery>(),
+        || events::<TailMessage>("Live changes to a key or prefix").query::<TailQuery>(),
     ),
 ];
 
-/// Decision about a request.
+/// Result of checking a request against the route table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RouteDecision {
     /// Permitted.
     Allow,
     /// A session is required. Also returned for unknown routes.
-    SignInFirst,
+    SignInRequired,
     /// A user is required, but the console has no login.
-    LoginIsOff,
-    /// The role root is required.
+    LoginDisabled,
+    /// The root role is required.
     RootOnly,
     /// Unknown route.
     NoRoute,
-    /// The route requires another method: one of these.
-    OtherMethod(&'static str),
+    /// The route supports only these methods.
+    MethodNotAllowed(&'static str),
 }
 
 /// Checks a request to the API against the rules.
@@ -490,21 +493,21 @@ pub(crate) fn authorize_route(method: &Method, path: &str, caller: &Caller) -> R
     let get = access(Method::GET);
     let post = access(Method::POST);
 
-    let wanted = match *method {
+    let required = match *method {
         Method::GET | Method::HEAD => get,
         Method::POST => post,
         _ => None,
     };
-    let is_public = wanted.or(get).or(post) == Some(Public);
-    match (wanted, get, post) {
-        _ if matches!(caller, Caller::Nobody) && !is_public => RouteDecision::SignInFirst,
+    let is_public = required.or(get).or(post) == Some(Public);
+    match (required, get, post) {
+        _ if matches!(caller, Caller::Anonymous) && !is_public => RouteDecision::SignInRequired,
         (Some(Public | SignedIn), ..) => RouteDecision::Allow,
-        (Some(_), ..) if caller.user().is_none() => RouteDecision::LoginIsOff,
+        (Some(_), ..) if caller.user().is_none() => RouteDecision::LoginDisabled,
         (Some(Root), ..) if !caller.is_root() => RouteDecision::RootOnly,
         (Some(_), ..) => RouteDecision::Allow,
-        (None, Some(_), Some(_)) => RouteDecision::OtherMethod("GET, HEAD, POST"),
-        (None, Some(_), None) => RouteDecision::OtherMethod("GET, HEAD"),
-        (None, None, Some(_)) => RouteDecision::OtherMethod("POST"),
+        (None, Some(_), Some(_)) => RouteDecision::MethodNotAllowed("GET, HEAD, POST"),
+        (None, Some(_), None) => RouteDecision::MethodNotAllowed("GET, HEAD"),
+        (None, None, Some(_)) => RouteDecision::MethodNotAllowed("POST"),
         (None, None, None) => RouteDecision::NoRoute,
     }
 }

@@ -1,5 +1,5 @@
-//! Embedded files of the console and the manual, with compressed copies and cache headers. Addresses within the app
-//! return its page.
+//! Serves the embedded console and manual, with precompressed variants and cache headers. Client-side routes return the
+//! app's page.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
@@ -79,10 +79,10 @@ fn serve_manual(name: &str, mut headers: HeaderMap) -> Response {
 impl Asset {
     fn respond(&self, request: &HeaderMap, caching: &'static str) -> Response {
         let (bytes, encoding) = self.best_encoding(request);
-        let known = request
+        let client_tags = request
             .get(header::IF_NONE_MATCH)
             .and_then(|tags| tags.to_str().ok());
-        let unchanged = known.is_some_and(|tags| {
+        let unchanged = client_tags.is_some_and(|tags| {
             tags.split(',')
                 .any(|tag| tag.trim().trim_start_matches("W/") == self.etag || tag.trim() == "*")
         });
@@ -97,7 +97,7 @@ impl Asset {
                 .insert(name, HeaderValue::from_static(value));
         };
 
-        // A weak tag, as it is shared by all encodings of the content.
+        // All encodings of the content share one tag.
         set(header::ETAG, self.etag);
         set(header::CACHE_CONTROL, caching);
         set(header::VARY, "accept-encoding");
@@ -156,7 +156,7 @@ mod tests {
     use super::accepts;
 
     #[test]
-    fn an_encoding_counts_unless_it_is_refused() {
+    fn parses_accept_encoding() {
         assert!(accepts("gzip, deflate, br;q=0.9", "br"));
         assert!(!accepts("gzip, br;q=0", "br"));
         assert!(!accepts("", "gzip"));

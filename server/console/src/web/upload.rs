@@ -1,4 +1,4 @@
-//! File that a client sends as the body of a request, received piece by piece.
+//! Streaming reader for a file uploaded as the request body.
 
 use std::time::Duration;
 
@@ -6,16 +6,16 @@ use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 use futures_util::stream::{Fuse, StreamExt};
 
-use crate::store::access::StoreError;
+use crate::store::error::StoreError;
 
-/// Time limit for the next piece of the file.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Size of the rest that is received after an error, bytes.
-const REST_BYTES_MAX: usize = 256 << 20;
-/// Time limit for this rest.
-const REST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for the next chunk.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of bytes drained after an error.
+const DRAIN_BYTES_MAX: usize = 256 << 20;
+/// Timeout for draining.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// File in transfer.
+/// Upload in progress.
 pub(crate) struct Upload(Fuse<BodyDataStream>);
 
 impl Upload {
@@ -23,28 +23,32 @@ impl Upload {
         Self(body.into_data_stream().fuse())
     }
 
-    /// Returns the next piece; `None` at the end.
+    /// Returns the next chunk, or `None` at the end.
     ///
     /// # Errors
     /// Returns an error if the client disconnects or pauses for too long.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, StoreError> {
-        let piece = tokio::time::timeout(PIECE_TIMEOUT, self.0.next()).await;
-        let broken = |why: String| StoreError::Unavailable(format!("the file broke off: {why}"));
-        let piece = piece.map_err(|late| broken(late.to_string()))?;
-        piece.transpose().map_err(|error| broken(error.to_string()))
+        let chunk = tokio::time::timeout(CHUNK_TIMEOUT, self.0.next()).await;
+        let interrupted =
+            |cause: String| StoreError::Unavailable(format!("upload interrupted: {cause}"));
+        let chunk = chunk.map_err(|elapsed| interrupted(elapsed.to_string()))?;
+        chunk
+            .transpose()
+            .map_err(|error| interrupted(error.to_string()))
     }
 
-    /// Receives the rest of the file, within limits: a browser that is still sending does not read the answer.
+    /// Drains the rest of the body, within limits, because a browser does not read the response while it is still
+    /// sending.
     pub(crate) async fn discard_rest(&mut self) {
         let rest = async {
             let mut received = 0;
-            while received < REST_BYTES_MAX
-                && let Some(Ok(piece)) = self.0.next().await
+            while received < DRAIN_BYTES_MAX
+                && let Some(Ok(chunk)) = self.0.next().await
             {
-                received += piece.len();
+                received += chunk.len();
             }
         };
-        // After the limit, the answer is sent all the same.
-        let _ = tokio::time::timeout(REST_TIMEOUT, rest).await;
+        // After a timeout, the response is sent anyway.
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, rest).await;
     }
 }

@@ -115,7 +115,7 @@ fn CreateForm(refresh: RwSignal<u32>) -> impl IntoView {
         let request = CreateJoinTokenRequest {
             role: role.get_untracked(),
             name: name.get_untracked().trim().to_owned(),
-            life_s: 0,
+            ttl_s: 0,
         };
         spawn_local(async move {
             let result = api::create_token(&request).await;

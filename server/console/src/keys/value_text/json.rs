@@ -1,4 +1,4 @@
-//! JSON with the order and the numbers of the original.
+//! JSON parser that preserves member order and number formatting.
 
 use std::fmt;
 
@@ -36,13 +36,14 @@ fn node(raw: &RawValue, budget: &mut Budget) -> Node {
         _ => None,
     });
 
-    // JSON is YAML, so that what is not taken apart stays as it is, on one line. Line ends are never inside of texts.
+    // JSON is valid YAML, so undecoded parts are emitted verbatim on one line. JSON strings cannot contain raw
+    // newlines, so replacing them is safe.
     parsed
         .flatten()
         .unwrap_or_else(|| Node::Literal(text.replace(['\n', '\r', '\t'], " ")))
 }
 
-/// Members of an object in their order.
+/// Object members in their original order.
 struct Members<'a>(Vec<(String, &'a RawValue)>);
 
 impl<'de> Deserialize<'de> for Members<'de> {

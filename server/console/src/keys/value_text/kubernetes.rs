@@ -1,5 +1,5 @@
-//! Objects as kube-apiserver stores them in protobuf. Fields that are not in the table have their numbers as names, and
-//! a guess about their type.
+//! Decodes the protobuf objects that kube-apiserver stores. Fields missing from the schema table are named by number,
+//! and their type is guessed.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,12 +10,12 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 
 use super::{Budget, Node};
 
-/// Start of a stored object.
+/// Prefix of every stored object.
 pub(super) const MAGIC: &[u8] = b"k8s\0";
-/// Bytes of an unknown field that are shown.
+/// Number of bytes shown for an unknown field.
 const BYTES_SHOWN: usize = 64;
 
-/// Text of the table, which also explains its notation.
+/// Schema table. Its header explains the notation.
 const TABLE: &str = include_str!("kubernetes_fields.txt");
 
 /// Fields of a message by number.
@@ -26,22 +26,22 @@ type Fields = BTreeMap<u32, Field>;
 struct Field {
     name: &'static str,
     shape: Shape,
-    /// Type: the name of a message or of a scalar; empty for texts.
-    of: &'static str,
+    /// Name of a message or scalar type; empty for strings.
+    type_name: &'static str,
 }
 
-/// Place of a field's values.
+/// How a field's values are laid out in the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shape {
     Single,
     List,
-    /// Map with texts as keys.
+    /// Map with string keys.
     Map,
-    /// The fields of the message stand in the place of this one.
+    /// The nested message's fields are inlined into the parent.
     Embedded,
 }
 
-/// Value as encoded.
+/// Value in protobuf wire format.
 #[derive(Clone, Copy, Debug)]
 enum Wire<'a> {
     Number(u64),
@@ -64,24 +64,28 @@ static MESSAGES: LazyLock<BTreeMap<&'static str, Fields>> = LazyLock::new(|| {
 
 impl Field {
     fn parse(text: &'static str) -> Self {
-        let (text, of) = text.split_once(':').unwrap_or((text, ""));
-        let marks = [
+        let (text, type_name) = text.split_once(':').unwrap_or((text, ""));
+        let suffixes = [
             ("*", Shape::List),
             ("{}", Shape::Map),
             ("^", Shape::Embedded),
         ];
-        let marked = marks.iter().find_map(|(mark, shape)| {
-            let name = text.strip_suffix(mark)?;
+        let matched = suffixes.iter().find_map(|(suffix, shape)| {
+            let name = text.strip_suffix(suffix)?;
             Some((name, *shape))
         });
-        let (name, shape) = marked.unwrap_or((text, Shape::Single));
-        Self { name, shape, of }
+        let (name, shape) = matched.unwrap_or((text, Shape::Single));
+        Self {
+            name,
+            shape,
+            type_name,
+        }
     }
 }
 
-/// Reads an object behind its magic bytes: type, encoding, and the message itself.
+/// Decodes the envelope that follows [`MAGIC`], and the object inside it.
 pub(super) fn object(bytes: &[u8], budget: &mut Budget) -> Node {
-    let (envelope, damage) = split(bytes, budget);
+    let (envelope, undecoded) = split(bytes, budget);
     let part = |number| match envelope.get(&number).map(Vec::as_slice) {
         Some([Wire::Bytes(bytes), ..]) => *bytes,
         _ => &[],
@@ -94,14 +98,14 @@ pub(super) fn object(bytes: &[u8], budget: &mut Budget) -> Node {
         _ => None,
     });
     members.extend(message(content, &kind.unwrap_or_default(), budget));
-    members.extend(damage.map(damaged));
+    members.extend(undecoded.map(corrupt_entry));
     Node::Map(members)
 }
 
-/// Reads the fields of a message with this name, which may be unknown.
+/// Decodes the fields of message type `name`, which need not be in the table.
 fn message(bytes: &[u8], name: &str, budget: &mut Budget) -> Vec<(String, Node)> {
     let known = MESSAGES.get(name);
-    let (fields, damage) = split(bytes, budget);
+    let (fields, undecoded) = split(bytes, budget);
     let mut members = Vec::new();
     for (number, values) in fields {
         match known.and_then(|fields| fields.get(&number)) {
@@ -117,14 +121,14 @@ fn message(bytes: &[u8], name: &str, budget: &mut Budget) -> Vec<(String, Node)>
         }
     }
 
-    members.extend(damage.map(damaged));
+    members.extend(undecoded.map(corrupt_entry));
     members
 }
 
-/// Values of fields by number.
+/// Field values by field number.
 type Values<'a> = BTreeMap<u32, Vec<Wire<'a>>>;
 
-/// Returns the values of all fields, and the number of bytes that do not decode.
+/// Returns the values of all fields, and the number of trailing bytes that failed to decode.
 fn split<'a>(mut bytes: &'a [u8], budget: &mut Budget) -> (Values<'a>, Option<usize>) {
     let mut fields = Values::new();
     while !bytes.is_empty() && budget.nodes > 0 {
@@ -169,34 +173,36 @@ fn add_known(
 ) {
     let node = match field.shape {
         Shape::List => {
-            let items = values.iter().map(|value| typed(*value, field.of, budget));
+            let items = values
+                .iter()
+                .map(|value| typed(*value, field.type_name, budget));
             Node::List(items.collect())
         }
         Shape::Map => Node::Map(
             values
                 .iter()
-                .map(|value| entry(*value, field.of, budget))
+                .map(|value| entry(*value, field.type_name, budget))
                 .collect(),
         ),
-        // The last one counts.
+        // In protobuf, the last occurrence wins.
         Shape::Embedded => {
             if let Some(Wire::Bytes(bytes)) = values.last() {
-                let inner = budget.nested(|budget| message(bytes, field.of, budget));
+                let inner = budget.nested(|budget| message(bytes, field.type_name, budget));
                 members.extend(inner.unwrap_or_default());
             }
             return;
         }
-        // Texts without content stand for those that were not set.
+        // Kubernetes encodes unset strings as empty ones.
         Shape::Single => match values.last() {
             Some(Wire::Bytes([])) | None => return,
-            Some(value) => typed(*value, field.of, budget),
+            Some(value) => typed(*value, field.type_name, budget),
         },
     };
     members.push((field.name.to_owned(), node));
 }
 
-/// Reads an entry of a map, a message with key and value.
-fn entry(value: Wire<'_>, of: &str, budget: &mut Budget) -> (String, Node) {
+/// Decodes a map entry, which is a message with a key and a value field.
+fn entry(value: Wire<'_>, type_name: &str, budget: &mut Budget) -> (String, Node) {
     let Wire::Bytes(bytes) = value else {
         return (String::new(), guess(value, budget));
     };
@@ -212,13 +218,13 @@ fn entry(value: Wire<'_>, of: &str, budget: &mut Budget) -> (String, Node) {
         _ => String::new(),
     };
     let value = part(2).unwrap_or(Wire::Bytes(&[]));
-    (key, typed(value, of, budget))
+    (key, typed(value, type_name, budget))
 }
 
-/// Reads a value of a known type. One that does not fit is read like an unknown one.
-fn typed(value: Wire<'_>, of: &str, budget: &mut Budget) -> Node {
+/// Decodes a value of a known type. On a wire type mismatch, the type is guessed instead.
+fn typed(value: Wire<'_>, type_name: &str, budget: &mut Budget) -> Node {
     let literal = |text: String| Node::Literal(text);
-    match (of, value) {
+    match (type_name, value) {
         ("int", Wire::Number(number)) => literal(number.cast_signed().to_string()),
         ("bool", Wire::Number(number)) => literal((number != 0).to_string()),
         ("bytes", Wire::Bytes(bytes)) => Node::Text(base64::encode(bytes)),
@@ -242,7 +248,7 @@ fn typed(value: Wire<'_>, of: &str, budget: &mut Budget) -> Node {
         ("size", Wire::Bytes(bytes)) => Node::Text(format::bytes(bytes.len() as u64)),
         (name, Wire::Bytes(bytes)) if MESSAGES.contains_key(name) => budget
             .nested(|budget| Node::Map(message(bytes, name, budget)))
-            .unwrap_or_else(|| shortened(bytes)),
+            .unwrap_or_else(|| hex_preview(bytes)),
         _ => guess(value, budget),
     }
 }
@@ -254,7 +260,8 @@ fn number(fields: &Values<'_>, number: u32) -> i64 {
     }
 }
 
-/// Reads a value of an unknown type: as text if it is one line of it, else as a message, a longer text, or bytes.
+/// Decodes a value of unknown type. Tries a single-line string, a message and a multi-line string, then falls back to
+/// bytes.
 fn guess(value: Wire<'_>, budget: &mut Budget) -> Node {
     let bytes = match value {
         Wire::Number(number) => return Node::Literal(number.cast_signed().to_string()),
@@ -267,16 +274,16 @@ fn guess(value: Wire<'_>, budget: &mut Budget) -> Node {
         return Node::Text(line.to_owned());
     }
 
-    let (_, damage) = split(bytes, budget);
-    let inner = match damage {
+    let (_, undecoded) = split(bytes, budget);
+    let inner = match undecoded {
         None => budget.nested(|budget| Node::Map(message(bytes, "", budget))),
         Some(_) => text.map(|text| Node::Text(text.to_owned())),
     };
-    inner.unwrap_or_else(|| shortened(bytes))
+    inner.unwrap_or_else(|| hex_preview(bytes))
 }
 
-/// Returns bytes as hexadecimal digits, and their number if there are more.
-fn shortened(bytes: &[u8]) -> Node {
+/// Formats the first bytes as hexadecimal, followed by the total length if truncated.
+fn hex_preview(bytes: &[u8]) -> Node {
     let mut text = String::from("0x");
     for byte in bytes.iter().take(BYTES_SHOWN) {
         let _ = write!(text, "{byte:02x}");
@@ -287,9 +294,9 @@ fn shortened(bytes: &[u8]) -> Node {
     Node::Literal(text)
 }
 
-fn damaged(bytes: usize) -> (String, Node) {
-    let text = format!("the last {bytes} bytes of this part cannot be read");
-    ("damaged".to_owned(), Node::Text(text))
+fn corrupt_entry(bytes: usize) -> (String, Node) {
+    let text = format!("failed to decode the last {bytes} bytes of this message");
+    ("corrupt".to_owned(), Node::Text(text))
 }
 
 #[cfg(test)]
@@ -297,7 +304,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_names_only_types_that_it_has() {
+    fn table_references_only_known_types() {
         let scalars = [
             "",
             "int",
@@ -319,7 +326,8 @@ mod tests {
             let fields = &MESSAGES[name];
             assert_eq!(2 * fields.len() + 1, line.split(' ').count(), "{line}");
             for field in fields.values() {
-                let is_known = scalars.contains(&field.of) || MESSAGES.contains_key(field.of);
+                let is_known =
+                    scalars.contains(&field.type_name) || MESSAGES.contains_key(field.type_name);
                 assert!(is_known, "{name}: {field:?}");
             }
         }

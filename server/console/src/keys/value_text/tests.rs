@@ -1,8 +1,8 @@
-//! Values of all kinds, whole and damaged, as text.
+//! Rendering of valid, corrupt and hostile values.
 
-use super::{TEXT_BYTES_MAX, readable};
+use super::{TEXT_BYTES_MAX, to_yaml};
 
-/// Encodes a field with text, bytes or a message.
+/// Encodes a length-delimited field.
 fn field(number: u8, content: impl AsRef<[u8]>) -> Vec<u8> {
     let content = content.as_ref();
     let mut bytes = Vec::new();
@@ -122,9 +122,9 @@ spec:
 "#;
 
 #[test]
-fn a_kubernetes_object_reads_like_that_of_kubectl() {
-    assert_eq!(readable(&stored("v1", "Pod", pod())).as_deref(), Some(POD));
-    let unknown = readable(&stored("example.org/v1", "Shop", pod())).expect("has a structure");
+fn renders_kubernetes_object_like_kubectl() {
+    assert_eq!(to_yaml(&stored("v1", "Pod", pod())).as_deref(), Some(POD));
+    let unknown = to_yaml(&stored("example.org/v1", "Shop", pod())).expect("has a structure");
     assert!(
         unknown.starts_with("apiVersion: example.org/v1\nkind: Shop\nfield 1:\n  field 1: web-0\n"),
         "{unknown}"
@@ -132,25 +132,25 @@ fn a_kubernetes_object_reads_like_that_of_kubectl() {
 }
 
 #[test]
-fn damaged_objects_show_what_is_left_of_them() {
-    let whole = stored("v1", "Pod", pod());
-    for end in 0..whole.len() {
-        let text = readable(&whole[..end]);
+fn renders_corrupt_objects_partially() {
+    let intact = stored("v1", "Pod", pod());
+    for end in 0..intact.len() {
+        let text = to_yaml(&intact[..end]);
         assert_eq!(text.is_some(), end >= 4, "{end}");
     }
 
-    assert!(readable(&whole[..whole.len() - 5]).is_some_and(|text| text.contains("damaged: ")));
-    for place in 4..whole.len() {
+    assert!(to_yaml(&intact[..intact.len() - 5]).is_some_and(|text| text.contains("corrupt: ")));
+    for offset in 4..intact.len() {
         for bit in 0..8 {
-            let mut flipped = whole.clone();
-            flipped[place] ^= 1 << bit;
-            assert!(readable(&flipped).is_some());
+            let mut flipped = intact.clone();
+            flipped[offset] ^= 1 << bit;
+            assert!(to_yaml(&flipped).is_some());
         }
     }
 }
 
 #[test]
-fn hostile_values_cost_little_and_say_that_they_go_on() {
+fn bounds_output_of_hostile_values() {
     let mut nested = b"x\x01".to_vec();
     for _ in 0..5000 {
         nested = field(1, nested);
@@ -159,7 +159,7 @@ fn hostile_values_cost_little_and_say_that_they_go_on() {
     let many = int(1, 1).repeat(700_000);
     let deep = format!("{}{}", "[".repeat(100), "]".repeat(100));
     let long = format!("[{}\"\"]", "\"a\", ".repeat(200_000));
-    for (value, is_cut) in [
+    for (value, is_truncated) in [
         (stored("v1", "Pod", nested), false),
         (stored("v1", "Pod", many), true),
         (deep.into_bytes(), false),
@@ -169,14 +169,14 @@ fn hostile_values_cost_little_and_say_that_they_go_on() {
             true,
         ),
     ] {
-        let text = readable(&value).expect("has a structure");
+        let text = to_yaml(&value).expect("has a structure");
         assert!(text.len() < TEXT_BYTES_MAX + 100);
-        assert_eq!(text.contains("# The value goes on"), is_cut);
+        assert_eq!(text.contains("# Value truncated"), is_truncated);
     }
 }
 
 #[test]
-fn json_keeps_its_order_and_every_text_stays_a_text() {
+fn preserves_json_order_and_string_types() {
     let json = r#"{"z": 1.50e+3, "a": ["true", "1_0", "2024-01-01", "-x", "- x", "--- x", "a: b", "\u202e", "", null],
         "lines": "a\n\n  b\n", "open": "a\nb", "empty": {}, "n": [[1, {"x": []}]], "a": 12345678901234567890123}"#;
     let yaml = r#"z: 1.50e+3
@@ -204,9 +204,9 @@ empty: {}
   - x: []
 a: 12345678901234567890123
 "#;
-    assert_eq!(readable(json.as_bytes()).as_deref(), Some(yaml));
+    assert_eq!(to_yaml(json.as_bytes()).as_deref(), Some(yaml));
 
     for other in ["", "1", "\"text\"", "{", "text", "k8s"] {
-        assert_eq!(readable(other.as_bytes()), None, "{other}");
+        assert_eq!(to_yaml(other.as_bytes()), None, "{other}");
     }
 }

@@ -1,15 +1,15 @@
-//! YAML in the layout of kubectl. Texts are quoted where another reader could take them for something else.
+//! YAML writer with kubectl's layout. Strings are quoted wherever a parser could read them as another type.
 
 use std::fmt::Write as _;
 
 use super::Node;
 
-/// Texts that YAML 1.1 or 1.2 reads as a truth value, as null or as an operator.
-const WORDS: [&str; 12] = [
+/// Words that YAML 1.1 or 1.2 parses as a boolean, null or an operator.
+const KEYWORDS: [&str; 12] = [
     "null", "~", "true", "false", "yes", "no", "on", "off", "y", "n", "=", "<<",
 ];
 
-/// Returns the text of a node, and `true` if it was shortened to `bytes_max`.
+/// Returns the YAML for a node, and `true` if it was truncated to `bytes_max`.
 pub(super) fn write(node: &Node, bytes_max: usize) -> (String, bool) {
     let mut writer = YamlWriter {
         text: String::new(),
@@ -17,14 +17,14 @@ pub(super) fn write(node: &Node, bytes_max: usize) -> (String, bool) {
     };
     writer.block(node, 0);
 
-    let is_cut = writer.is_full();
+    let is_truncated = writer.is_full();
     let mut end = writer.text.len().min(bytes_max);
     while !writer.text.is_char_boundary(end) {
         end -= 1;
     }
 
     writer.text.truncate(end);
-    (writer.text, is_cut)
+    (writer.text, is_truncated)
 }
 
 struct YamlWriter {
@@ -33,26 +33,26 @@ struct YamlWriter {
 }
 
 impl YamlWriter {
-    /// Writes a node from the current place on, and ends the line. Further lines are indented.
+    /// Writes a node at the current position and ends the line. Continuation lines are indented by `indent`.
     fn block(&mut self, node: &Node, indent: usize) {
         match node {
             Node::Map(members) if !members.is_empty() => {
-                for (place, (name, value)) in members.iter().enumerate() {
+                for (index, (name, value)) in members.iter().enumerate() {
                     if self.is_full() {
                         return;
                     }
-                    self.begin_line(place, indent);
+                    self.start_line(index, indent);
                     self.scalar(name, None);
                     self.text.push(':');
                     self.value(value, indent);
                 }
             }
             Node::List(items) if !items.is_empty() => {
-                for (place, item) in items.iter().enumerate() {
+                for (index, item) in items.iter().enumerate() {
                     if self.is_full() {
                         return;
                     }
-                    self.begin_line(place, indent);
+                    self.start_line(index, indent);
                     self.text.push_str("- ");
                     self.block(item, indent + 2);
                 }
@@ -70,7 +70,7 @@ impl YamlWriter {
         }
     }
 
-    /// Writes the value of a member behind its colon.
+    /// Writes the value of a map entry after the colon.
     fn value(&mut self, value: &Node, indent: usize) {
         match value {
             Node::Map(members) if !members.is_empty() => {
@@ -88,9 +88,9 @@ impl YamlWriter {
         }
     }
 
-    /// The first line of a block begins where the caller stands.
-    fn begin_line(&mut self, place: usize, indent: usize) {
-        if place > 0 {
+    /// Indents every line of a block except the first, which the caller has already positioned.
+    fn start_line(&mut self, index: usize, indent: usize) {
+        if index > 0 {
             self.text.extend(std::iter::repeat_n(' ', indent));
         }
     }
@@ -100,7 +100,7 @@ impl YamlWriter {
         self.text.extend(std::iter::repeat_n(' ', indent));
     }
 
-    /// Writes a text: plain, as a block of lines at `indent` if that is given, or in quotes.
+    /// Writes a string as a plain scalar, a literal block (if `indent` is given), or a quoted scalar.
     fn scalar(&mut self, text: &str, indent: Option<usize>) {
         if is_plain(text) {
             self.text.push_str(text);
@@ -138,8 +138,8 @@ impl YamlWriter {
                 '\n' => self.text.push_str("\\n"),
                 '\r' => self.text.push_str("\\r"),
                 '\t' => self.text.push_str("\\t"),
-                // Also those that reorder what stands beside them.
-                c if !is_shown(c) => {
+                // Includes bidirectional control characters, which reorder adjacent text.
+                c if !is_printable(c) => {
                     let _ = write!(self.text, "\\u{:04x}", u32::from(c));
                 }
                 c => self.text.push(c),
@@ -154,53 +154,53 @@ impl YamlWriter {
     }
 }
 
-/// Returns `true` for characters that can be seen and do not change the direction of others.
-fn is_shown(c: char) -> bool {
+/// Returns `true` for visible characters that do not affect text direction.
+fn is_printable(c: char) -> bool {
     !c.is_control()
         && !matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
 
-/// Returns `true` if a text needs no quotes.
+/// Returns `true` if a string needs no quotes.
 fn is_plain(text: &str) -> bool {
     const RESERVED: &[char] = &[
         ',', '[', ']', '{', '}', '#', '&', '*', '!', '|', '>', '\'', '"', '%', '@', '`', ' ',
     ];
 
-    let mark = text.strip_prefix(['-', '?', ':']);
-    let is_mark = mark.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
-        // Begin and end of documents.
+    let indicator = text.strip_prefix(['-', '?', ':']);
+    let is_indicator = indicator.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+        // Document start and end markers.
         || text.starts_with("---")
         || text.starts_with("...");
     !text.is_empty()
-        && !is_mark
+        && !is_indicator
         && !text.starts_with(RESERVED)
         && !text.ends_with([' ', ':'])
         && !text.contains(": ")
         && !text.contains(" #")
-        && text.chars().all(is_shown)
-        && !WORDS.contains(&text.to_ascii_lowercase().as_str())
-        && !is_like_number(text)
+        && text.chars().all(is_printable)
+        && !KEYWORDS.contains(&text.to_ascii_lowercase().as_str())
+        && !looks_like_number(text)
 }
 
-/// Returns `true` for texts that some reader takes for a number, a date or a time.
-fn is_like_number(text: &str) -> bool {
+/// Returns `true` if some YAML parser would read the string as a number, date or time.
+fn looks_like_number(text: &str) -> bool {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     let digits = digits.replace('_', "").to_ascii_lowercase();
     let is_special = ["0x", "0o", "0b", ".inf", ".nan"]
         .iter()
         .any(|prefix| digits.starts_with(prefix));
-    let of_time = |c: char| c.is_ascii_digit() || ":-+.tz ".contains(c);
-    let is_time = digits.contains([':', '-']) && digits.chars().all(of_time);
+    let is_time_char = |c: char| c.is_ascii_digit() || ":-+.tz ".contains(c);
+    let is_time = digits.contains([':', '-']) && digits.chars().all(is_time_char);
     digits.starts_with(|c: char| c.is_ascii_digit() || c == '.')
         && (is_special || is_time || digits.parse::<f64>().is_ok())
 }
 
-/// Returns `true` if a text is best shown as a block of lines. Such a block cannot escape characters, and takes spaces
-/// at its beginning for its indentation.
+/// Returns `true` if a string can be written as a literal block, which supports no escapes and treats leading spaces as
+/// indentation.
 fn is_block(text: &str) -> bool {
     text.trim_end_matches('\n').contains('\n')
         && !text.starts_with([' ', '\n', '\t'])
         && text
             .chars()
-            .all(|c| is_shown(c) || matches!(c, '\n' | '\t'))
+            .all(|c| is_printable(c) || matches!(c, '\n' | '\t'))
 }

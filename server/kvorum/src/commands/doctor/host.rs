@@ -121,11 +121,11 @@ fn cluster(health: &HealthSummary) -> Verdict {
 
 fn backups(report: &BackupReport) -> Verdict {
     match &report.problem {
-        Some(problem) => bail!("{}: {problem}", report.place),
+        Some(problem) => bail!("{}: {problem}", report.target),
         None if report.is_old => bail!(
             "the latest backup in {} is overdue; check the log",
-            report.place
+            report.target
         ),
-        None => Ok(format!("saved to {}", report.place)),
+        None => Ok(format!("saved to {}", report.target)),
     }
 }

@@ -1,4 +1,4 @@
-//! Request bodies: JSON, with limits on size and time.
+//! Extractor for JSON request bodies, with size and time limits.
 
 use std::time::Duration;
 
@@ -11,18 +11,18 @@ use serde_json::{Map, Value};
 
 use crate::error::ApiError;
 
-/// Maximum body size of a form, larger than any of the console's.
+/// Default body size limit, larger than any console form needs.
 const FORM_BYTES_MAX: usize = 16 * 1024;
-/// Largest integer up to which a float has each one, 2^53.
+/// 2^53, up to which an `f64` represents every integer exactly.
 const INTEGER_MAX: f64 = 9_007_199_254_740_992.0;
 /// Time limit for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Parsed request body of at most `BYTES_MAX` bytes.
-pub(crate) struct Posted<T, const BYTES_MAX: usize = FORM_BYTES_MAX>(pub(crate) T);
+pub(crate) struct JsonBody<T, const BYTES_MAX: usize = FORM_BYTES_MAX>(pub(crate) T);
 
 impl<T: DeserializeOwned, S: Send + Sync, const BYTES_MAX: usize> FromRequest<S>
-    for Posted<T, BYTES_MAX>
+    for JsonBody<T, BYTES_MAX>
 {
     type Rejection = ApiError;
 
@@ -31,21 +31,21 @@ impl<T: DeserializeOwned, S: Send + Sync, const BYTES_MAX: usize> FromRequest<S>
             let text = format!("the body is larger than {} KiB", BYTES_MAX / 1024);
             ApiError::new(ErrorCode::TooLarge, text)
         };
-        let announced = request.headers().get(header::CONTENT_LENGTH);
-        let announced = announced.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
-        if announced.is_some_and(|length| length > BYTES_MAX) {
+        let declared = request.headers().get(header::CONTENT_LENGTH);
+        let declared = declared.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
+        if declared.is_some_and(|length| length > BYTES_MAX) {
             return Err(too_large());
         }
 
         let body = to_bytes(request.into_body(), BYTES_MAX);
         let body = tokio::time::timeout(BODY_TIMEOUT, body).await;
-        let body = body.map_err(|_| ApiError::invalid("the body was not received in time"))?;
+        let body = body.map_err(|_| ApiError::invalid("timed out reading the request body"))?;
         let body = body.map_err(|_| too_large())?;
 
-        // The error of serde may contain parts of the body, which may have a password. Serde would take a list for an
-        // object, too.
+        // Parse into a map first, because serde would also accept an array for a struct. serde's error is discarded,
+        // because it may quote a password from the body.
         let parsed = serde_json::from_slice(&body).and_then(|mut body: Map<String, Value>| {
-            body.values_mut().for_each(make_integers);
+            body.values_mut().for_each(normalize_integers);
             serde_json::from_value(body.into())
         });
         let parsed =
@@ -54,22 +54,22 @@ impl<T: DeserializeOwned, S: Send + Sync, const BYTES_MAX: usize> FromRequest<S>
     }
 }
 
-/// Turns numbers like `2.0` into integers, which they are by JSON Schema but not for serde.
-fn make_integers(value: &mut Value) {
+/// Converts numbers like `2.0` to integers. JSON Schema treats them as integers, but serde does not.
+fn normalize_integers(value: &mut Value) {
     match value {
         Value::Number(number) if number.is_f64() => {
-            let whole = number.as_f64().filter(|float| float.fract() == 0.0);
-            if let Some(float) = whole.filter(|float| float.abs() <= INTEGER_MAX) {
+            let integral = number.as_f64().filter(|float| float.fract() == 0.0);
+            if let Some(float) = integral.filter(|float| float.abs() <= INTEGER_MAX) {
                 *number = (float as i64).into();
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(make_integers),
-        Value::Object(fields) => fields.values_mut().for_each(make_integers),
+        Value::Array(items) => items.iter_mut().for_each(normalize_integers),
+        Value::Object(fields) => fields.values_mut().for_each(normalize_integers),
         _ => {}
     }
 }
 
-/// Returns `true` if the body is declared as JSON, which forms of other sites cannot do without a CORS preflight.
+/// Returns `true` if the body is declared as JSON, which a cross-site form cannot do without a CORS preflight.
 pub(crate) fn is_json(headers: &HeaderMap) -> bool {
     let mut declared = headers.get_all(header::CONTENT_TYPE).iter();
     let first = declared.next();

@@ -1,4 +1,4 @@
-//! Settings in force and the newest log lines of all members.
+//! Routes for the effective settings, backup status and recent log lines of all members.
 
 use std::collections::BTreeMap;
 
@@ -12,18 +12,28 @@ use kvorum_core::MemberId;
 use serde::Deserialize;
 
 use crate::error::ApiError;
-use crate::members::queries::{MemberQuery, ask_all, ask_each};
+use crate::members::queries::MemberQuery;
 use crate::state::ConsoleStateExt;
 use crate::web::response::{json_response, parameters};
 
-/// Returns the settings in force at each member.
+/// Returns each member's effective settings.
 pub(crate) async fn settings(State(console): ConsoleStateExt) -> Response {
-    json_response(&ask_all::<Vec<SettingReport>>(&*console.members, MemberQuery::Settings).await)
+    json_response(
+        &console
+            .members
+            .query_all::<Vec<SettingReport>>(MemberQuery::Settings)
+            .await,
+    )
 }
 
-/// Returns the backups that each member saves.
+/// Returns each member's backup status.
 pub(crate) async fn backups(State(console): ConsoleStateExt) -> Response {
-    json_response(&ask_all::<Vec<BackupReport>>(&*console.members, MemberQuery::Backups).await)
+    json_response(
+        &console
+            .members
+            .query_all::<Vec<BackupReport>>(MemberQuery::Backups)
+            .await,
+    )
 }
 
 /// Parameters of `/admin/v1/log`.
@@ -31,21 +41,21 @@ pub(crate) async fn backups(State(console): ConsoleStateExt) -> Response {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct LogQuery {
-    /// Lowest level.
+    /// Minimum level.
     level: LogLevel,
-    /// Part of the program; empty for all.
+    /// Component; empty for all.
     part: String,
     /// Text that the lines contain; empty for all.
     text: String,
-    /// Id of the only member to ask, hexadecimal; empty for all.
+    /// Hexadecimal ID of the only member to query; empty for all.
     #[param(pattern = "^(0*[0-9a-fA-F]{1,16})?$")]
     member: String,
-    /// `LogPage::last` of the answers before, as `ID:NUMBER,…`.
+    /// `LogPage::last` from each member's previous response, as `ID:NUMBER,…`.
     #[param(pattern = "^(0*[0-9a-fA-F]{1,16}:[0-9]{1,18}(,0*[0-9a-fA-F]{1,16}:[0-9]{1,18})*)?$")]
     after: String,
 }
 
-/// Returns the newest lines of each member's log.
+/// Returns the latest lines of each member's log.
 pub(crate) async fn log(
     State(console): ConsoleStateExt,
     query: Result<Query<LogQuery>, QueryRejection>,
@@ -58,7 +68,7 @@ pub(crate) async fn log(
     let after = positions(&query.after)
         .ok_or_else(|| ApiError::invalid("after is not a list of ID:NUMBER"))?;
 
-    let ask = |id: MemberId| {
+    let member_query = |id: MemberId| {
         let request = LogRequest {
             level: query.level,
             part: query.part.clone(),
@@ -69,7 +79,7 @@ pub(crate) async fn log(
             .then_some(MemberQuery::Log(request))
     };
     Ok(json_response(
-        &ask_each::<LogPage>(&*console.members, ask).await,
+        &console.members.query_each::<LogPage>(member_query).await,
     ))
 }
 

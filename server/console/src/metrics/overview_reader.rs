@@ -1,0 +1,192 @@
+//! Builds the [`Overview`] from the local member's state.
+
+use std::time::{Duration, Instant};
+
+use kvorum_console_api::{
+    Alarm, HistoryPoint, MemberIdentity, MemberRole, MemberStatus, MetricsSample, Overview,
+    RaftStatus, StoreStatus,
+};
+use kvorum_member::MemberHandle;
+use kvorum_proto::etcdserverpb as pb;
+
+use crate::time::unix_ms;
+
+/// Window over which health is assessed, in seconds.
+const RECENT_S: u64 = 300;
+
+pub(crate) struct OverviewReader {
+    handle: MemberHandle,
+    cluster_name: String,
+    started_unix_ms: u64,
+    started: Instant,
+}
+
+impl OverviewReader {
+    pub(crate) fn new(handle: MemberHandle, cluster_name: String) -> Self {
+        Self {
+            handle,
+            cluster_name,
+            started_unix_ms: unix_ms(),
+            started: Instant::now(),
+        }
+    }
+
+    fn identity(&self) -> MemberIdentity {
+        let identity = self.handle.identity();
+        MemberIdentity {
+            cluster_name: self.cluster_name.clone(),
+            cluster_id: hex(identity.cluster_id.0),
+            member_id: hex(identity.member_id.0),
+            member_name: identity.name.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            started_unix_ms: self.started_unix_ms,
+        }
+    }
+
+    /// Returns recent samples, oldest first, with only the WAL fsync latency set.
+    pub(crate) fn recent_samples(&self) -> Vec<MetricsSample> {
+        let sample = |point: HistoryPoint| MetricsSample {
+            sync: point.sync,
+            ..MetricsSample::default()
+        };
+        let (_, points) = self.handle.inspector().history(unix_ms() / 1000, RECENT_S);
+        points.into_iter().map(sample).collect()
+    }
+
+    /// Converts an instant to wall-clock time. The result is stable across calls, so subscribers see no spurious
+    /// changes.
+    fn unix_ms_at(&self, at: Instant) -> u64 {
+        let after = millis(at.saturating_duration_since(self.started));
+        let before = millis(self.started.saturating_duration_since(at));
+        (self.started_unix_ms + after).saturating_sub(before)
+    }
+
+    fn feature_level(&self) -> kvorum_console_api::FeatureLevelStatus {
+        let state = self.handle.feature_level();
+        let wait_ms = kvorum_core::replica::UpgradeOptions::default().wait_ms;
+        kvorum_console_api::FeatureLevelStatus {
+            level: state.level.0,
+            next_level: state.next.map(|(level, _)| level.0),
+            remaining_ms: state
+                .next
+                .map(|(_, waited_ms)| wait_ms.saturating_sub(waited_ms)),
+        }
+    }
+
+    /// Returns the status of all members, based on this member's peer connections.
+    fn members(&self, leader: u64) -> Vec<MemberStatus> {
+        let own = self.handle.identity().member_id.0;
+        let peers = self.handle.peers();
+        let status = |member: pb::Member| {
+            let peer = peers.iter().find(|peer| peer.id.0 == member.id);
+            let disconnected = peer.filter(|peer| !peer.is_connected);
+            let build = if member.id == own {
+                Some(kvorum_member::own_build())
+            } else {
+                peer.and_then(|peer| peer.build.clone())
+            };
+            MemberStatus {
+                version: build
+                    .as_ref()
+                    .map(|build| build.kvorum_version().to_owned()),
+                feature_level_max: build.map(|build| build.levels.max.0),
+                id: hex(member.id),
+                role: if member.is_learner {
+                    MemberRole::Learner
+                } else if member.id == leader {
+                    MemberRole::Leader
+                } else {
+                    MemberRole::Follower
+                },
+                is_self: member.id == own,
+                unreachable_since_unix_ms: disconnected.map(|peer| self.unix_ms_at(peer.since)),
+                behind: if member.id == own {
+                    Some(0)
+                } else {
+                    peer.and_then(|peer| peer.behind)
+                },
+                name: member.name,
+                client_urls: member.client_ur_ls,
+                peer_urls: member.peer_ur_ls,
+            }
+        };
+
+        let mut all: Vec<_> = self.handle.members().into_iter().map(status).collect();
+        all.sort_by(|a, b| {
+            (a.name.is_empty(), &a.name, &a.id).cmp(&(b.name.is_empty(), &b.name, &b.id))
+        });
+        all
+    }
+    /// Returns the current status. Reads only local state, so it is cheap.
+    pub(crate) fn overview(&self) -> Overview {
+        let status = self.handle.status();
+        let metrics = self.handle.inspector().latest_metrics();
+        let members = self.handle.members();
+        let own = self.handle.identity().member_id.0;
+        let leader = members.iter().find(|member| member.id == status.leader);
+        let learners = members.iter().filter(|member| member.is_learner).count();
+
+        Overview {
+            identity: self.identity(),
+            raft: RaftStatus {
+                leader_id: if status.leader == 0 {
+                    String::new()
+                } else {
+                    hex(status.leader)
+                },
+                leader_name: leader.map(|member| member.name.clone()).unwrap_or_default(),
+                is_leader: status.leader == own,
+                term: status.term,
+                voters: (members.len() - learners) as u32,
+                learners: learners as u32,
+            },
+            members: self.members(status.leader),
+            feature_level: self.feature_level(),
+            alarms: status.alarms.iter().map(alarm).collect(),
+            notices: self.handle.notices().list(),
+            now: MetricsSample {
+                unix_ms: unix_ms(),
+                store: StoreStatus {
+                    revision: status.revision,
+                    compact_revision: status.compact_revision,
+                    keys: status.keys,
+                    db_size: unsigned(status.db_size),
+                    db_size_in_use: unsigned(status.db_size_in_use),
+                    quota: unsigned(status.quota),
+                },
+                committed: status.committed,
+                applied: status.applied,
+                puts_per_s: metrics.puts_per_s,
+                gets_per_s: metrics.gets_per_s,
+                sync: metrics.sync,
+                apply: metrics.stages.apply,
+                watchers: status.watchers,
+                leases: status.leases,
+            },
+        }
+    }
+}
+
+fn alarm(raised: &pb::AlarmMember) -> Alarm {
+    let kind = pb::AlarmType::try_from(raised.alarm);
+    let kind = kind.map_or_else(
+        |_| raised.alarm.to_string(),
+        |kind| kind.as_str_name().to_owned(),
+    );
+    Alarm {
+        kind,
+        member_id: hex(raised.member_id),
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn hex(id: u64) -> String {
+    format!("{id:x}")
+}
+
+fn unsigned(n: i64) -> u64 {
+    u64::try_from(n).unwrap_or_default()
+}

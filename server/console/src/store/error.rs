@@ -1,0 +1,54 @@
+//! Errors of key operations. `crate::error` maps them to HTTP status codes.
+
+use kvorum_member::Error;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum StoreError {
+    #[error("required revision has been compacted")]
+    Compacted,
+    #[error("required revision is a future revision")]
+    FutureRevision,
+    /// A key was modified after the user read it.
+    #[error("the key was modified by another client")]
+    Conflict,
+    #[error("{0}")]
+    TooLarge(String),
+    #[error(
+        "authentication is enabled, but this console has no login: enable it (--console-login required)"
+    )]
+    Unauthenticated,
+    #[error("permission denied: your roles do not cover these keys")]
+    Forbidden,
+    #[error("{0}")]
+    Invalid(String),
+    /// Temporary failure. A write may or may not have been applied.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl StoreError {
+    /// Returns the error that aborts a long-running operation when its session ends.
+    pub(crate) fn session_ended() -> Self {
+        Self::Unavailable("the session has ended".to_owned())
+    }
+}
+
+impl From<Error> for StoreError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Compacted => Self::Compacted,
+            Error::FutureRevision => Self::FutureRevision,
+            Error::UserEmpty => Self::Unauthenticated,
+            Error::PermissionDenied | Error::UserNotFound => Self::Forbidden,
+            Error::RequestTooLarge | Error::TooManyOps => Self::TooLarge(error.to_string()),
+            // The second change to a key is based on a version that the first one replaces.
+            Error::DuplicateKey => Self::Conflict,
+            Error::EmptyKey => Self::Invalid(error.to_string()),
+            Error::Timeout => Self::Unavailable(
+                "request timed out and may still be applied: check that the cluster has a leader"
+                    .to_owned(),
+            ),
+            other => Self::Unavailable(other.to_string()),
+        }
+    }
+}

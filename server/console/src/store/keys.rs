@@ -1,0 +1,355 @@
+//! Key reads, compare-and-swap writes and watches on behalf of a console user.
+//!
+//! All reads are served from this member's applied state, so the console works without a quorum.
+
+use bytes::{Buf as _, Bytes};
+use futures_util::stream::{self, Stream};
+use kvorum_core::mvcc::listing_outline::ListingOutline;
+use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
+use kvorum_member::key_search::{KeySearchRequest, KeySearchResult};
+use kvorum_member::prefix_listing::{KeyListing, KeyListingEntry};
+use kvorum_member::{AuthInfo, ClientOrigin, Error, MemberHandle, RequiredPermission, WatchStream};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::etcdserverpb::compare::TargetUnion;
+use kvorum_proto::etcdserverpb::request_op::Request;
+use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
+use kvorum_proto::mvccpb::{Event, KeyValue};
+use prost::Message as _;
+
+use crate::store::error::StoreError;
+use crate::store::key_range::KeyInterval;
+
+/// Value size limit in listings and search results, in bytes.
+pub(crate) const PREVIEW_BYTES: usize = 120;
+/// Number of times a write is retried after a concurrent change to users or roles.
+const RETRIES: usize = 5;
+
+/// Change to one key, applied only if the key was not modified since the user read it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KeyChange {
+    pub(crate) key: Vec<u8>,
+    /// New value; `None` deletes the key.
+    pub(crate) value: Option<Vec<u8>>,
+    /// Expected modification revision; 0 if the key must not exist.
+    pub(crate) seen_revision: i64,
+}
+
+/// Key from a listing, with its value truncated to [`PREVIEW_BYTES`].
+#[derive(Debug)]
+pub(crate) struct ListedKey {
+    pub(crate) pair: KeyValue,
+    /// Size of the full value.
+    pub(crate) value_bytes: usize,
+}
+
+/// Result of reading one key.
+#[derive(Debug)]
+pub(crate) struct KeyAt {
+    pub(crate) revision: i64,
+    pub(crate) current_revision: i64,
+    /// `None` if the key does not exist at `revision`.
+    pub(crate) found: Option<KeyValue>,
+}
+
+/// Retained history of a key.
+#[derive(Debug)]
+pub(crate) struct KeyRevisions {
+    /// Changes with their revisions, newest first; `None` is a deletion.
+    pub(crate) changes: Vec<(i64, Option<KeyValue>)>,
+    /// Time of each change in Unix seconds, if known.
+    pub(crate) times: Vec<Option<u64>>,
+    /// Whether older retained changes were omitted.
+    pub(crate) is_truncated: bool,
+    /// −1 if the store was never compacted.
+    pub(crate) compact_revision: i64,
+    pub(crate) current_revision: i64,
+}
+
+/// The member's key-value store. Every call checks the permissions of `auth_info`.
+pub(crate) struct KeyStore {
+    member: MemberHandle,
+}
+
+impl KeyStore {
+    pub(crate) const fn new(member: MemberHandle) -> Self {
+        Self { member }
+    }
+
+    /// Moves `auth_info` to the current auth revision. The session proves the user's identity regardless of what has
+    /// changed since the request started.
+    pub(crate) fn current(&self, auth_info: AuthInfo) -> AuthInfo {
+        auth_info.at_revision(self.member.auth().revision())
+    }
+
+    /// Checks that the user may read the whole keyspace.
+    pub(crate) fn check_read_all(&self, auth_info: AuthInfo) -> Result<(), StoreError> {
+        self.check_read(&self.current(auth_info), &KeyInterval::prefix(b""))
+    }
+
+    fn check_read(&self, auth_info: &AuthInfo, range: &KeyInterval) -> Result<(), StoreError> {
+        let required = RequiredPermission::read(&range.key, &range.range_end);
+        Ok(self.member.authorize(auth_info, &[required])?)
+    }
+
+    /// Returns one page of a listing.
+    pub(crate) async fn list(
+        &self,
+        auth_info: AuthInfo,
+        request: PrefixListingRequest,
+    ) -> Result<KeyListing, StoreError> {
+        let auth_info = self.current(auth_info);
+        let inspector = self.member.inspector();
+        Ok(inspector
+            .list_prefix(&auth_info, request, PREVIEW_BYTES)
+            .await?)
+    }
+
+    /// Returns the size of a listing and cursors into it. Scans every key under `prefix`.
+    pub(crate) async fn outline(
+        &self,
+        auth_info: AuthInfo,
+        prefix: &[u8],
+        delimiter: &[u8],
+        revision: i64,
+    ) -> Result<ListingOutline, StoreError> {
+        let auth_info = self.current(auth_info);
+        let inspector = self.member.inspector();
+        Ok(inspector
+            .outline_prefix(&auth_info, prefix, delimiter, revision)
+            .await?)
+    }
+
+    /// Returns one page of search results, limited by match count and time.
+    pub(crate) async fn search(
+        &self,
+        auth_info: AuthInfo,
+        request: KeySearchRequest,
+    ) -> Result<KeySearchResult, StoreError> {
+        let auth_info = self.current(auth_info);
+        let inspector = self.member.inspector();
+        blocking(move || Ok(inspector.search_keys(&auth_info, &request)?)).await
+    }
+
+    /// Reads one key at `revision`, or at the latest revision if that is 0.
+    pub(crate) async fn get(
+        &self,
+        auth_info: AuthInfo,
+        key: Vec<u8>,
+        revision: i64,
+    ) -> Result<KeyAt, StoreError> {
+        let request = pb::RangeRequest {
+            key: key.into(),
+            revision,
+            serializable: true,
+            ..Default::default()
+        };
+        let response = self.member.range(&self.current(auth_info), request).await?;
+
+        let found = response
+            .kvs
+            .first()
+            .cloned()
+            .map(KeyValue::decode)
+            .transpose();
+        let found = found.map_err(|error| {
+            StoreError::Unavailable(format!("failed to decode stored key-value pair: {error}"))
+        })?;
+        Ok(KeyAt {
+            revision: if revision > 0 {
+                revision
+            } else {
+                response.revision
+            },
+            current_revision: response.revision,
+            found,
+        })
+    }
+
+    /// Returns the full value of a key that was listed at `revision`.
+    pub(crate) async fn full_value(
+        &self,
+        auth_info: AuthInfo,
+        listed: ListedKey,
+        revision: i64,
+    ) -> Result<Bytes, StoreError> {
+        if listed.pair.value.len() == listed.value_bytes {
+            return Ok(listed.pair.value);
+        }
+
+        let read = self
+            .get(auth_info, listed.pair.key.into(), revision)
+            .await?;
+        // The key existed at this revision, so only a compaction can have removed it.
+        read.found.map(|kv| kv.value).ok_or(StoreError::Compacted)
+    }
+
+    /// Returns the latest `limit` retained changes of a key.
+    pub(crate) async fn history(
+        &self,
+        auth_info: AuthInfo,
+        key: Vec<u8>,
+        limit: usize,
+    ) -> Result<KeyRevisions, StoreError> {
+        let auth_info = self.current(auth_info);
+        let member = self.member.clone();
+
+        // Versions that are not cached are read from disk one by one.
+        blocking(move || {
+            let inspector = member.inspector();
+            let versions = inspector.key_history(&auth_info, &key)?;
+            let status = member.status();
+            let is_truncated = versions.len() > limit;
+            let latest = versions.into_iter().rev().take(limit);
+            let changes: Vec<_> = latest
+                .map(|version| (version.revision.main, version.kv))
+                .collect();
+            let revisions: Vec<i64> = changes.iter().map(|(revision, _)| *revision).collect();
+
+            Ok(KeyRevisions {
+                changes,
+                times: inspector.revision_times(&revisions),
+                is_truncated,
+                compact_revision: status.compact_revision,
+                current_revision: status.revision,
+            })
+        })
+        .await
+    }
+
+    /// Applies all changes atomically and returns their revision. A put keeps the key's lease.
+    pub(crate) async fn change(
+        &self,
+        auth_info: AuthInfo,
+        changes: Vec<KeyChange>,
+    ) -> Result<i64, StoreError> {
+        let only_creates = changes
+            .iter()
+            .all(|change| change.value.is_some() && change.seen_revision == 0);
+        let request = compare_and_swap(changes);
+        let mut response = self
+            .member
+            .txn(&self.current(auth_info.clone()), request.clone())
+            .await;
+
+        // `AuthOldRevision` means that users or roles changed concurrently and nothing was written.
+        for _ in 0..RETRIES {
+            if !matches!(response, Err(Error::AuthOldRevision)) {
+                break;
+            }
+            response = self
+                .member
+                .txn(&self.current(auth_info.clone()), request.clone())
+                .await;
+        }
+
+        // Comparisons require read permission. A write-only user cannot have read a version, so write unconditionally.
+        if matches!(response, Err(Error::PermissionDenied)) && only_creates {
+            let unconditional = pb::TxnRequest {
+                compare: Vec::new(),
+                ..request
+            };
+            response = self
+                .member
+                .txn(&self.current(auth_info), unconditional)
+                .await;
+        }
+
+        let response = response?;
+        if response.succeeded {
+            Ok(response.header.map_or(0, |header| header.revision))
+        } else {
+            Err(StoreError::Conflict)
+        }
+    }
+
+    /// Watches a range from the current revision on. Yields non-empty batches of events with previous values, and ends
+    /// if the user loses read access.
+    pub(crate) fn watch(
+        &self,
+        auth_info: AuthInfo,
+        client: ClientOrigin,
+        range: &KeyInterval,
+    ) -> Result<impl Stream<Item = Vec<Event>> + Send + use<>, StoreError> {
+        self.check_read(&self.current(auth_info.clone()), range)?;
+
+        let create = pb::WatchCreateRequest {
+            key: range.key.clone().into(),
+            range_end: range.range_end.clone().into(),
+            prev_kv: true,
+            ..Default::default()
+        };
+        let request = pb::WatchRequest {
+            request_union: Some(RequestUnion::CreateRequest(create)),
+        };
+        let mut watch = self.member.watch(client, usize::MAX);
+        watch.request(&self.current(auth_info), request);
+        Ok(stream::unfold(watch, next_events))
+    }
+}
+
+/// Returns the keys of a listing page, skipping folders.
+pub(crate) fn listed_keys(entries: Vec<KeyListingEntry>) -> impl Iterator<Item = ListedKey> {
+    entries.into_iter().filter_map(|entry| match entry {
+        KeyListingEntry::Key { pair, value_bytes } => Some(ListedKey { pair, value_bytes }),
+        KeyListingEntry::CommonPrefix { .. } => None,
+    })
+}
+
+/// Runs a read that may access the disk on the blocking pool.
+async fn blocking<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+) -> Result<T, StoreError> {
+    let result = tokio::task::spawn_blocking(read).await;
+    result.unwrap_or_else(|error| Err(StoreError::Unavailable(error.to_string())))
+}
+
+/// Builds a transaction that applies the changes if every key still has its expected modification revision.
+fn compare_and_swap(changes: Vec<KeyChange>) -> pb::TxnRequest {
+    let mut request = pb::TxnRequest::default();
+    for change in changes {
+        let key = Bytes::from(change.key);
+        request.compare.push(pb::Compare {
+            result: pb::compare::CompareResult::Equal.into(),
+            target: pb::compare::CompareTarget::Mod.into(),
+            key: key.clone(),
+            target_union: Some(TargetUnion::ModRevision(change.seen_revision)),
+            ..Default::default()
+        });
+
+        let operation = match change.value {
+            Some(value) => Request::RequestPut(pb::PutRequest {
+                key,
+                value: value.into(),
+                ignore_lease: change.seen_revision != 0,
+                ..Default::default()
+            }),
+            None => Request::RequestDeleteRange(pb::DeleteRangeRequest {
+                key,
+                ..Default::default()
+            }),
+        };
+        request.success.push(pb::RequestOp {
+            request: Some(operation),
+        });
+    }
+
+    request
+}
+
+/// Returns the next events of a watch, or `None` once it is canceled or the member stops.
+async fn next_events(mut watch: WatchStream) -> Option<(Vec<Event>, WatchStream)> {
+    loop {
+        // The member yields responses already encoded for gRPC.
+        let frame = watch.next().await?;
+        let response = pb::WatchResponse::decode(frame.head.chain(frame.body))
+            .inspect_err(|error| tracing::error!(%error, "failed to decode watch response"))
+            .ok()?;
+
+        if response.canceled {
+            return None;
+        }
+        if !response.events.is_empty() {
+            return Some((response.events, watch));
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Cluster CA routes, and their access rules.
+
+use std::net::TcpListener;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use kvorum_console_api::{
+    AuditPage, CaResponse, ClusterCaStatus, CreateJoinTokenResponse, ErrorCode, JoinTokenRole,
+    RevocationTarget,
+};
+use kvorum_member::ca::{CaOptions, CertificateLifetimes, CertificateManager, create_ca};
+use kvorum_member::peer::{PeerListener, PeerOptions};
+use kvorum_member::{AuthInfo, MemberOptions, WallClock, planned_identity};
+use serde_json::json;
+
+use super::harness::{TestConsole, TestMember, member_options, wait_until};
+use super::login::{Browser, assert_error};
+use crate::AdminOptions;
+
+const ROTATE: &str = "/admin/v1/authority/rotate";
+
+/// Starts a single-member cluster with its own CA.
+async fn member_with_ca() -> TestMember {
+    let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("https://{}", socket.local_addr().expect("a bound socket"));
+    let options = MemberOptions {
+        peer_urls: vec![url],
+        ..member_options()
+    };
+    let identity = planned_identity(
+        &options.data_dir,
+        &options.peer_urls,
+        &options.cluster_token,
+    );
+
+    let day = Duration::from_secs(86_400);
+    let ca = CaOptions {
+        tls_policy: Default::default(),
+        pki_dir: options.data_dir.join("pki"),
+        member_id: identity.expect("a new data directory").member_id,
+        lifetimes: CertificateLifetimes {
+            node: day,
+            client: day,
+            console: day,
+        },
+        names: vec!["127.0.0.1".into()],
+        client_cert_auth: true,
+        serves_clients: false,
+        clock: WallClock::default(),
+    };
+    create_ca(&ca, &options.name).expect("the CA is created");
+    let certificates = CertificateManager::open(ca).expect("the CA's files are valid");
+
+    let peers = PeerOptions {
+        listeners: vec![PeerListener { socket, tls: true }],
+        tls: Some(certificates.listeners.peer.clone()),
+        advertise_urls: options.peer_urls.clone(),
+        ..PeerOptions::default()
+    };
+    let member = TestMember::spawn(options, peers).await;
+    certificates
+        .run(member.new_handle())
+        .expect("the thread starts");
+    wait_until("the CA is initialized", async || {
+        member.handle.ca_state().is_initialized()
+    })
+    .await;
+    member
+}
+
+async fn status(browser: &Browser<'_>) -> ClusterCaStatus {
+    let response: CaResponse = browser.get("/admin/v1/authority").await.json();
+    assert_eq!(response.public, None);
+    response.own.expect("the cluster has a CA")
+}
+
+fn trust_domain(member: &TestMember) -> String {
+    format!("{:x}", member.handle.ca_state().trust_domain())
+}
+
+/// Asserts that no token, revocation or rotation exists.
+fn assert_unchanged(member: &TestMember) {
+    let ca = member.handle.ca_state();
+    assert!(ca.tokens.is_empty() && ca.revoked_users.is_empty() && ca.rotation().is_none());
+    assert_eq!(ca.roots.len(), 1);
+}
+
+#[tokio::test]
+async fn applies_and_audits_ca_changes() {
+    let console = TestConsole::with_login(member_with_ca().await);
+    let mut browser = console.sign_up_ada().await;
+    let domain = trust_domain(&console.member);
+    assert_eq!(status(&browser).await.domain, domain);
+
+    let created = browser
+        .post("/admin/v1/authority/tokens", json!({"role": "voter"}))
+        .await;
+    let created: CreateJoinTokenResponse = created.json();
+    let secret = created.token.0;
+    let token = status(&browser).await.tokens.remove(0);
+    assert_eq!(
+        (&token.id, token.role, &*token.created_by),
+        (&created.id, JoinTokenRole::Voter, "ada (console)")
+    );
+
+    let mut change = async |path: &str, body, expected| {
+        let response = browser.post(path, body).await;
+        let body = String::from_utf8_lossy(&response.body);
+        assert_eq!(response.status, expected, "{path}: {body}");
+        assert!(!body.contains(&secret), "{path}");
+        status(&browser).await
+    };
+    let ca = change(
+        "/admin/v1/authority/tokens/revoke",
+        json!({"id": created.id}),
+        StatusCode::OK,
+    )
+    .await;
+    assert_eq!(ca.tokens, []);
+
+    let ca = change(
+        "/admin/v1/authority/revoke",
+        json!({"user": "eve"}),
+        StatusCode::OK,
+    )
+    .await;
+    let revocation = &ca.denied[0];
+    assert_eq!(
+        (&revocation.target, &*revocation.denied_by),
+        (&RevocationTarget::User("eve".into()), "ada (console)")
+    );
+    change(
+        "/admin/v1/authority/allow",
+        json!({"serial": "0a"}),
+        StatusCode::UNPROCESSABLE_ENTITY,
+    )
+    .await;
+
+    // A member that never starts keeps the rotation from finishing until it is forced.
+    let urls = ["https://127.0.0.1:1".to_owned()];
+    let learner = console
+        .member
+        .handle
+        .member_add(&AuthInfo::internal(), &urls, true)
+        .await;
+    learner.expect("the URL is unused");
+    let ca = change(ROTATE, json!({"confirm": domain}), StatusCode::OK).await;
+    assert_eq!(ca.rotation.expect("a rotation").started_by, "ada (console)");
+
+    change(
+        ROTATE,
+        json!({"confirm": domain, "force": true}),
+        StatusCode::OK,
+    )
+    .await;
+    wait_until("the rotation finishes", async || {
+        console.member.handle.ca_state().rotation().is_none()
+    })
+    .await;
+
+    let audit: AuditPage = browser.get("/admin/v1/audit").await.json();
+    for (what, is_ok) in [
+        ("join token made", true),
+        ("join token revoked", true),
+        ("certificate revoked", true),
+        ("revocation taken back", false),
+        ("change of the root begun", true),
+        ("change of the root forced on", true),
+    ] {
+        let event = audit.events.iter().find(|event| event.what == what);
+        let event = event.unwrap_or_else(|| panic!("{what}: {:?}", audit.events));
+        assert_eq!(
+            (&*event.who, event.result == "ok"),
+            ("ada", is_ok),
+            "{what}"
+        );
+    }
+
+    assert!(
+        !console.member.raft_log_text().contains(&secret),
+        "the token was stored"
+    );
+}
+
+#[tokio::test]
+async fn ca_routes_require_signed_in_user() {
+    let options = AdminOptions {
+        host_names: vec!["console.example".into()],
+        https: true,
+        ..AdminOptions::default()
+    };
+    let with_login = TestConsole::with_login(member_with_ca().await);
+    let without_login = TestConsole::with_options(member_with_ca().await, options);
+
+    for (console, code, word) in [
+        (with_login, ErrorCode::SignInRequired, "sign in"),
+        (without_login, ErrorCode::Forbidden, "no login"),
+    ] {
+        let mut browser = console.browser();
+        assert_error(&browser.get("/admin/v1/authority").await, code, word);
+
+        let domain = trust_domain(&console.member);
+        for (path, body) in [
+            ("/admin/v1/authority/tokens", json!({"role": "voter"})),
+            ("/admin/v1/authority/tokens/revoke", json!({"id": "x"})),
+            ("/admin/v1/authority/revoke", json!({"user": "eve"})),
+            ("/admin/v1/authority/allow", json!({"serial": "0a"})),
+            (ROTATE, json!({"confirm": domain})),
+            (ROTATE, json!({"confirm": domain, "force": true})),
+        ] {
+            assert_error(&browser.post(path, body).await, code, word);
+        }
+        assert_unchanged(&console.member);
+    }
+}
+
+#[tokio::test]
+async fn rotation_requires_trust_domain() {
+    let console = TestConsole::with_login(member_with_ca().await);
+    let mut browser = console.sign_up_ada().await;
+    for (body, status) in [
+        (json!({"confirm": ""}), StatusCode::UNPROCESSABLE_ENTITY),
+        (
+            json!({"confirm": "yes", "force": true}),
+            StatusCode::UNPROCESSABLE_ENTITY,
+        ),
+        (json!({}), StatusCode::BAD_REQUEST),
+        (
+            json!({"confirm": trust_domain(&console.member), "grace_s": 0}),
+            StatusCode::BAD_REQUEST,
+        ),
+    ] {
+        let response = browser.post(ROTATE, body).await;
+        assert_eq!(response.status, status);
+    }
+
+    assert_unchanged(&console.member);
+}
