@@ -65,7 +65,7 @@ const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-proto",
         workspace: &[],
-        only: Some(&["bytes", "prost", "prost-build", "protox"]),
+        only: Some(&["bytes", "prost", "prost-build", "protox", "thiserror"]),
         deny_direct: &[],
         deny_transitive: ASYNC,
     },
@@ -184,8 +184,8 @@ const RULES: &[Rule] = &[
         krate: "kvorum-shadow",
         workspace: &["kvorum-ctl", "kvorum-proto"],
         only: None,
-        direct: &["raft", "redb"],
-        reach: &[],
+        deny_direct: &["raft", "redb"],
+        deny_transitive: &[],
     },
     Rule {
         krate: "kvorum",

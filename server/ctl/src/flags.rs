@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgAction, ArgMatches, Args, Command};
+use kvorum_proto::parse_duration;
 
 use crate::failure::Failure;
-use crate::output::go_text::parse_duration;
 
 const PREFIX: &str = "ETCDCTL_";
 /// Credentials for the other cluster of `shadow`. Unlike flags, variables do not show up in the process list.

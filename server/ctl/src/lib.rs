@@ -35,7 +35,7 @@ pub mod extension {
     pub use crate::commands::keys::ZERO;
     pub use crate::failure::describe_status;
     pub use crate::flags::{GlobalFlags, OTHER_PASSWORD, OTHER_USER};
-    pub use crate::output::go_text::{parse_duration, quote};
+    pub use crate::output::go_text::quote;
     pub use crate::output::printer::print;
     pub use crate::session::{Credentials, Session, credentials};
 }

@@ -5,10 +5,12 @@
 //! etcd 3.6. Unknown fields are ignored, as in all of proto3.
 
 pub mod descriptor;
+mod duration;
 mod methods;
 #[cfg(test)]
 mod tests;
 
+pub use duration::{DurationError, parse_duration};
 pub use methods::{METHODS, Method};
 
 macro_rules! package {

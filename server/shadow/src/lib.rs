@@ -24,9 +24,10 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use kvorum_ctl::extension::{Extension, Session, parse_duration, print};
+use kvorum_ctl::extension::{Extension, Session, print};
 use kvorum_ctl::{Client, Failure};
 use kvorum_proto::etcdserverpb::StatusRequest;
+use kvorum_proto::parse_duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use crate::call::{Interruption, call};

@@ -1,7 +1,6 @@
 //! Text formats of Go's standard library that etcdctl uses: quoted strings, number errors, durations and sizes.
 
 use std::num::{IntErrorKind, ParseIntError};
-use std::time::Duration;
 
 /// Integer parse error with the message of Go's `strconv.NumError`.
 #[derive(Debug, thiserror::Error)]
@@ -134,42 +133,6 @@ pub(crate) fn split_words(line: &str) -> Option<Vec<Vec<u8>>> {
     Some(words)
 }
 
-/// Reads a duration such as `5s`, `1m30s` or `500ms`.
-///
-/// # Errors
-/// Returns an error if it is none.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let invalid = || format!("{text:?} is no duration: write 5s, 500ms or 1m30s");
-    let mut total = Duration::ZERO;
-    let mut rest = text;
-    while !rest.is_empty() && text != "0" {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.');
-        let (number, tail) = rest.split_at(digits.ok_or_else(invalid)?);
-        let unit = tail.find(|c: char| c.is_ascii_digit());
-        let (unit, tail) = tail.split_at(unit.unwrap_or(tail.len()));
-        let unit_s = match unit {
-            "ns" => 1e-9,
-            "us" | "µs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return Err(invalid()),
-        };
-
-        let number: f64 = number.parse().map_err(|_| invalid())?;
-        let part = Duration::try_from_secs_f64(number * unit_s).map_err(|_| invalid())?;
-        total = total.checked_add(part).ok_or_else(invalid)?;
-        rest = tail;
-    }
-
-    if text.is_empty() {
-        Err(invalid())
-    } else {
-        Ok(total)
-    }
-}
-
 /// Formats a size in powers of 1000, such as `20 kB`.
 #[expect(clippy::cast_precision_loss, reason = "two digits are shown")]
 pub(crate) fn format_bytes(bytes: i64) -> String {
@@ -218,10 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_and_sizes_match_go() {
-        assert_eq!(parse_duration("1m1.5s"), Ok(Duration::from_millis(61_500)));
-        assert_eq!(parse_duration("0"), Ok(Duration::ZERO));
-        assert!(parse_duration("5").is_err() && parse_duration("").is_err());
+    fn formats_sizes() {
         let shown = [9, 999, 20_480, 2_147_483_648, 16_000_000].map(format_bytes);
         assert_eq!(shown, ["9 B", "999 B", "20 kB", "2.1 GB", "16 MB"]);
     }

@@ -2,6 +2,7 @@
 
 use kvorum_member::CompactionPolicy;
 use kvorum_member::auto_compaction::Retention;
+use kvorum_proto::parse_duration;
 
 use super::error::InvalidValue;
 use super::options;
@@ -42,7 +43,7 @@ fn period(text: &str) -> Result<Option<Retention>, InvalidValue> {
         let hours: Option<u64> = text.parse().ok();
         hours.and_then(|hours| hours.checked_mul(3_600_000))
     } else {
-        let period = units::duration_sum(text)?;
+        let period = parse_duration(text)?;
         u64::try_from(period.as_millis()).ok()
     };
     match period_ms {
@@ -65,19 +66,11 @@ mod tests {
         assert_eq!(period("10"), hours(10));
         assert_eq!(period("1h"), hours(1));
         assert_eq!(period("0h60m0s"), hours(1));
+        assert_eq!(period("1.5h"), period("90m"));
         assert_eq!(period("5m"), Ok(Some(Retention::Period(300_000))));
         assert_eq!(period("1m30s"), Ok(Some(Retention::Period(90_000))));
 
-        for bad in [
-            "",
-            "-1",
-            "1.5h",
-            "h",
-            "10ms",
-            "1h30",
-            "5 m",
-            "99999999999999999999",
-        ] {
+        for bad in ["", "-1", "h", "10ms", "1h30", "5 m", "99999999999999999999"] {
             assert!(period(bad).is_err(), "{bad:?}");
         }
     }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use kvorum_proto::DurationError;
+
 /// Quoted values are truncated to this many characters.
 const VALUE_CHARS_MAX: usize = 64;
 
@@ -54,6 +56,12 @@ impl InvalidValue {
 impl From<String> for InvalidValue {
     fn from(reason: String) -> Self {
         Self(reason)
+    }
+}
+
+impl From<DurationError> for InvalidValue {
+    fn from(error: DurationError) -> Self {
+        Self::new(error)
     }
 }
 

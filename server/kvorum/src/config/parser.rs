@@ -4,6 +4,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use kvorum_proto::parse_duration;
+
 use super::error::{ConfigError, InvalidValue};
 use super::options;
 use super::sources::{ConfigSource, MergedConfig, RawValue};
@@ -185,7 +187,7 @@ impl ConfigParser {
         min: Duration,
         max: Duration,
     ) -> Option<Duration> {
-        let value = self.read(key, |text| Ok(units::duration(text)?))?;
+        let value = self.read(key, |text| Ok(parse_duration(text)?))?;
         self.within(key, value, (min, max), units::show_duration)
     }
 

@@ -236,7 +236,7 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
     ("listen-metrics-urls", "", "use `none` to disable it"),
     ("quota-backend-bytes", "-1", "must not be negative"),
     ("quota-backend-bytes", "1GB", "unknown unit \"GB\": use KiB"),
-    ("quota-backend-bytes", "1.5GiB", "not a whole number"),
+    ("quota-backend-bytes", "1.5GiB", "must be an integer"),
     ("quota-backend-bytes", "5", "must be from 16KiB to 1024TiB"),
     (
         "quota-backend-bytes",
@@ -261,7 +261,7 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
         "a unit is missing: write 100ms or 100s",
     ),
     ("heartbeat-interval", "0ms", "must be from 1ms to 10s"),
-    ("heartbeat-interval", "ms", "not a whole number"),
+    ("heartbeat-interval", "ms", "must be a duration"),
     (
         "election-timeout",
         "499ms",

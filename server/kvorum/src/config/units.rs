@@ -2,56 +2,30 @@
 
 use std::time::Duration;
 
+use kvorum_proto::{DurationError, parse_duration};
+
 use super::error::InvalidValue;
 
-/// Parses a duration such as `100ms`, `5s`, `10m` or `1h`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let (number, unit) = split(text)?;
-    let scale_ms = match unit {
-        "ms" => 1,
-        "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "" => return Err(format!("a unit is missing: write {number}ms or {number}s")),
-        other => return Err(format!("unknown unit {other:?}: use ms, s, m or h")),
-    };
-    number
-        .checked_mul(scale_ms)
-        .map(Duration::from_millis)
-        .ok_or_else(|| "longer than can be counted".to_owned())
-}
+use super::error::InvalidValue;
 
-/// Parses a duration that may also be in days, such as `90d`.
-pub(crate) fn days(text: &str) -> Result<Duration, String> {
-    match split(text)? {
-        (number, "d") => number
-            .checked_mul(24 * 3600)
-            .map(Duration::from_secs)
-            .ok_or_else(|| "longer than can be counted".to_owned()),
-        (number, "") => Err(format!("a unit is missing: write {number}d or {number}h")),
-        (_, "ms" | "s" | "m" | "h") => duration(text),
-        (_, other) => Err(format!("unknown unit {other:?}: use ms, s, m, h or d")),
+/// Parses a duration in Go's syntax, or a number of days such as `90d`.
+pub(crate) fn days(text: &str) -> Result<Duration, InvalidValue> {
+    if let Ok((number, "d")) = split(text) {
+        let seconds = number.checked_mul(24 * 3600);
+        return Ok(Duration::from_secs(
+            seconds.ok_or(DurationError::OutOfRange)?,
+        ));
     }
-}
 
-/// Parses a sum of durations such as `1h30m`, the format of Go and of etcd's flags.
-pub(crate) fn duration_sum(text: &str) -> Result<Duration, String> {
-    let mut sum = Duration::ZERO;
-    let mut rest = text;
-    loop {
-        let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-        let unit = rest.bytes().skip(digits);
-        let unit = unit.take_while(|byte| !byte.is_ascii_digit()).count();
-        let (first, later) = rest.split_at(digits + unit);
-        sum = sum
-            .checked_add(duration(first)?)
-            .ok_or("longer than can be counted")?;
-        if later.is_empty() {
-            return Ok(sum);
+    parse_duration(text).map_err(|error| match error {
+        DurationError::MissingUnit(number) => {
+            format!("a unit is missing: write {number}d or {number}h").into()
         }
-
-        rest = later;
-    }
+        DurationError::UnknownUnit(unit) => {
+            format!("unknown unit {unit:?}: use ms, s, m, h or d").into()
+        }
+        error => error.into(),
+    })
 }
 
 /// Parses a number of bytes, plain or with `KiB`, `MiB`, `GiB` or `TiB`.
@@ -96,18 +70,16 @@ pub(crate) fn show_bytes(value: u64) -> String {
     value.to_string()
 }
 
-fn split(text: &str) -> Result<(u64, &str), String> {
+fn split(text: &str) -> Result<(u64, &str), InvalidValue> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
     if text.starts_with('-') {
-        return Err("must not be negative".to_owned());
+        return Err("must not be negative".into());
     }
     if number.is_empty() || unit.starts_with('.') {
-        return Err("not a whole number".to_owned());
+        return Err("must be an integer".into());
     }
 
-    let number = number
-        .parse()
-        .map_err(|_| "number out of range".to_owned())?;
+    let number = number.parse().map_err(|_| "number out of range")?;
     Ok((number, unit))
 }

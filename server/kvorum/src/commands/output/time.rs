@@ -36,7 +36,7 @@ pub(crate) fn format_utc(unix_s: i64) -> String {
 
 /// Parses a duration with a unit into seconds.
 pub(crate) fn parse_lifetime(text: &str) -> Result<i64> {
-    let seconds = days(text).map_err(|error| anyhow!(error))?.as_secs();
+    let seconds = days(text)?.as_secs();
     ensure!(
         seconds > 0,
         "must be at least one second; omit it to use the default"

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use kvorum_proto::{DurationError, parse_duration};
+
 use super::flags::{EtcdFlag, FEATURE_GATES, ValueFormat};
 use crate::config::error::{InvalidValue, quote_value};
 use crate::config::parser::split;
@@ -156,38 +158,11 @@ fn signed(text: &str) -> (i64, &str) {
     }
 }
 
-/// Parses a duration like Go's `time.ParseDuration`, and returns nanoseconds.
+/// Parses a signed duration into nanoseconds.
 fn duration_ns(text: &str) -> Result<i64, InvalidValue> {
-    let invalid = || InvalidValue::new("must be a duration such as 1.5s or 1h30m");
-    let is_number = |c: char| c.is_ascii_digit() || c == '.';
-    let (sign, mut rest) = signed(text);
-    if rest == "0" {
-        return Ok(0);
-    }
-
-    let mut sum = Duration::ZERO;
-    loop {
-        let (number, after) = rest.split_at(rest.find(|c| !is_number(c)).ok_or_else(invalid)?);
-        let (unit, after) = after.split_at(after.find(is_number).unwrap_or(after.len()));
-        let unit_s = match unit {
-            "ns" => 1e-9,
-            "us" | "µs" | "μs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return Err(invalid()),
-        };
-
-        let number: f64 = number.parse().map_err(|_| invalid())?;
-        sum = sum
-            .saturating_add(Duration::try_from_secs_f64(number * unit_s).map_err(|_| invalid())?);
-
-        rest = after;
-        if rest.is_empty() {
-            return Ok(sign * i64::try_from(sum.as_nanos()).map_err(|_| invalid())?);
-        }
-    }
+    let (sign, magnitude) = signed(text);
+    let nanoseconds = parse_duration(magnitude)?.as_nanos();
+    Ok(sign * i64::try_from(nanoseconds).map_err(|_| DurationError::OutOfRange)?)
 }
 
 /// Formats a positive duration, rounded to the nearest millisecond but not to 0.

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_proto::parse_duration;
+
 use super::TokenProvider;
 use super::jwt::{Jwt, SIGN_METHODS};
 use super::keys::KeyError;
@@ -82,7 +84,7 @@ fn jwt<'a>(parts: impl Iterator<Item = &'a str>) -> Result<Jwt, TokenConfigError
         .map_err(|_| TokenConfigError::Method(method.to_owned()))?;
     let ttl = match ttl {
         None => JWT_TTL,
-        Some(text) => duration(text).ok_or_else(|| TokenConfigError::Ttl(text.to_owned()))?,
+        Some(text) => parse_ttl(text).ok_or_else(|| TokenConfigError::Ttl(text.to_owned()))?,
     };
     let public = read(public)?;
     let private = read(private)?;
@@ -106,27 +108,9 @@ fn read(file: Option<&str>) -> Result<Option<Vec<u8>>, TokenConfigError> {
     })
 }
 
-/// Parses a duration in Go's notation, at least one second.
-fn duration(text: &str) -> Option<Duration> {
-    let mut total = Duration::ZERO;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, after) = rest.split_at(digits);
-        let letters = after.bytes().take_while(u8::is_ascii_alphabetic).count();
-        let (unit, after) = after.split_at(letters);
-        let number: u32 = number.parse().ok()?;
-        let unit_s = match unit {
-            "h" => 3600,
-            "m" => 60,
-            "s" => 1,
-            _ => return None,
-        };
-        total = total.checked_add(Duration::from_secs(unit_s).checked_mul(number)?)?;
-        rest = after;
-    }
-
-    (!total.is_zero()).then_some(total)
+/// Parses a token TTL, which must be at least one second.
+fn parse_ttl(text: &str) -> Option<Duration> {
+    parse_duration(text).ok().filter(|ttl| ttl.as_secs() > 0)
 }
 
 #[cfg(test)]
@@ -135,21 +119,21 @@ mod tests {
 
     #[test]
     fn parses_go_durations() {
-        for (text, seconds) in [("10m", 600), ("1h30m", 5400), ("45s", 45), ("1m0s", 60)] {
-            assert_eq!(duration(text), Some(Duration::from_secs(seconds)), "{text}");
-        }
-        for text in [
-            "",
-            "0s",
-            "10",
-            "m",
-            "-1m",
-            "1.5h",
-            "1m2",
-            "99999999999h",
-            "1ms",
+        for (text, seconds) in [
+            ("10m", 600),
+            ("1h30m", 5400),
+            ("1.5h", 5400),
+            ("45s", 45),
+            ("1m0s", 60),
         ] {
-            assert_eq!(duration(text), None, "{text}");
+            assert_eq!(
+                parse_ttl(text),
+                Some(Duration::from_secs(seconds)),
+                "{text}"
+            );
+        }
+        for text in ["", "0s", "10", "m", "-1m", "1m2", "99999999999h", "1ms"] {
+            assert_eq!(parse_ttl(text), None, "{text}");
         }
     }
 
