@@ -51,7 +51,7 @@ const RULES: &[Rule] = &[
         krate: "kvorum-console-api",
         workspace: &[],
         // utoipa is optional, and only the server enables it.
-        only: Some(&["serde", "utoipa"]),
+        only: Some(&["base64", "serde", "utoipa"]),
         deny_direct: &[],
         deny_transitive: &[],
     },
@@ -72,7 +72,14 @@ const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-core",
         workspace: &["kvorum-proto"],
-        only: Some(&["bytes", "prost", "raft", "slog", "thiserror"]),
+        only: Some(&[
+            "bytes",
+            "data-encoding",
+            "prost",
+            "raft",
+            "slog",
+            "thiserror",
+        ]),
         deny_direct: TELEMETRY,
         deny_transitive: &[
             "async-std",

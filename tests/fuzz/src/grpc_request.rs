@@ -119,7 +119,7 @@ impl FuzzState {
             }
             ControlStep::AdvanceTime => {
                 let ms = i64::from(Input::new(piece).u16()) * 10;
-                for id in self.subject.pass(ms) {
+                for id in self.subject.advance_clock(ms) {
                     let (_, applied) = self.subject.expire(id);
                     self.watchers.publish(&applied, &self.subject.store);
                 }

@@ -78,7 +78,7 @@ impl Clock {
     }
 
     /// Converts a local duration to simulation time.
-    pub(crate) fn to_sim_duration(&self, us: u64) -> u64 {
+    pub(crate) fn to_sim_duration(self, us: u64) -> u64 {
         us * 1000 / self.permille
     }
 }

@@ -316,7 +316,7 @@ impl RestoreJob {
         job.finish(FlushMetadata {
             applied: FIRST_INDEX,
             term: FIRST_TERM,
-            writes: writes,
+            writes,
         })?;
 
         let restored = RestoredMember {

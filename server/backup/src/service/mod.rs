@@ -26,6 +26,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::console_changes::{self, ConsoleRequestError};
 use kvorum_member::{Error, MemberHandle};
@@ -373,9 +374,9 @@ impl BackupTask {
     /// Returns the folder name based on local state, or `None` if this member does not have the session key yet.
     fn known_folder_name(&self) -> Option<String> {
         let digest = console_changes::digest(self.handle.console().session_key()?);
-        let random = digest.iter().take(4).map(|byte| format!("{byte:02x}"));
+        let random = HEXLOWER.encode(&digest[..4]);
         let cluster = self.handle.identity().cluster_id.0;
-        Some(format!("{cluster:016x}-{}", random.collect::<String>()))
+        Some(format!("{cluster:016x}-{random}"))
     }
 
     /// Opens the target and resumes where the previously responsible member stopped.

@@ -62,7 +62,7 @@ fn describe(handle: &MemberHandle, ca_state: &CaState) -> ClusterCaStatus {
 fn member_name(members: &[Member], id: u64) -> String {
     let mut members = members.iter();
     let member = members.find(|member| member.id == id && !member.name.is_empty());
-    member.map_or_else(|| hex(id), |member| member.name.clone())
+    member.map_or_else(|| format!("{id:016x}"), |member| member.name.clone())
 }
 
 fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
@@ -96,7 +96,7 @@ fn certificates(ca_state: &CaState, members: &[Member]) -> Vec<CertificateSummar
         .map(|status| CertificateSummary {
             kind: CertificateKind::Member,
             subject: member_name(members, status.member_id),
-            member_id: Some(hex(status.member_id)),
+            member_id: Some(format!("{:016x}", status.member_id)),
             ..summary(&status.serial, status.root, status.not_after_unix_s)
         });
 
@@ -180,8 +180,4 @@ fn rotation(
         old_users: progress.old_users,
         grace_until_unix_s: progress.grace_until_unix_s,
     })
-}
-
-fn hex(id: u64) -> String {
-    format!("{id:016x}")
 }

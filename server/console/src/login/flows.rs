@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use kvorum_console_api::{
     ChangePasswordRequest, ErrorCode, Secret, SetupLinkCheckResponse, SetupRequest,
 };
@@ -65,8 +66,7 @@ fn too_many_attempts() -> ApiError {
 /// Returns a short digest of a user name.
 fn name_digest(user: &str) -> String {
     let digest = Sha256::digest(user.as_bytes());
-    let short = digest.iter().take(6);
-    short.fold(String::new(), |name, byte| format!("{name}{byte:02x}"))
+    HEXLOWER.encode(&digest[..6])
 }
 
 fn hashing_failed(error: PasswordError) -> ApiError {

@@ -1,6 +1,7 @@
 //! Stateless sessions. The cookie holds the whole session, signed with a replicated key, so every member accepts it and
 //! none has to store it.
 
+use data_encoding::HEXLOWER;
 use kvorum_console_api::{ErrorCode, base64};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -90,7 +91,7 @@ impl SessionSigner {
         Ok(Session {
             password: self.fingerprint(&user, password_hash),
             user,
-            id: hex(&id),
+            id: HEXLOWER.encode(&id),
             via,
             opened_unix_ms: now_ms,
             used_unix_ms: now_ms,
@@ -104,7 +105,7 @@ impl SessionSigner {
 
     fn fingerprint(&self, user: &str, password_hash: &[u8]) -> String {
         let text = [b"password\0", user.as_bytes(), b"\0", password_hash].concat();
-        hex(&hmac::sign(&self.0, &text).as_ref()[..ID_BYTES])
+        HEXLOWER.encode(&hmac::sign(&self.0, &text).as_ref()[..ID_BYTES])
     }
 
     /// Returns the value of the cookie.
@@ -131,10 +132,6 @@ impl SessionSigner {
 /// Adds a domain separator, so that a password fingerprint can never pass as a cookie signature.
 fn signed_text(content: &str) -> String {
     format!("session\0{content}")
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

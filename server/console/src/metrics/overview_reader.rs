@@ -35,8 +35,8 @@ impl OverviewReader {
         let identity = self.handle.identity();
         MemberIdentity {
             cluster_name: self.cluster_name.clone(),
-            cluster_id: hex(identity.cluster_id.0),
-            member_id: hex(identity.member_id.0),
+            cluster_id: format!("{:x}", identity.cluster_id.0),
+            member_id: format!("{:x}", identity.member_id.0),
             member_name: identity.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             started_unix_ms: self.started_unix_ms,
@@ -90,7 +90,7 @@ impl OverviewReader {
                     .as_ref()
                     .map(|build| build.kvorum_version().to_owned()),
                 feature_level_max: build.map(|build| build.levels.max.0),
-                id: hex(member.id),
+                id: format!("{:x}", member.id),
                 role: if member.is_learner {
                     MemberRole::Learner
                 } else if member.id == leader {
@@ -132,7 +132,7 @@ impl OverviewReader {
                 leader_id: if status.leader == 0 {
                     String::new()
                 } else {
-                    hex(status.leader)
+                    format!("{:x}", status.leader)
                 },
                 leader_name: leader.map(|member| member.name.clone()).unwrap_or_default(),
                 is_leader: status.leader == own,
@@ -175,16 +175,12 @@ fn alarm(raised: &pb::AlarmMember) -> Alarm {
     );
     Alarm {
         kind,
-        member_id: hex(raised.member_id),
+        member_id: format!("{:x}", raised.member_id),
     }
 }
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn hex(id: u64) -> String {
-    format!("{id:x}")
 }
 
 fn unsigned(n: i64) -> u64 {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use kvorum_proto::kvorumpb::{self, AuditEvent, SessionEnd, SetupLink};
 use prost::Message;
 
@@ -65,7 +66,7 @@ impl ConsoleTxn<'_> {
     }
 
     pub(super) fn put_ended_session(&mut self, end: SessionEnd) {
-        self.put_row(ENDED_SESSION, &hex(&end.id), &end);
+        self.put_row(ENDED_SESSION, &HEXLOWER.encode(&end.id), &end);
         let ended = &mut self.console_store.ended_sessions;
         ended.insert(end.id.clone(), Arc::new(end));
         while self.console_store.ended_sessions.len() > ENDED_MAX {
@@ -80,19 +81,19 @@ impl ConsoleTxn<'_> {
 
     fn remove_ended_session(&mut self, id: &[u8]) {
         if self.console_store.ended_sessions.remove(id).is_some() {
-            self.delete_row(ENDED_SESSION, &hex(id));
+            self.delete_row(ENDED_SESSION, &HEXLOWER.encode(id));
         }
     }
 
     pub(super) fn put_link(&mut self, link: SetupLink) {
-        self.put_row(LINK, &hex(&link.digest), &link);
+        self.put_row(LINK, &HEXLOWER.encode(&link.digest), &link);
         let digest = link.digest.clone();
         self.console_store.links.insert(digest, Arc::new(link));
     }
 
     pub(super) fn remove_link(&mut self, digest: &[u8]) {
         if self.console_store.links.remove(digest).is_some() {
-            self.delete_row(LINK, &hex(digest));
+            self.delete_row(LINK, &HEXLOWER.encode(digest));
         }
     }
 
@@ -250,12 +251,6 @@ fn decode_row<M: Message + Default>(value: Bytes, mut insert: impl FnMut(M)) {
 
 fn key(table: &str, name: &str) -> String {
     format!("{META_CONSOLE}{table}/{name}")
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    let digit = |nibble: u8| char::from_digit(u32::from(nibble), 16).unwrap_or('0');
-    let digits = |byte: &u8| [digit(byte >> 4), digit(byte & 15)];
-    bytes.iter().flat_map(digits).collect()
 }
 
 fn truncate(text: &mut String) {

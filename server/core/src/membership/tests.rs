@@ -64,7 +64,7 @@ fn leader_context(stable: &[u64]) -> ReconfigContext {
             .chain([&MemberId(1)])
             .map(|id| (*id, Index(100)))
             .collect(),
-        stable: stable,
+        stable,
     }
 }
 

@@ -1,5 +1,6 @@
 //! SHA-256 trailer of a snapshot file. Covers all preceding bytes, so that a truncated stream is detected.
 
+use data_encoding::HEXLOWER;
 use kvorum_storage::StorageError;
 use sha2::{Digest, Sha256};
 
@@ -76,8 +77,8 @@ pub(super) fn checked_len(
         name,
         format!(
             "expected sha256 {}, got {}: the file is corrupt or truncated",
-            hex(&stored),
-            hex(&found)
+            HEXLOWER.encode(&stored),
+            HEXLOWER.encode(&found)
         ),
     ))
 }
@@ -96,8 +97,4 @@ fn digest_of(source: &impl ReadAt, name: &str, bytes: u64) -> Result<[u8; 32], S
     }
 
     Ok(digest.finish())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

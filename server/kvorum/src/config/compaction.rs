@@ -7,7 +7,6 @@ use kvorum_proto::parse_duration;
 use super::error::InvalidValue;
 use super::options;
 use super::parser::ConfigParser;
-use super::units;
 
 /// Shortest period: ten checks, 10 ms apart.
 const PERIOD_MS_MIN: u64 = 100;

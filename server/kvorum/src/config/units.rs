@@ -6,8 +6,6 @@ use kvorum_proto::{DurationError, parse_duration};
 
 use super::error::InvalidValue;
 
-use super::error::InvalidValue;
-
 /// Parses a duration in Go's syntax, or a number of days such as `90d`.
 pub(crate) fn days(text: &str) -> Result<Duration, InvalidValue> {
     if let Ok((number, "d")) = split(text) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use data_encoding::HEXLOWER;
 use kvorum_core::Error;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::command_result::CommandResult;
@@ -153,9 +154,5 @@ fn random<const BYTES: usize>() -> Result<[u8; BYTES], ConsoleRequestError> {
 
 /// Formats a code as hexadecimal, which needs no URL encoding and can be selected with a double click.
 fn hex_code(code: &[u8]) -> String {
-    use std::fmt::Write as _;
-    code.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    HEXLOWER.encode(code)
 }

@@ -123,7 +123,7 @@ impl Simulation {
 
         let change = MemberChange {
             request_id: 0,
-            ops: ops,
+            ops,
             caller: None,
         };
         self.operator_call(ClientOp::Change(change), contact);

@@ -25,18 +25,21 @@ pub enum KeyError {
     Mismatch,
 }
 
+type KeyConstructor<Key> = fn(&[u8]) -> Key;
+
 /// Loads the keys for an algorithm. A missing public key is derived from the private key.
 pub(super) fn load(
     algorithm: Algorithm,
     public_pem: Option<&[u8]>,
     private_pem: Option<&[u8]>,
 ) -> Result<(Option<EncodingKey>, DecodingKey), KeyError> {
-    let (encoding_key, decoding_key): (fn(&[u8]) -> _, fn(&[u8]) -> _) = match algorithm.family() {
-        AlgorithmFamily::Rsa => (EncodingKey::from_rsa_der, DecodingKey::from_rsa_der),
-        AlgorithmFamily::Ec => (EncodingKey::from_ec_der, DecodingKey::from_ec_der),
-        AlgorithmFamily::Ed => (EncodingKey::from_ed_der, DecodingKey::from_ed_der),
-        AlgorithmFamily::Hmac => return load_secret(private_pem).ok_or(KeyError::Missing),
-    };
+    let (encoding_key, decoding_key): (KeyConstructor<_>, KeyConstructor<_>) =
+        match algorithm.family() {
+            AlgorithmFamily::Rsa => (EncodingKey::from_rsa_der, DecodingKey::from_rsa_der),
+            AlgorithmFamily::Ec => (EncodingKey::from_ec_der, DecodingKey::from_ec_der),
+            AlgorithmFamily::Ed => (EncodingKey::from_ed_der, DecodingKey::from_ed_der),
+            AlgorithmFamily::Hmac => return load_secret(private_pem).ok_or(KeyError::Missing),
+        };
 
     let key_pair = private_pem
         .map(|pem| parse_key_pair(algorithm, pem).ok_or(KeyError::Private))
