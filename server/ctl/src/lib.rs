@@ -45,5 +45,7 @@ pub use client::error::{CallError, ConnectError, TlsConfigError};
 pub use commands::dispatch::{command, run};
 pub use commands::snapshot::save_snapshot;
 pub use failure::Failure;
+pub use output::go_text::format_bytes;
+pub use output::table::format_table;
 pub use session::{Client, EndpointOptions, FindEndpoints};
 pub use unary::{RpcResult, call};

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_console::SECRET_LOG_TARGET;
-use kvorum_console_api::{LogLevel, LogLine};
+use kvorum_console_api::{LogLevel, LogLine, format};
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -274,32 +274,12 @@ fn log_level(level: Level) -> LogLevel {
 /// Formats a time in UTC with microseconds, like etcd.
 pub(crate) fn timestamp(now: SystemTime) -> String {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let days = since.as_secs() / 86_400;
-    let second = since.as_secs() % 86_400;
-    let (year, month, day) = civil(days);
-    let hour = second / 3600;
-    let minute = second / 60 % 60;
-    let second = second % 60;
-    let micros = since.subsec_micros();
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{micros:06}Z")
-}
-
-/// Converts a day since 1970 to its date. Years start in March here, so that the leap day comes last.
-fn civil(days: u64) -> (u64, u64, u64) {
-    let days = days + 719_468;
-    let era = days / 146_097;
-    let of_era = days % 146_097;
-    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let shifted = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * shifted + 2) / 5 + 1;
-
-    let month = if shifted < 10 {
-        shifted + 3
-    } else {
-        shifted - 9
-    };
-    (era * 400 + year + u64::from(month <= 2), month, day)
+    let seconds = format::moment(i64::try_from(since.as_millis()).unwrap_or(i64::MAX));
+    format!(
+        "{}.{:06}Z",
+        seconds.trim_end_matches('Z'),
+        since.subsec_micros()
+    )
 }
 
 #[cfg(test)]

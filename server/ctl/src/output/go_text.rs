@@ -135,7 +135,7 @@ pub(crate) fn split_words(line: &str) -> Option<Vec<Vec<u8>>> {
 
 /// Formats a size in powers of 1000, such as `20 kB`.
 #[expect(clippy::cast_precision_loss, reason = "two digits are shown")]
-pub(crate) fn format_bytes(bytes: i64) -> String {
+pub fn format_bytes(bytes: i64) -> String {
     let mut value = bytes.max(0) as f64;
     let mut units = ["B", "kB", "MB", "GB", "TB", "PB", "EB"].into_iter();
     let mut unit = units.next().unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Tables with borders, as etcdctl prints them.
 
 /// Formats rows under a head; all cells are aligned to the right.
-pub(crate) fn format_table(head: &[&str], rows: &[Vec<String>]) -> String {
+pub fn format_table(head: &[&str], rows: &[Vec<String>]) -> String {
     let head: Vec<String> = head
         .iter()
         .map(|name| name.replace('_', " ").to_uppercase())

@@ -209,22 +209,10 @@ pub(super) fn describe_range(watch: &WatchSummary) -> String {
         None => text(&watch.key),
         Some((end, _)) if end == [0] && key == [0] => "all keys".to_owned(),
         Some((end, _)) if end == [0] => format!("keys from {} onward", text(&watch.key)),
-        Some((end, _)) if is_prefix_end(&key, &end) && !watch.range_cut => {
+        Some((end, _)) if end == bytes::prefix_end(&key) && !watch.range_cut => {
             format!("keys under {}", text(&watch.key))
         }
         Some((_, end)) => format!("keys from {} to {}", text(&watch.key), text(end)),
-    }
-}
-
-/// Returns `true` if `end` is the first key after all keys with this prefix.
-fn is_prefix_end(prefix: &[u8], end: &[u8]) -> bool {
-    match (prefix.get(..end.len()), end.split_last()) {
-        (Some(start), Some((last, same))) => {
-            let rest = &prefix[end.len()..];
-            let is_next = start.split_last() == Some((&last.wrapping_sub(1), same));
-            is_next && *last > 0 && rest.iter().all(|byte| *byte == 0xff)
-        }
-        _ => false,
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use kvorum_backup::SnapshotStatus;
+use kvorum_ctl::{format_bytes, format_table};
 use serde_json::Value;
 
 /// Output formats of `etcdutl`.
@@ -72,7 +73,8 @@ pub(crate) fn show(status: &SnapshotStatus, format: OutputFormat) -> String {
         Field::new("hash", status.hash).shown(format!("{:x}", status.hash)),
         Field::new("revision", status.revision),
         Field::new("totalKey", total_keys),
-        Field::new("totalSize", status.total_size).shown(size(status.total_size)),
+        Field::new("totalSize", status.total_size)
+            .shown(format_bytes(status.total_size.cast_signed())),
         Field::new("version", status.version.clone()),
     ];
     show_fields(&fields, format)
@@ -100,45 +102,10 @@ pub(crate) fn show_fields(fields: &[Field], format: OutputFormat) -> String {
 }
 
 fn table(fields: &[Field]) -> String {
-    let columns = fields.iter().map(|field| {
-        let head = field.head();
-        let width = head.len().max(field.shown.len());
-        (
-            format!("+{}", "-".repeat(width + 2)),
-            format!("| {head:^width$} "),
-            format!("| {:>width$} ", field.shown),
-        )
-    });
-
-    let mut rule = String::new();
-    let mut head = String::new();
-    let mut values = String::new();
-    for column in columns {
-        rule += &column.0;
-        head += &column.1;
-        values += &column.2;
-    }
-
-    format!("{rule}+\n{head}|\n{rule}+\n{values}|\n{rule}+\n")
-}
-
-/// Formats a size with units of 1000 and at least two digits, like etcdutl.
-fn size(bytes: u64) -> String {
-    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-
-    if bytes < 10 {
-        return format!("{bytes} B");
-    }
-
-    let power = UNITS.len().min((bytes.ilog10() / 3) as usize + 1) - 1;
-    let scaled = bytes as f64 / 1000f64.powi(i32::try_from(power).unwrap_or(0));
-    let rounded = (scaled * 10.0 + 0.5).floor() / 10.0;
-    let unit = UNITS.get(power).copied().unwrap_or("B");
-    if rounded < 10.0 {
-        format!("{rounded:.1} {unit}")
-    } else {
-        format!("{rounded:.0} {unit}")
-    }
+    let headers: Vec<String> = fields.iter().map(Field::head).collect();
+    let headers: Vec<&str> = headers.iter().map(String::as_str).collect();
+    let row = fields.iter().map(|field| field.shown.clone()).collect();
+    format_table(&headers, &[row])
 }
 
 #[cfg(test)]
@@ -158,7 +125,7 @@ mod tests {
             (82_854_982, "83 MB"),
             (9_960_000, "10 MB"),
         ] {
-            assert_eq!(size(bytes), shown, "{bytes}");
+            assert_eq!(format_bytes(bytes), shown, "{bytes}");
         }
     }
 
