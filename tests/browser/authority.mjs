@@ -157,7 +157,7 @@ await check("records CA operations in the audit log", async () => {
   await page.reload();
   await heading("Security").waitFor();
   const events = card("Audit log");
-  for (const what of ["join token made", "join token revoked", "certificate revoked", "change of the root begun"]) {
+  for (const what of ["join token created", "join token revoked", "certificate revoked", "root CA rotation started"]) {
     await events.getByText(what).first().waitFor();
   }
 });

@@ -37,7 +37,7 @@ fn Table(audit: AuditPage, before: RwSignal<Option<u64>>, refresh: RwSignal<u32>
     }
 
     let next = audit.next;
-    let label = match before.get_untracked() {
+    let button_label = match before.get_untracked() {
         Some(_) => "Latest",
         None => "Refresh",
     };
@@ -63,7 +63,7 @@ fn Table(audit: AuditPage, before: RwSignal<Option<u64>>, refresh: RwSignal<u32>
                 <tbody>{audit.events.into_iter().map(row).collect_view()}</tbody>
             </table>
         </div>
-        <p class="pager">{older} <button on:click=latest>{label}</button></p>
+        <p class="pager">{older} <button on:click=latest>{button_label}</button></p>
     }
     .into_any()
 }
@@ -91,8 +91,26 @@ fn row(event: AuditEvent) -> impl IntoView {
             <td><RelativeTime unix_ms=event.unix_ms/></td>
             <td>{user}</td>
             <td>{from}</td>
-            <td>{event.what} <span class="muted small">" " {event.detail}</span></td>
-            <td><span class="result" data-level=level><i class="dot"></i>{event.result}</span></td>
+            <td>{label(&event.what)} <span class="muted small">" " {event.detail}</span></td>
+            <td><span class="result" data-level=level><i class="dot"></i>{label(&event.result)}</span></td>
         </tr>
     }
+}
+
+/// Returns the label of an event kind or result. The stored values never change, because API clients match them.
+fn label(stored: &str) -> String {
+    match stored {
+        "authentication switched on" | "authentication turned on" => "authentication enabled",
+        "authentication switched off" | "authentication turned off" => "authentication disabled",
+        "change of the root begun" => "root CA rotation started",
+        "change of the root forced on" => "root CA rotation forced",
+        "join token made" => "join token created",
+        "join token used a second time" => "join token reused",
+        "leadership handed over" => "leadership transferred",
+        "password of a user changed" => "user password changed",
+        "refused" => "rejected",
+        "revocation taken back" => "revocation removed",
+        other => other,
+    }
+    .to_owned()
 }
