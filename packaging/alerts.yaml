@@ -1,5 +1,4 @@
-# Alerts for Prometheus. etcd's own alerts (etcd-mixin) work, too; these add what etcd does not measure, and what nobody
-# should be without.
+# Prometheus alerting rules: the essential ones, and those for metrics that etcd lacks. The rules of etcd-mixin also work.
 groups:
   - name: kvorum
     rules:
@@ -8,47 +7,47 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          action: Look at its log with "journalctl -u kvorum".
+          summary: "{{ $labels.instance }} is down"
+          action: Check its log with "journalctl -u kvorum".
       - alert: KvorumNoLeader
         expr: etcd_server_has_leader{job="kvorum"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} knows no leader, so nothing can be written through it"
-          action: Start the missing members, or mend the network between them.
+          summary: "{{ $labels.instance }} has no leader and cannot serve writes"
+          action: Start the missing members, or repair the network between them.
       - alert: KvorumDiskFull
         expr: kvorum_disk_full{job="kvorum"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full, so writes are refused"
-          action: Free disk space. Writes go on by themselves.
+          summary: "The disk of {{ $labels.instance }} is full, so writes are rejected"
+          action: Free disk space. Writes resume automatically.
       - alert: KvorumQuota
         expr: kvorum_quota_warning{job="kvorum"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses more than four fifths of its quota"
+          summary: "{{ $labels.instance }} uses more than 80% of its quota"
           action: Compact old revisions, delete keys, or raise quota-backend-bytes.
       - alert: KvorumLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job="kvorum"}[15m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "The leader changes again and again"
+          summary: "Frequent leader changes"
           action: Look for a slow disk or network. "kvorum status" and the console show the reasons.
       - alert: KvorumOldBackup
         expr: time() - max(kvorum_backup_last_proven_timestamp_seconds{job="kvorum"}) > 180000
         labels: {severity: warning}
         annotations:
-          summary: "For two days, no backup was proven to be restorable"
-          action: Run "kvorum status", which shows the last problem.
+          summary: "No backup has been verified for two days"
+          action: Run "kvorum status", which shows the last error.
       - alert: KvorumCertificateExpires
         expr: kvorum_certificate_expiry_seconds{job="kvorum"} - time() < 5 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in less than 5 days"
-          action: It should have been renewed by itself. Look at the log of the member.
+          action: Automatic renewal failed. Check the member's log.
       - alert: KvorumClientCertificateExpires
         expr: min by (user) (kvorum_client_certificate_expiry_seconds{job="kvorum"}) - time() < 14 * 86400
         for: 1h
@@ -61,12 +60,12 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.instance }} differs from the time of the cluster"
+          summary: "The clock of {{ $labels.instance }} differs from the cluster time"
           action: Enable NTP on that host.
       - alert: KvorumSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="kvorum"}[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One of a hundred writes to the disk of {{ $labels.instance }} takes longer than 100 ms"
-          action: Use an SSD that is not shared, or look for what else writes to it.
+          summary: "WAL fsync latency (p99) of {{ $labels.instance }} exceeds 100 ms"
+          action: Use a dedicated SSD, or check which other processes write to the disk.
