@@ -173,8 +173,8 @@ fn rotation(
     let unreached = unreached.filter(|id| !rotation.without_members.contains(id));
     Some(RotationStatus {
         stage,
-        started_by: rotation.begun_by.clone(),
-        started_unix_s: rotation.begun_unix_s,
+        started_by: rotation.started_by.clone(),
+        started_unix_s: rotation.started_unix_s,
         waits_for: names(&progress.waiting_members),
         unreached: names(&unreached.collect::<Vec<_>>()),
         old_users: progress.old_users,

@@ -241,7 +241,7 @@ mod tests {
             root_der: vec![11; 300].into(),
             sealed_root_key: vec![12; 80].into(),
             grace_s: 30 * DAY,
-            begun_by: "root".into(),
+            started_by: "root".into(),
         };
         run(&mut ca, Op::RotationBegin(begin)).expect("rotation started");
 

@@ -112,7 +112,7 @@ impl CaState {
         let is_valid = is_der(&begin.root_der)
             && is_der(&begin.sealed_root_key)
             && (0..=GRACE_MAX_S).contains(&begin.grace_s)
-            && begin.begun_by.len() <= NAME_BYTES;
+            && begin.started_by.len() <= NAME_BYTES;
         if !is_valid {
             return Err(CaError::Malformed);
         }
@@ -122,9 +122,9 @@ impl CaState {
         self.metadata.rotation = Some(CaRotation {
             old_root,
             new_root,
-            begun_unix_s: now_unix_s,
+            started_unix_s: now_unix_s,
             grace_s: begin.grace_s,
-            begun_by: begin.begun_by.clone(),
+            started_by: begin.started_by.clone(),
             waits_for_clients: begin.waits_for_clients,
             ..CaRotation::default()
         });

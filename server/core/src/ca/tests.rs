@@ -183,7 +183,7 @@ impl Cluster {
             root_der: bytes(11, 300),
             sealed_root_key: bytes(12, 80),
             grace_s,
-            begun_by: "root".into(),
+            started_by: "root".into(),
         }))
     }
 
@@ -377,7 +377,7 @@ impl Rng {
                 root_der: bytes(11, 300),
                 sealed_root_key: bytes(12, 80),
                 grace_s: self.below(2000).cast_signed(),
-                begun_by: user,
+                started_by: user,
             }),
             10 => Op::RotationDrop(RotationFinish { after }),
             11 => Op::Deny(deny(Subject::Serial(bytes(self.byte(4), 16)))),

@@ -81,7 +81,7 @@ pub(super) fn start_op(
         root_der,
         sealed_root_key,
         grace_s: grace_s.unwrap_or(GRACE_S),
-        begun_by: by.to_owned(),
+        started_by: by.to_owned(),
         waits_for_clients: grace_s.is_none() && level >= FeatureLevel::UNATTENDED,
     }))
 }

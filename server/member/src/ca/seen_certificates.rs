@@ -75,7 +75,7 @@ impl SeenCertificates {
         let seen = self.0.lock();
         let unreported = seen.iter().filter(|(serial, used)| {
             let known = ca_state.old_root_certificate(serial);
-            used.connection_s >= rotation.begun_unix_s
+            used.connection_s >= rotation.started_unix_s
                 && known.is_some_and(|row| {
                     used.connection_s >= row.seen_unix_s.saturating_add(interval_s)
                 })
