@@ -14,6 +14,9 @@ use crate::aligned_buffer::{AlignedBuffer, BLOCK};
 /// Mode of all files: accessible only to their owner.
 const FILE_MODE: u32 = 0o600;
 
+/// rustix 1.1 defines `OFlags::DSYNC` as `O_SYNC`, which also commits the file system's journal with every write.
+const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
+
 /// File system directory. Does not follow symbolic links inside it, because a planted link could redirect writes.
 #[derive(Debug)]
 pub struct RealDisk {
@@ -58,7 +61,7 @@ impl RealDisk {
     /// Opens with `O_DIRECT` and reads one block, because some file systems accept the flag but reject the first
     /// transfer.
     fn open_direct(&self, name: &str) -> io::Result<File> {
-        let file = self.open_with(name, OFlags::DIRECT | OFlags::DSYNC)?;
+        let file = self.open_with(name, OFlags::DIRECT | DSYNC)?;
         let mut probe = AlignedBuffer::new();
         probe.resize(BLOCK);
         file.read_exact_at(probe.as_mut_slice(), 0)?;
@@ -80,7 +83,7 @@ impl Disk for RealDisk {
             if let Ok(file) = self.open_direct(name) {
                 return Ok((Arc::new(RealFile(file)), SyncMethod::DirectDsync));
             }
-            if let Ok(file) = self.open_with(name, OFlags::DSYNC) {
+            if let Ok(file) = self.open_with(name, DSYNC) {
                 return Ok((Arc::new(RealFile(file)), SyncMethod::Dsync));
             }
         }
@@ -139,5 +142,27 @@ impl DiskFile for RealFile {
 
     fn sync(&self) -> io::Result<()> {
         self.0.sync_data()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::AsRawFd as _;
+
+    use super::*;
+
+    #[test]
+    fn log_files_sync_data_but_not_metadata() {
+        let disk = RealDisk::new(std::env::temp_dir());
+        let name = format!("kvorum-dsync-{}", std::process::id());
+        disk.open(&name, OpenMode::New).expect("create");
+        let file = disk.open_with(&name, DSYNC).expect("open");
+        disk.remove(&name).expect("remove");
+
+        let info =
+            fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).expect("read");
+        let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
+        let flags = i32::from_str_radix(flags.expect("has flags").trim(), 8).expect("octal");
+        assert_eq!(flags & libc::O_SYNC, libc::O_DSYNC);
     }
 }
