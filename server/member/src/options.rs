@@ -72,7 +72,7 @@ pub struct MemberOptions {
     pub large_request_bytes: usize,
     /// Amount of unflushed data in bytes above which proposals are delayed.
     pub unflushed_bytes_max: usize,
-    /// Size of a log segment, in bytes.
+    /// Size that log segments grow to under load, in bytes.
     pub log_segment_bytes: u64,
     /// Interval between scrubs of all stored data; zero disables them.
     pub scrub_interval: Duration,
@@ -115,7 +115,7 @@ impl Default for MemberOptions {
             value_cache_bytes: 128 << 20,
             large_request_bytes: 1 << 30,
             unflushed_bytes_max: 128 << 20,
-            log_segment_bytes: 64 << 20,
+            log_segment_bytes: 32 << 20,
             scrub_interval: Duration::from_secs(3600),
             auth: AuthOptions::default(),
         }

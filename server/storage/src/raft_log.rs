@@ -54,7 +54,7 @@ const MAX_FRAME: usize = 16 << 20;
 /// Options of [`RaftLog::open`].
 #[derive(Clone, Copy, Debug)]
 pub struct RaftLogOptions {
-    /// Size of a segment file in bytes. A multiple of 4096, at least 8192.
+    /// Size that segment files grow to under load, in bytes. A multiple of 4096, at least 8192.
     pub segment_bytes: u64,
     /// Random seed for the segment salts. Must differ at each start; otherwise a client could store a value that looks
     /// like a valid frame.
@@ -70,7 +70,7 @@ pub struct RaftLogOptions {
 impl Default for RaftLogOptions {
     fn default() -> Self {
         Self {
-            segment_bytes: 64 << 20,
+            segment_bytes: 32 << 20,
             seed: 0,
             applied: None,
             base: None,
@@ -116,8 +116,8 @@ pub struct RaftLog {
     recycler: SegmentRecycler,
     buffer: AlignedBuffer,
     active: ActiveSegment,
-    /// Earlier segments, oldest first: file ID and highest index.
-    older: VecDeque<(u64, u64)>,
+    /// Earlier segments, oldest first.
+    older: VecDeque<FullSegment>,
     released: u64,
     hard_state: HardState,
     tail: LastEntry,
@@ -127,6 +127,14 @@ pub struct RaftLog {
     is_marker_last: bool,
     /// Set by a failed write or sync. All further writes are rejected.
     poisoned: bool,
+}
+
+#[derive(Debug)]
+struct FullSegment {
+    file_id: u64,
+    /// Highest entry index written to this segment.
+    highest: u64,
+    len: u64,
 }
 
 #[derive(Debug)]
@@ -249,8 +257,7 @@ impl RaftLog {
         // An empty segment after the last frame was preallocated by the previous process and can be used next.
         let ready = empty_segments
             .first()
-            .filter(|segment| segment.len == segment_bytes)
-            .map(|segment| segment.id);
+            .map(|segment| (segment.id, segment.len));
         let seed = options.seed;
         let next_id = listing.next_id;
         let spares = listing.spares;
@@ -301,13 +308,23 @@ impl RaftLog {
             None => ActiveSegment::open(&*disk, recycler.take_first()?)?,
         };
 
+        let older = replay.highest.iter().map(|&(file_id, highest)| {
+            let len = SegmentReader::open(&*disk, file_id)?.len;
+            Ok(FullSegment {
+                file_id,
+                highest,
+                len,
+            })
+        });
+        let older = older.collect::<Result<_, StorageError>>()?;
+
         let (sequence, previous_crc) = replay.last_frame.unwrap_or_default();
         Ok(Self {
             disk,
             recycler,
             buffer: AlignedBuffer::new(),
             active,
-            older: replay.highest.into(),
+            older,
             released: 0,
             hard_state: replay.hard_state,
             tail: replay.tail,
@@ -349,14 +366,15 @@ impl RaftLog {
         self.release_beyond(index, 0);
     }
 
-    /// Like `release`, but keeps the latest `segments` full segments.
-    pub fn release_beyond(&mut self, index: u64, segments: usize) {
-        while self.older.len() > segments
-            && let Some((file_id, highest)) =
-                self.older.pop_front_if(|(_, highest)| *highest <= index)
+    /// Like `release`, but keeps the latest full segments up to a total size of `kept_bytes`.
+    pub fn release_beyond(&mut self, index: u64, kept_bytes: u64) {
+        let mut bytes: u64 = self.older.iter().map(|segment| segment.len).sum();
+        while bytes > kept_bytes
+            && let Some(segment) = self.older.pop_front_if(|segment| segment.highest <= index)
         {
-            self.recycler.retire(file_id);
-            self.released = self.released.max(highest);
+            bytes -= segment.len;
+            self.recycler.retire(segment.file_id);
+            self.released = self.released.max(segment.highest);
         }
     }
 
@@ -552,7 +570,11 @@ impl RaftLog {
         let id = self.recycler.take(frame_bytes + BLOCK as u64)?;
         let next = ActiveSegment::open(&*self.disk, id)?;
         let old = std::mem::replace(&mut self.active, next);
-        self.older.push_back((old.id.file_id, old.highest));
+        self.older.push_back(FullSegment {
+            file_id: old.id.file_id,
+            highest: old.highest,
+            len: old.len,
+        });
         Ok(())
     }
 }

@@ -189,7 +189,7 @@ pub(crate) struct Running {
     /// A fully received snapshot that awaits installation.
     pub(crate) staged: Option<Box<StagedDatabase>>,
     pub(crate) checked_applied: u64,
-    pub(crate) retained_segments: usize,
+    pub(crate) retained_bytes: u64,
     /// Pending log read for the store thread.
     pub(crate) log_read: Option<kvorum_core::raft_log::LogRead>,
 }
@@ -336,7 +336,7 @@ impl Member {
             connected: BTreeSet::new(),
             staged: None,
             checked_applied: restored.applied.0,
-            retained_segments: config.retained_segments,
+            retained_bytes: config.retained_segments as u64 * config.segment_bytes,
             log_read: None,
         };
 

@@ -25,14 +25,12 @@ impl LogRelease {
         let state_bytes = shared.store.read().size().in_use().unsigned_abs();
         let connected_bytes = RETAINED_BYTES_MAX.min(free_bytes);
         let absent_bytes = state_bytes.max(ABSENT_BYTES_MIN).min(connected_bytes);
-        let segments =
-            |bytes| usize::try_from(bytes / shared.options.log_segment_bytes).unwrap_or(usize::MAX);
 
         Self {
             flushed,
             needed: *shared.log_retention.lock(),
-            absent_segments: segments(absent_bytes),
-            connected_segments: segments(connected_bytes),
+            absent_bytes,
+            connected_bytes,
         }
     }
 
@@ -40,8 +38,8 @@ impl LogRelease {
     pub(crate) fn apply(&self, log: &mut RaftLog) -> Index {
         let flushed = self.flushed.0;
         log.release(flushed.min(self.needed.all));
-        log.release_beyond(flushed.min(self.needed.connected), self.absent_segments);
-        log.release_beyond(flushed, self.connected_segments);
+        log.release_beyond(flushed.min(self.needed.connected), self.absent_bytes);
+        log.release_beyond(flushed, self.connected_bytes);
         Index(log.released())
     }
 }

@@ -19,7 +19,7 @@ use crate::runtime::state::MemberState;
 /// Disk space that a flush needs in addition to its records: for redb's copy-on-write pages, and for up to 16 MiB of
 /// buffered removals.
 const FLUSH_BYTES: u64 = 20 << 20;
-/// Space reserved for the log: two of the small segments that it creates on a nearly full disk.
+/// Space reserved for the log: a few of the small segments that it creates on a nearly full disk.
 const LOG_BYTES: u64 = 8 << 20;
 /// Space reserved per key for its tombstone. Longer keys may have to be deleted in several steps.
 const TOMBSTONE_BYTES: usize = 96;

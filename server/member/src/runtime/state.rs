@@ -78,9 +78,9 @@ pub(crate) enum LogInput {
 pub(crate) struct LogRelease {
     pub(crate) flushed: Index,
     pub(crate) needed: LogRetention,
-    /// Budgets for disconnected and for connected peers, in segments.
-    pub(crate) absent_segments: usize,
-    pub(crate) connected_segments: usize,
+    /// Budgets for disconnected and for connected peers, in bytes.
+    pub(crate) absent_bytes: u64,
+    pub(crate) connected_bytes: u64,
 }
 
 /// Input of the store thread.

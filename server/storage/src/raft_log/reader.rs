@@ -27,9 +27,9 @@ impl RaftLog {
         let older = self
             .older
             .iter()
-            .filter(|(_, highest)| *highest >= read.first);
+            .filter(|segment| segment.highest >= read.first);
         let segments = older
-            .map(|(file_id, _)| *file_id)
+            .map(|segment| segment.file_id)
             .chain([self.active.id.file_id]);
 
         LogReader {

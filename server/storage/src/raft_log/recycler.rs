@@ -1,11 +1,15 @@
 //! Preallocates segment files and reuses released ones.
 //!
-//! Writing 64 MiB of zeros and syncing a directory take too long for an append, so the store thread calls
-//! `SegmentRecycler::run` after each flush. If no segment is ready, the log creates one itself.
+//! Filling a file with zeros and syncing a directory take too long for an append, so the store thread calls
+//! `SegmentRecycler::run` ahead of time. If no segment is ready, the log creates one itself.
+//!
+//! The segment size follows the write rate: a quiet member needs little disk space, and a busy one rarely switches
+//! files. At a steady rate all segments have the same size and are reused, so no zeros are written.
 
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use super::segment::{SegmentId, new_name, spare_name};
 use crate::aligned_buffer::BLOCK;
@@ -15,15 +19,17 @@ use crate::error::StorageError;
 /// Bytes of zeros per write. Each write is synced, so that concurrent appends never wait for a large flush.
 const FILL: usize = 1 << 20;
 
-/// Maximum size of the first segment of a new log in bytes. Shortens the first start, which writes it in full.
-const FIRST_BYTES: u64 = 16 << 20;
+/// Size of the smallest segments, in bytes. Used for a new log, under light load, and on a nearly full disk.
+const SEGMENT_BYTES_MIN: u64 = 2 << 20;
+/// Factor by which the segment size grows or shrinks.
+const RESIZE_FACTOR: u64 = 4;
+/// Segments grow if one is filled faster than this.
+const FILL_TIME_MIN: Duration = Duration::from_secs(2);
+/// Segments shrink if one takes longer than this to fill.
+const FILL_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Size of a segment while the disk is nearly full in bytes.
-const SMALL_BYTES: u64 = 4 << 20;
-
-/// Maximum number of spare files in addition to the ready segment. More exist only after a burst of writes and are
-/// removed.
-const SPARES: usize = 1;
+/// No further spare file is kept once the spares have this size, in bytes.
+const SPARE_BYTES: u64 = 4 << 20;
 
 /// Handle to the files that the log does not use currently. Clones share the same state.
 #[derive(Clone, Debug)]
@@ -32,7 +38,7 @@ pub struct SegmentRecycler(Arc<RecyclerState>);
 #[derive(Debug)]
 struct RecyclerState {
     disk: Arc<dyn Disk>,
-    segment_bytes: u64,
+    segment_bytes_max: u64,
     seed: u64,
     /// Released segments, oldest first. Locked only briefly, as appends need it.
     retired: Mutex<VecDeque<u64>>,
@@ -44,7 +50,12 @@ struct RecyclerState {
 struct SegmentPool {
     /// False while the disk is nearly full. Segments are then small and created on demand, to leave space for flushes.
     may_grow: bool,
-    ready: Option<SegmentId>,
+    /// Size of new segments, in bytes.
+    segment_bytes: u64,
+    /// Time at which the log started its active segment.
+    started: Instant,
+    /// Next segment and its size in bytes.
+    ready: Option<(SegmentId, u64)>,
     spares: VecDeque<u64>,
     next_id: u64,
 }
@@ -52,21 +63,23 @@ struct SegmentPool {
 impl SegmentRecycler {
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
-        segment_bytes: u64,
+        segment_bytes_max: u64,
         seed: u64,
         next_id: u64,
         spares: VecDeque<u64>,
-        ready: Option<SegmentId>,
+        ready: Option<(SegmentId, u64)>,
     ) -> Self {
         let pool = Mutex::new(SegmentPool {
             may_grow: true,
+            segment_bytes: SEGMENT_BYTES_MIN.min(segment_bytes_max),
+            started: Instant::now(),
             ready,
             spares,
             next_id,
         });
         Self(Arc::new(RecyclerState {
             disk,
-            segment_bytes,
+            segment_bytes_max,
             seed,
             retired: Mutex::default(),
             pool,
@@ -82,55 +95,71 @@ impl SegmentRecycler {
         let mut pool = lock(&self.0.pool);
         pool.may_grow = may_grow;
         let mut any_work = self.recycle_retired(&mut pool)?;
-        if pool.ready.is_none() && (may_grow || !pool.spares.is_empty()) {
-            pool.ready = Some(self.create_segment(&mut pool, self.0.segment_bytes)?);
-            any_work = true;
+
+        if pool.ready.is_none() {
+            any_work |= self.remove_unusable_spares(&mut pool)?;
+            if may_grow || !pool.spares.is_empty() {
+                let bytes = pool.segment_bytes;
+                pool.ready = Some((self.create_segment(&mut pool, bytes)?, bytes));
+                any_work = true;
+            }
         }
+
         Ok(any_work)
     }
 
     /// Returns a segment with space for at least `bytes`, and creates it if none is ready.
     pub(crate) fn take(&self, bytes: u64) -> Result<SegmentId, StorageError> {
-        if bytes > self.0.segment_bytes {
-            return self.take_large(bytes);
-        }
-        if let Some(id) = lock(&self.0.pool).ready.take() {
-            return Ok(id);
+        let mut pool = lock(&self.0.pool);
+        let fill_time = std::mem::replace(&mut pool.started, Instant::now()).elapsed();
+        // On a nearly full disk, a new size would make the spare files unusable.
+        if pool.may_grow {
+            pool.segment_bytes =
+                next_segment_bytes(pool.segment_bytes, fill_time).min(self.0.segment_bytes_max);
         }
 
-        let mut pool = lock(&self.0.pool);
-        self.recycle_retired(&mut pool)?;
-        match pool.ready.take() {
-            Some(id) => Ok(id),
-            None if pool.may_grow || !pool.spares.is_empty() => {
-                self.create_segment(&mut pool, self.0.segment_bytes)
+        if let Some((id, len)) = pool.ready {
+            // A ready segment that is too small cannot be saved for later: segments are used in the order of their IDs.
+            if len < bytes {
+                self.recycle(&mut pool, id.file_id)?;
             }
-            None => {
-                let small = SMALL_BYTES.min(self.0.segment_bytes);
-                self.create_segment(&mut pool, bytes.max(small))
+            pool.ready = None;
+            if len >= bytes {
+                return Ok(id);
             }
         }
+
+        self.recycle_retired(&mut pool)?;
+        self.remove_unusable_spares(&mut pool)?;
+        let usual_bytes = if pool.may_grow || !pool.spares.is_empty() {
+            pool.segment_bytes
+        } else {
+            SEGMENT_BYTES_MIN.min(pool.segment_bytes)
+        };
+        self.create_segment(&mut pool, bytes.max(usual_bytes))
     }
 
     /// Creates the first segment of a new log.
     pub(crate) fn take_first(&self) -> Result<SegmentId, StorageError> {
-        self.create_segment(
-            &mut lock(&self.0.pool),
-            self.0.segment_bytes.min(FIRST_BYTES),
-        )
+        let mut pool = lock(&self.0.pool);
+        self.remove_unusable_spares(&mut pool)?;
+        let bytes = pool.segment_bytes;
+        self.create_segment(&mut pool, bytes)
     }
 
-    /// Creates a segment above the normal size. Recycles the ready segment, because segments must be used in the order
-    /// of their file IDs.
-    fn take_large(&self, bytes: u64) -> Result<SegmentId, StorageError> {
-        let mut pool = lock(&self.0.pool);
-        if let Some(ready) = pool.ready.take()
-            && let Err(error) = self.recycle(&mut pool, ready.file_id)
-        {
-            pool.ready = Some(ready);
-            return Err(error);
+    /// Removes spare files whose size differs from that of new segments. Returns `true` if there were any.
+    fn remove_unusable_spares(&self, pool: &mut SegmentPool) -> Result<bool, StorageError> {
+        let disk = &self.0.disk;
+        let count = pool.spares.len();
+        for position in (0..count).rev() {
+            let name = spare_name(pool.spares[position]);
+            if self.file_bytes(&name)? != pool.segment_bytes {
+                disk.remove(&name)
+                    .map_err(|e| StorageError::io(disk.path(&name), "remove", e))?;
+                pool.spares.remove(position);
+            }
         }
-        self.create_segment(&mut pool, bytes)
+        Ok(pool.spares.len() < count)
     }
 
     /// Accepts a segment that the log has released. Must be called in order, oldest first.
@@ -157,7 +186,8 @@ impl SegmentRecycler {
         let disk = &self.0.disk;
         let name = super::segment::name(file_id);
         let io_error = |op, e| StorageError::io(disk.path(&name), op, e);
-        if pool.spares.len() < SPARES && self.reusable(&name)? {
+        let spare_bytes = pool.spares.len() as u64 * pool.segment_bytes.max(SEGMENT_BYTES_MIN);
+        if spare_bytes < SPARE_BYTES && self.file_bytes(&name)? == pool.segment_bytes {
             disk.rename(&name, &spare_name(file_id))
                 .map_err(|e| io_error("rename", e))?;
             pool.spares.push_back(file_id);
@@ -169,16 +199,12 @@ impl SegmentRecycler {
             .map_err(|e| io_error("sync the directory of", e))
     }
 
-    fn reusable(&self, name: &str) -> Result<bool, StorageError> {
-        let len = self
-            .0
-            .disk
+    fn file_bytes(&self, name: &str) -> Result<u64, StorageError> {
+        let disk = &self.0.disk;
+        let len = disk
             .open(name, OpenMode::Existing)
-            .and_then(|f| f.len());
-        Ok(
-            len.map_err(|e| StorageError::io(self.0.disk.path(name), "open", e))?
-                == self.0.segment_bytes,
-        )
+            .and_then(|file| file.len());
+        len.map_err(|e| StorageError::io(disk.path(name), "open", e))
     }
 
     /// Creates a segment. The file gets its final name only after its header and blocks are synced.
@@ -198,7 +224,7 @@ impl SegmentRecycler {
         pool.next_id += 1;
         let new = new_name(file_id);
         let io_error = |op, e| StorageError::io(disk.path(&new), op, e);
-        let reused = bytes == self.0.segment_bytes && self.reuse(pool, &new)?;
+        let reused = bytes == pool.segment_bytes && self.reuse(pool, &new)?;
         let mode = if reused {
             OpenMode::Existing
         } else {
@@ -233,6 +259,17 @@ impl SegmentRecycler {
     }
 }
 
+/// Returns the size of the next segments after one has taken `fill_time` to fill.
+fn next_segment_bytes(bytes: u64, fill_time: Duration) -> u64 {
+    if fill_time < FILL_TIME_MIN {
+        bytes * RESIZE_FACTOR
+    } else if fill_time > FILL_TIME_MAX {
+        (bytes / RESIZE_FACTOR).max(SEGMENT_BYTES_MIN)
+    } else {
+        bytes
+    }
+}
+
 fn fill(file: &dyn DiskFile, bytes: u64) -> io::Result<()> {
     let zeros = vec![0; FILL.min(usize::try_from(bytes).unwrap_or(FILL)).max(BLOCK)];
     let mut at = 0;
@@ -256,4 +293,27 @@ fn salt(seed: u64, file_id: u64) -> u64 {
 /// Locks a mutex and ignores poisoning: a panic aborts the process anyway, and the files are consistent at each step.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn segment_size_settles_at_any_write_rate() {
+        for bytes_per_s in (10..27).map(|exponent| 1_u64 << exponent) {
+            for start in [SEGMENT_BYTES_MIN, 32 << 20] {
+                let next = |bytes: u64| {
+                    let fill_time = Duration::from_millis(bytes * 1000 / bytes_per_s);
+                    next_segment_bytes(bytes, fill_time).min(32 << 20)
+                };
+                let settled = next(next(start));
+                assert_eq!(next(settled), settled, "{bytes_per_s} B/s");
+                assert!(
+                    settled <= (bytes_per_s * 60).max(SEGMENT_BYTES_MIN),
+                    "{bytes_per_s} B/s"
+                );
+            }
+        }
+    }
 }

@@ -50,8 +50,8 @@ impl RaftLog {
         self.active.highest = index;
 
         // Release the segments only now that the frame that invalidates their entries is durable.
-        while let Some((file_id, _)) = self.older.pop_front() {
-            self.recycler.retire(file_id);
+        while let Some(segment) = self.older.pop_front() {
+            self.recycler.retire(segment.file_id);
         }
 
         Ok(stats)

@@ -419,7 +419,7 @@ fn reader_skips_overwritten_entries() {
         entries(22..=40, 2, 100)
     );
 
-    log.release_beyond(40, 5);
+    log.release_beyond(40, 5 * SEGMENT);
     let released = log.released();
     assert_eq!((log.segments(), released), (6, 14));
     assert_eq!(read(&log, (released, 20, 1), usize::MAX), []);

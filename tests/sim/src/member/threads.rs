@@ -547,7 +547,7 @@ fn flush(running: &mut Running) -> Result<(), StorageError> {
     running.log.release(running.flushed.0.min(needed));
     running
         .log
-        .release_beyond(running.flushed.0, running.retained_segments);
+        .release_beyond(running.flushed.0, running.retained_bytes);
     running
         .replica
         .on_log_released(kvorum_core::Index(running.log.released()));
