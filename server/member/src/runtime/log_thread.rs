@@ -12,7 +12,8 @@ use crate::runtime::log_writer::LogWriter;
 use crate::runtime::state::{LogInput, MemberState, ReplicaInput, StoreInput};
 
 /// Interval for detecting an idle log, which then gets a sync marker to prove that its last frame is complete.
-const IDLE_CHECK: Duration = Duration::from_millis(100);
+/// Longer than the pauses of a light load, where a marker after each write would double the flash wear.
+const IDLE_CHECK: Duration = Duration::from_secs(3);
 /// Delay before a write is retried on a full disk.
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(250);
 
@@ -27,7 +28,12 @@ fn append(
     since_ms.store(shared.clock.now_ms().max(1), Ordering::Relaxed);
     let stats = writer.append(batches);
     since_ms.store(0, Ordering::Relaxed);
-    shared.metrics.wal_synced(start.elapsed(), &stats?);
+
+    let stats = stats?;
+    shared.metrics.wal_synced(start.elapsed(), &stats);
+    if stats.rolled > 0 {
+        shared.published.log_rolled.store(true, Ordering::Relaxed);
+    }
     Ok(())
 }
 

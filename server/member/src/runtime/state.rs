@@ -123,6 +123,8 @@ pub(crate) struct PublishedStatus {
     pub(crate) replica_passes: AtomicU64,
     /// Start of the log write in progress, in milliseconds; 0 for none.
     pub(crate) log_write_since_ms: AtomicU64,
+    /// The log has started a new segment since the last flush.
+    pub(crate) log_rolled: AtomicBool,
     pub(crate) is_learner: AtomicBool,
     pub(crate) leader_changes: AtomicU64,
     /// Compact revision to be processed by the store thread, 0 for none.

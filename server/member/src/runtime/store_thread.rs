@@ -22,8 +22,12 @@ use crate::runtime::peer_bridge;
 use crate::runtime::scrub::ScrubScheduler;
 use crate::runtime::state::{LogInput, LogRelease, MemberState, ReplicaInput, StoreInput};
 
-/// Interval between flushes under light load. Each needs an fsync, which can delay the next write of a single client.
-const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval between flushes under light load. The log is durable, so a flush only limits the replay after a crash,
+/// and each one rewrites about 100 kB of tree pages and allocator state, however little has changed.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval between flushes once `BUSY_BYTES` are unflushed. Frees memory soon after a burst of writes.
+const BUSY_FLUSH_INTERVAL: Duration = Duration::from_secs(2);
+const BUSY_BYTES: usize = 1 << 20;
 /// Interval between checks for due work.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const QUOTA_INTERVAL: Duration = Duration::from_secs(1);
@@ -111,7 +115,7 @@ impl StoreThread {
                 Ok(flush_requested) => flush_requested,
                 Err(e) => return self.shared.fail(e),
             };
-            let flush = flush_requested || stopping || flushed.elapsed() >= FLUSH_INTERVAL;
+            let flush = flush_requested || stopping || flushed.elapsed() >= self.flush_interval();
             if flush {
                 flushed = Instant::now();
             }
@@ -141,6 +145,16 @@ impl StoreThread {
                 self.defrag.pause().unwrap_or(POLL_INTERVAL)
             };
             self.shared.store_thread.recv_all(&mut inputs, pause);
+        }
+    }
+
+    fn flush_interval(&self) -> Duration {
+        // A full log segment can be reused only after a flush. Otherwise the next one must be filled with zeros.
+        let has_rolled = self.shared.published.log_rolled.load(Ordering::Relaxed);
+        if has_rolled || self.shared.store.read().bytes_since_flush() >= BUSY_BYTES {
+            BUSY_FLUSH_INTERVAL
+        } else {
+            FLUSH_INTERVAL
         }
     }
 
@@ -299,6 +313,11 @@ impl StoreThread {
         if self.full {
             return Ok(false);
         }
+
+        self.shared
+            .published
+            .log_rolled
+            .store(false, Ordering::Relaxed);
         let Some(plan) = self.shared.store.write().begin_flush(self.flushed) else {
             return Ok(true);
         };
