@@ -84,7 +84,7 @@ const MARK_BASE_TERM: &str = "base_term";
 /// Options of [`StateStore::open`].
 #[derive(Clone, Copy, Debug)]
 pub struct StateStoreOptions {
-    /// Page cache for clean and dirty pages in bytes. Fixed while the store is open.
+    /// Maximum size of the cache for clean and dirty pages, in bytes. A small file gets a smaller cache.
     pub cache_bytes: usize,
 }
 

@@ -34,17 +34,15 @@ impl OpenDatabase {
         let file = disk
             .open(name, OpenMode::Existing)
             .map_err(|e| io_error("open", e))?;
-        if file
-            .is_empty()
-            .map_err(|e| io_error("read the length of", e))?
-        {
+        let file_bytes = file.len().map_err(|e| io_error("read the length of", e))?;
+        if file_bytes == 0 {
             let reason = "the file is empty";
             return Err(StorageError::corrupt(&path, 0, reason));
         }
 
         let file = Arc::new(DeferringFile::new(file));
         let access_blocked = Arc::new(AtomicBool::new(false));
-        let db = builder(options)
+        let db = builder(options, file_bytes)
             .create_with_backend(DiskBackend::new(file.clone(), access_blocked.clone()))
             .map_err(|e| convert_open_error(&path, e))?;
         let db = GuardedDatabase::new(db, access_blocked);
@@ -63,7 +61,7 @@ impl OpenDatabase {
             .map_err(|e| StorageError::io(&path, "create", e))?;
         let file = Arc::new(DeferringFile::new(file));
         let access_blocked = Arc::new(AtomicBool::new(false));
-        let db = builder(options)
+        let db = builder(options, 0)
             .create_with_backend(DiskBackend::new(file.clone(), access_blocked.clone()))
             .map_err(|e| convert_open_error(&path, e))?;
         let db = GuardedDatabase::new(db, access_blocked);
@@ -118,9 +116,14 @@ pub(crate) fn is_incoming(name: &str) -> bool {
     number.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
 }
 
-pub(super) fn builder(options: StateStoreOptions) -> Builder {
+/// redb fills its cache with every page that it reads or writes, live or not, and cannot resize it. So the cache is
+/// sized by the file when it is opened. A miss usually costs no more than a read from the kernel's page cache.
+fn builder(options: StateStoreOptions, file_bytes: u64) -> Builder {
+    const CACHE_BYTES_MIN: usize = 1 << 20;
+
+    let share = usize::try_from(file_bytes / 4).unwrap_or(usize::MAX);
     let mut builder = Builder::new();
-    builder.set_cache_size(options.cache_bytes);
+    builder.set_cache_size(share.max(CACHE_BYTES_MIN).min(options.cache_bytes));
     builder
 }
 
