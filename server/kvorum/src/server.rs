@@ -245,7 +245,10 @@ fn start_member(
         [] => urls.clients.clone(),
         urls => urls.to_vec(),
     };
-    let memory_limit_bytes = memory_limits::limit_bytes();
+    let memory_limit_bytes = settings
+        .limits
+        .memory_limit_bytes
+        .unwrap_or_else(memory_limits::limit_bytes);
     let budgets = MemoryLimits::new(memory_limit_bytes, settings.limits.large_request_bytes);
     info!(
         memory_limit_bytes,
@@ -277,6 +280,7 @@ fn start_member(
         watch_progress_interval: settings.timing.watch_progress_notify_interval,
         value_cache_bytes: budgets.value_cache_bytes,
         unflushed_bytes_max: budgets.unflushed_bytes_max,
+        index_bytes_max: budgets.index_bytes_max,
         large_request_bytes: budgets.large_request_bytes,
         auth: settings.auth.clone(),
         ..defaults

@@ -65,9 +65,11 @@ pub struct MemberOptions {
     pub election_timeout: Duration,
     /// Interval between progress notifications of a watcher without events.
     pub watch_progress_interval: Duration,
-    /// Value cache size in bytes, excluding the index: three quarters for recent records, the rest for state store
+    /// Maximum value cache size in bytes, excluding the index: three quarters for recent records, the rest for state store
     /// pages.
     pub value_cache_bytes: usize,
+    /// Size of the key index at which puts are rejected, in bytes. History is compacted earlier if the policy allows it.
+    pub index_bytes_max: usize,
     /// Memory for large responses and for partly received requests, in bytes.
     pub large_request_bytes: usize,
     /// Amount of unflushed data in bytes above which proposals are delayed.
@@ -113,6 +115,7 @@ impl Default for MemberOptions {
             election_timeout: Duration::from_millis(1000),
             watch_progress_interval: Duration::from_secs(600),
             value_cache_bytes: 128 << 20,
+            index_bytes_max: usize::MAX,
             large_request_bytes: 1 << 30,
             unflushed_bytes_max: 128 << 20,
             log_segment_bytes: 32 << 20,

@@ -40,6 +40,13 @@ pub enum StorageError {
         /// Highest version that this build can read.
         supported: u32,
     },
+    /// The key index of the state store does not fit into the memory limit. The files are intact.
+    #[error(
+        "the key index needs about {index_mib} MiB of memory, which exceeds the memory limit: set memory-limit, and \
+         any limit of the container or service, to at least {}MiB; no data was changed",
+        index_mib * 2
+    )]
+    IndexTooLarge { index_mib: usize },
     /// The call violates the required order. Nothing was written.
     #[error("write rejected: {0}")]
     OutOfOrder(String),

@@ -2,9 +2,15 @@
 
 use std::ops::Bound;
 
+use super::encoding::key_of;
+use super::key_index::KeyIndex;
+use super::recent_records::SLOT_BYTES;
 use super::store::{META_DIGEST, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT, MvccStore};
 use crate::backend::{FlushMetadata, MetadataWrite, Record};
 use crate::types::Revision;
+
+/// Maximum number of records evicted from the cache per lock of the store.
+const EVICTIONS_MAX: usize = 1024;
 
 /// Range of records and metadata to write in one flush.
 #[derive(Clone, Debug)]
@@ -98,9 +104,21 @@ impl MvccStore {
             .saturating_sub(self.recent.budget_bytes())
     }
 
-    /// Records a finished flush and evicts records above the memory budget. Returns `true` if more have to be evicted.
+    /// Records a finished flush and evicts records from the cache, so that its size follows the live data. Returns `true`
+    /// if more have to be evicted.
     pub fn finish_flush(&mut self, to: Revision) -> bool {
-        self.recent.finish_flush(to, 4096)
+        // The cache is a contiguous range of revisions, so it needs some space for old versions between the live ones.
+        let keys = usize::try_from(self.key_count()).unwrap_or(usize::MAX);
+        let live_bytes = keys.saturating_mul(self.size.mean_kv_bytes() + SLOT_BYTES);
+        let live_bytes = live_bytes.saturating_add(live_bytes / 4);
+
+        let index = &self.index;
+        let is_superseded = |record: &Record| {
+            let latest = index.get(key_of(&record.kv)).and_then(KeyIndex::latest);
+            latest.is_none_or(|latest| latest.revision != record.revision)
+        };
+        self.recent
+            .finish_flush(to, EVICTIONS_MAX, live_bytes, is_superseded)
     }
 
     /// Sets the compact revision. Reads below `revision` fail from now on. The caller has checked the bounds.
@@ -143,6 +161,7 @@ impl MvccStore {
 
         for key in removed_keys {
             self.index.remove(&key);
+            self.key_bytes -= key.len();
         }
         cursor.next.is_some()
     }

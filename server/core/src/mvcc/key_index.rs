@@ -210,3 +210,16 @@ impl KeyIndex {
         self.version == 0 && self.current.main < end
     }
 }
+
+/// Estimates the memory of an index with this number of keys, total key length and number of changes, in bytes.
+pub(super) fn index_bytes(keys: usize, key_bytes: usize, changes: usize) -> usize {
+    /// A slot in a B-tree whose nodes are about two thirds full, and the rounding of the key's allocation.
+    const KEY_BYTES: usize = (size_of::<Box<[u8]>>() + size_of::<KeyIndex>()) * 3 / 2 + 8;
+    /// A slot in a vector that is about two thirds full.
+    const CHANGE_BYTES: usize = size_of::<OlderChange>() * 3 / 2;
+    /// The header and the unused initial capacity of a key's vector.
+    const VECTOR_BYTES: usize = 64;
+
+    let older = changes.saturating_sub(keys);
+    keys * KEY_BYTES + key_bytes + older * CHANGE_BYTES + older.min(keys) * VECTOR_BYTES
+}

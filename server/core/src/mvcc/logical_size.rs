@@ -13,6 +13,7 @@ const RECORD_BYTES: i64 = 33;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogicalSize {
     records: i64,
+    count: usize,
 }
 
 fn signed(size: usize) -> i64 {
@@ -23,11 +24,13 @@ impl LogicalSize {
     /// Adds a record with an encoded pair of `kv_bytes`.
     pub fn add(&mut self, kv_bytes: usize) {
         self.records += RECORD_BYTES + signed(kv_bytes);
+        self.count += 1;
     }
 
     /// Sets the size after loading: number of records and total bytes of their encoded pairs.
     pub fn set(&mut self, records: usize, kv_bytes: usize) {
         self.records = RECORD_BYTES * signed(records) + signed(kv_bytes);
+        self.count = records;
     }
 
     /// Subtracts a removed record.
@@ -37,6 +40,19 @@ impl LogicalSize {
     pub fn subtract(&mut self, kv_bytes: usize) {
         self.records -= RECORD_BYTES + signed(kv_bytes);
         assert!(self.records >= 0, "only counted records are removed");
+        self.count -= 1;
+    }
+
+    /// Returns the number of records.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.count
+    }
+
+    /// Returns the mean size of the encoded pairs, in bytes.
+    pub(super) fn mean_kv_bytes(&self) -> usize {
+        let mean = self.records / signed(self.count.max(1)) - RECORD_BYTES;
+        usize::try_from(mean).unwrap_or(0)
     }
 
     /// Returns the size of the records, in bytes.

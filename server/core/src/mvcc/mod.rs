@@ -31,7 +31,7 @@ pub mod version_sample;
 mod tests;
 
 pub use flush::{CompactionCursor, FlushPlan};
-pub use index_builder::IndexBuilder;
+pub use index_builder::{IndexBuilder, IndexTooLarge};
 pub use interval::Interval;
 pub use op_counts::OpCounts;
 pub use range::{RangeScan, ReadError};

@@ -1,4 +1,4 @@
-//! Cache of the latest records: all that are not flushed yet, and as many others as fit.
+//! Cache of the latest records: all that are not flushed yet, and older ones while they are likely to be read.
 //!
 //! Used for point reads of recently written keys, for watchers that are catching up, and for flushes. Records are in
 //! revision order, so a record's position can be estimated from its revision.
@@ -9,7 +9,7 @@ use crate::backend::{Record, stored_bytes_max};
 use crate::types::Revision;
 
 /// Memory per record besides the encoded pair, in bytes: the slot and a part of the buffer header.
-const SLOT_BYTES: usize = size_of::<Record>() + 8;
+pub(super) const SLOT_BYTES: usize = size_of::<Record>() + 8;
 
 /// Records from some revision to the latest.
 #[derive(Debug)]
@@ -166,20 +166,31 @@ impl RecentRecords {
         self.bytes
     }
 
-    /// Records that everything up to `to` is in the state store, and evicts the oldest flushed records above the
-    /// budget. Evicts at most `limit` records per call, to keep writers from waiting. Returns `true` if more have to
-    /// be evicted.
-    pub fn finish_flush(&mut self, to: Revision, limit: usize) -> bool {
+    /// Records that everything up to `to` is in the state store, and evicts the oldest flushed records as long as they
+    /// are superseded or the cache exceeds `live_bytes` or its budget. Evicts at most `limit` records per call, to keep
+    /// writers from waiting. Returns `true` if more have to be evicted.
+    pub fn finish_flush(
+        &mut self,
+        to: Revision,
+        limit: usize,
+        live_bytes: usize,
+        is_superseded: impl Fn(&Record) -> bool,
+    ) -> bool {
         self.flushed_revision = self.flushed_revision.max(to);
+        let bytes_max = self.budget_bytes.min(live_bytes);
+
         for _ in 0..limit {
-            let is_over_budget = self.bytes > self.budget_bytes;
-            match self.records.front() {
-                Some(front) if is_over_budget && front.revision <= self.flushed_revision => {
-                    self.bytes -= front.kv.len() + SLOT_BYTES;
-                    self.records.pop_front();
+            let is_evictable = |record: &mut Record| {
+                record.revision <= self.flushed_revision
+                    && (self.bytes > bytes_max || is_superseded(record))
+            };
+            let Some(record) = self.records.pop_front_if(is_evictable) else {
+                if self.records.capacity() > 4 * self.records.len() {
+                    self.records.shrink_to(2 * self.records.len());
                 }
-                _ => return false,
-            }
+                return false;
+            };
+            self.bytes -= record.kv.len() + SLOT_BYTES;
         }
 
         true

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::encoding::{self, KeyValueRef};
-use super::key_index::{KeyIndex, LatestVersion};
+use super::key_index::{KeyIndex, LatestVersion, index_bytes};
 use super::logical_size::LogicalSize;
 use super::recent_records::RecentRecords;
 use super::state_digest::StateDigest;
@@ -46,6 +46,8 @@ pub(super) struct AppliedState {
 /// In-memory part of the multi-version store: key index, latest records and counters.
 pub struct MvccStore {
     pub(super) index: BTreeMap<Box<[u8]>, KeyIndex>,
+    /// Total length of the keys in the index.
+    pub(super) key_bytes: usize,
     pub(crate) recent: RecentRecords,
     pub(super) records: Arc<dyn RecordReader>,
     pub(super) size: LogicalSize,
@@ -93,6 +95,7 @@ impl MvccStore {
     pub fn new(records: Arc<dyn RecordReader>, recent_bytes: usize) -> Self {
         Self {
             index: BTreeMap::new(),
+            key_bytes: 0,
             recent: RecentRecords::new(Revision::last_of(1), recent_bytes),
             records,
             size: LogicalSize::default(),
@@ -128,6 +131,12 @@ impl MvccStore {
     #[must_use]
     pub fn size(&self) -> &LogicalSize {
         &self.size
+    }
+
+    /// Estimates the memory of the key index, in bytes. Unlike the caches, it cannot be limited.
+    #[must_use]
+    pub fn index_bytes(&self) -> usize {
+        index_bytes(self.index.len(), self.key_bytes, self.size.count())
     }
 
     /// Returns the last applied entry.
@@ -286,7 +295,10 @@ impl MvccStore {
         // Try `get_mut` first, because `entry` would allocate a copy of an existing key.
         let entry = match self.index.get_mut(key) {
             Some(entry) => entry,
-            None => self.index.entry(key.into()).or_default(),
+            None => {
+                self.key_bytes += key.len();
+                self.index.entry(key.into()).or_default()
+            }
         };
         let before = entry.latest();
         let after = entry.put(revision, lease);

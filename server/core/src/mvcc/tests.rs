@@ -131,7 +131,7 @@ fn recent_records_are_found_by_revision() {
     all.iter().for_each(|r| recent.push(r.clone()));
     // Evicts a part of a transaction as well.
     let cut = all.len() / 3;
-    recent.finish_flush(all[cut].revision, cut);
+    recent.finish_flush(all[cut].revision, cut, usize::MAX, |_| false);
     for (i, r) in all.iter().enumerate() {
         assert_eq!(
             recent.get(r.revision).is_some(),
@@ -159,7 +159,7 @@ fn recent_records_are_found_by_revision() {
 fn unflushed_records_are_never_evicted() {
     let mut recent = RecentRecords::new(Revision::last_of(1), 0);
     (2..10).for_each(|main| recent.push(record(main, 0)));
-    assert!(!recent.finish_flush(rev(5), 100));
+    assert!(!recent.finish_flush(rev(5), 100, 0, |_| true));
     assert!(recent.get(rev(5)).is_none());
     assert!(recent.get(rev(6)).is_some());
 }
@@ -330,4 +330,69 @@ fn first_corruption_check_resets_imported_digest() {
         digest_after_check(&mut first, 1),
         digest_after_check(&mut second, 2)
     );
+}
+
+/// Puts each key in a transaction of its own, flushes, and returns the records.
+fn put_and_flush(store: &mut MvccStore, keys: impl Iterator<Item = usize>) -> Vec<Record> {
+    let mut records = Vec::new();
+    for key in keys {
+        let mut write = store.begin();
+        store.put(&mut write, format!("key{key}").as_bytes(), &[0; 100], 0);
+        store.commit(&write);
+        records.extend(write.events.into_iter().map(|event| event.record));
+    }
+
+    while store.finish_flush(Revision::last_of(store.current())) {}
+    records
+}
+
+#[test]
+fn cache_follows_live_data() {
+    let mut store = MvccStore::new(Arc::new(EmptyReader), usize::MAX);
+    let live = put_and_flush(&mut store, 0..1000);
+    assert!(
+        live.iter()
+            .all(|record| store.recent_kv(record.revision).is_some())
+    );
+    let live_bytes = store.recent.bytes();
+
+    // Old versions behind a live record count against the limit.
+    put_and_flush(&mut store, (0..500).map(|n| n % 8));
+    assert!(store.recent.bytes() <= live_bytes * 13 / 10);
+
+    let hot = put_and_flush(&mut store, (0..20_000).map(|n| n % 8));
+    let cached = hot
+        .iter()
+        .filter(|record| store.recent_kv(record.revision).is_some());
+    assert_eq!(cached.count(), 8);
+}
+
+#[test]
+fn index_builder_respects_limit() {
+    let mut store = MvccStore::new(Arc::new(EmptyReader), 0);
+    let records = put_and_flush(&mut store, (0..6000).map(|n| n * 7 % 2000));
+    let builder = |bytes_max| {
+        let mut builder = IndexBuilder::with_limit(bytes_max);
+        for record in &records {
+            let meta = decode_meta(&record.kv).expect("valid key-value pair");
+            builder.add(record.revision, record.tombstone, &meta, record.kv.len());
+        }
+        builder
+    };
+
+    // With this limit, the index is built in several batches.
+    let bytes = store.index_bytes();
+    let rebuilt = builder(bytes).finish(Arc::new(EmptyReader), 0, None, (Index(1), Term(1)));
+    assert_eq!(
+        (&rebuilt.index, rebuilt.index_bytes()),
+        (&store.index, bytes)
+    );
+
+    for bytes_max in [bytes - 1, bytes / 10] {
+        let error = builder(bytes_max).check_limit().expect_err("too large");
+        assert!(
+            (bytes..2 * bytes).contains(&error.needed_bytes),
+            "{error:?}"
+        );
+    }
 }

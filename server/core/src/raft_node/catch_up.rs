@@ -12,9 +12,20 @@ use crate::types::{Index, MemberId};
 /// queue, after which Raft sends everything in flight again.
 const INFLIGHT_FULL_MESSAGES_MAX: usize = 16;
 
+/// Size of the entries kept in memory while no peer is known to need them, in bytes. They save a new leader from reading
+/// its log for peers that are slightly behind.
+const IDLE_TAIL_BYTES: usize = 256 << 10;
+
 impl RaftNode {
-    /// Evicts entries up to `index` from memory, except for a tail of about `tail_bytes`.
+    /// Evicts entries up to `index` from memory, except for a tail of about `tail_bytes` while a peer needs it.
     pub fn trim(&mut self, index: Index, tail_bytes: usize) {
+        let is_tail_needed = self.log_retention(|_| true).all < index.0;
+        let tail_bytes = if is_tail_needed {
+            tail_bytes
+        } else {
+            tail_bytes.min(IDLE_TAIL_BYTES)
+        };
+
         let is_cache_needed = !self.peers_behind_memory().is_empty();
         let log = self.raw.mut_store();
         log.trim(index.0, tail_bytes);

@@ -180,6 +180,10 @@ impl MemStorage {
                 _ => break,
             }
         }
+
+        if self.entries.capacity() > 4 * self.entries.len() {
+            self.entries.shrink_to(2 * self.entries.len());
+        }
     }
 }
 

@@ -334,6 +334,8 @@ options! {
         MAX_CLIENT_STREAMS "max-client-streams" "N"
             "Maximum open streams, locks and election campaigns per client, across all its connections"
             .default("65536");
+        MEMORY_LIMIT "memory-limit" "BYTES" "Memory that this member may use; sizes all caches and buffers"
+            .defaults_to("the limit of the cgroup, or the memory of the host").example("256MiB").per_member();
         LARGE_REQUEST_MEMORY "large-request-memory" "BYTES" "Memory budget shared by large requests and responses"
             .defaults_to("1/8 of the memory limit, at most 1GiB").example("64MiB");
         IO_THREADS "io-threads" "N" "Number of threads that serve clients"

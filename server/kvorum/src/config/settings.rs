@@ -133,6 +133,8 @@ pub(crate) struct ServerLimits {
     pub(crate) max_client_calls: usize,
     /// Maximum number of open streams per client.
     pub(crate) max_client_streams: usize,
+    /// `None` uses the limit of the cgroup or the host.
+    pub(crate) memory_limit_bytes: Option<u64>,
     /// Memory budget for large requests and responses; `None` derives it from the memory limit.
     pub(crate) large_request_bytes: Option<u64>,
 }
@@ -471,6 +473,11 @@ fn limits(parser: &mut ConfigParser) -> Option<ServerLimits> {
     let streams = parser.count(options::MAX_CONCURRENT_STREAMS, 1, u64::from(u32::MAX));
     let client_calls = parser.count(options::MAX_CLIENT_CALLS, 1, 1_000_000);
     let client_streams = parser.count(options::MAX_CLIENT_STREAMS, 1, u64::from(u32::MAX));
+    let memory_limit_bytes = if parser.is_set(options::MEMORY_LIMIT) {
+        Some(parser.bytes(options::MEMORY_LIMIT, 32 * MIB, 1 << 50)?)
+    } else {
+        None
+    };
     let large = if parser.is_set(options::LARGE_REQUEST_MEMORY) {
         Some(parser.bytes(options::LARGE_REQUEST_MEMORY, MIB, 1 << 50)?)
     } else {
@@ -484,6 +491,7 @@ fn limits(parser: &mut ConfigParser) -> Option<ServerLimits> {
         max_concurrent_streams: u32::try_from(streams?).ok()?,
         max_client_calls: usize::try_from(client_calls?).ok()?,
         max_client_streams: usize::try_from(client_streams?).ok()?,
+        memory_limit_bytes,
         large_request_bytes: large,
     })
 }

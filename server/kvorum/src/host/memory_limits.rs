@@ -17,13 +17,15 @@ pub(crate) struct MemoryLimits {
     pub(crate) value_cache_bytes: usize,
     /// Records that are not flushed to the state store.
     pub(crate) unflushed_bytes_max: usize,
+    /// Key index.
+    pub(crate) index_bytes_max: usize,
     /// Large requests and responses.
     pub(crate) large_request_bytes: usize,
 }
 
 impl MemoryLimits {
-    /// Assigns an eighth to each part, up to a useful maximum. The rest is for the key index, connections, watch
-    /// streams and the overhead of the allocator.
+    /// Assigns half to the key index, and an eighth to each other part, up to a useful maximum. These are upper bounds
+    /// that are rarely reached together. The rest is for connections, watch streams and the overhead of the allocator.
     pub(crate) fn new(limit_bytes: u64, large_request_bytes: Option<u64>) -> Self {
         let eighth = |low: u64, high: u64| {
             let share = (limit_bytes / 8).clamp(low, high);
@@ -32,8 +34,9 @@ impl MemoryLimits {
         let large = large_request_bytes.and_then(|bytes| usize::try_from(bytes).ok());
 
         Self {
-            value_cache_bytes: eighth(8 * MIB, 128 * MIB),
-            unflushed_bytes_max: eighth(16 * MIB, 128 * MIB),
+            value_cache_bytes: eighth(4 * MIB, 128 * MIB),
+            unflushed_bytes_max: eighth(4 * MIB, 128 * MIB),
+            index_bytes_max: usize::try_from(limit_bytes / 2).unwrap_or(usize::MAX),
             large_request_bytes: large.unwrap_or_else(|| eighth(4 * MIB, 1024 * MIB)),
         }
     }

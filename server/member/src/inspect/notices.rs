@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 pub enum NoticeKind {
     /// Clients reject the certificate of the client listener.
     ServerCertificate,
+    /// The key index has almost reached its share of the memory limit.
+    MemoryLimit,
     /// The member restored a backup automatically.
     Restored,
     /// A clock is wrong. This notice covers all members.
@@ -26,6 +28,7 @@ impl NoticeKind {
     pub const fn title(self) -> &'static str {
         match self {
             Self::ServerCertificate => "Invalid server certificate",
+            Self::MemoryLimit => "Memory limit",
             Self::Restored => "Restored from backup",
             Self::Clock => "Wrong clock",
             Self::ManagedCertificates => "Renewal failed",

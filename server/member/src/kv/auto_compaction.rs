@@ -1,8 +1,8 @@
 //! Automatic compaction, by retention setting or by store size.
 //!
 //! Without a setting, history is kept while it is cheap. Once the store exceeds half of its quota or the free disk
-//! space, the older half of the history is compacted every five minutes. The last five minutes are kept unless the
-//! quota is reached, where the alternative is to reject writes.
+//! space, or the key index half of its memory, the older half of the history is compacted every five minutes. The last
+//! five minutes are kept unless a limit is reached, where the alternative is to reject writes.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use kvorum_core::Error;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::compactor::Compactor;
+use kvorum_core::mvcc::MvccStore;
 
 pub use kvorum_core::compactor::Retention;
 use kvorum_proto::etcdserverpb::CompactionRequest;
@@ -49,7 +50,9 @@ pub async fn run(handle: MemberHandle) {
                     .published
                     .put_bytes_max
                     .load(Ordering::Relaxed);
-                let is_needed = needs_compaction(status.db_size, status.quota, free_bytes);
+                let is_needed = needs_compaction(status.db_size, status.quota, free_bytes)
+                    || handle.shared.store.read().index_bytes()
+                        > handle.shared.options.index_bytes_max / 2;
                 (is_needed, halfway(status.compact_revision, status.revision))
             }
             _ => (status.leader == handle.identity().member_id.0, i64::MAX),
@@ -81,8 +84,16 @@ impl MemberHandle {
     /// # Errors
     /// Returns `Timeout` after the request timeout. The compaction continues in the background.
     pub(crate) async fn shrink_below(&self, size: i64) -> Result<bool, Error> {
+        self.shrink_until(|store| store.size().total() < size).await
+    }
+
+    /// Like `shrink_below`, for any condition that removing history helps to meet.
+    pub(crate) async fn shrink_until(
+        &self,
+        fits: impl Fn(&MvccStore) -> bool,
+    ) -> Result<bool, Error> {
         let deadline = Instant::now() + self.shared.options.request_timeout();
-        let fits = || self.shared.store.read().size().total() < size;
+        let fits = || fits(&self.shared.store.read());
         let may_compact = self.shared.options.compaction == CompactionPolicy::BySize;
 
         while !fits() && may_compact && self.halve_history() {

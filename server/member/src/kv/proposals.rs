@@ -6,6 +6,7 @@ use std::time::Instant;
 use kvorum_core::alarm;
 use kvorum_core::auth::{AuthInfo, RequiredPermission, required_permissions};
 use kvorum_core::command_result::CommandResult;
+use kvorum_core::mvcc::MvccStore;
 use kvorum_core::mvcc::{txn, validate};
 use kvorum_core::{Error, LeaseId};
 use kvorum_proto::etcdserverpb as pb;
@@ -307,8 +308,13 @@ impl MemberHandle {
             free_space::admit(&self.shared, bytes).await?;
         }
 
-        let size = self.shared.store.read().size().total();
-        if cost == 0 || size.saturating_add(cost) < self.shared.options.quota_bytes() {
+        let options = &self.shared.options;
+        let index_fits = |store: &MvccStore| store.index_bytes() < options.index_bytes_max;
+        let has_space = {
+            let store = self.shared.store.read();
+            store.size().total().saturating_add(cost) < options.quota_bytes() && index_fits(&store)
+        };
+        if cost == 0 || has_space {
             return Ok(());
         }
 
@@ -319,7 +325,12 @@ impl MemberHandle {
         required.retain(|permission| !matches!(permission, RequiredPermission::LeaseWrite(_)));
         self.authorize(caller, &required)?;
 
-        // Boxed to keep this rarely taken path out of every write's future.
+        // Boxed to keep these rarely taken paths out of every write's future. As for a full disk, the memory limit
+        // raises no alarm: it ends as soon as keys are deleted and compacted.
+        if !Box::pin(self.shrink_until(index_fits)).await? {
+            return Err(Error::NoSpace);
+        }
+
         let size_max = self.shared.options.quota_bytes() - cost;
         if size_max > 0 && Box::pin(self.shrink_below(size_max)).await? {
             return Ok(());

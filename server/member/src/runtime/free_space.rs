@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::handle::MemberHandle;
 use crate::inspect::disk_report;
+use crate::inspect::notices::NoticeKind;
 use crate::runtime::state::MemberState;
 
 /// Disk space that a flush needs in addition to its records: for redb's copy-on-write pages, and for up to 16 MiB of
@@ -156,6 +157,27 @@ pub(crate) async fn admit(shared: &MemberState, bytes: usize) -> Result<(), Erro
     }
 
     Err(Error::NoSpace)
+}
+
+/// Warns when the key index approaches its share of the memory limit.
+pub(crate) fn check_index_memory(shared: &MemberState) {
+    let bytes = shared.store.read().index_bytes();
+    let percent = bytes / (shared.options.index_bytes_max / 100).max(1);
+    let is_warned = shared.notices.get(NoticeKind::MemoryLimit).is_some();
+    let threshold = if is_warned {
+        WARNING_RESET_PERCENT
+    } else {
+        WARNING_PERCENT
+    };
+
+    let notice = (percent as u64 >= threshold.unsigned_abs()).then(|| {
+        format!(
+            "The key index uses {percent}% of its {} MiB; at 100%, puts are rejected. Delete keys and compact, or raise \
+             memory-limit.",
+            shared.options.index_bytes_max >> 20
+        )
+    });
+    shared.notices.set(NoticeKind::MemoryLimit, notice);
 }
 
 /// Quota warning, logged once until the store has become smaller.

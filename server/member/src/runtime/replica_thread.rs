@@ -28,7 +28,7 @@ pub(crate) const TAIL_BYTES: usize = 4 << 20;
 /// Maximum number of election timeouts that a removed leader waits for its peers to learn that the removal is
 /// committed.
 const REMOVAL_TIMEOUTS_MAX: u32 = 10;
-/// Amount of unflushed data that triggers an early flush.
+/// Amount of unflushed data that triggers an early flush, unless memory is scarce.
 const FLUSH_BYTES: usize = 8 << 20;
 /// A pass that takes longer than this yields to the peer connections.
 const YIELD_AFTER: Duration = Duration::from_millis(1);
@@ -284,7 +284,9 @@ impl ReplicaThread {
 
         self.dispatcher.deliver(&mut self.out);
         self.check_membership();
-        if !self.flush_requested && self.shared.store.read().bytes_since_flush() > FLUSH_BYTES {
+
+        let flush_bytes = FLUSH_BYTES.min(self.shared.options.unflushed_bytes_max / 4);
+        if !self.flush_requested && self.shared.store.read().bytes_since_flush() > flush_bytes {
             self.flush_requested = true;
             self.shared.store_thread.push(StoreInput::Wake);
         }

@@ -19,7 +19,10 @@ pub fn store(
     restored: &RecoveredState,
     options: &MemberOptions,
 ) -> Result<MvccStore, StorageError> {
-    let mut builder = IndexBuilder::default();
+    // Writes through other members may have exceeded this member's limit. It must still start if it can, so that keys
+    // can be deleted.
+    let index_bytes_max = options.index_bytes_max;
+    let mut builder = IndexBuilder::with_limit(index_bytes_max.saturating_add(index_bytes_max / 4));
     let mut corrupt_revision = None;
     state.scan_all(|revision, tombstone, kv| match decode_meta(kv) {
         Some(meta) => builder.add(revision, tombstone, &meta, kv.len()),
@@ -28,6 +31,11 @@ pub fn store(
     if let Some(at) = corrupt_revision {
         return Err(state.corrupt_record(at, "is not a key-value pair"));
     }
+    builder
+        .check_limit()
+        .map_err(|error| StorageError::IndexTooLarge {
+            index_mib: error.needed_bytes.div_ceil(1 << 20),
+        })?;
 
     let recent_bytes = options.value_cache_bytes / 4 * 3;
     let compact = restored_compact_revision(restored);

@@ -133,6 +133,7 @@ impl StoreThread {
             if checked.elapsed() >= QUOTA_INTERVAL {
                 checked = Instant::now();
                 self.quota_warning.check(&self.shared);
+                free_space::check_index_memory(&self.shared);
             }
 
             if stopping {
