@@ -60,6 +60,12 @@ pub struct RaftStatus {
     pub voters: u32,
     /// Number of learners.
     pub learners: u32,
+    /// Effective election timeout of the responding member, in milliseconds. A slow disk or link lengthens it.
+    #[serde(default)]
+    pub election_timeout_ms: u64,
+    /// Election timeout in the member's settings, in milliseconds.
+    #[serde(default)]
+    pub configured_election_timeout_ms: u64,
 }
 
 /// Status of a cluster member, as seen by the responding member.

@@ -153,12 +153,6 @@ impl MemberOptions {
         usize::try_from(ticks).unwrap_or(10).max(2)
     }
 
-    /// Returns the minimum lease TTL, which is long enough to survive an election. (etcd: minLeaseTTL)
-    pub(crate) fn lease_ttl_min_s(&self) -> i64 {
-        let ms = self.election_timeout.as_millis() * 3 / 2;
-        i64::try_from(ms.div_ceil(1000)).unwrap_or(2)
-    }
-
     /// How long a large request waits for memory.
     pub(crate) const LARGE_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 

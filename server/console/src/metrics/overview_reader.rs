@@ -125,6 +125,7 @@ impl OverviewReader {
         let own = self.handle.identity().member_id.0;
         let leader = members.iter().find(|member| member.id == status.leader);
         let learners = members.iter().filter(|member| member.is_learner).count();
+        let (configured_timeout, election_timeout) = self.handle.election_timeouts();
 
         Overview {
             identity: self.identity(),
@@ -139,6 +140,8 @@ impl OverviewReader {
                 term: status.term,
                 voters: (members.len() - learners) as u32,
                 learners: learners as u32,
+                election_timeout_ms: millis(election_timeout),
+                configured_election_timeout_ms: millis(configured_timeout),
             },
             members: self.members(status.leader),
             feature_level: self.feature_level(),

@@ -220,6 +220,18 @@ impl RaftNode {
         self.randomize_election_timeout();
     }
 
+    /// Sends heartbeats without advancing the time, if this member is the leader.
+    pub fn send_heartbeats(&mut self) {
+        self.raw.ping();
+    }
+
+    /// Returns `true` if a quorum has synced entries that this member has not.
+    #[must_use]
+    pub fn has_unsynced_commits(&self) -> bool {
+        let log = &self.raw.raft.raft_log;
+        log.committed > log.persisted
+    }
+
     /// Validates a message from a peer and passes it to Raft.
     ///
     /// # Errors

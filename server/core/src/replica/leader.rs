@@ -3,6 +3,7 @@
 use kvorum_proto::kvorumpb::{Command, CorruptionCheck, ElectionCause, command::Op};
 
 use super::Replica;
+use super::elections::LeaderElection;
 use super::output::ReplicaOutput;
 use super::request::ReplicaResponse;
 use super::slow_disk::SlowDiskAction;
@@ -73,8 +74,8 @@ impl Replica {
     ) {
         let before = std::mem::replace(&mut self.leadership, leadership);
         let own = self.id();
-        out.elections
-            .extend(self.elections.on_change(own, before, leadership, now_ms));
+        let election = self.elections.on_change(own, before, leadership, now_ms);
+        self.report_election(election, out);
         out.leadership = Some(leadership);
 
         let changed = before.leader != leadership.leader || before.term != leadership.term;
@@ -140,15 +141,20 @@ impl Replica {
         self.update_cluster_version(now_ms);
     }
 
-    /// Returns `true` if writes to this member's log are stalled. A leader with peers then gives up leadership.
+    /// Returns `true` if writes to this member's log are stalled. A leader then gives up leadership if that helps.
     pub(super) fn check_slow_disk(&mut self, now_ms: u64) -> bool {
-        let limit_ms = self.options.election_timeout_ms;
-        let is_stalled = self.slow_disk.waiting_ms(now_ms) >= limit_ms;
-        if !is_stalled || self.node.is_sole_voter() || !self.leadership.is_leader {
-            return is_stalled && !self.node.is_sole_voter();
+        if self.node.is_sole_voter() {
+            return false;
         }
 
-        match self.slow_disk.next_action(now_ms, limit_ms) {
+        // Batches that wait for a snapshot to be installed say nothing about the disk.
+        if !self.node.is_installing() {
+            self.slow_disk.observe(now_ms);
+        }
+
+        let limit_ms = self.timeouts.stall_limit_ms();
+        let is_outpaced = self.leadership.is_leader && self.node.has_unsynced_commits();
+        match self.slow_disk.next_action(is_outpaced, now_ms, limit_ms) {
             Some(SlowDiskAction::TransferLeadership) => {
                 self.transfer_leadership(ElectionCause::SlowDisk);
             }
@@ -156,7 +162,20 @@ impl Replica {
             None => {}
         }
 
-        true
+        self.slow_disk.waiting_ms(now_ms) >= limit_ms
+    }
+
+    /// Reports the outcome of an election.
+    pub(super) fn report_election(
+        &mut self,
+        election: Option<LeaderElection>,
+        out: &mut ReplicaOutput,
+    ) {
+        let Some(election) = election else { return };
+        if election.report.cause() == ElectionCause::SlowDisk {
+            self.timeouts.record_stall_election();
+        }
+        out.elections.push(election);
     }
 
     /// Transfers leadership to the voter with the most entries, and sends it the reason.

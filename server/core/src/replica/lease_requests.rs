@@ -202,7 +202,7 @@ impl Replica {
     /// Starts the timers of all leases, for a new leader or after a pause. Proposed revocations stay in effect.
     pub(super) fn restart_lease_timers(&mut self, now_ms: u64) {
         let lessor = self.state_machine.lessor_mut();
-        lessor.promote(now_ms, self.options.election_timeout_ms);
+        lessor.promote(now_ms, self.timeouts.election_ms());
         while let Some(lease) = self.leases.waiting.keys().next() {
             self.retry_renewals(*lease, now_ms);
         }

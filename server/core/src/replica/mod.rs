@@ -20,6 +20,7 @@ mod peer_messages;
 mod read_index;
 mod request;
 mod slow_disk;
+mod timeouts;
 mod upgrade;
 
 #[cfg(test)]
@@ -54,6 +55,7 @@ use lease_requests::LeaderLeases;
 use membership::MembershipController;
 use read_index::{ReadIndexQueue, ReadWaiter};
 use slow_disk::SlowDiskDetector;
+use timeouts::AdaptiveTimeouts;
 
 /// Number of committed but not applied entries above which proposals are rejected. (etcd:
 /// maxGapBetweenApplyAndCommitIndex)
@@ -66,8 +68,7 @@ pub struct ReplicaOptions {
     pub node: RaftNodeOptions,
     /// Random number, unique to this run of the process. Identifies forwarded requests and read contexts.
     pub session: u64,
-    /// Time after which the leader considers an unresponsive follower disconnected, and any member considers a pending
-    /// log write stalled, in milliseconds.
+    /// Configured election timeout, in milliseconds. A slow disk or link lengthens it.
     pub election_timeout_ms: u64,
     /// Time after which a request is dropped without a response, in milliseconds.
     pub request_timeout_ms: u64,
@@ -93,6 +94,7 @@ pub struct Replica {
     has_caught_up: bool,
     pending_requests: PendingRequests,
     slow_disk: SlowDiskDetector,
+    timeouts: AdaptiveTimeouts,
     corruption_checker: CorruptionChecker,
     membership: MembershipController,
     /// Commands to propose on this leader.
@@ -152,6 +154,7 @@ impl Replica {
             has_caught_up: false,
             pending_requests: PendingRequests::new(options.session),
             slow_disk: SlowDiskDetector::default(),
+            timeouts: AdaptiveTimeouts::new(options.election_timeout_ms),
             corruption_checker: CorruptionChecker::default(),
             membership: MembershipController::new(
                 options.membership.clone(),
@@ -231,6 +234,19 @@ impl Replica {
         self.slow_disk.waiting_ms(now_ms)
     }
 
+    /// Returns the effective election timeout, in milliseconds.
+    #[must_use]
+    pub fn election_timeout_ms(&self) -> u64 {
+        self.timeouts.election_ms()
+    }
+
+    /// Records the current round-trip time to a peer. Only voters take part in elections, so learners are ignored.
+    pub fn on_round_trip(&mut self, peer: MemberId, round_trip_ms: u64) {
+        if self.node.voters().contains(&peer) {
+            self.timeouts.record_round_trip(round_trip_ms);
+        }
+    }
+
     /// Pauses proposals, and the acceptance of entries from the leader, while the state store is too far behind.
     pub fn set_backpressure(&mut self, has_backpressure: bool) {
         self.has_backpressure = has_backpressure;
@@ -246,9 +262,19 @@ impl Replica {
     pub fn tick(&mut self, now_ms: u64) {
         self.detect_pause(now_ms);
         let is_stalled = self.check_slow_disk(now_ms);
-        self.node.tick(!is_stalled);
+        if self.timeouts.tick(now_ms) {
+            self.node.tick(!is_stalled);
+        } else {
+            // The followers may have shorter timeouts.
+            self.node.send_heartbeats();
+        }
+
         self.reject_without_leader(now_ms);
-        self.reads.tick(now_ms, self.options.request_timeout_ms);
+        self.reads.tick(
+            now_ms,
+            self.options.request_timeout_ms,
+            self.timeouts.round_trip_ms(),
+        );
         self.pending_requests.tick(
             now_ms,
             self.options.request_timeout_ms,
@@ -343,7 +369,8 @@ impl Replica {
 
     /// Records that the log batch with this number, and all before it, are durable.
     pub fn on_persisted(&mut self, number: u64) {
-        self.slow_disk.finish_write(number);
+        self.timeouts
+            .record_write(self.slow_disk.finish_write(number));
         self.node.on_persisted(number, &mut self.ready);
     }
 

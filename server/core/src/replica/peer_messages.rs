@@ -94,7 +94,7 @@ impl Replica {
                     let elected = self
                         .elections
                         .on_leader_message(from, term, kind, report, now_ms);
-                    out.elections.extend(elected);
+                    self.report_election(elected, out);
                 }
 
                 Ok(())

@@ -180,8 +180,10 @@ impl ReadIndexQueue {
     }
 
     /// Restarts rounds without a response under a new context, and drops reads that have timed out.
-    pub(super) fn tick(&mut self, now_ms: u64, timeout_ms: u64) {
-        let is_timed_out = |r: &ReadIndexRound| now_ms.saturating_sub(r.started_ms) >= RETRY_MS;
+    pub(super) fn tick(&mut self, now_ms: u64, timeout_ms: u64, round_trip_ms: u64) {
+        // A round on a follower takes two round trips, and would never complete if it were restarted earlier.
+        let retry_ms = RETRY_MS.max(round_trip_ms.saturating_mul(3));
+        let is_timed_out = |r: &ReadIndexRound| now_ms.saturating_sub(r.started_ms) >= retry_ms;
         if self.rounds.iter().any(is_timed_out) {
             self.restart();
         }
@@ -227,11 +229,21 @@ mod tests {
     }
 
     #[test]
+    fn round_outlasts_slow_link() {
+        let mut reads = ReadIndexQueue::new(1, 2);
+        reads.add(ReadWaiter::Client(RequestId(1)), 0);
+        let context = reads.start_round(0).expect("pending read");
+        reads.tick(1200, 7000, 600);
+        reads.confirm(&context, Index(1));
+        assert_eq!(readable(&mut reads, 1), [RequestId(1)]);
+    }
+
+    #[test]
     fn restarted_round_ignores_old_response() {
         let mut reads = ReadIndexQueue::new(1, 2);
         reads.add(ReadWaiter::Client(RequestId(1)), 0);
         let old = reads.start_round(0).expect("pending read");
-        reads.tick(RETRY_MS, 7000);
+        reads.tick(RETRY_MS, 7000, 0);
 
         let new = reads.start_round(RETRY_MS).expect("read is retried");
         assert_ne!(old, new);

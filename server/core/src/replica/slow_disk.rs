@@ -1,5 +1,5 @@
-//! Detects stalled log writes. A leader with a stalled disk transfers leadership, and a follower with one does not
-//! campaign.
+//! Detects stalled log writes. A leader with a stalled disk transfers leadership if the other disks are doing
+//! better, and a follower with one does not campaign.
 
 use std::collections::VecDeque;
 
@@ -8,6 +8,10 @@ use std::collections::VecDeque;
 pub(super) struct SlowDiskDetector {
     /// Number and start time of each batch.
     in_flight: VecDeque<(u64, u64)>,
+    /// Longest wait that a tick has observed since the last completed write, in milliseconds.
+    observed_ms: u64,
+    /// Time since which the followers have been ahead of this leader's disk.
+    outpaced_since_ms: Option<u64>,
     /// Time at which a stall triggered a leadership transfer.
     transfer_started_ms: Option<u64>,
 }
@@ -26,11 +30,20 @@ impl SlowDiskDetector {
         self.in_flight.push_back((number, now_ms));
     }
 
-    pub(super) fn finish_write(&mut self, number: u64) {
+    /// Returns how long the write took, in milliseconds, with the resolution of a tick.
+    pub(super) fn finish_write(&mut self, number: u64) -> u64 {
         while self.in_flight.front().is_some_and(|(n, _)| *n <= number) {
             self.in_flight.pop_front();
         }
+
+        self.outpaced_since_ms = None;
         self.transfer_started_ms = None;
+        std::mem::take(&mut self.observed_ms)
+    }
+
+    /// Measures the write in progress.
+    pub(super) fn observe(&mut self, now_ms: u64) {
+        self.observed_ms = self.observed_ms.max(self.waiting_ms(now_ms));
     }
 
     /// Returns how long the oldest batch has been waiting, in milliseconds.
@@ -42,16 +55,28 @@ impl SlowDiskDetector {
 
     /// Excludes a process pause, during which no write could complete, from the waiting time.
     pub(super) fn exclude_pause(&mut self, pause_ms: u64, now_ms: u64) {
-        for (_, since_ms) in &mut self.in_flight {
+        let writes = self.in_flight.iter_mut().map(|(_, since_ms)| since_ms);
+        for since_ms in writes.chain(&mut self.outpaced_since_ms) {
             *since_ms = now_ms.min(*since_ms + pause_ms);
         }
     }
 
-    /// Returns what the leader should do if a write takes longer than `limit_ms`.
-    pub(super) fn next_action(&mut self, now_ms: u64, limit_ms: u64) -> Option<SlowDiskAction> {
-        if self.waiting_ms(now_ms) < limit_ms {
+    /// Returns what the leader should do. `is_outpaced` means that a quorum has synced entries that the leader has not.
+    /// Otherwise the other disks are no better, or the quorum needs this one, and a new leader would only add a delay.
+    pub(super) fn next_action(
+        &mut self,
+        is_outpaced: bool,
+        now_ms: u64,
+        limit_ms: u64,
+    ) -> Option<SlowDiskAction> {
+        if !is_outpaced {
+            self.outpaced_since_ms = None;
             return None;
         }
+        if now_ms - *self.outpaced_since_ms.get_or_insert(now_ms) < limit_ms {
+            return None;
+        }
+
         match self.transfer_started_ms {
             None => {
                 self.transfer_started_ms = Some(now_ms);

@@ -290,6 +290,49 @@ fn stalled_leader_transfers_leadership() {
 }
 
 #[test]
+fn simultaneous_stalls_cause_no_election() {
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    let leader = cluster.elect();
+    let before = cluster.replica(leader).leadership();
+
+    for ticks in [40, 15, 100] {
+        (1..=3).for_each(|id| cluster.stall_disk(id));
+        let put = cluster.put(leader, "k", "v");
+        cluster.ticks(ticks);
+
+        // The leader's disk recovers last.
+        (1..=3)
+            .filter(|id| *id != leader)
+            .for_each(|id| cluster.resume_disk(id));
+        cluster.ticks(2);
+        cluster.resume_disk(leader);
+        assert_eq!(cluster.replica(leader).leadership(), before);
+        assert!(ticks == 100 || cluster.response(leader, put).is_some());
+    }
+
+    assert_eq!(cluster.replica(leader).election_timeout_ms(), 5000);
+}
+
+#[test]
+fn repeated_leader_stalls_cause_one_election() {
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    let first = cluster.elect();
+    let term = cluster.replica(first).leadership().term;
+
+    for ticks in [15, 40, 12, 40, 40] {
+        let leader = cluster.leader().expect("has a leader");
+        cluster.stall_disk(leader);
+        let _waiting = cluster.put(leader, "k", "v");
+        cluster.ticks(ticks);
+        cluster.resume_disk(leader);
+        cluster.ticks(20);
+    }
+
+    assert_eq!(cluster.replica(first).leadership().term.0, term.0 + 1);
+    cluster.assert_equal();
+}
+
+#[test]
 fn renews_lease_through_follower() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();

@@ -5,7 +5,7 @@ use clap::Args;
 use kvorum_backup::format_time;
 use kvorum_console::admin_socket::{self, StatusReport};
 use kvorum_console_api::health::{Severity, member_label};
-use kvorum_console_api::{BackupReport, MemberRole, MemberStatus, Overview, format};
+use kvorum_console_api::{BackupReport, MemberRole, MemberStatus, Overview, RaftStatus, format};
 
 use super::endpoint::LocalMember;
 use super::{print, service};
@@ -75,9 +75,10 @@ fn describe(report: &StatusReport) -> String {
     });
 
     format!(
-        "{}\n{}\n{}\n{}",
+        "{}\n{}\n{}{}\n{}",
         findings.collect::<String>(),
         columns(&rows),
+        describe_election_timeout(&report.overview.raft),
         describe_feature_level(&report.overview),
         report
             .backups
@@ -101,6 +102,20 @@ pub(super) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
     };
     rows.iter().map(line).collect()
+}
+
+fn describe_election_timeout(raft: &RaftStatus) -> String {
+    let configured_ms = raft.configured_election_timeout_ms;
+    match raft.election_timeout_ms {
+        // A single voter holds no elections, and an earlier version reports no timeout.
+        ms if raft.voters < 2 || ms == 0 => String::new(),
+        ms if ms > configured_ms => {
+            format!(
+                "Election timeout {ms} ms, raised from {configured_ms} ms because of a slow disk or link\n"
+            )
+        }
+        ms => format!("Election timeout {ms} ms\n"),
+    }
 }
 
 fn describe_feature_level(overview: &Overview) -> String {

@@ -167,7 +167,14 @@ impl MemberHandle {
     ) -> Result<pb::LeaseGrantResponse, Error> {
         self.check_quota(caller, &Op::LeaseGrant(request)).await?;
         let has_requested_id = request.id != 0;
-        request.ttl = request.ttl.max(self.shared.options.lease_ttl_min_s());
+
+        // A lease must be long enough to survive an election. (etcd: minLeaseTTL)
+        let (_, election_timeout) = self.election_timeouts();
+        let ttl_min_s = (election_timeout.as_millis() * 3 / 2).div_ceil(1000);
+        request.ttl = request
+            .ttl
+            .max(i64::try_from(ttl_min_s).unwrap_or(i64::MAX));
+
         loop {
             if !has_requested_id {
                 request.id = random_lease_id()?;

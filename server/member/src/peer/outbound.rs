@@ -136,6 +136,7 @@ async fn send(
 
     // Send time of the outstanding ping, and the commit index at that time.
     let mut ping: Option<(Instant, u64)> = None;
+    let mut round_trips = [None; 3];
     while idle_ticks <= PINGS {
         tokio::select! {
             pong = call.response.message() => {
@@ -156,7 +157,14 @@ async fn send(
                 if let Some((sent, committed)) = ping.take_if(|_| pong.is_echo) {
                     round_trip.observe(sent.elapsed().as_secs_f64());
                     let behind = committed.saturating_sub(pong.applied);
-                    peer.status.lock().behind = (pong.applied > 0).then_some(behind);
+                    let mut status = peer.status.lock();
+                    status.behind = (pong.applied > 0).then_some(behind);
+                    if channel == PeerChannel::Control {
+                        round_trips.rotate_left(1);
+                        round_trips[0] = Some(sent.elapsed());
+                        // `None` is the minimum until all slots are filled.
+                        status.round_trip = round_trips.into_iter().min().flatten();
+                    }
                 }
             }
             reason = &mut revoked => return Err(reason),

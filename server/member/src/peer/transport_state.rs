@@ -81,6 +81,8 @@ pub struct PeerStatus {
     pub since: Instant,
     /// Number of committed entries that the peer had not applied at its last ping; `None` if unknown.
     pub behind: Option<u64>,
+    /// Shortest of the last few round trips, which ignores isolated delays; `None` until they are measured.
+    pub round_trip: Option<Duration>,
     /// The peer's build at its last connection; `None` if it has not connected since this member started.
     pub build: Option<PeerBuild>,
 }
@@ -305,6 +307,7 @@ impl TransportState {
                 is_connected: false,
                 since: Instant::now(),
                 behind: None,
+                round_trip: None,
                 build: None,
             }),
             is_learned,

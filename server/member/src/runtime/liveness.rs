@@ -1,4 +1,4 @@
-//! Liveness of the threads on the write path, for the watchdog.
+//! Liveness of the threads on the write path, and the timeouts that depend on it.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,6 +15,21 @@ pub struct Liveness {
 }
 
 impl MemberHandle {
+    /// Returns the configured election timeout and the effective one, which is longer with a slow disk or link.
+    #[must_use]
+    pub fn election_timeouts(&self) -> (Duration, Duration) {
+        let configured = self.shared.options.election_timeout;
+        let effective_ms = self
+            .shared
+            .published
+            .election_timeout_ms
+            .load(Ordering::Relaxed);
+        (
+            configured,
+            configured.max(Duration::from_millis(effective_ms)),
+        )
+    }
+
     #[must_use]
     pub fn liveness(&self) -> Liveness {
         let published = &self.shared.published;

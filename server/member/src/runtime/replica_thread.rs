@@ -30,6 +30,7 @@ pub(crate) const TAIL_BYTES: usize = 4 << 20;
 const REMOVAL_TIMEOUTS_MAX: u32 = 10;
 /// Amount of unflushed data that triggers an early flush, unless memory is scarce.
 const FLUSH_BYTES: usize = 8 << 20;
+const TIMEOUT_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 /// A pass that takes longer than this yields to the peer connections.
 const YIELD_AFTER: Duration = Duration::from_millis(1);
 
@@ -49,6 +50,7 @@ pub(crate) struct ReplicaThread {
     staged: Option<Box<StagedDatabase>>,
     /// Time at which this member learned of its removal.
     removed_at: Option<Instant>,
+    next_timeout_update: Instant,
 }
 
 impl ReplicaThread {
@@ -73,6 +75,7 @@ impl ReplicaThread {
             stopping: false,
             staged: None,
             removed_at: None,
+            next_timeout_update: Instant::now(),
         }
     }
 
@@ -88,6 +91,7 @@ impl ReplicaThread {
                 next_tick = now + tick;
                 self.replica.tick(self.shared.clock.now_ms());
                 *self.shared.log_retention.lock() = self.replica.log_retention();
+                self.update_timeouts(now);
             }
 
             for input in inputs.drain(..) {
@@ -123,6 +127,32 @@ impl ReplicaThread {
 
         self.shared.log.push(LogInput::Stop);
         self.shared.close_channels();
+    }
+
+    /// Passes the round-trip times to the replica, and publishes its effective election timeout.
+    fn update_timeouts(&mut self, now: Instant) {
+        if now < self.next_timeout_update {
+            return;
+        }
+        self.next_timeout_update = now + TIMEOUT_UPDATE_INTERVAL;
+
+        for peer in self.shared.peers.statuses() {
+            if let Some(round_trip) = peer.round_trip.filter(|_| peer.is_connected) {
+                let round_trip_ms = u64::try_from(round_trip.as_millis()).unwrap_or(u64::MAX);
+                self.replica.on_round_trip(peer.id, round_trip_ms);
+            }
+        }
+
+        let timeout_ms = self.replica.election_timeout_ms();
+        let published = &self.shared.published.election_timeout_ms;
+        let previous_ms = published.swap(timeout_ms, Ordering::Relaxed);
+        if previous_ms != 0 && previous_ms / 1000 != timeout_ms / 1000 {
+            tracing::info!(
+                timeout_ms,
+                previous_ms,
+                "adjusted the election timeout to disk and network latency"
+            );
+        }
     }
 
     fn handle_input(&mut self, input: ReplicaInput) {

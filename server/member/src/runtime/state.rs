@@ -139,6 +139,8 @@ pub(crate) struct PublishedStatus {
     pub(crate) installed_ms: AtomicU64,
     /// Age of the oldest log batch that is not yet durable, in milliseconds.
     pub(crate) disk_waiting_ms: AtomicU64,
+    /// Effective election timeout in milliseconds; 0 before the first tick.
+    pub(crate) election_timeout_ms: AtomicU64,
 }
 
 /// Rarely read parts of the replicated state.

@@ -1,0 +1,149 @@
+//! Election timeout that adapts to a slow disk or link, so that no one needs to tune it.
+//!
+//! Heartbeats never wait for a disk, but an election does: the candidate and then each voter sync their vote. If that
+//! or the round trip takes longer than the timeout, every election fails. The timeout is never shorter than the
+//! configured one. Members may use different timeouts, because no safety property depends on time.
+
+/// Longest election timeout that measurements can cause, in milliseconds.
+const ELECTION_TIMEOUT_MAX_MS: u64 = 5000;
+/// A measurement has an effect for one to two of these periods, in milliseconds.
+const PERIOD_MS: u64 = 5 * 60 * 1000;
+/// Log writes and round trips that must fit into the election timeout.
+const WRITES: u64 = 2;
+const ROUND_TRIPS: u64 = 5;
+
+/// Maximum of the current and the previous period.
+#[derive(Clone, Copy, Debug, Default)]
+struct RecentMax {
+    current: u64,
+    previous: u64,
+}
+
+impl RecentMax {
+    fn record(&mut self, value: u64) {
+        self.current = self.current.max(value);
+    }
+
+    fn get(self) -> u64 {
+        self.current.max(self.previous)
+    }
+
+    fn start_period(&mut self) {
+        self.previous = std::mem::take(&mut self.current);
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct AdaptiveTimeouts {
+    configured_ms: u64,
+    write_ms: RecentMax,
+    round_trip_ms: RecentMax,
+    /// Nonzero if a stalled disk has recently caused a leader change.
+    stall_elections: RecentMax,
+    period_end_ms: u64,
+    /// Grows by the configured timeout with each tick; a Raft tick costs the effective timeout.
+    tick_credit: u64,
+}
+
+impl AdaptiveTimeouts {
+    pub(super) fn new(configured_ms: u64) -> Self {
+        Self {
+            configured_ms,
+            write_ms: RecentMax::default(),
+            round_trip_ms: RecentMax::default(),
+            stall_elections: RecentMax::default(),
+            period_end_ms: PERIOD_MS,
+            tick_credit: 0,
+        }
+    }
+
+    pub(super) fn record_write(&mut self, ms: u64) {
+        self.write_ms.record(ms);
+    }
+
+    pub(super) fn record_round_trip(&mut self, ms: u64) {
+        self.round_trip_ms.record(ms);
+    }
+
+    pub(super) fn record_stall_election(&mut self) {
+        self.stall_elections.record(1);
+    }
+
+    /// Returns the longest recent round trip to a voter, in milliseconds.
+    pub(super) fn round_trip_ms(&self) -> u64 {
+        self.round_trip_ms.get()
+    }
+
+    /// Returns the effective election timeout, in milliseconds.
+    pub(super) fn election_ms(&self) -> u64 {
+        let writes_ms = self.write_ms.get().saturating_mul(WRITES);
+        let round_trips_ms = self.round_trip_ms().saturating_mul(ROUND_TRIPS);
+        let needed_ms = writes_ms.max(round_trips_ms).min(ELECTION_TIMEOUT_MAX_MS);
+        needed_ms.max(self.configured_ms)
+    }
+
+    /// Returns how long a log write may take before the disk counts as stalled, in milliseconds.
+    ///
+    /// The members of a cluster usually have the same kind of disk. After one stall has cost an election, the next
+    /// leader therefore waits as long as possible, even if its own disk has not stalled yet.
+    pub(super) fn stall_limit_ms(&self) -> u64 {
+        if self.stall_elections.get() > 0 {
+            ELECTION_TIMEOUT_MAX_MS.max(self.configured_ms)
+        } else {
+            self.election_ms()
+        }
+    }
+
+    /// Advances the time by one heartbeat interval. Returns `true` if Raft's timers should advance too. The Raft library
+    /// cannot change its timeout, so ticks are skipped instead.
+    pub(super) fn tick(&mut self, now_ms: u64) -> bool {
+        if now_ms >= self.period_end_ms {
+            self.period_end_ms = now_ms + PERIOD_MS;
+            self.write_ms.start_period();
+            self.round_trip_ms.start_period();
+            self.stall_elections.start_period();
+        }
+
+        let cost = self.election_ms();
+        self.tick_credit += self.configured_ms;
+        let is_due = self.tick_credit >= cost;
+        if is_due {
+            self.tick_credit %= cost.max(1);
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeout_lengthens_within_bounds_and_recovers() {
+        let mut timeouts = AdaptiveTimeouts::new(1000);
+        let raft_ticks =
+            |timeouts: &mut AdaptiveTimeouts| (0..100).filter(|_| timeouts.tick(0)).count();
+        timeouts.record_write(400);
+        timeouts.record_round_trip(150);
+        assert_eq!(
+            (timeouts.election_ms(), raft_ticks(&mut timeouts)),
+            (1000, 100)
+        );
+
+        timeouts.record_round_trip(400);
+        assert_eq!(
+            (timeouts.election_ms(), raft_ticks(&mut timeouts)),
+            (2000, 50)
+        );
+
+        timeouts.record_write(u64::MAX);
+        timeouts.tick(PERIOD_MS);
+        assert_eq!(timeouts.election_ms(), 5000);
+        timeouts.tick(2 * PERIOD_MS);
+        assert_eq!(timeouts.election_ms(), 1000);
+
+        let mut configured = AdaptiveTimeouts::new(10_000);
+        configured.record_write(60_000);
+        assert_eq!(configured.election_ms(), 10_000);
+    }
+}
