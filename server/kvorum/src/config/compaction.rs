@@ -43,7 +43,8 @@ fn period(text: &str) -> Result<Option<Retention>, InvalidValue> {
         hours.and_then(|hours| hours.checked_mul(3_600_000))
     } else {
         let period = parse_duration(text)?;
-        u64::try_from(period.as_millis()).ok()
+        // Rounded up, because 0 disables compaction.
+        u64::try_from(period.as_nanos().div_ceil(1_000_000)).ok()
     };
     match period_ms {
         Some(0) => Ok(None),
@@ -69,7 +70,16 @@ mod tests {
         assert_eq!(period("5m"), Ok(Some(Retention::Period(300_000))));
         assert_eq!(period("1m30s"), Ok(Some(Retention::Period(90_000))));
 
-        for bad in ["", "-1", "h", "10ms", "1h30", "5 m", "99999999999999999999"] {
+        for bad in [
+            "",
+            "-1",
+            "h",
+            "10ms",
+            "500us",
+            "1h30",
+            "5 m",
+            "99999999999999999999",
+        ] {
             assert!(period(bad).is_err(), "{bad:?}");
         }
     }
