@@ -66,11 +66,11 @@ impl IdentityKind {
 /// Checks that the name of a user or member is valid in a certificate. The error does not contain the name.
 pub fn check_subject_name(name: &str) -> Result<(), PkiError> {
     let reason = if name.is_empty() {
-        "must not be empty"
+        "must not be empty; specify one"
     } else if name.len() > USER_BYTES_MAX {
-        "must not be longer than 255 bytes"
+        "must not be longer than 255 bytes; use a shorter name"
     } else if name.chars().any(char::is_control) {
-        "must not contain a control character"
+        "must not contain a control character; use a name without one"
     } else {
         return Ok(());
     };
