@@ -188,7 +188,7 @@ async fn auth_management_requires_admin_while_auth_is_disabled() {
 
     for method in changes {
         for (caller, part) in [
-            (&anonymous, "no certificate"),
+            (&anonymous, "no client certificate"),
             (&client, "\"mallory\" is not"),
         ] {
             let result: Result<Raw, Status> = caller

@@ -123,10 +123,7 @@ mod tests {
                 alert(AlertDescription::CertificateRequired),
                 "--cert and --key",
             ),
-            (
-                alert(AlertDescription::CertificateExpired),
-                "a clock is wrong",
-            ),
+            (alert(AlertDescription::CertificateExpired), "both clocks"),
             (alert(AlertDescription::CertificateRevoked), "revoked"),
             (
                 alert(AlertDescription::CertificateUnknown),
