@@ -71,6 +71,17 @@ pub enum Error {
     /// Learners do not serve this request.
     #[error("rpc not supported for learner")]
     NotForLearner,
+    /// Leadership is never transferred to an arbiter.
+    #[error("leadership cannot be transferred to an arbiter")]
+    TransfereeIsArbiter,
+    /// The change would leave only arbiters as voters.
+    #[error("only arbiters would remain as voters")]
+    OnlyArbitersLeft,
+    /// The feature level of the cluster is too low for arbiters.
+    #[error(
+        "an arbiter requires feature level 4: upgrade all members, then run `kvorum upgrade --finalize`"
+    )]
+    ArbitersNotEnabled,
     /// The lease TTL is above 9,000,000,000 s.
     #[error("too large lease TTL")]
     LeaseTtlTooLarge,
@@ -176,7 +187,7 @@ pub enum Error {
 }
 
 /// All errors, in the order of their codes in messages between members. Append new ones at the end.
-const CODES: [Error; 70] = [
+const CODES: [Error; 73] = [
     Error::EmptyKey,
     Error::KeyNotFound,
     Error::ValueProvided,
@@ -247,6 +258,9 @@ const CODES: [Error; 70] = [
     Error::Ca(CaError::MemberRemoved),
     Error::Ca(CaError::UserRevoked),
     Error::NotExecuted,
+    Error::TransfereeIsArbiter,
+    Error::OnlyArbitersLeft,
+    Error::ArbitersNotEnabled,
 ];
 
 impl Error {

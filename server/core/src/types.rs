@@ -86,6 +86,8 @@ impl FeatureLevel {
     /// Revocations and ended sessions are not deleted by date, a root rotation can wait for all clients, and a
     /// certificate can be excluded from renewal.
     pub const UNATTENDED: Self = Self(3);
+    /// A member can be an arbiter.
+    pub const ARBITERS: Self = Self(4);
 }
 
 impl fmt::Display for FeatureLevel {

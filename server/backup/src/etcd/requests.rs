@@ -166,6 +166,7 @@ fn conf_change(data: &[u8]) -> Result<(EntryKind, Bytes), TranslateError> {
             id,
             peer_urls: member.peer_urls,
             promote: false,
+            arbiter: false,
         };
 
         match change.change_type {

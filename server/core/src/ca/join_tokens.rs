@@ -89,8 +89,10 @@ impl CaState {
         }
 
         let is_valid = match token.role() {
-            // A joining member need not know whether it will be a voter or a learner.
-            TokenRole::Learner => matches!(redeem.role(), TokenRole::Voter | TokenRole::Learner),
+            // A joining member need not know whether it will be a voter, a learner or an arbiter.
+            role @ (TokenRole::Learner | TokenRole::Arbiter) => {
+                [TokenRole::Voter, role].contains(&redeem.role())
+            }
             // A client need not know whether it will be an administrator.
             TokenRole::Admin => matches!(redeem.role(), TokenRole::Client | TokenRole::Admin),
             role => redeem.role() == role,

@@ -9,7 +9,9 @@
 
 mod decode;
 
-use kvorum_proto::kvorumpb::{Command, FeatureLevelUpdate, ca_op::Op as CaOp, command::Op};
+use kvorum_proto::kvorumpb::{
+    Command, FeatureLevelUpdate, MemberChange, TokenRole, ca_op::Op as CaOp, command::Op, member_op,
+};
 use prost::Message as _;
 
 pub use crate::types::FeatureLevel;
@@ -34,7 +36,7 @@ impl SupportedLevels {
     /// Levels of this build.
     pub const THIS_BUILD: Self = Self {
         min: FeatureLevel::BASE,
-        max: FeatureLevel::UNATTENDED,
+        max: FeatureLevel::ARBITERS,
     };
 
     /// Converts the range that a peer has reported. Builds that predate feature levels report zeros.
@@ -182,6 +184,9 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
     match op {
         Op::Publish(publish) if publish.incarnation != 0 => FeatureLevel::INCARNATIONS,
         Op::Trust(change) => match &change.op {
+            Some(CaOp::TokenCreate(token)) if token.role() == TokenRole::Arbiter => {
+                FeatureLevel::ARBITERS
+            }
             Some(CaOp::Forget(purge)) if purge.keep_revocations => FeatureLevel::UNATTENDED,
             Some(CaOp::RotationBegin(begin)) if begin.waits_for_clients => FeatureLevel::UNATTENDED,
             Some(CaOp::Issued(certificate))
@@ -208,5 +213,18 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
         | Op::Auth(_)
         | Op::Console(_)
         | Op::FeatureLevel(_) => FeatureLevel::BASE,
+    }
+}
+
+/// Returns the level from which a membership change may be proposed.
+pub(crate) fn required_change_level(change: &MemberChange) -> FeatureLevel {
+    let adds_arbiter = change.ops.iter().any(|op| {
+        matches!(&op.op, Some(member_op::Op::Add(new) | member_op::Op::AddLearner(new)) if new.arbiter)
+    });
+
+    if adds_arbiter {
+        FeatureLevel::ARBITERS
+    } else {
+        FeatureLevel::BASE
     }
 }

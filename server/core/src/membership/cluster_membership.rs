@@ -19,6 +19,19 @@ const META_REMOVED: &str = "removed/";
 const META_PROMOTE: &str = "promote/";
 /// Prefix of the meta keys of incarnations. The value is an 8-byte big-endian number.
 const META_INCARNATION: &str = "incarnation/";
+/// Prefix of the meta keys of arbiters. The value is empty.
+const META_ARBITER: &str = "arbiter/";
+
+/// Role for which a member was added. Voters and arbiters are learners until they have caught up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Votes and serves clients.
+    Voter,
+    /// Does not vote until an administrator promotes it.
+    Learner,
+    /// Votes and stores all data, but serves no clients and does not keep leadership.
+    Arbiter,
+}
 
 /// Members of the cluster, by ID, and the IDs of removed members (etcd: `RaftCluster`).
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -27,6 +40,7 @@ pub struct ClusterMembership {
     removed: BTreeSet<MemberId>,
     pending_promotions: BTreeSet<MemberId>,
     incarnations: BTreeMap<MemberId, u64>,
+    arbiters: BTreeSet<MemberId>,
 }
 
 impl ClusterMembership {
@@ -68,6 +82,39 @@ impl ClusterMembership {
         self.iter().filter(|m| !m.is_learner)
     }
 
+    /// Returns the role of a member, or `None` if it is not in the list.
+    #[must_use]
+    pub fn role(&self, id: MemberId) -> Option<Role> {
+        let member = self.get(id)?;
+        Some(if self.arbiters.contains(&id) {
+            Role::Arbiter
+        } else if member.is_learner && !self.pending_promotions.contains(&id) {
+            Role::Learner
+        } else {
+            Role::Voter
+        })
+    }
+
+    /// Returns the IDs of the arbiters, including those that are still learners.
+    #[must_use]
+    pub fn arbiters(&self) -> &BTreeSet<MemberId> {
+        &self.arbiters
+    }
+
+    /// Checks that Raft has a voter, and that a voter serves clients.
+    pub(super) fn check_voters(&self) -> Result<(), Error> {
+        if self.voters().next().is_none() {
+            Err(Error::NotEnoughStarted)
+        } else if self
+            .voters()
+            .all(|m| self.arbiters.contains(&MemberId(m.id)))
+        {
+            Err(Error::OnlyArbitersLeft)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Returns the learners.
     pub fn learners(&self) -> impl Iterator<Item = &pb::Member> {
         self.iter().filter(|m| m.is_learner)
@@ -76,7 +123,7 @@ impl ClusterMembership {
     /// Returns the learners that are not promoted automatically.
     pub fn permanent_learners(&self) -> impl Iterator<Item = &pb::Member> {
         self.learners()
-            .filter(|m| !self.pending_promotions.contains(&MemberId(m.id)))
+            .filter(|m| self.role(MemberId(m.id)) == Some(Role::Learner))
     }
 
     /// Returns the learners to promote once they have caught up.
@@ -113,11 +160,16 @@ impl ClusterMembership {
             .incarnations
             .iter()
             .map(|(id, number)| incarnation_write(*id, *number));
+        let arbiters = self
+            .arbiters
+            .iter()
+            .map(|id| marker_write(META_ARBITER, *id));
 
         members
             .chain(removed)
             .chain(promote)
             .chain(incarnations)
+            .chain(arbiters)
             .collect()
     }
 
@@ -140,6 +192,7 @@ impl ClusterMembership {
         for (prefix, set) in [
             (META_REMOVED, &mut self.removed),
             (META_PROMOTE, &mut self.pending_promotions),
+            (META_ARBITER, &mut self.arbiters),
         ] {
             if let Some(id) = key.strip_prefix(prefix) {
                 set.extend(u64::from_str_radix(id, 16).ok().map(MemberId));
@@ -166,10 +219,7 @@ impl ClusterMembership {
             after.apply_op(op.op.as_ref(), &mut new_writes)?;
         }
 
-        // Raft needs at least one voter.
-        if after.voters().next().is_none() {
-            return Err(Error::NotEnoughStarted);
-        }
+        after.check_voters()?;
 
         *self = after;
         writes.append(&mut new_writes);
@@ -220,6 +270,10 @@ impl ClusterMembership {
             writes.push(marker_write(META_PROMOTE, id));
             self.pending_promotions.insert(id);
         }
+        if new.arbiter {
+            writes.push(marker_write(META_ARBITER, id));
+            self.arbiters.insert(id);
+        }
 
         self.members.insert(id, member);
         Ok(())
@@ -235,6 +289,9 @@ impl ClusterMembership {
         self.removed.insert(id);
         if self.incarnations.remove(&id).is_some() {
             writes.push(MetadataWrite::MetaDelete(meta_key(META_INCARNATION, id)));
+        }
+        if self.arbiters.remove(&id) {
+            writes.push(MetadataWrite::MetaDelete(meta_key(META_ARBITER, id)));
         }
 
         self.remove_pending_promotion(id, writes);
@@ -313,7 +370,10 @@ impl ClusterMembership {
         };
 
         member.name.clone_from(&attributes.name);
-        member.client_ur_ls.clone_from(&attributes.client_urls);
+        // A new arbiter may publish before it has learned its role.
+        if !self.arbiters.contains(&id) {
+            member.client_ur_ls.clone_from(&attributes.client_urls);
+        }
         writes.push(member_write(member));
         if member.is_learner && attributes.promote && self.pending_promotions.insert(id) {
             writes.push(marker_write(META_PROMOTE, id));

@@ -15,7 +15,7 @@ mod version;
 #[cfg(test)]
 mod tests;
 
-pub use cluster_membership::ClusterMembership;
+pub use cluster_membership::{ClusterMembership, Role};
 pub use connectivity::PeerConnectivity;
 pub use promotion::next_promotion;
 pub use reconfig_check::{ReconfigContext, check, check_connections};

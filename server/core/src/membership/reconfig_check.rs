@@ -83,10 +83,7 @@ pub fn check(
         }
     }
 
-    if after.voters().next().is_none() {
-        return Err(Error::NotEnoughStarted);
-    }
-    Ok(())
+    after.check_voters()
 }
 
 const fn quorum(voters: usize) -> usize {

@@ -48,6 +48,7 @@ fn new(id: u64) -> NewMember {
         id,
         peer_urls: vec![url(id)],
         promote: false,
+        arbiter: false,
     }
 }
 
@@ -250,6 +251,7 @@ fn replaces_member_with_same_url() {
         id: 30,
         peer_urls: vec![url(3)],
         promote: true,
+        arbiter: false,
     };
     let replace = change([Op::Remove(3), Op::AddLearner(replacement)]);
     assert_eq!(check(&members, &replace, &leader_context(&[2])), Ok(()));

@@ -267,7 +267,7 @@ impl RaftNode {
     /// Starts a leadership transfer.
     ///
     /// # Errors
-    /// Returns an error if this member is not the leader or the other one is not a voter.
+    /// Returns an error if this member is not the leader or the other one is a learner or an arbiter.
     pub fn transfer_leadership(&mut self, to: MemberId) -> Result<(), Error> {
         let raft = &self.raw.raft;
         if raft.state != StateRole::Leader {
@@ -279,15 +279,19 @@ impl RaftNode {
         if !self.voters().contains(&to) {
             return Err(Error::BadLeaderTransferee);
         }
+        if self.arbiters.contains(&to) {
+            return Err(Error::TransfereeIsArbiter);
+        }
 
         self.raw.transfer_leader(to.0);
         Ok(())
     }
 
-    /// Returns the active voter with the most entries.
+    /// Returns the active voter with the most entries, other than an arbiter.
     #[must_use]
     pub fn best_transferee(&self) -> Option<MemberId> {
-        let is_eligible = |p: &PeerProgress| p.active && !p.is_learner;
+        let is_eligible =
+            |p: &PeerProgress| p.active && !p.is_learner && !self.arbiters.contains(&p.id);
         let all = self.progress();
         let best = all
             .iter()

@@ -6,6 +6,7 @@
 //! Start reading at [`RaftNode::ready`]. `mem_storage` holds the log tail, `catch_up` and `snapshot` serve peers that
 //! are behind, `conf_change` handles membership, and `message_check` validates input from peers.
 
+mod arbiter;
 mod catch_up;
 mod conf_change;
 mod convert;
@@ -18,7 +19,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_proto::kvorumpb::{self, RaftMessage};
 use prost::Message as _;
@@ -116,6 +117,7 @@ pub struct RaftNode {
     randomized_for: Option<(u64, StateRole)>,
     /// True while entries are being read from the log on disk.
     is_reading: bool,
+    arbiters: BTreeSet<MemberId>,
 }
 
 impl std::fmt::Debug for RaftNode {
@@ -140,6 +142,7 @@ impl RaftNode {
         let config = Config {
             id: options.id,
             election_tick: options.election_ticks,
+            max_election_tick: arbiter::TIMEOUT_FACTOR * options.election_ticks,
             heartbeat_tick: options.heartbeat_ticks,
             applied: start.applied.0,
             max_size_per_msg: MESSAGE_BYTES_MAX as u64,
@@ -171,6 +174,7 @@ impl RaftNode {
             saved_commit: 0,
             randomized_for: None,
             is_reading: false,
+            arbiters: BTreeSet::new(),
         };
         node.randomize_election_timeout();
         Ok(node)
@@ -189,7 +193,12 @@ impl RaftNode {
         let minimum = raft.election_timeout();
         let mixed = mix(self.seed ^ mix(raft.id ^ mix(raft.term << 2 | raft.state as u64)));
         let extra = usize::try_from(mixed % minimum as u64).unwrap_or(0);
-        raft.set_randomized_election_timeout(minimum + extra);
+        let ticks = if self.arbiters.contains(&MemberId(raft.id)) {
+            arbiter::election_ticks(minimum, extra)
+        } else {
+            minimum + extra
+        };
+        raft.set_randomized_election_timeout(ticks);
     }
 
     /// Returns `true` if this member is the only voter and forms the quorum by itself.

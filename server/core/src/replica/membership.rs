@@ -14,7 +14,7 @@ use super::output::ReplicaOutput;
 use super::request::ReplicaResponse;
 use crate::command_result::CommandResult;
 use crate::error::Error;
-use crate::feature_level::{SupportedLevels, Unsupported};
+use crate::feature_level::{SupportedLevels, Unsupported, required_change_level};
 use crate::membership::{
     PeerConnectivity, ReconfigContext, check, check_connections, next_cluster_version,
     next_promotion,
@@ -81,6 +81,8 @@ pub(super) struct MembershipController {
     options: MembershipOptions,
     publish_at_ms: u64,
     version_at_ms: u64,
+    /// Earliest time of the next leadership transfer, if this member is an arbiter.
+    transfer_at_ms: u64,
     connectivity: PeerConnectivity,
     /// Builds of the members to which a connection is open.
     builds: BTreeMap<MemberId, PeerBuild>,
@@ -94,6 +96,7 @@ impl MembershipController {
             options,
             publish_at_ms: 0,
             version_at_ms: 0,
+            transfer_at_ms: 0,
             connectivity: PeerConnectivity::new(idle_timeout_ms),
             builds: BTreeMap::new(),
             pending_changes: VecDeque::new(),
@@ -157,7 +160,26 @@ impl Replica {
             }
             self.promote_learners(now_ms);
             self.tick_upgrade(now_ms);
+            self.transfer_from_arbiter(now_ms);
         }
+    }
+
+    fn is_arbiter(&self) -> bool {
+        self.state_machine.members().arbiters().contains(&self.id())
+    }
+
+    /// Transfers the leadership of an arbiter as soon as a data member has caught up.
+    fn transfer_from_arbiter(&mut self, now_ms: u64) {
+        if !self.is_arbiter()
+            || now_ms < self.membership.transfer_at_ms
+            || !self.node.has_caught_up_transferee()
+        {
+            return;
+        }
+
+        // A failing transfer blocks proposals for an election timeout, so leave them time between attempts.
+        self.membership.transfer_at_ms = now_ms + 3 * self.options.election_timeout_ms;
+        self.transfer_leadership(ElectionCause::Arbiter);
     }
 
     /// Collects the state that the membership checks need.
@@ -223,7 +245,12 @@ impl Replica {
             }
 
             let context = self.reconfig_context(now_ms);
-            let result = check(self.state_machine.members(), &next.change, &context);
+            let result =
+                if required_change_level(&next.change) > self.state_machine.feature_level().level {
+                    Err(Error::ArbitersNotEnabled)
+                } else {
+                    check(self.state_machine.members(), &next.change, &context)
+                };
             if result.is_ok()
                 && !next.transfer_attempted
                 && self.transfer_before_removal(&next.change)
@@ -293,6 +320,8 @@ impl Replica {
             return Ok(None);
         };
         let result = self.state_machine.change_members(store, &change);
+        self.node
+            .set_arbiters(self.state_machine.members().arbiters());
         Ok(Some(MembershipChangeResult { change, result }))
     }
 
@@ -311,8 +340,13 @@ impl Replica {
         let is_learner = member.is_some_and(|m| m.is_learner);
         let promote = options.auto_promote && (is_learner || member.is_none());
         let needs_promotion = promote && !members.pending_promotions().any(|pending| pending == id);
+        let client_urls = if self.is_arbiter() {
+            &[]
+        } else {
+            &options.client_urls[..]
+        };
         let is_published =
-            member.is_some_and(|m| m.name == options.name && m.client_ur_ls == options.client_urls);
+            member.is_some_and(|m| m.name == options.name && m.client_ur_ls == client_urls);
         let incarnation = self.unpublished_incarnation();
         if is_published && !needs_promotion && incarnation.is_none() {
             return;
@@ -322,7 +356,7 @@ impl Replica {
             member_id: id.0,
             name: options.name.clone(),
             peer_urls: options.peer_urls.clone(),
-            client_urls: options.client_urls.clone(),
+            client_urls: client_urls.to_vec(),
             is_learner,
             promote,
             incarnation: incarnation.unwrap_or(0),

@@ -141,6 +141,7 @@ impl Replica {
         let applied_term = start.applied_term;
         let mut node = RaftNode::new(options.node, start)?;
         node.trim(applied, options.tail_bytes);
+        node.set_arbiters(state_machine.members().arbiters());
 
         let mut reads = ReadIndexQueue::new(options.node.id, options.session);
         reads.add(ReadWaiter::Startup, 0);
@@ -421,6 +422,7 @@ impl Replica {
             applied >= self.applied,
             "a snapshot is never older than the state"
         );
+        self.node.set_arbiters(state_machine.members().arbiters());
         self.state_machine = state_machine;
         self.applied = applied;
         self.applied_term = self.node.on_installed(&mut self.ready);

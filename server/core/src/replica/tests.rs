@@ -1,5 +1,6 @@
 //! Tests with clusters of replicas. Disks and network have no delay, unless a test sets one.
 
+mod arbiter;
 mod auth;
 mod cluster;
 mod leases;
@@ -424,6 +425,7 @@ fn new_learner() -> MemberOp {
         id: 9,
         peer_urls: vec!["https://h9:2380".into()],
         promote: false,
+        arbiter: false,
     };
     MemberOp {
         op: Some(member_op::Op::AddLearner(learner)),

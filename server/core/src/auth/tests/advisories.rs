@@ -316,6 +316,7 @@ fn cve_2026_33413_member_change_requires_root_on_apply() {
         id: 9,
         peer_urls: vec!["https://h9:2380".into()],
         promote: false,
+        arbiter: false,
     };
 
     let change = |caller: AuthInfo| kvorumpb::MemberChange {

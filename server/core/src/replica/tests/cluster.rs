@@ -26,6 +26,8 @@ use crate::state_machine::{StateMachine, StateMachineOptions};
 use crate::types::{Index, LeaseId, MemberId, RequestId, Revision, Term};
 
 const TICK_MS: u64 = 100;
+/// A founding member with this ID is an arbiter.
+pub(super) const ARBITER: u64 = 0xa0;
 pub(super) const UPGRADE_WAIT_MS: u64 = 20_000;
 
 /// State store without records, as everything stays in memory.
@@ -80,12 +82,16 @@ pub(super) struct Cluster {
 
 /// Member list of a new cluster.
 fn initial_members(ids: &[u64]) -> RecoveredState {
-    let members = ClusterMembership::initial(ids.iter().map(|id| pb::Member {
+    let mut members = ClusterMembership::initial(ids.iter().map(|id| pb::Member {
         id: *id,
         name: format!("m{id}"),
         peer_ur_ls: vec![format!("https://h{id}:2380")],
         ..Default::default()
     }));
+    if ids.contains(&ARBITER) {
+        members.restore(&format!("arbiter/{ARBITER:016x}"), &bytes::Bytes::new());
+    }
+
     let meta = members
         .to_metadata_writes()
         .into_iter()
