@@ -43,8 +43,14 @@ fn App() -> impl IntoView {
         live,
         clock_ms,
         summary: Memo::new(move |_| {
-            let health = live.with(|live| live.summary(clock_ms.get()))?;
-            Some(disks.with(|disks| assess_disks(disks, health)))
+            live.with(|live| {
+                let health = live.summary(clock_ms.get())?;
+                let members = live
+                    .overview
+                    .as_ref()
+                    .map_or(&[][..], |overview| &overview.members);
+                Some(disks.with(|disks| assess_disks(disks, members, health)))
+            })
         }),
         disks,
     };

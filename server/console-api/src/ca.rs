@@ -96,6 +96,8 @@ pub enum JoinTokenRole {
     Voter,
     /// Adds a member that remains a learner.
     Learner,
+    /// Adds an arbiter: a voter that serves no clients.
+    Arbiter,
     /// Issues a client certificate.
     Client,
     /// Issues a new certificate to a member whose certificate has expired.
@@ -110,7 +112,7 @@ impl JoinTokenRole {
     #[must_use]
     pub const fn join_command(self) -> &'static str {
         match self {
-            Self::Voter | Self::Learner => "kvorum join",
+            Self::Voter | Self::Learner | Self::Arbiter => "kvorum join",
             Self::Rejoin => "kvorum rejoin",
             Self::Client | Self::Admin => "kvorum join --out-dir .",
         }

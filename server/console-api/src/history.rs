@@ -109,6 +109,8 @@ pub enum LeaderChangeCause {
     /// The leader's state diverged from the other members', so it transferred leadership.
     #[serde(rename = "damaged")]
     Corrupt,
+    /// The leader was an arbiter, so it transferred leadership to a data member that had caught up.
+    Arbiter,
     /// A client requested a leadership transfer.
     Requested {
         /// Requesting user; empty for an anonymous client.

@@ -96,6 +96,9 @@ impl MemberAction {
 
         match self {
             Self::Remove => removal_obstacle(overview, member, quorum),
+            Self::Lead if member.is_arbiter => Some(format!(
+                "{name} is an arbiter and does not keep leadership: choose another voter."
+            )),
             Self::Lead | Self::Promote if member.name.is_empty() => Some(format!(
                 "{name} has not started yet: start it on its host first."
             )),
@@ -128,6 +131,8 @@ pub fn describe_addition(members: &[MemberStatus]) -> String {
     let after = with_voter(now, &MemberStatus::default());
     let advice = if after.voters.is_multiple_of(2) {
         " An odd number of voters is recommended: add another one soon."
+    } else if now.voters == 2 && !members.iter().any(|member| member.is_arbiter) {
+        " An arbiter on a small host is enough for this."
     } else {
         ""
     };
@@ -150,7 +155,12 @@ pub fn describe_replacement(members: &[MemberStatus], old: &MemberStatus) -> Str
     let after = with_voter(rest, &MemberStatus::default());
     let voters = format::plural(after.voters as u64, "voter", "voters");
     let needs = after.describe_needs();
-    format!("{removal} Once its replacement has caught up, there are {voters} again and {needs}.")
+    let new = if old.is_arbiter {
+        "the new arbiter"
+    } else {
+        "its replacement"
+    };
+    format!("{removal} Once {new} has caught up, there are {voters} again and {needs}.")
 }
 
 fn with_voter(quorum: Quorum, member: &MemberStatus) -> Quorum {
@@ -175,6 +185,15 @@ fn removal_obstacle(overview: &Overview, member: &MemberStatus, now: Quorum) -> 
         return Some(format!(
             "Without {name} there would be no quorum: {} first.",
             restart_advice(&overview.members)
+        ));
+    }
+
+    let is_data_voter =
+        |other: &MemberStatus| other.role != MemberRole::Learner && !other.is_arbiter;
+    let mut others = overview.members.iter().filter(|other| *other != member);
+    if !others.any(is_data_voter) {
+        return Some(format!(
+            "Without {name} only arbiters would vote, and they serve no clients: add another member first."
         ));
     }
 
@@ -227,6 +246,21 @@ mod tests {
                 ..MetricsSample::default()
             },
             ..Overview::default()
+        }
+    }
+
+    #[test]
+    fn arbiter_neither_leads_nor_remains_alone() {
+        let mut overview = cluster("ab");
+        overview.members[1].is_arbiter = true;
+        for (action, name, expected) in [
+            (MemberAction::Lead, "b", "b is an arbiter"),
+            (MemberAction::Remove, "a", "only arbiters"),
+        ] {
+            let obstacle = action
+                .find_obstacle(&overview, find(&overview, name))
+                .expect("an obstacle");
+            assert!(obstacle.contains(expected), "{obstacle}");
         }
     }
 
@@ -300,7 +334,7 @@ mod tests {
         assert_eq!(
             describe_addition(&two.members),
             "2 of 2 voters online. The new member has no vote until it has caught up; then there are 3 voters and 2 \
-             must be online: one failure is tolerated."
+             must be online: one failure is tolerated. An arbiter on a small host is enough for this."
         );
 
         let odd = describe_addition(&cluster("abc").members);

@@ -78,6 +78,9 @@ pub struct MemberStatus {
     pub name: String,
     /// Role in the cluster.
     pub role: MemberRole,
+    /// True for an arbiter, which serves no clients. Like any voter it starts as a learner, and may lead briefly.
+    #[serde(default)]
+    pub is_arbiter: bool,
     /// True for the responding member.
     pub is_self: bool,
     /// Time of the last message from the member, in Unix milliseconds, or the start time of the responding member

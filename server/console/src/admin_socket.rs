@@ -313,7 +313,7 @@ impl AdminSocket {
         let mut overview = reader.overview();
         overview.notices.extend(peer_notices(&notices));
         let health = assess_health(&overview, &reader.recent_samples());
-        let health = assess_disks(&disks, health);
+        let health = assess_disks(&disks, &overview.members, health);
         StatusReport {
             health: assess_backups(backups.as_ref(), health),
             backups,

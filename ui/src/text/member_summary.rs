@@ -85,10 +85,19 @@ fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
     };
 
     match member.role {
+        MemberRole::Leader if member.is_arbiter => {
+            (MemberState::Leader, "Arbiter, temporary leader".to_owned())
+        }
+        MemberRole::Learner if member.is_arbiter => {
+            (MemberState::Learner, format!("Arbiter, joining{behind}"))
+        }
         MemberRole::Leader => (MemberState::Leader, "Leader".to_owned()),
         MemberRole::Learner => (MemberState::Learner, format!("Learner{behind}")),
         MemberRole::Follower if overview.raft.leader_id.is_empty() => {
             (MemberState::Follower, "Waiting for leader".to_owned())
+        }
+        MemberRole::Follower if member.is_arbiter => {
+            (MemberState::Follower, format!("Arbiter{behind}"))
         }
         MemberRole::Follower => (MemberState::Follower, format!("Follower{behind}")),
     }

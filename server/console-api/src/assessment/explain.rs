@@ -36,6 +36,9 @@ pub fn explain_leader_change(change: &LeaderChange) -> String {
         LeaderChangeCause::SlowDisk => {
             format!("{previous} transferred leadership because its disk stalled")
         }
+        LeaderChangeCause::Arbiter => {
+            format!("{previous} transferred leadership because it is an arbiter")
+        }
         LeaderChangeCause::Corrupt => {
             format!(
                 "{previous} transferred leadership because its data diverged from the other members'"

@@ -42,13 +42,32 @@ pub fn assess_health(overview: &Overview, samples: &[MetricsSample]) -> HealthSu
 
 /// Reports a full disk, unless `health` is already critical.
 #[must_use]
-pub fn assess_disks(disks: &[MemberReport<DiskReport>], health: HealthSummary) -> HealthSummary {
+pub fn assess_disks(
+    disks: &[MemberReport<DiskReport>],
+    members: &[MemberStatus],
+    health: HealthSummary,
+) -> HealthSummary {
     let is_full =
         |member: &&MemberReport<DiskReport>| member.report().is_some_and(|disk| disk.is_full);
+    let is_arbiter = |id: &str| {
+        members
+            .iter()
+            .any(|member| member.id == id && member.is_arbiter)
+    };
     let full = disks.iter().filter(is_full);
+    let only_arbiters = full.clone().all(|member| is_arbiter(&member.member_id));
     let full: Vec<_> = full.map(|member| member.member_name.as_str()).collect();
     if full.is_empty() || health.severity == Severity::Critical {
         return health;
+    }
+
+    if only_arbiters {
+        let reason = format!(
+            "The disk of the arbiter {} is almost full: writes continue, but free some space to keep \
+             tolerating a failure.",
+            full.join(" and ")
+        );
+        return HealthSummary::new(Severity::Warning, "Disk full", reason);
     }
 
     let reason = format!(
@@ -291,6 +310,9 @@ fn healthy(overview: &Overview) -> HealthSummary {
     };
     let reason = match (quorum.voters, quorum.voters.saturating_sub(quorum.needed())) {
         (0 | 1, _) => format!("{leader} is the only voter; no failure is tolerated."),
+        (2, _) if !overview.members.iter().any(|member| member.is_arbiter) => format!(
+            "{leader} leads 2 voters; no failure is tolerated. Add an arbiter or a third member."
+        ),
         (voters, 0) => format!("{leader} leads {voters} voters; no failure is tolerated."),
         (voters, 1) => format!("{leader} leads {voters} voters; one failure is tolerated."),
         (voters, spare) => {
@@ -362,7 +384,7 @@ mod tests {
                 "ab",
                 "",
                 "Healthy",
-                "a leads 2 voters; no failure is tolerated.",
+                "a leads 2 voters; no failure is tolerated. Add an arbiter or a third member.",
             ),
             (
                 "abc",

@@ -14,9 +14,10 @@ use rustls::pki_types::CertificateDer;
 use crate::time::unix_s;
 
 /// Join token roles in the API and their equivalents in the Raft log.
-const ROLES: [(JoinTokenRole, TokenRole); 5] = [
+const ROLES: [(JoinTokenRole, TokenRole); 6] = [
     (JoinTokenRole::Voter, TokenRole::Voter),
     (JoinTokenRole::Learner, TokenRole::Learner),
+    (JoinTokenRole::Arbiter, TokenRole::Arbiter),
     (JoinTokenRole::Client, TokenRole::Client),
     (JoinTokenRole::Rejoin, TokenRole::Rejoin),
     (JoinTokenRole::Admin, TokenRole::Admin),

@@ -135,10 +135,11 @@ async fn attempt(
     (name, changed)
 }
 
-/// If `member` is the leader, returns the reachable follower with the least lag.
+/// If `member` is the leader, returns the reachable follower with the least lag, other than an arbiter.
 fn find_successor(overview: &Overview, member: &MemberStatus) -> Option<MemberId> {
     let voters = overview.members.iter().filter(|voter| {
         voter.role == MemberRole::Follower
+            && !voter.is_arbiter
             && voter.unreachable_since_unix_ms.is_none()
             && voter.id != member.id
     });

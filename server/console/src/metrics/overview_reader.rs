@@ -98,6 +98,7 @@ impl OverviewReader {
                 } else {
                     MemberRole::Follower
                 },
+                is_arbiter: self.handle.is_arbiter(kvorum_core::MemberId(member.id)),
                 is_self: member.id == own,
                 unreachable_since_unix_ms: disconnected.map(|peer| self.unix_ms_at(peer.since)),
                 behind: if member.id == own {

@@ -13,8 +13,9 @@ use crate::live_context::use_live;
 use crate::text::bytes::shell_word;
 
 /// Returns the actions that apply to a member with this role.
-const fn available_actions(role: MemberRole) -> &'static [MemberAction] {
+const fn available_actions(role: MemberRole, is_arbiter: bool) -> &'static [MemberAction] {
     match role {
+        MemberRole::Follower if is_arbiter => &[MemberAction::Remove],
         MemberRole::Leader => &[MemberAction::Remove],
         MemberRole::Follower => &[MemberAction::Lead, MemberAction::Remove],
         MemberRole::Learner => &[MemberAction::Promote, MemberAction::Remove],
@@ -39,18 +40,15 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
         context.live.with(|live| {
             let member = id.with_value(|id| find(live, id))?;
             let is_unreachable = member.unreachable_since_unix_ms.is_some();
-            Some((member_label(member), member.role, is_unreachable))
+            let actions = available_actions(member.role, member.is_arbiter);
+            Some((member_label(member), actions, is_unreachable))
         })
     });
     let name = move || member.with(|member| member.as_ref().map(|(name, ..)| name.clone()));
 
     // Memoized so that the buttons are not recreated, which would drop the focus.
     let actions = Memo::new(move |_| {
-        member.with(|member| {
-            member
-                .as_ref()
-                .map_or(&[][..], |(_, role, _)| available_actions(*role))
-        })
+        member.with(|member| member.as_ref().map_or(&[][..], |(_, actions, _)| *actions))
     });
     let blocker = move |action: MemberAction| {
         context.live.with(|live| {

@@ -65,6 +65,7 @@ fn Facts(id: String, processes: Processes) -> impl IntoView {
     };
     let vote = member_fact(|member| match member.role {
         MemberRole::Learner => "no".to_owned(),
+        _ if member.is_arbiter => "yes (arbiter)".to_owned(),
         MemberRole::Leader | MemberRole::Follower => "yes".to_owned(),
     });
     let clients = member_fact(|member| format_urls(&member.client_urls));

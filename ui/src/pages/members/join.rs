@@ -25,21 +25,34 @@ pub(super) fn NewMemberEffect() -> impl IntoView {
     view! { <p>{effect}</p> }.into_any()
 }
 
-/// Shows the join command or the manual steps, depending on whether the cluster has its own CA.
+/// Shows the join command or the manual steps, depending on whether the cluster has its own CA. `is_arbiter`
+/// preselects the role.
 #[component]
-pub(super) fn JoinSteps() -> impl IntoView {
+pub(super) fn JoinSteps(#[prop(optional)] is_arbiter: bool) -> impl IntoView {
+    let is_arbiter = RwSignal::new(is_arbiter);
     let refresh = RwSignal::new(0);
     let state = use_async_value(Memo::new(|_| ()), refresh, |()| api::ca_status());
     (move || {
         state.with(|state| match (&state.value, &state.failure) {
-            (Some(ca), _) if ca.own.is_some() => view! { <JoinCommand/> }.into_any(),
-            (Some(_), _) => view! { <ManualSteps/> }.into_any(),
+            (Some(ca), _) if ca.own.is_some() => view! { <JoinCommand is_arbiter/> }.into_any(),
+            (Some(_), _) => view! { <ManualSteps is_arbiter/> }.into_any(),
             (None, Some(failure)) => {
                 view! { <ErrorView failure=failure.clone() refresh latest=""/> }.into_any()
             }
             (None, None) => view! { <Skeleton lines=3/> }.into_any(),
         })
     })
+    .into_any()
+}
+
+#[component]
+fn ArbiterChoice(is_arbiter: RwSignal<bool>) -> impl IntoView {
+    view! {
+        <label class="option">
+            <input type="checkbox" bind:checked=is_arbiter/>
+            "Arbiter: votes and stores all data, but serves no clients"
+        </label>
+    }
     .into_any()
 }
 
@@ -60,7 +73,7 @@ fn use_members() -> Memo<Vec<MemberStatus>> {
 
 /// Creates a join token and shows the command to run on the new host.
 #[component]
-fn JoinCommand() -> impl IntoView {
+fn JoinCommand(is_arbiter: RwSignal<bool>) -> impl IntoView {
     let members = use_members();
     let is_root = use_auth().is_root();
     let busy = RwSignal::new(false);
@@ -81,9 +94,14 @@ fn JoinCommand() -> impl IntoView {
             .with_untracked(|members| members.iter().map(|member| member.id.clone()).collect());
         known_ids.set_value(ids);
 
+        let role = if is_arbiter.get_untracked() {
+            JoinTokenRole::Arbiter
+        } else {
+            JoinTokenRole::Voter
+        };
         spawn_local(async move {
             let request = CreateJoinTokenRequest {
-                role: JoinTokenRole::Voter,
+                role,
                 ..CreateJoinTokenRequest::default()
             };
             let result = api::create_token(&request).await;
@@ -101,6 +119,7 @@ fn JoinCommand() -> impl IntoView {
         (created.with(Option::is_none) && is_root.get()).then(|| {
             view! {
                 <form class="form" on:submit=create>
+                    <ArbiterChoice is_arbiter/>
                     <FormError failure/>
                     <div><SubmitButton label="Generate join command" busy/></div>
                 </form>
@@ -179,7 +198,7 @@ fn peer_addresses(members: &[MemberStatus]) -> String {
 
 /// Shows the manual steps for a cluster without TLS or with an external CA.
 #[component]
-fn ManualSteps() -> impl IntoView {
+fn ManualSteps(is_arbiter: RwSignal<bool>) -> impl IntoView {
     let members = use_members();
     let scheme = members.with_untracked(|members| {
         let mut urls = members.iter().flat_map(|member| &member.peer_urls);
@@ -195,7 +214,12 @@ fn ManualSteps() -> impl IntoView {
     let commands = Memo::new(move |_| {
         let name = name.get();
         let url = url.get();
-        members.with(|members| manual_commands(members, name.trim(), url.trim()))
+        let role = if is_arbiter.get() {
+            "arbiter"
+        } else {
+            "learner"
+        };
+        members.with(|members| manual_commands(members, name.trim(), url.trim(), role))
     });
 
     view! {
@@ -203,6 +227,7 @@ fn ManualSteps() -> impl IntoView {
             <Field id="new-name" label="Member name" value=name autocomplete="off"/>
             <Field id="new-url" label="Peer URL" value=url autocomplete="off"/>
         </div>
+        <ArbiterChoice is_arbiter/>
         <ol class="guide-steps">
             <li>
                 <p>"Register the new member. Run this on any existing member's host:"</p>
@@ -215,14 +240,19 @@ fn ManualSteps() -> impl IntoView {
                 </p>
                 {move || view! { <CommandLine text=commands.get().1/> }}
             </li>
-            <li><p>"The member appears here automatically. Promote it once it has caught up."</p></li>
+            <li><p>"The member appears here automatically. Promote it once it has caught up, unless it is an arbiter."</p></li>
         </ol>
     }
     .into_any()
 }
 
 /// Returns the command that adds a member, and the one that starts it.
-fn manual_commands(members: &[MemberStatus], name: &str, url: &str) -> (String, String) {
+fn manual_commands(
+    members: &[MemberStatus],
+    name: &str,
+    url: &str,
+    role: &str,
+) -> (String, String) {
     let entries = members.iter().flat_map(|member| {
         // Members are matched by URL, so any name works for a member that has never started.
         let name = if member.name.is_empty() {
@@ -241,7 +271,7 @@ fn manual_commands(members: &[MemberStatus], name: &str, url: &str) -> (String, 
     let name = shell_word(name.as_bytes());
     let url = shell_word(url.as_bytes());
     (
-        format!("kvorum member add {name} --peer-urls {url} --learner"),
+        format!("kvorum member add {name} --peer-urls {url} --{role}"),
         format!(
             "kvorum --name {name} --initial-advertise-peer-urls {url} --initial-cluster {cluster} \
              --initial-cluster-state existing"
@@ -262,7 +292,7 @@ mod tests {
             ..MemberStatus::default()
         };
         let members = [member("1", "a"), member("2", "")];
-        let (add, start) = manual_commands(&members, "my c", "http://10.0.0.3:2380");
+        let (add, start) = manual_commands(&members, "my c", "http://10.0.0.3:2380", "learner");
         assert_eq!(
             add,
             "kvorum member add 'my c' --peer-urls http://10.0.0.3:2380 --learner"

@@ -16,6 +16,9 @@ pub(super) fn ReplaceSteps(id: String, confirm: ConfirmContext) -> impl IntoView
     let context = use_live();
     let member_id = id.clone();
     let is_member = Memo::new(move |_| context.live.with(|live| find(live, &member_id).is_some()));
+    let is_arbiter = context
+        .live
+        .with_untracked(|live| find(live, &id).is_some_and(|member| member.is_arbiter));
 
     // The current step is derived from the membership, so it survives a reload.
     let state = move |step| match (step, is_member.get()) {
@@ -32,7 +35,7 @@ pub(super) fn ReplaceSteps(id: String, confirm: ConfirmContext) -> impl IntoView
         {move || if is_member.get() {
             view! { <Removal id=id.clone() confirm/> }.into_any()
         } else {
-            view! { <JoinSteps/> }.into_any()
+            view! { <JoinSteps is_arbiter/> }.into_any()
         }}
     }
     .into_any()

@@ -53,6 +53,7 @@ fn Table(
         let role = match token.role {
             JoinTokenRole::Voter => "voter",
             JoinTokenRole::Learner => "learner",
+            JoinTokenRole::Arbiter => "arbiter",
             JoinTokenRole::Client => "client",
             JoinTokenRole::Rejoin => "rejoin",
             JoinTokenRole::Admin => "administrator",
@@ -90,9 +91,10 @@ fn Table(
 }
 
 /// Token types offered in the form, with their labels.
-const ROLES: [(JoinTokenRole, &str); 4] = [
+const ROLES: [(JoinTokenRole, &str); 5] = [
     (JoinTokenRole::Voter, "Voter"),
     (JoinTokenRole::Learner, "Learner"),
+    (JoinTokenRole::Arbiter, "Arbiter"),
     (JoinTokenRole::Client, "Client"),
     (JoinTokenRole::Admin, "Administrator"),
 ];
