@@ -10,7 +10,9 @@ use kvorum_console::{ProcessInfo, admin_socket};
 use kvorum_console_api::BackupReport;
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::peer::Peers;
-use kvorum_member::{BootstrapError, Member, MemberOptions, NoticeKind, StartError};
+use kvorum_member::{
+    BootstrapError, Member, MemberHandle, MemberOptions, NoticeKind, StartError, arbiter,
+};
 use kvorum_pki::local_socket;
 use kvorum_v3rpc::{ClientServer, Listener, ServerOptions};
 use sd_notify::NotifyState;
@@ -42,9 +44,13 @@ const REMOVED: &str = "the member has been permanently removed from the cluster"
 type EarlyExit = ProcessExit;
 
 /// Runs a member until it receives a shutdown signal or fails. `read` is used to reload the settings.
-pub(crate) fn run(settings: Config, read: ReadSettings<'_>) -> ProcessExit {
+pub(crate) fn run(mut settings: Config, read: ReadSettings<'_>) -> ProcessExit {
+    if arbiter::is_marked(&settings.data_dir) {
+        settings.make_arbiter();
+    }
+
     let data_dir = settings.data_dir.display();
-    info!(version = env!("CARGO_PKG_VERSION"), name = settings.name, %data_dir, "starting");
+    info!(version = env!("CARGO_PKG_VERSION"), name = settings.name, %data_dir, arbiter = settings.is_arbiter.then_some(true), "starting");
     if let Some(saved) = settings
         .advertise
         .as_ref()
@@ -211,14 +217,37 @@ fn server_options(
         keepalive_timeout: settings.timing.grpc_keepalive_timeout,
         extensive_metrics: settings.extensive_metrics,
         sends_traces: settings.traces.is_some(),
-        local_socket: local_socket::listen(&settings.data_dir, local_socket::CLIENT_SOCKET)
-            .inspect_err(
-                |error| warn!(%error, "failed to open the Unix socket; local commands need TLS"),
-            )
-            .ok()
-            .map(Arc::new),
+        local_socket: open_local_socket(settings).map(Arc::new),
         ..ServerOptions::default()
     })
+}
+
+/// Opens the socket for local commands. On an arbiter, they use the other members instead.
+fn open_local_socket(settings: &Config) -> Option<std::os::unix::net::UnixListener> {
+    if settings.is_arbiter {
+        return None;
+    }
+
+    local_socket::listen(&settings.data_dir, local_socket::CLIENT_SOCKET)
+        .inspect_err(
+            |error| warn!(%error, "failed to open the Unix socket; local commands need TLS"),
+        )
+        .ok()
+}
+
+/// Saves the replicated role if this process was started with another one. Returns `true` if it must restart.
+fn save_changed_role(handle: &MemberHandle, settings: &Config) -> bool {
+    let Some(is_arbiter) = handle
+        .is_self_arbiter()
+        .filter(|is_arbiter| *is_arbiter != settings.is_arbiter)
+    else {
+        return false;
+    };
+
+    arbiter::set_marked(&settings.data_dir, is_arbiter)
+        .inspect(|()| info!(is_arbiter, "member role changed; restarting"))
+        .inspect_err(|error| warn!(%error, "failed to save the member role; retrying"))
+        .is_ok()
 }
 
 /// Opens the certificates of this member, if the cluster has a CA.
@@ -421,8 +450,8 @@ enum ServerEvent {
     Signal(&'static str),
     Reload,
     Ended(kvorum_member::ExitReason),
-    /// The host's address has changed.
-    Moved,
+    /// The host's address or the member's role has changed.
+    Restart,
     /// The member is still not ready.
     SlowStart,
 }
@@ -494,10 +523,11 @@ impl RunningServer<'_> {
                         handle.set_server_certificate(validity);
                     }
                     handle.notices().set(NoticeKind::Restored, auto_restore::report(&settings.data_dir));
-                    if !address.as_mut().is_some_and(AddressMonitor::has_moved) {
+                    let has_moved = address.as_mut().is_some_and(AddressMonitor::has_moved);
+                    if !has_moved && !save_changed_role(&handle, settings) {
                         continue;
                     }
-                    ServerEvent::Moved
+                    ServerEvent::Restart
                 }
                 reason = self.member.wait_exit() => ServerEvent::Ended(reason),
                 () = &mut slow_start, if !announced && !is_slow => ServerEvent::SlowStart,
@@ -513,8 +543,8 @@ impl RunningServer<'_> {
                     continue;
                 }
                 ServerEvent::Ended(reason) => return Ok(report_exit(reason, settings)),
-                // Listeners, certificates and the published URLs all derive from the address.
-                ServerEvent::Moved => {
+                // Listeners, certificates and the published URLs all derive from the address and the role.
+                ServerEvent::Restart => {
                     return Ok(match self.drain().await {
                         Drained::Completely => process::restart(),
                         Drained::UntilSignal => ProcessExit::Success,

@@ -79,7 +79,9 @@ pub(crate) fn next_steps(
         }
     }
 
-    step("Write a key:", &etcdctl(settings, urls, "put hello world"));
+    if !settings.is_arbiter {
+        step("Write a key:", &etcdctl(settings, urls, "put hello world"));
+    }
     step(
         "Check the cluster status:",
         &format!("{program} status{data_dir}"),

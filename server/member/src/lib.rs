@@ -31,6 +31,7 @@ mod snapshot;
 mod start_error;
 mod version;
 
+pub use crate::cluster::arbiter;
 pub use auth::access_rows::AccessRows;
 pub use auth::authentication::AuthenticateError;
 pub use auth::password_hasher::PasswordError;

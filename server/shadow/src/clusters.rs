@@ -113,6 +113,8 @@ impl Clusters<'_> {
         let request = MemberListRequest { linearizable: true };
         let mut voters = call(target.cluster().member_list(request)).await?.members;
         voters.retain(|member| !member.is_learner);
+        // A started member without client URLs is an arbiter.
+        voters.retain(|member| member.name.is_empty() || !member.client_ur_ls.is_empty());
         let configured = if self.is_other_source {
             self.session.endpoints()?
         } else {

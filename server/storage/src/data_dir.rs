@@ -43,14 +43,17 @@ pub const IDENTITY: &str = "member.json";
 const STORE: &str = "state.redb";
 /// Marker file that exists during a restore, and remains if the restore is interrupted.
 pub const RESTORING: &str = "restoring";
+/// Marker file of a member that starts as an arbiter.
+pub const ARBITER: &str = "arbiter";
 const DIR_MODE: u32 = 0o700;
 /// How long to wait for the lock before concluding that a running process holds it.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Names that may exist before `member.json` does: files left by a crash, the keys of a member that has not started
 /// yet, and entries created by file systems.
-const LEFTOVERS: [&str; 14] = [
+const LEFTOVERS: [&str; 15] = [
     "admin.sock",
+    ARBITER,
     "client.sock",
     "clock",
     "clock.new",

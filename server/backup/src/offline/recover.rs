@@ -53,7 +53,7 @@ pub struct ForcedCluster {
     pub next_revision: i64,
 }
 
-/// Makes a survivor the only member of a new cluster, keeping all its data.
+/// Makes a survivor the only member of a new cluster, keeping all its data. An arbiter becomes a data member.
 ///
 /// # Errors
 /// Fails if another survivor has a more recent log, the state of the others is unknown, this member is already the only
@@ -130,6 +130,14 @@ fn make_sole_member(
         .writes
         .extend(sole_member_writes(&files, &replay.machine, &removed));
     files.state.flush(records.into_iter(), &metadata)?;
+
+    let dir = files.dir.path();
+    kvorum_member::arbiter::set_marked(dir, false).map_err(|error| {
+        rejected(format!(
+            "failed to remove the file `arbiter` in {}: {error}",
+            dir.display()
+        ))
+    })?;
 
     Ok(ForcedCluster {
         member_id,

@@ -328,7 +328,11 @@ impl BackupTask {
 
         self.next_name_check = Instant::now() + NAME_CHECK_INTERVAL;
         let found = self.handle.member_list(&AuthInfo::internal(), false).await;
-        if found.is_ok_and(|list| list.iter().all(|member| member.name != *name)) {
+        let is_arbiter = |id| self.handle.is_arbiter(kvorum_core::MemberId(id));
+        if found.is_ok_and(|list| {
+            list.iter()
+                .all(|member| member.name != *name || is_arbiter(member.id))
+        }) {
             warn!(
                 name,
                 "backup-member does not match any member; no backups are being saved"
@@ -341,6 +345,7 @@ impl BackupTask {
     fn is_responsible(&self) -> bool {
         let identity = self.handle.identity();
         match &self.config.member {
+            _ if self.handle.is_arbiter(identity.member_id) => false,
             Some(name) => *name == identity.name,
             None => match self.handle.leader() {
                 0 => self.was_responsible,

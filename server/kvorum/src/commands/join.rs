@@ -141,9 +141,14 @@ fn join(mut flags: Flags, token: &JoinToken) -> Result<String> {
     )?;
     member_pki::check_new(&settings.data_dir)?;
 
-    let joined = use_token(token, settings)?.identity;
+    let JoinedMember {
+        identity: joined,
+        is_arbiter,
+        ..
+    } = use_token(token, settings)?;
+    let role = if is_arbiter { "an arbiter" } else { "a voter" };
     Ok(format!(
-        "this host is member {:x} of cluster {:x}, named {}; it becomes a voter once it has caught up\n\n\
+        "this host is member {:x} of cluster {:x}, named {}; it becomes {role} once it has caught up\n\n\
          start it:\n  {}\n",
         joined.member_id.0,
         joined.cluster_id.0,
@@ -162,6 +167,7 @@ fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String> {
     let JoinedMember {
         identity: joined,
         stays_learner,
+        is_arbiter,
     } = use_token(token, settings)?;
     let has_joined = |report: &StatusReport| {
         let mut members = report.overview.members.iter();
@@ -173,6 +179,8 @@ fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String> {
 
     let role = if stays_learner {
         "a non-voting learner"
+    } else if is_arbiter {
+        "an arbiter"
     } else {
         "a voter"
     };

@@ -8,13 +8,16 @@ use kvorum_proto::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MemberUpdateRequest,
 };
-use kvorum_proto::kvorumpb::{CaStatusRequest, ReplaceMemberRequest};
+use kvorum_proto::kvorumpb::{
+    AddArbiterRequest, CaStatusRequest, ListArbitersRequest, ReplaceMemberRequest,
+};
 
 use super::endpoint::{EndpointArgs, LocalMember, split_list, warn_if_stale};
 
 const REPLACE_HELP: &str = "\
 The old member's ID is never reused. The new member starts as a learner and is promoted
-automatically once it has caught up. It may reuse the old member's address.";
+automatically once it has caught up. It may reuse the old member's address. The replacement of an
+arbiter is an arbiter.";
 
 const RELOCATE_HELP: &str = "\
 Run on the host of any one member while the members are running. Not needed if at least one member
@@ -22,7 +25,7 @@ is still at its old address, or if the members use DNS names.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MemberCommand {
-    /// List members (ID, status, name, peer URLs, client URLs, is learner)
+    /// List members (ID, status, name, peer URLs, client URLs, is learner); arbiters are marked
     List(EndpointArgs),
     /// Add a member and print the settings to start it with
     Add(AddArgs),
@@ -62,6 +65,9 @@ pub(crate) struct AddArgs {
     /// Add the member as a non-voting learner
     #[arg(long)]
     learner: bool,
+    /// Add the member as an arbiter: a voter that serves no clients
+    #[arg(long, conflicts_with = "learner")]
+    arbiter: bool,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -143,7 +149,23 @@ async fn list(cluster: &EndpointArgs) -> Result<String> {
             .await
             .inspect(|_| warn_if_stale(true))?,
     };
-    Ok(members.iter().map(format_member).collect())
+
+    let arbiters = arbiters(cluster).await;
+    let line = |member: &Member| format_member(member, arbiters.contains(&member.id));
+    Ok(members.iter().map(line).collect())
+}
+
+/// Returns the IDs of the arbiters. etcd and older members have none, and respond with an error.
+async fn arbiters(cluster: &EndpointArgs) -> Vec<u64> {
+    let response = cluster
+        .call(async |client| {
+            client
+                .membership()
+                .list_arbiters(ListArbitersRequest {})
+                .await
+        })
+        .await;
+    response.map(|response| response.ids).unwrap_or_default()
 }
 
 async fn members(cluster: &EndpointArgs, linearizable: bool) -> Result<Vec<Member>> {
@@ -176,18 +198,37 @@ async fn check_no_cluster_ca(cluster: &EndpointArgs, alternative: &str) -> Resul
     Ok(())
 }
 
-async fn add(args: &AddArgs) -> Result<String> {
-    let alternative = "`kvorum token create` prints the command to run on the new host";
-    check_no_cluster_ca(&args.cluster, alternative).await?;
+const fn token_command(is_arbiter: bool) -> &'static str {
+    if is_arbiter {
+        "kvorum token create --role arbiter"
+    } else {
+        "kvorum token create"
+    }
+}
 
-    let request = MemberAddRequest {
-        peer_ur_ls: split_list(&args.peer_urls, ','),
-        is_learner: args.learner,
+async fn add(args: &AddArgs) -> Result<String> {
+    let cluster = &args.cluster;
+    let alternative = format!(
+        "`{}` prints the command to run on the new host",
+        token_command(args.arbiter)
+    );
+    check_no_cluster_ca(cluster, &alternative).await?;
+
+    let peer_urls = split_list(&args.peer_urls, ',');
+    let response = if args.arbiter {
+        let request = AddArbiterRequest { peer_urls };
+        cluster
+            .call(async |client| client.membership().add_arbiter(request).await)
+            .await?
+    } else {
+        let request = MemberAddRequest {
+            peer_ur_ls: peer_urls,
+            is_learner: args.learner,
+        };
+        cluster
+            .call(async |client| client.cluster().member_add(request).await)
+            .await?
     };
-    let response = args
-        .cluster
-        .call(async |client| client.cluster().member_add(request).await)
-        .await?;
 
     let id = response.member.map(|member| member.id).unwrap_or_default();
     let instructions = start_instructions(&args.name, id, &response.members);
@@ -197,9 +238,9 @@ async fn add(args: &AddArgs) -> Result<String> {
 async fn replace(args: &ReplaceArgs) -> Result<String> {
     let old = args.old.id;
     let cluster = &args.old.cluster;
+    let create = token_command(arbiters(cluster).await.contains(&old));
     let alternative = format!(
-        "run `kvorum member remove {old:x}`, then `kvorum token create`, which prints the command to run on the new \
-         host"
+        "run `kvorum member remove {old:x}`, then `{create}`, which prints the command to run on the new host"
     );
     check_no_cluster_ca(cluster, &alternative).await?;
 
@@ -232,20 +273,21 @@ async fn update(target: &Target, peer_urls: Vec<String>) -> Result<String> {
     Ok(output)
 }
 
-/// Formats a member like etcdctl.
-fn format_member(member: &Member) -> String {
+/// Formats a member like etcdctl, with an additional column for an arbiter.
+fn format_member(member: &Member, is_arbiter: bool) -> String {
     let state = if member.name.is_empty() {
         "unstarted"
     } else {
         "started"
     };
     format!(
-        "{:x}, {state}, {}, {}, {}, {}\n",
+        "{:x}, {state}, {}, {}, {}, {}{}\n",
         member.id,
         member.name,
         member.peer_ur_ls.join(","),
         member.client_ur_ls.join(","),
-        member.is_learner
+        member.is_learner,
+        if is_arbiter { ", arbiter" } else { "" }
     )
 }
 
@@ -300,7 +342,7 @@ mod tests {
         assert!(output.contains(expected), "{output}");
         assert!(output.contains("--initial-advertise-peer-urls https://b:2380\n"));
         assert_eq!(
-            format_member(&members[0]),
+            format_member(&members[0], false),
             "a, started, a, https://a:2380, , false\n"
         );
     }

@@ -167,6 +167,9 @@ fn describe_backups(backups: &BackupReport) -> String {
 
 pub(super) const fn role(member: &MemberStatus) -> &'static str {
     match member.role {
+        MemberRole::Leader if member.is_arbiter => "arbiter (leader)",
+        MemberRole::Follower if member.is_arbiter => "arbiter",
+        MemberRole::Learner if member.is_arbiter => "arbiter (learner)",
         MemberRole::Leader => "leader",
         MemberRole::Follower => "follower",
         MemberRole::Learner => "learner",

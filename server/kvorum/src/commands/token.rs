@@ -50,6 +50,8 @@ enum Role {
     Member,
     /// New non-voting member
     Learner,
+    /// New voter that serves no clients: the third vote for two servers
+    Arbiter,
     /// New certificate for an existing member
     Rejoin,
     /// Client certificate for the user in --name
@@ -63,6 +65,7 @@ impl Role {
         match self {
             Self::Member => TokenRole::Voter,
             Self::Learner => TokenRole::Learner,
+            Self::Arbiter => TokenRole::Arbiter,
             Self::Rejoin => TokenRole::Rejoin,
             Self::Client => TokenRole::Client,
             Self::Admin => TokenRole::Admin,
@@ -72,7 +75,7 @@ impl Role {
     /// Returns the command that redeems a token of this role.
     fn redeem_command(self) -> &'static str {
         match self {
-            Self::Member | Self::Learner => "kvorum join",
+            Self::Member | Self::Learner | Self::Arbiter => "kvorum join",
             Self::Rejoin => "kvorum rejoin",
             Self::Client | Self::Admin => "kvorum join --out-dir .",
         }

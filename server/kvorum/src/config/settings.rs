@@ -37,6 +37,8 @@ pub(crate) struct Config {
     pub(crate) data_dir: PathBuf,
     pub(crate) name: String,
     pub(crate) cluster: ClusterSettings,
+    /// True if the member starts as an arbiter. Not a setting: see [`Config::make_arbiter`].
+    pub(crate) is_arbiter: bool,
     /// Address of the member, if it is defined by `advertise` alone.
     pub(crate) advertise: Option<SavedAddress>,
     pub(crate) listen: ListenUrls,
@@ -169,6 +171,18 @@ pub(super) fn check(mut parser: ConfigParser) -> Result<Config, Vec<ConfigError>
     }
 }
 
+impl Config {
+    /// Turns off what an arbiter does not do: serving clients and the console, and taking backups.
+    pub(crate) fn make_arbiter(&mut self) {
+        self.is_arbiter = true;
+        self.listen.clients.clear();
+        self.listen.unix_clients.clear();
+        self.listen.console = None;
+        self.advertise_client_urls.clear();
+        self.backup = None;
+    }
+}
+
 fn settings(parser: &mut ConfigParser) -> Option<Config> {
     let data_dir = data_dir(parser);
     let name = parser.name(options::NAME);
@@ -229,6 +243,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         data_dir: data_dir?,
         name: name?,
         cluster: cluster?,
+        is_arbiter: false,
         advertise,
         listen,
         advertise_client_urls: advertise_client_urls?,

@@ -136,6 +136,9 @@ fn describe(handle: &MemberHandle) -> String {
         (0, _) => format!("no leader until {} voters are connected", all / 2 + 1),
         (leader, _) if leader == own_id => "leader".to_owned(),
         (_, true) => format!("learner of {}", name.unwrap_or_default()),
+        (_, false) if handle.is_self_arbiter() == Some(true) => {
+            format!("arbiter, following {}", name.unwrap_or_default())
+        }
         (_, false) => format!("follower of {}", name.unwrap_or_default()),
     };
     format!("{role}, {connected} of {all} voters connected")

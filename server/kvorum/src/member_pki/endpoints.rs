@@ -78,7 +78,8 @@ fn has_tls(url: &str) -> bool {
 
 /// Appends the other members' URLs that use the same scheme, without duplicates.
 fn with_others(own: &[String], others: impl Iterator<Item = String>) -> Vec<String> {
-    let own_tls = own.iter().any(|url| has_tls(url));
+    // An arbiter has no URLs of its own.
+    let own_tls = own.is_empty() || own.iter().any(|url| has_tls(url));
     let others: BTreeSet<String> = others.filter(|url| has_tls(url) == own_tls).collect();
     let others = others.into_iter().filter(|url| !own.contains(url));
     own.iter().cloned().chain(others).collect()

@@ -102,6 +102,7 @@ fn describe_token(request: &TokenCreateRequest) -> String {
     let role = match request.role() {
         TokenRole::Voter => "voter",
         TokenRole::Learner => "learner",
+        TokenRole::Arbiter => "arbiter",
         TokenRole::Client => "client",
         TokenRole::Admin => "administrator",
         TokenRole::Rejoin => "rejoining member",
@@ -210,6 +211,9 @@ impl MemberHandle {
             (lifetime_s, _) => lifetime_s,
         };
         validate::token(&ca_state, &request, lifetime_s)?;
+        if request.role() == TokenRole::Arbiter {
+            self.check_arbiters_enabled()?;
+        }
         if request.member_id != 0
             && !self
                 .members()

@@ -55,6 +55,8 @@ pub struct JoinedMember {
     pub identity: StoredIdentity,
     /// Whether the member is a learner that is never promoted automatically.
     pub stays_learner: bool,
+    /// Whether the member is an arbiter.
+    pub is_arbiter: bool,
 }
 
 /// Error from joining a cluster.
@@ -136,12 +138,16 @@ pub fn join(token: &JoinToken, options: &JoinOptions) -> Result<JoinedMember, Jo
         members: accepted.members.iter().map(known_member).collect(),
     };
 
+    crate::cluster::arbiter::set_marked(&options.data_dir, accepted.is_arbiter)
+        .map_err(|error| local_error(format!("failed to save the member's role: {error}")))?;
+
     // Written last, because the identity file marks the data directory as initialized.
     data_dir.set_identity(identity.clone())?;
     files.remove(JOINING_KEY)?;
     Ok(JoinedMember {
         identity,
         stays_learner: accepted.stays_learner,
+        is_arbiter: accepted.is_arbiter,
     })
 }
 

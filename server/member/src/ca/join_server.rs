@@ -3,6 +3,7 @@
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::ca::{CaError, CaState, TOKEN_LIFETIME_MAX_S};
 use kvorum_core::command_result::CommandResult;
+use kvorum_core::membership::Role;
 use kvorum_core::membership::peer_urls;
 use kvorum_core::{Error, MemberId};
 use kvorum_pki::{CertificateChain, csr};
@@ -246,7 +247,7 @@ async fn join(
     // The ID is derived from the key, so a retry gets the same one. ID 0 means "no member".
     let id = Sha256::new_with_prefix(b"kvorum member ").chain_update(key_sha256);
     let id = MemberId(u64_prefix(&id.finalize()).max(1));
-    if matches!(token.role(), TokenRole::Voter | TokenRole::Learner) {
+    if member_role(token).is_some() {
         check_name(&handle.members(), token, &request.name, id)?;
     }
 
@@ -260,16 +261,15 @@ async fn join(
     };
 
     check_not_revoked(&handle.ca_state(), &token)?;
-    match token.role() {
-        role @ (TokenRole::Voter | TokenRole::Learner) => {
-            let is_voter = role == TokenRole::Voter;
-            let joined = add_member(handle, id, &request.peer_urls, is_voter).await;
+    match member_role(&token) {
+        Some(role) => {
+            let joined = add_member(handle, id, &request.peer_urls, role).await;
             let members =
                 joined.map_err(|error| describe_conflict(handle, &request.peer_urls, error))?;
             sign(handle, request, &token, id, members).await
         }
         // Rejoin tokens name an existing member; for client tokens the ID is unused.
-        _ => {
+        None => {
             sign(
                 handle,
                 request,
@@ -279,6 +279,16 @@ async fn join(
             )
             .await
         }
+    }
+}
+
+/// Returns the role of the member that the token adds, if it adds one.
+fn member_role(token: &JoinToken) -> Option<Role> {
+    match token.role() {
+        TokenRole::Voter => Some(Role::Voter),
+        TokenRole::Learner => Some(Role::Learner),
+        TokenRole::Arbiter => Some(Role::Arbiter),
+        TokenRole::Client | TokenRole::Admin | TokenRole::Rejoin | TokenRole::Unspecified => None,
     }
 }
 
@@ -320,7 +330,7 @@ fn check_role(
             "a certificate of the client {name:?}, not for a member: use it with `kvorum join TOKEN --out-dir DIR`, or \
              create one with `kvorum token create --role member`"
         ),
-        TokenRole::Voter | TokenRole::Learner if for_client || is_rejoin => {
+        TokenRole::Voter | TokenRole::Learner | TokenRole::Arbiter if for_client || is_rejoin => {
             "a member, not for a client or a rejoin: use it with `kvorum join TOKEN` and the member's settings; create \
              other tokens with `kvorum token create --role client --name USER` or `--role rejoin --member ID`"
                 .into()
@@ -383,13 +393,13 @@ fn check_name(
     }
 }
 
-/// Adds the joining member as a learner, unless an earlier attempt already did. With `is_voter`, it is promoted once it
-/// has caught up. Returns all members.
+/// Adds the joining member as a learner, unless an earlier attempt already did. A voter or arbiter is promoted once
+/// it has caught up. Returns all members.
 async fn add_member(
     handle: &MemberHandle,
     id: MemberId,
     requested_urls: &[String],
-    is_voter: bool,
+    role: Role,
 ) -> Result<Vec<pb::Member>, MembershipError> {
     handle.read_barrier().await?;
     let urls = handle.checked_urls(requested_urls, Some(id))?;
@@ -400,7 +410,8 @@ async fn add_member(
             let add = member_op::Op::AddLearner(NewMember {
                 id: id.0,
                 peer_urls: urls,
-                promote: is_voter,
+                promote: role != Role::Learner,
+                arbiter: role == Role::Arbiter,
             });
             let add = MemberOp { op: Some(add) };
             Ok(handle.change(&caller, vec![add]).await?)
@@ -550,6 +561,7 @@ async fn sign(
         members,
         name,
         stays_learner: token.role() == TokenRole::Learner,
+        is_arbiter: token.role() == TokenRole::Arbiter,
         ..accepted
     })
 }

@@ -239,7 +239,7 @@ fn check_not_started(
     }
 
     match response.members.iter().find(|m| m.id == id.0) {
-        Some(known) if !is_started(known) => Ok(()),
+        Some(known) if !is_started(known, response) => Ok(()),
         _ => Err(already_bootstrapped(id, own)),
     }
 }
@@ -271,9 +271,11 @@ fn cluster_mismatch(
     ))
 }
 
-/// Returns `true` if the member has published its client URLs, which it does once it runs.
-fn is_started(member: &pb::Member) -> bool {
+/// Returns `true` if the member has published its client URLs, which it does once it runs. An arbiter publishes only
+/// its name.
+fn is_started(member: &pb::Member, response: &PeerMembersResponse) -> bool {
     !member.client_ur_ls.is_empty()
+        || (response.arbiters.contains(&member.id) && !member.name.is_empty())
 }
 
 fn removed(id: MemberId) -> BootstrapError {
@@ -385,7 +387,7 @@ fn join_once(
     let Some(known) = response.members.iter().find(is_own) else {
         return Err(validation_error("member count is unequal".into()));
     };
-    if is_started(known) {
+    if is_started(known, response) {
         return Err(already_bootstrapped(MemberId(known.id), own));
     }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::command_result::CommandResult;
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::membership::{PeerUrl, peer_urls};
 use kvorum_core::{Error, MemberId};
 use kvorum_proto::etcdserverpb as pb;
@@ -93,6 +94,7 @@ impl MemberHandle {
             id: added_member_id(&urls, unix_nanoseconds()).0,
             peer_urls: urls,
             promote: false,
+            arbiter: false,
         };
         let id = new.id;
 
@@ -103,6 +105,37 @@ impl MemberHandle {
         };
         let members = self.change(caller, vec![op(add)]).await?;
         added(id, members)
+    }
+
+    /// Adds an arbiter as a learner that is promoted automatically.
+    ///
+    /// # Errors
+    /// Returns an error in the same cases as `member_add`, and if the feature level is too low.
+    pub async fn member_add_arbiter(
+        &self,
+        caller: &AuthInfo,
+        requested_urls: &[String],
+    ) -> Result<AddedMember, MembershipError> {
+        self.authorize(caller, &[RequiredPermission::RootRole])?;
+        self.check_arbiters_enabled()?;
+
+        let peer_urls = self.checked_urls(requested_urls, None)?;
+        let id = added_member_id(&peer_urls, unix_nanoseconds()).0;
+        let add = Op::AddLearner(NewMember {
+            id,
+            peer_urls,
+            promote: true,
+            arbiter: true,
+        });
+        added(id, self.change(caller, vec![op(add)]).await?)
+    }
+
+    /// Checks the feature level before a request is sent, as a leader of an older version could not explain it.
+    pub(crate) fn check_arbiters_enabled(&self) -> Result<(), Error> {
+        if self.feature_level().level < FeatureLevel::ARBITERS {
+            return Err(Error::ArbitersNotEnabled);
+        }
+        Ok(())
     }
 
     /// Removes a member. Its ID is never reused.
@@ -160,7 +193,8 @@ impl MemberHandle {
         }
     }
 
-    /// Replaces a lost member with a new learner in one change. The learner is promoted automatically.
+    /// Replaces a lost member with a new learner in one change. The learner is promoted automatically, and
+    /// is an arbiter if the old member was one.
     ///
     /// # Errors
     /// Returns an error if the member does not exist, the URLs belong to another member, the cluster still needs the
@@ -196,6 +230,7 @@ impl MemberHandle {
             id: id.0,
             peer_urls: urls,
             promote: true,
+            arbiter: self.is_arbiter(replacement.old),
         };
         let ops = vec![op(Op::Remove(replacement.old.0)), op(Op::AddLearner(new))];
         let members = self.change(caller, ops).await?;
@@ -231,8 +266,8 @@ impl MemberHandle {
         }
     }
 
-    /// Transfers leadership to another voter, if one is connected, before this member stops. Returns `true` if this
-    /// member is no longer the leader.
+    /// Transfers leadership to a voter other than an arbiter, if one is connected, before this member stops.
+    /// Returns `true` if this member is no longer the leader.
     pub async fn transfer_before_stop(&self) -> bool {
         let own = self.shared.identity.member_id.0;
         let options = &self.shared.options;
@@ -280,7 +315,7 @@ impl MemberHandle {
             .into_iter()
             .filter(|member| !member.is_learner);
         let mut ids = voters.map(|member| MemberId(member.id));
-        ids.any(|id| id != own && !unreachable.contains(&id))
+        ids.any(|id| id != own && !unreachable.contains(&id) && !self.is_arbiter(id))
     }
 
     pub(crate) async fn change(

@@ -3,6 +3,7 @@
 //! Start reading at [`bootstrap`] for the first start and [`membership`] for changes.
 
 pub(crate) mod address_change;
+pub mod arbiter;
 pub(crate) mod bootstrap;
 pub(crate) mod identity;
 pub(crate) mod initial_state;

@@ -38,6 +38,7 @@ pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
             },
             ElectionCause::Stopped => LeaderChangeCause::Stopped,
             ElectionCause::SlowDisk => LeaderChangeCause::SlowDisk,
+            ElectionCause::Arbiter => LeaderChangeCause::Arbiter,
             ElectionCause::Corrupt => LeaderChangeCause::Corrupt,
             ElectionCause::Requested => LeaderChangeCause::Requested {
                 by: report.requested_by,

@@ -137,6 +137,7 @@ impl OutputDispatcher {
         let view = ReplicatedView {
             members,
             removed: machine.members().removed().clone(),
+            arbiters: machine.members().arbiters().clone(),
             alarms: machine.alarms().list(0),
             cluster_version: machine.cluster_version().map(str::to_owned),
             feature_level: machine.feature_level(),

@@ -156,6 +156,7 @@ fn members(shared: &MemberState) -> PeerMembersResponse {
         cluster_id: shared.identity.cluster_id.0,
         member_id: shared.identity.member_id.0,
         members: view.members.clone(),
+        arbiters: view.arbiters.iter().map(|id| id.0).collect(),
         removed: view.removed.iter().map(|id| id.0).collect(),
         cluster_version: view.cluster_version.clone().unwrap_or_default(),
         server_version: CLUSTER_VERSION.into(),

@@ -149,6 +149,7 @@ pub(crate) struct ReplicatedView {
     pub(crate) members: Vec<pb::Member>,
     /// Removed members, whose IDs are never used again.
     pub(crate) removed: BTreeSet<MemberId>,
+    pub(crate) arbiters: BTreeSet<MemberId>,
     pub(crate) alarms: Vec<pb::AlarmMember>,
     pub(crate) cluster_version: Option<String>,
     pub(crate) feature_level: FeatureLevelState,

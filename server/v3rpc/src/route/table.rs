@@ -116,6 +116,8 @@ pub(super) const RPCS: &[Entry] = &[
     entry(HEALTH, "Watch", NONE, Rpc::Stream(Stream::HealthWatch), Public),
     entry(MEMBERSHIP, "Replace", NONE, SERVICE, Root),
     entry(MEMBERSHIP, "RaiseFeatureLevel", NONE, SERVICE, Root),
+    entry(MEMBERSHIP, "AddArbiter", NONE, SERVICE, Root),
+    entry(MEMBERSHIP, "ListArbiters", NONE, SERVICE, Authenticated),
     entry(TRUST, "TokenCreate", NONE, SERVICE, CaAdmin),
     entry(TRUST, "TokenList", NONE, SERVICE, CaAdmin),
     entry(TRUST, "TokenRevoke", NONE, SERVICE, CaAdmin),

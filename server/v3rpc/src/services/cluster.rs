@@ -90,6 +90,43 @@ impl Cluster for ServiceContext {
 
 #[tonic::async_trait]
 impl Membership for ServiceContext {
+    async fn add_arbiter(
+        &self,
+        request: Request<kvorumpb::AddArbiterRequest>,
+    ) -> Reply<MemberAddResponse> {
+        let (caller, request) = unpack(request)?;
+        let adding = self
+            .handle
+            .member_add_arbiter(&caller.auth_info, &request.peer_urls);
+        let added = adding.await.map_err(to_status)?;
+
+        Ok(Response::new(MemberAddResponse {
+            header: self.bare_header(),
+            member: Some(added.member),
+            members: added.members,
+        }))
+    }
+
+    async fn list_arbiters(
+        &self,
+        request: Request<kvorumpb::ListArbitersRequest>,
+    ) -> Reply<kvorumpb::ListArbitersResponse> {
+        let (caller, _) = unpack(request)?;
+        let listing = self.handle.member_list(&caller.auth_info, false);
+        let ids = listing
+            .await
+            .map_err(to_status)?
+            .into_iter()
+            .map(|member| member.id);
+
+        Ok(Response::new(kvorumpb::ListArbitersResponse {
+            header: self.bare_header(),
+            ids: ids
+                .filter(|id| self.handle.is_arbiter(MemberId(*id)))
+                .collect(),
+        }))
+    }
+
     async fn raise_feature_level(
         &self,
         request: Request<kvorumpb::RaiseFeatureLevelRequest>,

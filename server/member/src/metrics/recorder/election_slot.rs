@@ -38,6 +38,7 @@ pub(super) fn encode(election: &RecordedElection) -> SlotData {
         LeaderChangeCause::SlowDisk => (4, 0, ""),
         LeaderChangeCause::Requested { by } => (5, 0, by.as_str()),
         LeaderChangeCause::Corrupt => (6, 0, ""),
+        LeaderChangeCause::Arbiter => (7, 0, ""),
     };
     out.put_u8(code);
     out.put_u32_le(u32::try_from(silent_ms).unwrap_or(u32::MAX));
@@ -78,6 +79,7 @@ pub(super) fn decode(slot: &SlotData) -> Option<RecordedElection> {
         4 => LeaderChangeCause::SlowDisk,
         5 => LeaderChangeCause::Requested { by },
         6 => LeaderChangeCause::Corrupt,
+        7 => LeaderChangeCause::Arbiter,
         _ => LeaderChangeCause::Unknown,
     };
 
