@@ -26,7 +26,7 @@ mod secrets;
 mod self_replacement;
 mod strict_chain;
 mod test_cluster;
-mod tls_client;
+pub(crate) mod tls_client;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};

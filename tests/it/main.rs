@@ -4,6 +4,7 @@
 //! starts the servers. For a small example, start with `bad_input`.
 #![allow(clippy::print_stdout, reason = "tests print what they have measured")]
 
+mod arbiter;
 mod auth;
 mod bad_input;
 mod browser;

@@ -53,6 +53,7 @@ pub(crate) fn requests(method: &Method, caller: &str) -> Vec<RequestCase> {
         "v3lockpb.Lock" => lock(method.name, caller),
         "v3electionpb.Election" => election(method.name, caller),
         "grpc.health.v1.Health" => empty(ExpectedAccess::All),
+        "kvorumpb.Membership" if method.name == "ListArbiters" => empty(ExpectedAccess::Known),
         "kvorumpb.Membership" => case(
             ExpectedAccess::Root,
             &kvorumpb::ReplaceMemberRequest::default(),

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use kvorum_tests::until::WAIT_TIMEOUT;
 use kvorum_tests::{
     process::{Server, TestDir, free_ports, kvorum_bin},
@@ -458,6 +458,24 @@ impl Cluster {
             is_learner,
         };
         let response = self.admin(through, request).await;
+        self.configure_added(index, response)
+    }
+
+    /// Adds an arbiter as `kvorum member add --arbiter` does, without starting it. Returns its index and ID.
+    pub(crate) async fn add_arbiter(&mut self, through: MemberIndex) -> (MemberIndex, u64) {
+        let index = self.new_member("existing");
+        let peer_urls = vec![self.members[index].peer_url()];
+        let response = self
+            .admin(through, kvorumpb::AddArbiterRequest { peer_urls })
+            .await;
+        self.configure_added(index, response)
+    }
+
+    fn configure_added(
+        &mut self,
+        index: MemberIndex,
+        response: pb::MemberAddResponse,
+    ) -> (MemberIndex, u64) {
         let added = response.member.expect("the response has the new member").id;
         let own = named_url(&self.members[index]);
         let others = response.members.iter().filter(|member| member.id != added);

@@ -77,6 +77,11 @@ calls! {
     "Auth/RoleRevokePermission": AuthRoleRevokePermissionRequest => AuthRoleRevokePermissionResponse,
 }
 
+impl Call for kvorum_proto::kvorumpb::AddArbiterRequest {
+    type Response = pb::MemberAddResponse;
+    const PATH: &'static str = "/kvorumpb.Membership/AddArbiter";
+}
+
 /// One connection to a server.
 #[derive(Clone, Debug)]
 pub(crate) struct Rpc {

@@ -220,6 +220,8 @@ pub(crate) struct SimConfig {
     pub params: SimRequest,
     /// Initial cluster size.
     pub members: u64,
+    /// Founding member that is an arbiter.
+    pub arbiter: Option<u64>,
     /// Clients that read and write.
     pub clients: usize,
     /// Clients that watch.
@@ -290,6 +292,7 @@ impl SimConfig {
         Self {
             params,
             members,
+            arbiter: (members > 1 && params.seed.is_multiple_of(4)).then_some(members),
             clients: 3 + rng.index(10),
             watchers: 1 + rng.index(5),
             keys: rng.pick(&[3, 8, 10, 10, 12]),

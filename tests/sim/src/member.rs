@@ -256,7 +256,7 @@ impl Member {
     }
 
     /// Writes the initial state of a founding member of a new cluster.
-    pub(crate) fn bootstrap(&self, voters: &[u64]) -> Result<(), StartError> {
+    pub(crate) fn bootstrap(&self, voters: &[u64], arbiter: Option<u64>) -> Result<(), StartError> {
         let (state, restored) = StateStore::open(Arc::new(self.disks.state.clone()), options())?;
         if restored.applied != Index(0) {
             return Ok(());
@@ -272,10 +272,16 @@ impl Member {
             MetadataWrite::MetaPut(format!("member/{id:016x}"), member.encode_to_vec().into())
         });
 
+        let arbiter = arbiter
+            .map(|id| MetadataWrite::MetaPut(format!("arbiter/{id:016x}"), bytes::Bytes::new()));
+
         let metadata = FlushMetadata {
             applied: Index(1),
             term: Term(1),
-            writes: std::iter::once(conf_state).chain(rows).collect(),
+            writes: std::iter::once(conf_state)
+                .chain(rows)
+                .chain(arbiter)
+                .collect(),
         };
         state.flush_base(std::iter::empty(), &metadata)?;
         Ok(())

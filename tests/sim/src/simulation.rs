@@ -150,7 +150,7 @@ impl Simulation {
         let voters: Vec<u64> = (1..=self.config.members).collect();
         for id in &voters {
             let member = Member::new(*id, &self.config, &mut self.rng);
-            if let Err(error) = member.bootstrap(&voters) {
+            if let Err(error) = member.bootstrap(&voters, self.config.arbiter) {
                 return fail(format!("failed to bootstrap member {id}: {error:?}"));
             }
             self.members.insert(*id, member);

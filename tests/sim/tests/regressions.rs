@@ -263,3 +263,32 @@ fn issue_20418_paused_leader_serves_no_stale_read() {
         })
     });
 }
+
+/// The case that a witness without the log cannot survive: B lags, A commits with the arbiter, and A dies.
+#[test]
+fn arbiter_passes_writes_to_lagging_member() {
+    const ARBITER: u64 = 3;
+    let mut cluster = ThreeMembers::with_arbiter(Some(ARBITER));
+    cluster.ticks(40);
+    let a = cluster.leader().expect("a leader");
+    assert_ne!(a, ARBITER);
+    let b = 3 - a;
+
+    cluster.turn_and_pause(b);
+    for n in 0..20 {
+        let request = cluster.propose(a, put(&format!("k{n}"), "v"));
+        let response = cluster.response(a, request);
+        assert!(
+            matches!(response, Some((ReplicaResponse::Applied(Ok(_)), _))),
+            "{response:?}"
+        );
+    }
+
+    cluster.turn_and_pause(a);
+    cluster.resume_without_messages(b);
+    assert_eq!((cluster.revision(a), cluster.revision(b)), (21, 1));
+
+    cluster.ticks(35);
+    assert_eq!(cluster.leader(), Some(b));
+    assert_eq!(cluster.revision(b), 21);
+}

@@ -58,6 +58,18 @@ fn no_violations_without_mutant() {
     }
 }
 
+/// Every fourth seed has an arbiter.
+#[test]
+fn no_violations_with_arbiter() {
+    let profiles = Profile::ALL.into_iter().map(|(_, profile)| profile);
+    for profile in profiles.filter(|profile| *profile != Profile::Duplicates) {
+        for seed in (1..=scaled(3)).map(|n| 4 * n) {
+            let SimResult { violation, .. } = run(params(seed, 1_000, profile), false);
+            assert_eq!(violation, None, "{} seed {seed}", profile.name());
+        }
+    }
+}
+
 /// Runs the binary, because it survives a seed in which redb panics twice.
 #[test]
 #[ignore = "slow tier"]

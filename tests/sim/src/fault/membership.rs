@@ -142,6 +142,7 @@ impl Simulation {
             id,
             peer_urls: vec![url(id)],
             promote: self.rng.one_in(2),
+            arbiter: false,
         }))
     }
 

@@ -42,7 +42,7 @@ pub(crate) struct ThreeMembers {
     requests: u64,
 }
 
-fn member(id: u64, ids: &[u64]) -> Member {
+fn member(id: u64, ids: &[u64], arbiter: Option<u64>) -> Member {
     let start = RaftStart {
         conf_state: encode_conf_state(ids),
         applied: Index(1),
@@ -50,9 +50,11 @@ fn member(id: u64, ids: &[u64]) -> Member {
         ..RaftStart::default()
     };
 
+    let mut meta = bootstrap_meta(ids);
+    meta.extend(arbiter.map(|id| (format!("arbiter/{id:016x}"), bytes::Bytes::new())));
     let mut machine = machine();
     machine.restore_tables(&RecoveredState {
-        meta: bootstrap_meta(ids),
+        meta,
         ..RecoveredState::default()
     });
 
@@ -101,9 +103,16 @@ impl Member {
 
 impl ThreeMembers {
     pub(crate) fn new() -> Self {
+        Self::with_arbiter(None)
+    }
+
+    pub(crate) fn with_arbiter(arbiter: Option<u64>) -> Self {
         let ids = [1, 2, 3];
         Self {
-            members: ids.iter().map(|id| (*id, member(*id, &ids))).collect(),
+            members: ids
+                .iter()
+                .map(|id| (*id, member(*id, &ids, arbiter)))
+                .collect(),
             now_ms: 0,
             requests: 0,
         }
@@ -194,6 +203,13 @@ impl ThreeMembers {
             self.deliver(MemberId(id), send);
         }
         self.settle();
+    }
+
+    /// Resumes a paused member. The messages sent to it during the pause are lost.
+    pub(crate) fn resume_without_messages(&mut self, id: u64) {
+        let m = self.member(id);
+        m.paused = false;
+        m.held.clear();
     }
 
     /// Resumes a paused member. It processes a tick, then a new read, and only then the messages sent during the pause.

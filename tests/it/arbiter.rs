@@ -1,0 +1,229 @@
+//! Two servers and an arbiter.
+
+use std::fs;
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::until::until;
+
+use crate::ca::tls_client::{Files, address};
+use crate::ca::{Member, MemberFlags, join, run_cli, text, token_of};
+use crate::cluster::latency::LatencyStats;
+use crate::cluster::lock_cluster;
+use crate::cluster::members::Cluster;
+use crate::cluster::proxy::{LinkFaults, MemberIndex};
+use crate::support::compare::{get, put};
+use crate::support::until::until_async;
+
+const ARBITER: MemberIndex = 2;
+
+/// Returns the line of a member in `kvorum member list`.
+fn line_of(through: &Member, name: &str) -> String {
+    let list = text(&through.run_cli(&["member", "list"]));
+    let line = list
+        .lines()
+        .find(|line| line.contains(&format!(", {name}, ")));
+    line.unwrap_or_default().to_owned()
+}
+
+/// Waits until a member's line in `kvorum member list` has this ending, and returns the line.
+fn wait_listed(through: &Member, name: &str, ending: &str) -> String {
+    until(|| match line_of(through, name) {
+        line if line.ends_with(ending) => Ok(line),
+        line => Err(line),
+    })
+}
+
+/// Waits until the output of `kvorum status` contains `expected`.
+fn wait_status(member: &Member, expected: &str) {
+    until(|| {
+        let status = text(&member.run_cli(&["status"]));
+        status.contains(expected).then_some(()).ok_or(status)
+    });
+}
+
+fn join_as(role: &str, first: &Member, flags: &MemberFlags) -> Member {
+    let line = first.run_ok(&["token", "create", "--role", role]);
+    let joined = join(token_of(&line), flags);
+    assert!(joined.status.success(), "{}", text(&joined));
+    flags.start()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn joins_by_token_and_is_recovered_as_data_member() {
+    let dir = TestDir::new("arbiter");
+    let mut a = MemberFlags::new(&dir, "a").start();
+    a.wait_for_ca();
+    let mut b = join_as("member", &a, &MemberFlags::new(&dir, "b"));
+    wait_status(&a, "Add an arbiter");
+
+    let flags = MemberFlags::new(&dir, "c");
+    let mut c = join_as("arbiter", &a, &flags);
+    wait_listed(&a, "c", ", , false, arbiter");
+    wait_status(&c, "one failure is tolerated");
+    wait_status(&c, " arbiter ");
+
+    // It serves no clients, and its own commands use the two servers.
+    assert!(TcpStream::connect(address(&c)).is_err());
+    for member in [&a, &b, &c] {
+        until(|| {
+            let file = fs::read_to_string(member.pki("endpoints")).unwrap_or_default();
+            let mut urls: Vec<&str> = file.lines().collect();
+            urls.retain(|url| *url != a.client_url && *url != b.client_url);
+            (urls.is_empty() && file.lines().count() == 2)
+                .then_some(())
+                .ok_or(file.clone())
+        });
+    }
+    wait_listed(&c, "c", "arbiter");
+
+    // The leader needs the arbiter for this write.
+    assert!(b.server.terminate().success());
+    let admin = Files::admin(&a)
+        .connect(address(&a))
+        .await
+        .expect("accepted");
+    until_async(async || admin.call(put("k", "kept")).await).await;
+    a.server.kill();
+    c.server.kill();
+
+    let recovered = run_cli(
+        &c.data_dir,
+        &["recover", "--force-single", "--sole-survivor"],
+    );
+    assert!(recovered.status.success(), "{}", text(&recovered));
+    let c = flags.start();
+    wait_listed(&c, "c", &format!("{}, false", c.client_url));
+    let found = until_async(async || {
+        let admin = Files::admin(&c).connect(address(&c)).await;
+        let admin = admin.map_err(|error| error.to_string())?;
+        admin
+            .call(get("k"))
+            .await
+            .map_err(|error| error.to_string())
+    });
+    assert_eq!(found.await.kvs[0].value, "kept");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn corrupt_arbiter_replaces_itself_as_arbiter() {
+    let dir = TestDir::new("arbiter-rebuild");
+    let a = MemberFlags::new(&dir, "a").start();
+    a.wait_for_ca();
+    let _b = join_as("member", &a, &MemberFlags::new(&dir, "b"));
+    wait_listed(&a, "b", "false");
+    let flags = MemberFlags::new(&dir, "c");
+    let mut c = join_as("arbiter", &a, &flags);
+    let before = wait_listed(&a, "c", ", , false, arbiter");
+
+    assert!(c.server.terminate().success());
+    fs::write(c.data_dir.join("rebuild"), "5eed5eed5eed5eed 0 0\na test\n").expect("written");
+    let c = flags.start();
+    assert_ne!(wait_listed(&a, "c", ", , false, arbiter"), before);
+    assert!(TcpStream::connect(address(&c)).is_err());
+}
+
+/// Starts two servers and an arbiter. Returns the cluster, the leader, the other server and the arbiter's ID.
+async fn start(name: &str) -> (Cluster, MemberIndex, MemberIndex, u64) {
+    let mut cluster = Cluster::start(name, 2);
+    let (index, id) = cluster.add_arbiter(0).await;
+    assert_eq!(index, ARBITER);
+    cluster.spawn(ARBITER);
+
+    // Added without a token, it learns its role from the member list and restarts.
+    let has_restarted = async || {
+        let log = cluster.server(ARBITER).log();
+        let (_, later) = log.split_once("member role changed")?;
+        later
+            .contains("ready to serve client requests")
+            .then_some(())
+    };
+    cluster
+        .until("the arbiter has restarted", has_restarted)
+        .await;
+    let is_voter = async || {
+        let list = cluster
+            .call(0, pb::MemberListRequest { linearizable: true })
+            .await
+            .ok()?;
+        list.members
+            .iter()
+            .all(|member| !member.is_learner)
+            .then_some(())
+    };
+    cluster.until("the arbiter votes", is_voter).await;
+    assert_eq!(cluster.try_status(ARBITER).await, None);
+
+    let leader = cluster.leader().await;
+    (cluster, leader, 1 - leader, id)
+}
+
+/// Commits writes that `b` misses, and kills `a`. Returns the time until `b` accepts a write.
+async fn lose_leader_while_lagging(
+    cluster: &mut Cluster,
+    a: MemberIndex,
+    b: MemberIndex,
+) -> Duration {
+    cluster.net.cut(a, b);
+    for n in 0..3 {
+        cluster
+            .call(a, put(&format!("k{n}"), "v"))
+            .await
+            .expect("committed with the arbiter");
+    }
+    assert!(cluster.status(b).await.revision < cluster.status(a).await.revision);
+
+    cluster.kill(a);
+    let killed = Instant::now();
+    cluster.admin(b, put("after", "v")).await;
+    let failover = killed.elapsed();
+
+    assert_eq!(cluster.leader().await, b);
+    for n in 0..3 {
+        assert_eq!(cluster.admin(b, get(&format!("k{n}"))).await.count, 1);
+    }
+    failover
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lagging_server_gets_all_writes_and_leads() {
+    let _lock = lock_cluster().await;
+    let (mut cluster, a, b, target_id) = start("arbiter-lag").await;
+    let moved = cluster.call(a, pb::MoveLeaderRequest { target_id }).await;
+    let error = moved.expect_err("no transfer to an arbiter");
+    assert!(error.message().contains("to an arbiter"), "{error}");
+
+    lose_leader_while_lagging(&mut cluster, a, b).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier"]
+async fn distant_arbiter_delays_no_commit_and_fails_over_in_5_s() {
+    const ROUND_TRIP: Duration = Duration::from_millis(100);
+    let _lock = lock_cluster().await;
+    let (mut cluster, a, b, _) = start("arbiter-far").await;
+    let link = LinkFaults {
+        delay: ROUND_TRIP / 2,
+        ..LinkFaults::default()
+    };
+    for server in [a, b] {
+        cluster.net.set(server, ARBITER, link);
+        cluster.net.set(ARBITER, server, link);
+    }
+
+    let rpc = cluster.rpc(a).await;
+    let mut latency = LatencyStats::default();
+    for _ in 0..100 {
+        let started = Instant::now();
+        rpc.call(put("k", "v")).await.expect("committed");
+        latency.add(started.elapsed());
+    }
+    assert!(latency.quantile(0.9) < ROUND_TRIP / 2, "{latency}");
+
+    let failover = lose_leader_while_lagging(&mut cluster, a, b).await;
+    println!("commits: {latency}; failover: {failover:?}");
+    assert!(failover < Duration::from_secs(5), "{failover:?}");
+}
