@@ -469,7 +469,7 @@ impl Simulation {
         };
 
         let expected = reason.contains("os error 5")
-            || reason.contains("failed earlier")
+            || reason.contains("after an earlier I/O error")
             || reason.contains("previous")
             || reason.contains("no storage space");
         if member.bits_flipped {
