@@ -278,7 +278,11 @@ fn start_member(
         .limits
         .memory_limit_bytes
         .unwrap_or_else(memory_limits::limit_bytes);
-    let budgets = MemoryLimits::new(memory_limit_bytes, settings.limits.large_request_bytes);
+    let mut budgets = MemoryLimits::new(memory_limit_bytes, settings.limits.large_request_bytes);
+    if settings.is_arbiter {
+        budgets = budgets.for_arbiter();
+    }
+
     info!(
         memory_limit_bytes,
         value_cache_bytes = budgets.value_cache_bytes,

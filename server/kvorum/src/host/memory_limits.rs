@@ -40,6 +40,14 @@ impl MemoryLimits {
             large_request_bytes: large.unwrap_or_else(|| eighth(4 * MIB, 1024 * MIB)),
         }
     }
+
+    /// Returns the budgets of an arbiter, which serves no reads and needs no cache.
+    pub(crate) fn for_arbiter(self) -> Self {
+        Self {
+            value_cache_bytes: 1 << 20,
+            ..self
+        }
+    }
 }
 
 /// Returns the lowest of the cgroup limit, the resource limits and physical memory.
