@@ -14,12 +14,13 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 6] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 7] = [
     "contributing.md",
     "differences-from-etcd.md",
     "guarantees.md",
     "index.md",
     "performance.md",
+    "small-hardware.md",
     "unattended-operation.md",
 ];
 
