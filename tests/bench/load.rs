@@ -172,6 +172,10 @@ impl Load {
             .spawn(async move { exit_sender.send(task.await) });
     }
 
+    pub(crate) fn threads(&self) -> usize {
+        self.workers.len()
+    }
+
     /// Returns the total time that the load has run.
     pub(crate) fn elapsed(&self) -> Duration {
         Duration::from_nanos(self.paused_at_ns)

@@ -50,6 +50,8 @@ pub(crate) struct Measurement {
     /// Client CPU time per operation, and the same as a number of cores.
     pub(crate) client_cpu_us: f64,
     pub(crate) client_cores: f64,
+    /// Share of the time in which the client's threads were busy, from 0 to 1.
+    pub(crate) client_utilization: f64,
     pub(crate) errors: u64,
     pub(crate) error_messages: Vec<String>,
 }
@@ -170,7 +172,8 @@ impl<'a> Run<'a> {
     fn finish(mut self, before: &Counters, after: &Counters) -> Result<Measurement> {
         let memory = Memory::of_all(&self.target.pids)?;
         self.load.run_to_completion()?;
-        Ok(cell(&self.load.stats()?, before, after, memory))
+        let threads = self.load.threads();
+        Ok(cell(&self.load.stats()?, threads, before, after, memory))
     }
 }
 
@@ -184,6 +187,7 @@ fn assign_connections(clients: u32, connections: u32) -> Vec<usize> {
 
 fn cell(
     stats: &CallStats,
+    client_threads: usize,
     before: &Counters,
     after: &Counters,
     memory: Option<Memory>,
@@ -191,6 +195,7 @@ fn cell(
     let operations = stats.operations.max(1) as f64;
     let seconds = (after.elapsed - before.elapsed).as_secs_f64();
     let client_cpu_us = after.client_cpu_us - before.client_cpu_us;
+    let client_cores = client_cpu_us / 1e6 / seconds;
     let server = match (before.server, after.server) {
         (Some(before), Some(after)) => Some(ServerCost {
             cpu_us: (after.cpu_us - before.cpu_us) / operations,
@@ -208,7 +213,8 @@ fn cell(
         p999_us: stats.latency_us(0.999),
         server,
         client_cpu_us: client_cpu_us / operations,
-        client_cores: client_cpu_us / 1e6 / seconds,
+        client_cores,
+        client_utilization: client_cores / client_threads as f64,
         errors: stats.errors,
         error_messages: stats.error_messages.clone(),
     }
@@ -262,4 +268,22 @@ pub(crate) fn is_leader(endpoint: &ConnectOptions) -> Result<bool> {
     let status = call_once(endpoint, async |client| client.status().await)?;
     let member_id = status.header.unwrap_or_default().member_id;
     Ok(member_id != 0 && status.leader == member_id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_utilization_is_per_thread() {
+        let counters = |seconds, client_cpu_us| Counters {
+            elapsed: Duration::from_secs(seconds),
+            server: None,
+            client_cpu_us,
+        };
+        let stats = CallStats::new().expect("valid bounds");
+
+        let cell = cell(&stats, 4, &counters(0, 0.0), &counters(2, 2e6), None);
+        assert_eq!((cell.client_cores, cell.client_utilization), (1.0, 0.25));
+    }
 }

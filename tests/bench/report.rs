@@ -9,8 +9,8 @@ use crate::{
     workload::{Row, TargetMembers},
 };
 
-/// A client that uses this much of a core may be the bottleneck.
-const CLIENT_BOUND_CORES: f64 = 0.9;
+/// A client whose threads are busy for this share of the time may be the bottleneck.
+const CLIENT_BOUND_UTILIZATION: f64 = 0.9;
 
 /// Information about the run at the top of a report.
 #[derive(Clone, Debug)]
@@ -188,7 +188,9 @@ fn alone(row: Row, only: &Summary) -> Vec<String> {
     };
     let mut remarks = Vec::new();
     remarks.extend((only.errors > 0).then(|| format!("{} ERRORS", only.errors)));
-    remarks.extend((only.client_cores > CLIENT_BOUND_CORES).then(|| "client-bound".to_owned()));
+    remarks.extend(
+        (only.client_utilization > CLIENT_BOUND_UTILIZATION).then(|| "client-bound".to_owned()),
+    );
 
     vec![
         name(row),
@@ -211,7 +213,7 @@ fn remarks(row: Row, etcd: &Summary, kvorum: &Summary) -> Vec<String> {
         remarks.extend((summary.errors > 0).then(|| format!("{side}: {} ERRORS", summary.errors)));
     }
 
-    if kvorum.client_cores > CLIENT_BOUND_CORES {
+    if kvorum.client_utilization > CLIENT_BOUND_UTILIZATION {
         remarks.push("client-bound, kvorum could be faster".to_owned());
     }
 

@@ -16,7 +16,7 @@ pub(crate) struct Summary {
     pub(crate) p999_us: f64,
     pub(crate) server: Option<ServerCost>,
     pub(crate) client_cpu_us: f64,
-    pub(crate) client_cores: f64,
+    pub(crate) client_utilization: f64,
     pub(crate) errors: u64,
 }
 
@@ -53,7 +53,7 @@ impl Summary {
             p999_us: median_of(|cell| cell.p999_us),
             server,
             client_cpu_us: median_of(|cell| cell.client_cpu_us),
-            client_cores: median_of(|cell| cell.client_cores),
+            client_utilization: median_of(|cell| cell.client_utilization),
             errors: cells.iter().map(|cell| cell.errors).sum(),
         }
     }

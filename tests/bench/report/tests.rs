@@ -83,7 +83,7 @@ fn remarks_report_errors_and_busy_client() {
         ..Measurement::default()
     };
     let busy = Measurement {
-        client_cores: 0.97,
+        client_utilization: 0.97,
         ..cell(900_000.0, 100.0, 1.0)
     };
     let lines = table(&[series(1, failed, busy)]).lines;
