@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use clap::Parser;
 
 use crate::{
+    edge::Scenario,
     measure::Durations,
     process_stats::Pid,
     unary::RunOptions,
@@ -94,6 +95,17 @@ pub(crate) struct Args {
     /// Measure memory, disk usage and recovery time with many keys instead
     #[arg(long, conflicts_with = "endpoint")]
     pub(crate) footprint: bool,
+    /// Measure flash writes, memory, disk stalls and failover on small hardware instead; requires root
+    #[arg(long, conflicts_with_all = [
+        "endpoint", "footprint", "quick", "tls", "members", "via", "only", "clients", "connections", "rounds", "csv",
+    ])]
+    pub(crate) edge: bool,
+    /// With --edge: scenarios to run [default: all]
+    #[arg(long, value_delimiter = ',', requires = "edge")]
+    pub(crate) scenarios: Vec<Scenario>,
+    /// With --edge: seconds to measure load, kubernetes and stalls, after a warm-up of a quarter of that
+    #[arg(long, default_value_t = 300, requires = "edge", value_name = "SECONDS")]
+    pub(crate) duration: u64,
     /// Verify every key and revision in range responses; lowers the throughput
     #[arg(long)]
     pub(crate) check: bool,
@@ -139,6 +151,10 @@ impl Args {
         ensure!(
             (0.0..=3600.0).contains(&self.warmup),
             "--warmup must be between 0 and 3600"
+        );
+        ensure!(
+            (4..=86_400).contains(&self.duration),
+            "--duration must be between 4 and 86400"
         );
         ensure!(
             (16..=15_000).contains(&self.value_bytes),
@@ -328,6 +344,7 @@ mod tests {
             (["--value-bytes", "20000"], "--value-bytes"),
             (["--connections", "2"], "--connections"),
             (["--keys", "100"], "range100"),
+            (["--edge", "--duration=0"], "--duration"),
             (["--members", "2"], "--members"),
             (["--via", "anyone"], "--via"),
         ] {

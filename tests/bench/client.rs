@@ -90,6 +90,20 @@ impl Client {
         self.unary("/etcdserverpb.KV/Txn", request).await
     }
 
+    pub(crate) async fn compact(&mut self, revision: i64) -> Result<pb::CompactionResponse> {
+        let request = pb::CompactionRequest {
+            revision,
+            physical: true,
+        };
+        self.unary("/etcdserverpb.KV/Compact", request).await
+    }
+
+    pub(crate) async fn snapshot(&mut self) -> Result<Streaming<pb::SnapshotResponse>> {
+        let request = tokio_stream::once(pb::SnapshotRequest {});
+        self.streaming("/etcdserverpb.Maintenance/Snapshot", request)
+            .await
+    }
+
     pub(crate) async fn status(&mut self) -> Result<pb::StatusResponse> {
         self.unary("/etcdserverpb.Maintenance/Status", pb::StatusRequest {})
             .await

@@ -248,14 +248,14 @@ pub(crate) fn call_once<T>(
     new_runtime()?.block_on(with_timeout(connect_and_call))
 }
 
-fn new_runtime() -> Result<Runtime> {
+pub(crate) fn new_runtime() -> Result<Runtime> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
     runtime.context("failed to create a runtime")
 }
 
-async fn with_timeout<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+pub(crate) async fn with_timeout<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     let result = tokio::time::timeout(RESPONSE_TIMEOUT, future).await;
     result.with_context(|| format!("no response from the server for {RESPONSE_TIMEOUT:?}"))?
 }

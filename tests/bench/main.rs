@@ -1,12 +1,13 @@
 //! `kvorum-bench`: load on any etcd v3 endpoint, or on etcd and kvorum side by side.
 //!
 //! Start at `side_by_side`, which runs the rounds, and `measure`, which runs one workload. The workloads are in
-//! `unary`, `watch` and `lease`; `load` schedules their clients.
+//! `unary`, `watch` and `lease`; `load` schedules their clients. `edge` has the scenarios for small hardware.
 #![allow(clippy::print_stdout, reason = "the report goes to standard output")]
 
 mod args;
 mod call_stats;
 mod client;
+mod edge;
 mod footprint;
 mod keyspace;
 mod lease;
@@ -56,7 +57,11 @@ fn main() -> Result<()> {
     }
 
     let binaries = side_by_side::find_binaries(&args)?;
-    let servers = binaries.iter().map(name).collect();
+    let servers: Vec<_> = binaries.iter().map(name).collect();
+    if args.edge {
+        return run_edge(&args, &binaries, &servers);
+    }
+
     if args.footprint {
         let table = footprint::run(&args, &binaries)?;
         return show(&args, &header(&args, servers), &table);
@@ -71,6 +76,29 @@ fn main() -> Result<()> {
         report::table(&series)
     };
     finish(&args, &header, &table, &series)
+}
+
+/// Runs the edge scenarios and prints their table as Markdown. Fails if a scenario failed, but not for a missed goal.
+fn run_edge(args: &Args, binaries: &[ServerBinary], servers: &[String]) -> Result<()> {
+    let results = edge::run(args, binaries)?;
+
+    let mut preamble = vec![
+        format!("Command: `{}`", command_line()),
+        format!("Host: {}", host()),
+        format!("Servers: {}", servers.join(", ")),
+    ];
+    preamble.extend(edge::legend(args));
+    let text = format!(
+        "{}\n\n{}",
+        preamble.join("\\\n"),
+        results.table().markdown()
+    );
+    println!("{text}");
+    if let Some(path) = &args.markdown {
+        write(path, &text)?;
+    }
+
+    results.ensure_complete()
 }
 
 fn name(binary: &ServerBinary) -> String {

@@ -178,7 +178,7 @@ impl<'a> Run<'a> {
 }
 
 /// Returns the connection number of each client.
-fn assign_connections(clients: u32, connections: u32) -> Vec<usize> {
+pub(crate) fn assign_connections(clients: u32, connections: u32) -> Vec<usize> {
     let counts = spread(clients, connections).into_iter().enumerate();
     counts
         .flat_map(|(connection, count)| std::iter::repeat_n(connection, count as usize))

@@ -1,11 +1,13 @@
 //! Servers started by the benchmark: a real etcd and kvorum, both with durable writes, on loopback.
 
 use std::{
+    collections::BTreeSet,
     fmt,
     fs::{self, File},
     net::{Ipv4Addr, SocketAddr, TcpListener},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -22,6 +24,8 @@ use crate::{
 
 /// High enough that neither server reaches its quota.
 const QUOTA_BYTES: &str = "8589934592";
+/// Name of the data directory in a member's directory.
+const DATA_DIR: &str = "data";
 /// Startup timeout, far above the normal startup time.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// Poll interval during startup. Short, because the startup time is reported.
@@ -53,6 +57,10 @@ pub(crate) struct ServerBinary {
     flags: ServerKind,
     program: PathBuf,
     pub(crate) version: String,
+    /// Flags in addition to those that every server gets.
+    pub(crate) extra_flags: &'static [&'static str],
+    /// The cgroup that the process joins before it starts.
+    pub(crate) cgroup: Option<PathBuf>,
 }
 
 impl ServerBinary {
@@ -85,6 +93,8 @@ impl ServerBinary {
             },
             program,
             version,
+            extra_flags: &[],
+            cgroup: None,
         })
     }
 
@@ -187,10 +197,7 @@ impl MemberSlot {
                 client: at(ports[number * 3]),
                 client_http: at(ports[number * 3 + 1]),
                 peer: at(ports[number * 3 + 2]),
-                dir: match count {
-                    1 => dir.to_path_buf(),
-                    _ => dir.join(number.to_string()),
-                },
+                dir: member_dir(dir, count, number),
                 cluster: String::new(),
                 certificates: certificates.cloned(),
             })
@@ -222,7 +229,7 @@ impl MemberSlot {
     }
 
     fn data_dir(&self) -> PathBuf {
-        self.dir.join("data")
+        self.dir.join(DATA_DIR)
     }
 
     fn log_tail(&self) -> String {
@@ -284,11 +291,7 @@ impl Server {
         let endpoints = match via {
             TargetMembers::Alone => vec![self.endpoint()],
             TargetMembers::Leader => vec![self.leader()?],
-            TargetMembers::All => self
-                .members
-                .iter()
-                .map(|member| member.slot.endpoint())
-                .collect(),
+            TargetMembers::All => self.endpoints(),
         };
         Ok(Target {
             endpoints,
@@ -298,9 +301,15 @@ impl Server {
 
     /// Waits until a member is the leader and returns its address.
     pub(crate) fn leader(&self) -> Result<ConnectOptions> {
+        Ok(self.members[self.leader_number()?].slot.endpoint())
+    }
+
+    /// Waits until a member is the leader and returns its position.
+    pub(crate) fn leader_number(&self) -> Result<usize> {
         within(START_TIMEOUT, POLL, || {
             let mut endpoints = self.members.iter().map(|member| member.slot.endpoint());
-            let leader = endpoints.find(|endpoint| measure::is_leader(endpoint).unwrap_or(false));
+            let leader =
+                endpoints.position(|endpoint| measure::is_leader(&endpoint).unwrap_or(false));
             leader.context("no leader")
         })
     }
@@ -308,6 +317,11 @@ impl Server {
     /// Returns the address of the first member.
     pub(crate) fn endpoint(&self) -> ConnectOptions {
         self.members[0].slot.endpoint()
+    }
+
+    pub(crate) fn endpoints(&self) -> Vec<ConnectOptions> {
+        let slots = self.members.iter().map(|member| &member.slot);
+        slots.map(MemberSlot::endpoint).collect()
     }
 
     pub(crate) fn pids(&self) -> Vec<Pid> {
@@ -326,15 +340,27 @@ impl Server {
     /// Kills the first member with SIGKILL and restarts it with the same data and ports. Returns the time from the
     /// restart to the first successful linearizable read.
     pub(crate) fn kill_and_restart(&mut self) -> Result<Duration> {
-        let member = &mut self.members[0];
+        self.kill(0)?;
+        self.restart(0)
+    }
+
+    /// Kills a member with SIGKILL.
+    pub(crate) fn kill(&mut self, number: usize) -> Result<()> {
+        let member = &mut self.members[number];
         member.child.kill().context("failed to kill the server")?;
         member
             .child
             .wait()
             .context("failed to wait for the killed server")?;
+        Ok(())
+    }
+
+    /// Restarts a killed member, and returns the time until it serves a linearizable read.
+    pub(crate) fn restart(&mut self, number: usize) -> Result<Duration> {
+        let member = &mut self.members[number];
         let start = Instant::now();
         member.child = spawn(&self.binary, &member.slot)?;
-        self.wait_until_ready(0)?;
+        self.wait_until_ready(number)?;
         Ok(start.elapsed())
     }
 
@@ -361,6 +387,18 @@ impl Server {
     }
 }
 
+/// Returns the data directories that [`Server::start`] uses for `count` members in `dir`.
+pub(crate) fn data_dirs(dir: &Path, count: usize) -> impl Iterator<Item = PathBuf> {
+    (0..count).map(move |number| member_dir(dir, count, number).join(DATA_DIR))
+}
+
+fn member_dir(dir: &Path, count: usize, number: usize) -> PathBuf {
+    match count {
+        1 => dir.to_path_buf(),
+        _ => dir.join(number.to_string()),
+    }
+}
+
 fn log_path(dir: &Path) -> PathBuf {
     dir.join("log")
 }
@@ -373,8 +411,20 @@ fn spawn(binary: &ServerBinary, slot: &MemberSlot) -> Result<Child> {
         .open(&path)
         .with_context(|| format!("failed to open {}", path.display()))?;
 
-    command_with_death_signal(&binary.program)
+    let mut command = match &binary.cgroup {
+        // The server reads its memory limit at startup, so it cannot be moved afterward.
+        Some(cgroup) => {
+            let mut shell = command_with_death_signal(Path::new("sh"));
+            shell.args(["-c", r#"echo $$ > "$0/cgroup.procs" && exec "$@""#]);
+            shell.arg(cgroup).arg(&binary.program);
+            shell
+        }
+        None => command_with_death_signal(&binary.program),
+    };
+
+    command
         .args(binary.arguments(slot))
+        .args(binary.extra_flags)
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log)
@@ -393,15 +443,24 @@ fn command_with_death_signal(program: &Path) -> Command {
     command
 }
 
-/// Returns distinct ports that were free a moment ago.
+/// Returns ports that were free a moment ago. No port is returned twice, because servers may start concurrently.
 fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let listeners: Vec<_> = (0..count)
-        .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("failed to find a free port"))
-        .collect::<Result<_>>()?;
-    let ports = listeners
-        .iter()
-        .map(|listener| Ok(listener.local_addr()?.port()));
-    ports.collect()
+    static ASSIGNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    let mut assigned = ASSIGNED.lock().unwrap_or_else(PoisonError::into_inner);
+
+    let mut listeners = Vec::new();
+    let mut ports = Vec::new();
+    while ports.len() < count {
+        let listener =
+            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("failed to find a free port")?;
+        let port = listener.local_addr()?.port();
+        listeners.push(listener);
+        if assigned.insert(port) {
+            ports.push(port);
+        }
+    }
+
+    Ok(ports)
 }
 
 /// Waits until the processes are idle. Returns `false` if they are still busy after `limit`.
@@ -430,6 +489,8 @@ mod tests {
             flags: kind,
             program: PathBuf::from("x"),
             version: String::new(),
+            extra_flags: &[],
+            cgroup: None,
         }
     }
 
@@ -471,10 +532,8 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("kvorum-bench-{}", std::process::id()));
         let program = PathBuf::from("/bin/false");
         let binary = ServerBinary {
-            kind: ServerKind::Etcd,
-            flags: ServerKind::Etcd,
             program,
-            version: String::new(),
+            ..binary(ServerKind::Etcd)
         };
         let error = Server::start(binary, &dir, 1, false)
             .err()

@@ -1,0 +1,237 @@
+//! `--edge`: flash writes, memory, disk stalls and failover on small hardware.
+//!
+//! This module schedules the scenarios, which are in `steady`, `faults`, `heavy` and `memory_limit`. Each one declares
+//! its metrics with their goals, and returns one value per metric.
+
+mod cgroup;
+mod cleanup;
+mod disk;
+mod faults;
+mod heavy;
+mod memory_limit;
+mod probe;
+mod results;
+mod steady;
+
+use std::{path::Path, thread, time::Duration};
+
+use anyhow::{Result, anyhow, ensure};
+use clap::ValueEnum;
+
+use self::results::{Contender, Metric, Outcome, Results};
+use crate::{
+    args::Args,
+    server::{ServerBinary, ServerKind},
+    side_by_side::WorkDir,
+};
+
+/// etcd's settings for flash and slow disks. Acknowledged writes stay durable, because the WAL is still synced.
+const ETCD_TUNING: &[&str] = &[
+    "--backend-batch-interval=1m",
+    "--heartbeat-interval=500",
+    "--election-timeout=5000",
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Scenario {
+    /// One member with 7 puts/s: bytes written, memory and disk usage
+    Load,
+    /// Three members with the simulated writes of an idle Kubernetes control plane
+    Kubernetes,
+    /// Three members whose disks stall for 1 to 4 s
+    Stalls,
+    /// Three members whose leader is killed
+    Failover,
+    /// 8 keys rewritten 2.5 times --keys, with compaction
+    Rewrite,
+    /// One member with --keys and 256 clients, for --seconds per workload
+    Writers,
+    /// Three members with --keys and 256 writers, for --seconds
+    Cluster,
+    /// kvorum in a 128 MiB cgroup with writers, listings and a snapshot
+    MemoryLimit,
+}
+
+impl Scenario {
+    fn name(self) -> String {
+        let value = self.to_possible_value();
+        value.map_or_else(String::new, |value| value.get_name().to_owned())
+    }
+
+    /// Returns `true` if the scenario needs so little CPU time that it can run concurrently with others.
+    fn is_light(self) -> bool {
+        matches!(
+            self,
+            Self::Load | Self::Kubernetes | Self::Stalls | Self::Failover
+        )
+    }
+
+    fn needs_root(self) -> bool {
+        matches!(
+            self,
+            Self::Load | Self::Kubernetes | Self::Stalls | Self::MemoryLimit
+        )
+    }
+
+    fn applies_to(self, contender: Contender) -> bool {
+        match contender {
+            Contender::Etcd => self != Self::MemoryLimit,
+            Contender::TunedEtcd => self.is_light(),
+            Contender::Kvorum => true,
+        }
+    }
+
+    fn metrics(self) -> &'static [Metric] {
+        match self {
+            Self::Load => steady::LOAD_METRICS,
+            Self::Kubernetes => steady::KUBERNETES_METRICS,
+            Self::Stalls => faults::STALL_METRICS,
+            Self::Failover => faults::FAILOVER_METRICS,
+            Self::Rewrite => heavy::REWRITE_METRICS,
+            Self::Writers => heavy::WRITERS_METRICS,
+            Self::Cluster => heavy::CLUSTER_METRICS,
+            Self::MemoryLimit => memory_limit::METRICS,
+        }
+    }
+
+    fn run(self, trial: &Trial) -> Result<Vec<f64>> {
+        match self {
+            Self::Load => steady::load(trial),
+            Self::Kubernetes => steady::kubernetes(trial),
+            Self::Stalls => faults::stalls(trial),
+            Self::Failover => faults::failover(trial),
+            Self::Rewrite => heavy::rewrite(trial),
+            Self::Writers => heavy::writers(trial),
+            Self::Cluster => heavy::cluster(trial),
+            Self::MemoryLimit => memory_limit::run(trial),
+        }
+    }
+}
+
+/// One run of a scenario on one server.
+struct Trial<'a> {
+    args: &'a Args,
+    binary: &'a ServerBinary,
+    dir: &'a Path,
+}
+
+impl Trial<'_> {
+    fn duration(&self) -> Duration {
+        Duration::from_secs(self.args.duration)
+    }
+
+    /// By default, long enough for both servers to have flushed their initial load.
+    fn warm_up(&self) -> Duration {
+        self.duration() / 4
+    }
+}
+
+/// Runs the selected scenarios: first the light ones concurrently, then the others one at a time.
+pub(crate) fn run(args: &Args, binaries: &[ServerBinary]) -> Result<Results> {
+    let contenders = contenders(binaries);
+    let mut jobs = Vec::new();
+    for scenario in selected(args) {
+        let applicable = contenders
+            .iter()
+            .filter(|(contender, _)| scenario.applies_to(*contender));
+        jobs.extend(applicable.map(|(contender, binary)| (scenario, *contender, binary)));
+    }
+
+    ensure!(
+        !jobs.is_empty(),
+        "memory-limit measures only kvorum; remove --alone etcd"
+    );
+    if jobs.iter().any(|(scenario, ..)| scenario.needs_root()) {
+        ensure_root()?;
+    }
+
+    let work_dir = WorkDir::new(args)?;
+    let run_job = |(scenario, contender, binary): (Scenario, Contender, &ServerBinary)| {
+        let label = format!("{}, {}", scenario.name(), contender.name());
+        let dir = &work_dir
+            .path
+            .join(format!("{}-{contender:?}", scenario.name()));
+        eprintln!("{label}: started");
+
+        let values = scenario.run(&Trial { args, binary, dir });
+        match &values {
+            Ok(values) => eprintln!("{label}: {values:.2?}"),
+            Err(error) => eprintln!("{label}: failed: {error:#}"),
+        }
+        Outcome {
+            metrics: scenario.metrics(),
+            contender,
+            values: values.ok(),
+        }
+    };
+
+    let (light, heavy): (Vec<_>, Vec<_>) = jobs
+        .into_iter()
+        .partition(|(scenario, ..)| scenario.is_light());
+    let mut outcomes = thread::scope(|scope| {
+        let threads: Vec<_> = light
+            .into_iter()
+            .map(|job| scope.spawn(move || run_job(job)))
+            .collect();
+        threads.into_iter().map(join).collect::<Result<Vec<_>>>()
+    })?;
+    outcomes.extend(heavy.into_iter().map(run_job));
+
+    Ok(Results(outcomes))
+}
+
+/// Returns the lines above the table that describe the run.
+pub(crate) fn legend(args: &Args) -> [String; 3] {
+    [
+        format!(
+            "Edge load, Kubernetes and stalls: {} s after a warm-up. Other loads: {} keys with values of {} B, {} s each",
+            args.duration,
+            args.key_count(),
+            args.value_bytes,
+            args.seconds
+        ),
+        format!("Tuned etcd: `{}`", ETCD_TUNING.join(" ")),
+        "Ratios are kvorum/etcd".to_owned(),
+    ]
+}
+
+fn selected(args: &Args) -> impl Iterator<Item = Scenario> {
+    let all = Scenario::value_variants().iter().copied();
+    all.filter(|scenario| args.scenarios.is_empty() || args.scenarios.contains(scenario))
+}
+
+fn contenders(binaries: &[ServerBinary]) -> Vec<(Contender, ServerBinary)> {
+    let mut all = Vec::new();
+    for binary in binaries {
+        let contender = match binary.kind {
+            ServerKind::Etcd => Contender::Etcd,
+            ServerKind::Kvorum => Contender::Kvorum,
+        };
+        all.push((contender, binary.clone()));
+
+        if !binary.is_kvorum() {
+            let mut tuned = binary.clone();
+            tuned.extra_flags = ETCD_TUNING;
+            all.push((Contender::TunedEtcd, tuned));
+        }
+    }
+
+    all
+}
+
+fn ensure_root() -> Result<()> {
+    ensure!(
+        rustix::process::geteuid().is_root(),
+        "--edge requires root to create loop devices and a cgroup\n\
+         Run: sudo {}\n\
+         Or select only scenarios that need neither: --scenarios failover,rewrite,writers,cluster",
+        std::env::args().collect::<Vec<_>>().join(" ")
+    );
+    Ok(())
+}
+
+fn join<T>(thread: thread::ScopedJoinHandle<'_, T>) -> Result<T> {
+    thread
+        .join()
+        .map_err(|_| anyhow!("a benchmark thread panicked"))
+}

@@ -1,0 +1,159 @@
+//! Scenarios that use all CPU time: memory, latency and rates with 256 clients.
+
+use std::{
+    slice,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::{
+    Trial,
+    results::{Goal, Metric},
+};
+use crate::{
+    call_stats::Phase,
+    client::ConnectOptions,
+    keyspace::{KeyNumber, SplitMix64, Values},
+    load::{Load, call_once},
+    measure::{self, Measurement},
+    process_stats::Memory,
+    request, response,
+    server::{Server, wait_until_idle},
+    workload::{Row, TargetMembers, Workload},
+};
+
+pub(super) const REWRITE_METRICS: &[Metric] = &[Metric(
+    "8 keys rewritten, with compaction: anonymous memory, MiB",
+    Goal::AtMost(16.0),
+)];
+
+pub(super) const WRITERS_METRICS: &[Metric] = &[
+    Metric("256 writers: RSS, MiB", Goal::RatioAtMost(1.0)),
+    Metric("256 writers: put latency (p99), ms", Goal::RatioAtMost(0.3)),
+    Metric("256 writers: puts/s", Goal::RatioAtLeast(3.5)),
+    Metric("256 readers: gets/s", Goal::RatioAtLeast(3.5)),
+    Metric("256 readers: ranges of 100 keys/s", Goal::RatioAtLeast(3.0)),
+];
+
+pub(super) const CLUSTER_METRICS: &[Metric] = &[Metric(
+    "256 writers, three members: sum of RSS, MiB",
+    Goal::RatioAtMost(1.0),
+)];
+
+pub(super) const CLIENTS: u32 = 256;
+pub(super) const CONNECTIONS: u32 = 16;
+
+const REWRITTEN_KEYS: u64 = 8;
+const COMPACTIONS: u64 = 10;
+/// Time for a server to release memory after the last compaction.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
+/// Maximum time to wait for background work of the previous load.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) fn rewrite(trial: &Trial) -> Result<Vec<f64>> {
+    let server = Server::start(trial.binary.clone(), trial.dir, 1, false)?;
+    let endpoint = server.endpoint();
+
+    // 250,000 with the default number of keys.
+    let puts = trial.args.key_count() * 5 / 2;
+    for _ in 0..COMPACTIONS {
+        rewrite_keys(trial, &endpoint, puts / COMPACTIONS)?;
+        call_once(&endpoint, async |client| {
+            let header = client.range(request::count()).await?.header;
+            client.compact(response::revision(header.as_ref())?.0).await
+        })?;
+    }
+
+    thread::sleep(SETTLE_TIME);
+    Ok(vec![Memory::of(server.first_pid())?.anonymous_mib])
+}
+
+fn rewrite_keys(trial: &Trial, endpoint: &ConnectOptions, puts: u64) -> Result<()> {
+    let mut random = SplitMix64::new(trial.args.seed);
+    let values = Values::new(trial.args.value_bytes, &mut random);
+    let started = Arc::new(AtomicU64::new(0));
+
+    let mut load = Load::connect(slice::from_ref(endpoint), CONNECTIONS as usize)?;
+    for connection in measure::assign_connections(CLIENTS, CONNECTIONS) {
+        let (values, started, mut random) = (values.clone(), started.clone(), random.split());
+        load.spawn(connection, |mut client, recorder| async move {
+            while started.fetch_add(1, Ordering::Relaxed) < puts {
+                let key = KeyNumber(random.below(REWRITTEN_KEYS));
+                let start_ns = recorder.now_ns();
+                client
+                    .put(request::put(key, values.pick(&mut random)))
+                    .await?;
+                recorder.record(start_ns, Ok(()));
+            }
+            Ok(())
+        });
+    }
+
+    load.set_phase(Phase::Measure);
+    load.run_to_completion()
+}
+
+pub(super) fn writers(trial: &Trial) -> Result<Vec<f64>> {
+    let server = start_with_keys(trial, 1)?;
+    let put = measure_workload(trial, &server, Workload::Put)?;
+    let get = measure_workload(trial, &server, Workload::Get)?;
+    let range = measure_workload(trial, &server, Workload::Range(100))?;
+
+    Ok(vec![
+        resident_mib(&put)?,
+        put.p99_us / 1e3,
+        put.per_second,
+        get.per_second,
+        range.per_second,
+    ])
+}
+
+pub(super) fn cluster(trial: &Trial) -> Result<Vec<f64>> {
+    let server = start_with_keys(trial, 3)?;
+    let put = measure_workload(trial, &server, Workload::Put)?;
+    Ok(vec![resident_mib(&put)?])
+}
+
+fn start_with_keys(trial: &Trial, members: usize) -> Result<Server> {
+    let server = Server::start(trial.binary.clone(), trial.dir, members, false)?;
+    measure::fill(&server.leader()?, trial.args.options(Workload::Put))?;
+    Ok(server)
+}
+
+fn measure_workload(trial: &Trial, server: &Server, workload: Workload) -> Result<Measurement> {
+    let args = trial.args;
+    let row = Row {
+        via: TargetMembers::Leader,
+        workload,
+        clients: CLIENTS,
+        connections: CONNECTIONS,
+    };
+    wait_until_idle(&server.pids(), IDLE_TIMEOUT);
+
+    let targets = [server.target(row.via)?];
+    let mut cells = measure::measure(
+        &targets,
+        row,
+        args.options(workload),
+        args.putters,
+        args.durations(),
+    )?;
+    let cell = cells.pop().context("no measurement")?;
+    ensure!(
+        cell.errors == 0,
+        "{} {workload} requests failed: {}",
+        cell.errors,
+        cell.error_messages.join("; ")
+    );
+    Ok(cell)
+}
+
+fn resident_mib(cell: &Measurement) -> Result<f64> {
+    Ok(cell.server.context("no memory measurement")?.resident_mib)
+}
