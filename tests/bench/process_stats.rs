@@ -77,12 +77,6 @@ impl Memory {
     }
 }
 
-/// Returns the highest RSS that a process has had, in MiB.
-pub(crate) fn peak_resident_mib(pid: Pid) -> Result<f64> {
-    let kib = field(&read(pid, "status")?, "VmHWM:").context("VmHWM in /proc/PID/status")?;
-    Ok(kib as f64 / 1024.0)
-}
-
 fn read(pid: Pid, file: &str) -> Result<String> {
     let path = format!("/proc/{}/{file}", pid.0);
     fs::read_to_string(&path).with_context(|| format!("failed to read {path}"))

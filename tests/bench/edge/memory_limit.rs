@@ -23,7 +23,7 @@ use crate::{
     keyspace::KeyNumber,
     load::{Load, call_once},
     measure,
-    process_stats::{Pid, peak_resident_mib},
+    process_stats::{Memory, Pid},
     request,
     response::{self, RangeExpectation},
     server::Server,
@@ -37,7 +37,7 @@ pub(super) const METRICS: &[Metric] = &[
         Goal::AtMost(0.0),
     ),
     Metric("128 MiB limit: failed requests", Goal::None),
-    Metric("128 MiB limit: peak RSS, MiB", Goal::None),
+    Metric("128 MiB limit: peak anonymous memory, MiB", Goal::None),
 ];
 
 const LIMIT_BYTES: u64 = 128 << 20;
@@ -84,13 +84,16 @@ pub(super) fn run(trial: &Trial) -> Result<Vec<f64>> {
     ])
 }
 
-/// Returns the peak RSS. Polls it, because it disappears with a killed process. The cgroup's own peak includes the
-/// page cache, which always grows to the limit.
+/// Returns the peak of anonymous memory. The kernel's own peaks are of no use: the cgroup's includes the page cache,
+/// which grows to the limit, and the process's includes pages of the binary that are charged to another cgroup.
 fn sample_peak(pid: Pid, is_done: &AtomicBool) -> f64 {
-    let mut peak_mib = 0.0;
+    let mut peak_mib: f64 = 0.0;
     while !is_done.load(Ordering::Relaxed) {
         thread::sleep(POLL);
-        peak_mib = peak_resident_mib(pid).unwrap_or(peak_mib);
+        // Fails once the process was killed.
+        if let Ok(memory) = Memory::of(pid) {
+            peak_mib = peak_mib.max(memory.anonymous_mib);
+        }
     }
     peak_mib
 }
