@@ -216,6 +216,13 @@ const RULES: &[Rule] = &[
         deny_transitive: &[],
     },
     Rule {
+        krate: "kvorum-bench",
+        workspace: &["kvorum-proto", "kvorum-tests"],
+        only: None,
+        deny_direct: &[],
+        deny_transitive: &[],
+    },
+    Rule {
         krate: "kvorum-fuzz",
         workspace: &[
             "kvorum-console-api",

@@ -87,8 +87,8 @@ fn bench(repo: &Workspace, arguments: &[String]) -> Result<()> {
     };
     let needs_servers = !has_any(&["--endpoint", "--help", "-h"]);
 
-    let build = ["build", "--release", "--package", "kvorum-tests"];
-    execute(repo.cargo(&build).args(["--bin", "kvorum-bench"]))?;
+    let build = ["build", "--release", "--package", "kvorum-bench"];
+    execute(&mut repo.cargo(&build))?;
     let mut bench = Command::new(repo.artifact("release/kvorum-bench"));
 
     if needs_servers && !has_any(&["--etcd"]) {
