@@ -50,7 +50,8 @@ pub(crate) fn run(mut settings: Config, read: ReadSettings<'_>) -> ProcessExit {
     }
 
     let data_dir = settings.data_dir.display();
-    info!(version = env!("CARGO_PKG_VERSION"), name = settings.name, %data_dir, arbiter = settings.is_arbiter.then_some(true), "starting");
+    let arbiter = settings.is_arbiter.then_some(true);
+    info!(version = env!("CARGO_PKG_VERSION"), name = settings.name, %data_dir, arbiter, "starting");
     if let Some(saved) = settings
         .advertise
         .as_ref()

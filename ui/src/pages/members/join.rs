@@ -240,7 +240,7 @@ fn ManualSteps(is_arbiter: RwSignal<bool>) -> impl IntoView {
                 </p>
                 {move || view! { <CommandLine text=commands.get().1/> }}
             </li>
-            <li><p>"The member appears here automatically. Promote it once it has caught up, unless it is an arbiter."</p></li>
+            <li><p>"The member appears here automatically. Promote a learner once it has caught up."</p></li>
         </ol>
     }
     .into_any()
