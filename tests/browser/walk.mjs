@@ -43,7 +43,7 @@ const member = (name) => page.getByRole("listitem").filter({ has: page.getByText
 const leaderChanges = page.locator(".changes li");
 const revisionShown = (revision) =>
   page.locator(".tile").filter({ hasText: "Revision" }).getByText(`${revision}`, { exact: true });
-const healthy = page.getByText(/^[abc] leads 3 voters; one failure is tolerated/);
+const healthy = page.getByText(/^3 of 3 voters online; one failure is tolerated/);
 
 /** Runs a check and takes a screenshot of the page afterward. */
 function step(name, screenshot, body) {

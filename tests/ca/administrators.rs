@@ -318,12 +318,12 @@ async fn audits_ca_and_auth_changes_without_secrets() {
 
     let audit_log: Vec<_> = events(&cluster)
         .into_iter()
-        .map(|e| (e.who, e.from, e.what, e.result, e.detail))
+        .map(|e| (e.actor, e.from, e.operation, e.result, e.detail))
         .collect();
-    let line = |what: &str, detail: &str| {
-        let [who, from, what, ok, detail] =
-            ["boss", "127.0.0.1", what, "ok", detail].map(str::to_owned);
-        (who, from, what, ok, detail)
+    let line = |operation: &str, detail: &str| {
+        let [actor, from, operation, ok, detail] =
+            ["boss", "127.0.0.1", operation, "ok", detail].map(str::to_owned);
+        (actor, from, operation, ok, detail)
     };
 
     assert_eq!(

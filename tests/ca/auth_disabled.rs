@@ -68,7 +68,7 @@ async fn only_ca_and_auth_management_are_restricted() {
     let mut mismatches = Vec::new();
 
     for method in METHODS {
-        for (who, rpc, is_admin) in [
+        for (actor, rpc, is_admin) in [
             ("an anonymous client", &anonymous, false),
             ("a client", &client, false),
             ("an administrator", &admin, true),
@@ -76,7 +76,7 @@ async fn only_ca_and_auth_management_are_restricted() {
             let expected = is_for_administrators(method) && !is_admin;
             if is_denied(rpc, method).await != expected {
                 let path = method.path();
-                mismatches.push(format!("{path} as {who}: expected denied = {expected}"));
+                mismatches.push(format!("{path} as {actor}: expected denied = {expected}"));
             }
         }
     }

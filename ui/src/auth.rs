@@ -242,7 +242,7 @@ mod tests {
             is_root: true,
             readable: Vec::new(),
             has_password: true,
-            ends_unix_ms: 0,
+            expires_unix_ms: 0,
         };
 
         let signed_out = SessionState::SignedOut {

@@ -315,9 +315,9 @@ impl Catalog {
         let changes = self.changes.iter().copied();
 
         // Keep the last access file before the base snapshot: it applies until the next one.
-        let is_old =
+        let is_stale =
             |file: &&Access| file.revision <= base.revision && file.unix_ms <= base.unix_ms;
-        let mut access: Vec<Access> = self.access.iter().take_while(is_old).copied().collect();
+        let mut access: Vec<Access> = self.access.iter().take_while(is_stale).copied().collect();
         access.pop();
 
         old.map(BackupFile::Snapshot)

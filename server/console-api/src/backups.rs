@@ -13,11 +13,13 @@ pub struct BackupReport {
     #[serde(rename = "proven_unix_ms")]
     pub verified_unix_ms: Option<u64>,
     /// True if the last verified snapshot is too old.
-    pub is_old: bool,
+    #[serde(rename = "is_old")]
+    pub is_stale: bool,
     /// Latest revision that can be restored; 0 if it is not known.
     pub archived_revision: i64,
     /// Number of change files queued on the member until the target is writable.
-    pub waiting_files: u64,
+    #[serde(rename = "waiting_files")]
+    pub pending_files: u64,
     /// True if no member can save backups now, for example without a quorum. The other fields then show what the
     /// responding member finds in the target, and a missing snapshot means "unknown".
     #[serde(default)]

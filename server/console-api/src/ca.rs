@@ -11,7 +11,8 @@ use crate::Secret;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CaResponse {
     /// Cluster CA; `None` if the cluster uses operator-provided certificate files.
-    pub own: Option<ClusterCaStatus>,
+    #[serde(rename = "own")]
+    pub cluster_ca: Option<ClusterCaStatus>,
     /// Public certificate of the console; `None` if ACME is not configured.
     pub public: Option<PublicCertificateStatus>,
 }
@@ -31,7 +32,8 @@ pub struct ClusterCaStatus {
     /// Join tokens, newest first. Includes recently used and expired ones.
     pub tokens: Vec<JoinTokenSummary>,
     /// Revocations, newest first.
-    pub denied: Vec<Revocation>,
+    #[serde(rename = "denied")]
+    pub revocations: Vec<Revocation>,
     /// Root rotation in progress.
     pub rotation: Option<RotationStatus>,
 }
@@ -47,7 +49,8 @@ pub struct RootCertificate {
     /// Expiry time.
     pub not_after_unix_s: i64,
     /// True if new certificates are issued under this root.
-    pub signs: bool,
+    #[serde(rename = "signs")]
+    pub is_active: bool,
 }
 
 /// Type of a certificate's holder.
@@ -81,9 +84,11 @@ pub struct CertificateSummary {
     /// Administrator who requested the certificate; empty for members, which request their own.
     pub issued_by: String,
     /// False if the certificate was issued under a root that is being replaced.
-    pub of_newest_root: bool,
+    #[serde(rename = "of_newest_root")]
+    pub is_from_latest_root: bool,
     /// True if the certificate or its user is revoked.
-    pub denied: bool,
+    #[serde(rename = "denied")]
+    pub is_revoked: bool,
 }
 
 /// Role of a join token.
@@ -166,7 +171,8 @@ pub struct Revocation {
     /// Time of the revocation.
     pub since_unix_s: i64,
     /// Administrator who revoked it.
-    pub denied_by: String,
+    #[serde(rename = "denied_by")]
+    pub revoked_by: String,
 }
 
 /// Single certificate, or all certificates of a user. Request body of `POST /admin/v1/authority/revoke` and
@@ -218,9 +224,11 @@ pub struct RotationStatus {
     #[serde(rename = "begun_unix_s")]
     pub started_unix_s: i64,
     /// Names of members that the stage waits for.
-    pub waits_for: Vec<String>,
+    #[serde(rename = "waits_for")]
+    pub pending_members: Vec<String>,
     /// Names of members that are currently unreachable. The old root is not removed while there are any.
-    pub unreached: Vec<String>,
+    #[serde(rename = "unreached")]
+    pub unreachable_members: Vec<String>,
     /// Users whose certificates were all issued under the old root.
     pub old_users: Vec<String>,
     /// End of the grace period; 0 before it starts.

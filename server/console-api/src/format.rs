@@ -116,7 +116,7 @@ pub fn short_duration(ms: u64) -> String {
 
 /// Formats an estimate in the largest unit that rounds to at least two.
 #[must_use]
-pub fn rough_duration(seconds: u64) -> String {
+pub fn approximate_duration(seconds: u64) -> String {
     const UNITS: [(u64, &str); 5] = [
         (30 * 86_400, "months"),
         (7 * 86_400, "weeks"),
@@ -251,7 +251,7 @@ mod tests {
     fn formats_estimates() {
         let days = |days: u64| days * 86_400;
         assert_eq!(
-            [0, 150, 5300, days(1), days(3), days(11), days(90)].map(rough_duration),
+            [0, 150, 5300, days(1), days(3), days(11), days(90)].map(approximate_duration),
             [
                 "a minute",
                 "3 minutes",

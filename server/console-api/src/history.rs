@@ -94,7 +94,7 @@ pub enum LeaderChangeCause {
     /// No reachable member recorded the cause.
     #[default]
     Unknown,
-    /// The members had just started and had no leader yet.
+    /// Initial election after the members started.
     Started,
     /// The leader stopped responding.
     #[serde(rename = "silent")]
@@ -133,7 +133,8 @@ pub struct SlowRequest {
     /// Client that sent it.
     pub client: ClientOrigin,
     /// Latency from arrival to response, in milliseconds.
-    pub took_ms: f64,
+    #[serde(rename = "took_ms")]
+    pub duration_ms: f64,
     /// Latency breakdown, in milliseconds; `None` for a read.
     pub stages: Option<CommitStages<f64>>,
     /// The error, if the request failed.

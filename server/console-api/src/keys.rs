@@ -68,10 +68,11 @@ pub struct KeyDetail {
     pub current_revision: i64,
     /// Metadata and the start of the value.
     pub row: KeySummary,
-    /// The value, or its start if `value_cut` is true.
+    /// The value, or its start if `is_value_truncated` is true.
     pub value: ByteString,
     /// True if the value was truncated.
-    pub value_cut: bool,
+    #[serde(rename = "value_cut")]
+    pub is_value_truncated: bool,
     /// The value as YAML, if it is JSON or an object that Kubernetes has stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub yaml: Option<String>,
@@ -162,7 +163,8 @@ pub struct KeyHistory {
     /// Latest revision of the store at the time of the request.
     pub current_revision: i64,
     /// True if more retained changes exist than were sent.
-    pub cut: bool,
+    #[serde(rename = "cut")]
+    pub is_truncated: bool,
 }
 
 /// Change of a key.

@@ -12,13 +12,15 @@ pub struct LeaseReport {
     pub total: u64,
     /// Number of leases not renewed for more than half their TTL. For users who may not read all keys, this and `keys`
     /// cover only the listed leases.
-    pub late: u64,
+    #[serde(rename = "late")]
+    pub overdue: u64,
     /// Number of keys that are attached to any lease.
     pub keys: u64,
     /// The requested leases, or those closest to expiry. Leases with keys that the user may not read are omitted.
     pub leases: Vec<LeaseSummary>,
     /// True if there may be more leases to list.
-    pub is_cut: bool,
+    #[serde(rename = "is_cut")]
+    pub is_truncated: bool,
     /// Members that did not respond. Renewals through them are unknown.
     #[serde(default, rename = "silent_members")]
     pub unreachable_members: Vec<String>,
@@ -33,9 +35,11 @@ pub struct LeaseSummary {
     /// Granted TTL, in seconds.
     pub granted_s: u64,
     /// Remaining TTL, in milliseconds.
-    pub left_ms: u64,
+    #[serde(rename = "left_ms")]
+    pub remaining_ms: u64,
     /// True if the lease has not been renewed for more than half its TTL. Clients renew after a third.
-    pub is_late: bool,
+    #[serde(rename = "is_late")]
+    pub is_overdue: bool,
     /// Number of attached keys, which are deleted with the lease.
     pub key_count: u64,
     /// The first few attached keys, omitting very long ones.
@@ -94,7 +98,8 @@ pub struct LockReport {
     /// Locks and elections, contended ones first, then by name.
     pub locks: Vec<LockSummary>,
     /// True if there are more.
-    pub is_cut: bool,
+    #[serde(rename = "is_cut")]
+    pub is_truncated: bool,
     /// Members that did not respond. Renewals through them are unknown.
     #[serde(default, rename = "silent_members")]
     pub unreachable_members: Vec<String>,

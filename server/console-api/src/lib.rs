@@ -67,7 +67,7 @@ pub use login::{
     AuditEvent, AuditPage, ChangePasswordRequest, Empty, LoginRequest, Secret, SessionState,
     SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
 };
-pub use maintenance::{CompactRequest, CompactionPlan, KeptHistory, SnapshotSummary};
+pub use maintenance::{CompactRequest, CompactionPlan, HistoryRetention, SnapshotSummary};
 pub use member_report::{MemberReport, MemberResponse};
 pub use members::{ChangeMemberRequest, MemberAction, MemberProcess};
 pub use overview::{
@@ -80,7 +80,8 @@ pub use users::{
     RoleSummary, UserChange, UserSummary, UsersResponse,
 };
 pub use watches::{
-    CancelWatchRequest, TailEvent, TailMessage, ValueStart, WatchClient, WatchReport, WatchSummary,
+    CancelWatchRequest, TailEvent, TailMessage, ValuePreview, WatchClient, WatchReport,
+    WatchSummary,
 };
 
 #[cfg(test)]

@@ -38,7 +38,8 @@ pub struct LogRequest {
     /// Minimum level.
     pub level: LogLevel,
     /// Component that logged the lines, such as `member`; empty for all.
-    pub part: String,
+    #[serde(rename = "part")]
+    pub component: String,
     /// Case-insensitive text filter; empty for all lines.
     pub text: String,
     /// Returns only lines after this sequence number; 0 for all buffered lines.
@@ -54,7 +55,8 @@ pub struct LogPage {
     /// Sequence number of the member's latest line. Pass it as `LogRequest::after` to get newer lines.
     pub last: u64,
     /// True if lines after the requested number are missing, because there were too many or the member restarted.
-    pub is_cut: bool,
+    #[serde(rename = "is_cut")]
+    pub is_truncated: bool,
 }
 
 /// Line of a log.
@@ -66,7 +68,8 @@ pub struct LogLine {
     /// Level.
     pub level: LogLevel,
     /// Component that logged the line.
-    pub part: String,
+    #[serde(rename = "part")]
+    pub component: String,
     /// Message with its fields, truncated if long.
     pub text: String,
 }

@@ -43,7 +43,8 @@ pub enum SessionState {
         /// Prefixes and keys that the user may read; an empty prefix means all keys. Empty for the root role.
         readable: Vec<ByteString>,
         /// Absolute expiry time of the session, in Unix milliseconds.
-        ends_unix_ms: i64,
+        #[serde(rename = "ends_unix_ms")]
+        expires_unix_ms: i64,
     },
 }
 
@@ -126,11 +127,13 @@ pub struct AuditEvent {
     /// Time of the event, in Unix milliseconds.
     pub unix_ms: i64,
     /// User who caused the event; empty if unknown.
-    pub who: String,
+    #[serde(rename = "who")]
+    pub actor: String,
     /// Network address of the client; empty for local events.
     pub from: String,
     /// Action, whether successful or not.
-    pub what: String,
+    #[serde(rename = "what")]
+    pub operation: String,
     /// `ok`, or the error message.
     pub result: String,
     /// Further details.

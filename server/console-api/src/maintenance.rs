@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum KeptHistory {
+pub enum HistoryRetention {
     /// Everything since one hour ago.
     LastHour,
     /// This many revisions before the latest one.
@@ -18,7 +18,8 @@ pub enum KeptHistory {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CompactionPlan {
     /// History that it keeps.
-    pub kept: KeptHistory,
+    #[serde(rename = "kept")]
+    pub retention: HistoryRetention,
     /// Revision at which to compact. Earlier ones can no longer be read.
     pub revision: i64,
     /// Time of this revision, in Unix seconds; `None` if it is unknown.

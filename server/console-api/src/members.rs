@@ -30,7 +30,7 @@ pub struct ChangeMemberRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MemberAction {
     /// Transfer leadership to the member.
-    Lead,
+    TransferLeadership,
     /// Promote the learner to voter.
     Promote,
     /// Remove the member permanently.
@@ -45,7 +45,7 @@ impl MemberAction {
         let name = member_label(member);
         let now = quorum.describe();
         match self {
-            Self::Lead => format!(
+            Self::TransferLeadership => format!(
                 "{now}. A leadership transfer does not affect the quorum; writes pause briefly until {name} is the \
                  leader."
             ),
@@ -74,7 +74,7 @@ impl MemberAction {
 
     /// Explains why the action is currently impossible and what to do; `None` if it is possible.
     #[must_use]
-    pub fn find_obstacle(self, overview: &Overview, member: &MemberStatus) -> Option<String> {
+    pub fn blocker(self, overview: &Overview, member: &MemberStatus) -> Option<String> {
         let quorum = Quorum::of(&overview.members);
         let name = member_label(member);
         if self == Self::Remove && member.role != MemberRole::Learner && quorum.voters == 1 {
@@ -96,16 +96,18 @@ impl MemberAction {
 
         match self {
             Self::Remove => removal_obstacle(overview, member, quorum),
-            Self::Lead if member.is_arbiter => Some(format!(
+            Self::TransferLeadership if member.is_arbiter => Some(format!(
                 "{name} is an arbiter and does not keep leadership: choose another voter."
             )),
-            Self::Lead | Self::Promote if member.name.is_empty() => Some(format!(
+            Self::TransferLeadership | Self::Promote if member.name.is_empty() => Some(format!(
                 "{name} has not started yet: start it on its host first."
             )),
-            Self::Lead | Self::Promote if member.unreachable_since_unix_ms.is_some() => {
+            Self::TransferLeadership | Self::Promote
+                if member.unreachable_since_unix_ms.is_some() =>
+            {
                 Some(format!("{name} is unreachable: restart it first."))
             }
-            Self::Lead => match member.role {
+            Self::TransferLeadership => match member.role {
                 MemberRole::Leader => Some(format!("{name} is already the leader.")),
                 MemberRole::Learner => Some(format!("{name} is a learner: promote it first.")),
                 MemberRole::Follower => None,
@@ -254,11 +256,11 @@ mod tests {
         let mut overview = cluster("ab");
         overview.members[1].is_arbiter = true;
         for (action, name, expected) in [
-            (MemberAction::Lead, "b", "b is an arbiter"),
+            (MemberAction::TransferLeadership, "b", "b is an arbiter"),
             (MemberAction::Remove, "a", "only arbiters"),
         ] {
             let obstacle = action
-                .find_obstacle(&overview, find(&overview, name))
+                .blocker(&overview, find(&overview, name))
                 .expect("an obstacle");
             assert!(obstacle.contains(expected), "{obstacle}");
         }
@@ -271,7 +273,7 @@ mod tests {
 
     #[test]
     fn describes_effect_on_quorum() {
-        use MemberAction::{Lead, Promote, Remove};
+        use MemberAction::{Promote, Remove, TransferLeadership};
         for (members, action, name, effect) in [
             (
                 "abC",
@@ -316,7 +318,7 @@ mod tests {
             ),
             (
                 "abc",
-                Lead,
+                TransferLeadership,
                 "b",
                 "3 of 3 voters online. A leadership transfer does not affect the quorum; writes pause briefly until b \
                  is the leader.",
@@ -353,26 +355,31 @@ mod tests {
 
     #[test]
     fn explains_blocked_actions() {
-        use MemberAction::{Lead, Promote, Remove};
+        use MemberAction::{Promote, Remove, TransferLeadership};
 
         for (members, action, name, part) in [
             ("abc", Remove, "b", None),
             ("abC", Remove, "c", None),
             ("abcx", Promote, "x", None),
-            ("abc", Lead, "c", None),
+            ("abc", TransferLeadership, "c", None),
             ("a", Remove, "a", Some("add another member first")),
             ("abc", Remove, "a", Some("console of another member")),
             ("abC", Remove, "b", Some("no quorum: restart c first")),
             ("aBC", Remove, "c", Some("restart b and c first")),
-            ("aBC", Lead, "b", Some("No changes are possible")),
-            ("abC", Lead, "c", Some("c is unreachable")),
-            ("abc", Lead, "a", Some("already the leader")),
-            ("abx", Lead, "x", Some("promote it first")),
+            (
+                "aBC",
+                TransferLeadership,
+                "b",
+                Some("No changes are possible"),
+            ),
+            ("abC", TransferLeadership, "c", Some("c is unreachable")),
+            ("abc", TransferLeadership, "a", Some("already the leader")),
+            ("abx", TransferLeadership, "x", Some("promote it first")),
             ("abc", Promote, "b", Some("already a voter")),
             ("abX", Promote, "x", Some("is unreachable")),
         ] {
             let overview = cluster(members);
-            let obstacle = action.find_obstacle(&overview, find(&overview, name));
+            let obstacle = action.blocker(&overview, find(&overview, name));
             match (&obstacle, part) {
                 (Some(text), Some(part)) => assert!(text.contains(part), "{text}"),
                 _ => assert_eq!(obstacle.as_deref(), part, "{members}: {action:?} {name}"),
@@ -388,12 +395,12 @@ mod tests {
             ),
         ] {
             overview.members[2].behind = Some(behind);
-            let obstacle = Promote.find_obstacle(&overview, find(&overview, "x"));
+            let obstacle = Promote.blocker(&overview, find(&overview, "x"));
             assert_eq!(obstacle.as_deref(), expected);
         }
 
         overview.raft.leader_id.clear();
-        let obstacle = Remove.find_obstacle(&overview, find(&overview, "b"));
+        let obstacle = Remove.blocker(&overview, find(&overview, "b"));
         assert!(obstacle.is_some_and(|text| text.contains("election")));
     }
 }

@@ -11,7 +11,8 @@ pub struct WatchReport {
     /// Number of watches of all clients.
     pub total: u64,
     /// Number of watches whose client is lagging.
-    pub late: u64,
+    #[serde(rename = "late")]
+    pub lagging: u64,
     /// Clients that have watches or have opened some within the last minute, those furthest behind first.
     pub clients: Vec<WatchClient>,
     /// The watches that are furthest behind. The rest are only counted.
@@ -29,11 +30,13 @@ pub struct WatchClient {
     /// Number of watches.
     pub watches: u64,
     /// Number of lagging watches, whose client has unread events older than half a second.
-    pub late: u64,
+    #[serde(rename = "late")]
+    pub lagging: u64,
     /// Largest lag among the watches, in revisions.
     pub behind_revisions: u64,
     /// Size of the responses queued for the client, in bytes.
-    pub waiting_bytes: u64,
+    #[serde(rename = "waiting_bytes")]
+    pub buffered_bytes: u64,
     /// Number of watches opened within the last minute, including closed ones.
     pub opened_last_minute: u64,
 }
@@ -53,15 +56,18 @@ pub struct WatchSummary {
     /// End of the range, exclusive; `None` for a single key. One zero byte stands for all keys from `key` on.
     pub range_end: Option<ByteString>,
     /// True if `key` or `range_end` was truncated.
-    pub range_cut: bool,
+    #[serde(rename = "range_cut")]
+    pub is_range_truncated: bool,
     /// First revision that the watch receives.
     pub start_revision: i64,
     /// Lag in revisions, including those without an event for this watch.
     pub behind_revisions: u64,
     /// Size of the responses queued for the client, in bytes.
-    pub waiting_bytes: u64,
+    #[serde(rename = "waiting_bytes")]
+    pub buffered_bytes: u64,
     /// True if the client has unread events older than half a second.
-    pub is_late: bool,
+    #[serde(rename = "is_late")]
+    pub is_lagging: bool,
     /// Number of events for this watch so far.
     pub events: u64,
     /// Time since the watch was opened, in milliseconds.
@@ -99,15 +105,15 @@ pub struct TailEvent {
     /// The key.
     pub key: ByteString,
     /// The new value; `None` if the key was deleted.
-    pub value: Option<ValueStart>,
+    pub value: Option<ValuePreview>,
     /// The previous value; `None` if the key did not exist.
-    pub previous: Option<ValueStart>,
+    pub previous: Option<ValuePreview>,
 }
 
 /// Start of a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct ValueStart {
+pub struct ValuePreview {
     /// The value, or its start if it is large.
     pub start: ByteString,
     /// Size of the full value, in bytes.

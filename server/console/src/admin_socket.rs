@@ -391,7 +391,7 @@ async fn missing_backups(members: &ClusterQueries) -> Option<BackupReport> {
 
     Some(BackupReport {
         target: target.clone(),
-        is_old: true,
+        is_stale: true,
         is_paused: true,
         problem: Some(problem.to_owned()),
         ..BackupReport::default()

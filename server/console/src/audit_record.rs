@@ -14,7 +14,7 @@ use crate::login::{Caller, Gate};
 /// Description of an attempted change. Must not contain secrets.
 #[derive(Clone, Debug)]
 pub(crate) struct AuditRecord {
-    pub(crate) what: &'static str,
+    pub(crate) operation: &'static str,
     pub(crate) detail: String,
 }
 
@@ -34,11 +34,11 @@ pub(crate) async fn record<T, E: Display>(
     gate: &Gate,
     caller: &Caller,
     peer: &ConnectionInfo,
-    AuditRecord { what, detail }: AuditRecord,
+    AuditRecord { operation, detail }: AuditRecord,
     result: &Result<T, E>,
 ) -> Result<(), ApiError> {
     let event = AuditEvent {
-        what: what.to_owned(),
+        operation: operation.to_owned(),
         detail,
         ..AuditEvent::default()
     };
@@ -57,7 +57,7 @@ pub(crate) async fn record_event<T, E: Display>(
         .user()
         .ok_or_else(|| ApiError::invalid("this console has no login"))?;
     let event = AuditEvent {
-        who: user.to_owned(),
+        actor: user.to_owned(),
         from: peer.rate_limit_key(),
         result: match result {
             Ok(_) => "ok".to_owned(),
@@ -65,10 +65,10 @@ pub(crate) async fn record_event<T, E: Display>(
         },
         ..event
     };
-    let what = event.what.clone();
+    let operation = event.operation.clone();
     let detail = event.detail.clone();
     if let Err(error) = gate.audit(event).await {
-        tracing::warn!(%error, what, detail, user, "failed to write audit event");
+        tracing::warn!(%error, operation, detail, user, "failed to write audit event");
     }
 
     Ok(())

@@ -48,7 +48,7 @@ pub const SECRET_LOG_TARGET: &str = "kvorum_console::secret";
 
 /// Options of the console.
 #[derive(Clone, Debug, Default)]
-pub struct AdminOptions {
+pub struct ConsoleOptions {
     /// Displayed name of the cluster.
     pub cluster_name: String,
     /// Host names accepted in requests besides `localhost` and loopback addresses.
@@ -70,12 +70,12 @@ pub struct AdminOptions {
 ///
 /// Must be called within a tokio runtime: it spawns a sampling task, which ends when the router is dropped or
 /// `stopping` becomes true.
-pub fn router(member: MemberHandle, process: ProcessInfo, options: AdminOptions) -> Router {
+pub fn router(member: MemberHandle, process: ProcessInfo, options: ConsoleOptions) -> Router {
     let console = ConsoleState::new(member, process, &options);
     guarded_router(console, options)
 }
 
-fn guarded_router(console: Arc<ConsoleState>, options: AdminOptions) -> Router {
+fn guarded_router(console: Arc<ConsoleState>, options: ConsoleOptions) -> Router {
     let gate = Arc::clone(&console.gate);
     web::request_guard::with_guard(web::routes::router(console), gate, options)
 }

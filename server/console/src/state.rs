@@ -13,7 +13,7 @@ use kvorum_console_api::PublicCertificateStatus;
 use kvorum_member::{ConnectionInfo, MemberHandle};
 use tokio::sync::watch;
 
-use crate::AdminOptions;
+use crate::ConsoleOptions;
 use crate::keys::bulk_state::BulkChanges;
 use crate::login::{Caller, Gate};
 use crate::members::process_info::ProcessInfo;
@@ -40,7 +40,7 @@ impl ConsoleState {
     pub(crate) fn new(
         member: MemberHandle,
         process: ProcessInfo,
-        options: &AdminOptions,
+        options: &ConsoleOptions,
     ) -> Arc<Self> {
         let status = Arc::new(OverviewReader::new(
             member.clone(),

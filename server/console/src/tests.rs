@@ -32,7 +32,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tower::ServiceExt;
 
-use crate::AdminOptions;
+use crate::ConsoleOptions;
 use harness::{DegradedCluster, TestConsole, TestMember, member_options};
 
 /// Starts a console with the sample keys and login disabled.
@@ -262,7 +262,7 @@ async fn truncates_large_value_and_offers_download() {
     console.member.put("large", &vec![b'x'; 1 << 20]).await;
     let view = fetch(&console, "/admin/v1/key?key=large", &[]).await;
     let view: KeyDetail = view.json();
-    assert!(view.value_cut);
+    assert!(view.is_value_truncated);
 
     let file = fetch(&console, "/admin/v1/key/value?key=large", &[]).await;
     assert_eq!(file.body.len(), 1 << 20);
@@ -616,9 +616,9 @@ async fn limits_open_streams() {
 #[tokio::test]
 async fn streams_end_on_shutdown() {
     let (stop, stopping) = watch::channel(false);
-    let options = AdminOptions {
+    let options = ConsoleOptions {
         stopping: Some(stopping),
-        ..AdminOptions::default()
+        ..ConsoleOptions::default()
     };
     let console = TestConsole::with_options(TestMember::with_sample_keys().await, options);
     let mut body = stream(&console).await;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kvorum_console::admin_socket::AdminSocket;
-use kvorum_console::{AdminOptions, Login, ProcessInfo};
+use kvorum_console::{ConsoleOptions, Login, ProcessInfo};
 use kvorum_member::{Member, MemberHandle};
 use kvorum_v3rpc::{ServerOptions, serve_router};
 use tokio::sync::watch;
@@ -78,7 +78,7 @@ impl ConsoleServer {
         };
 
         let public = PublicCertificate::start(settings, certificate.as_ref());
-        let options = AdminOptions {
+        let options = ConsoleOptions {
             cluster_name: settings.cluster.token.clone(),
             host_names: names,
             listen_addresses: addresses(settings),

@@ -188,11 +188,11 @@ impl LogRecord {
     fn line(&self, target: &str) -> Result<LogLine, fmt::Error> {
         let mut text = String::new();
         self.fields.write_text(&mut Writer::new(&mut text))?;
-        let part = target.split("::").next().unwrap_or_default();
+        let component = target.split("::").next().unwrap_or_default();
         Ok(LogLine {
             time: self.ts.clone(),
             level: self.level,
-            part: part.trim_start_matches("kvorum_").to_owned(),
+            component: component.trim_start_matches("kvorum_").to_owned(),
             text,
         })
     }
@@ -320,7 +320,7 @@ mod tests {
             fields,
         };
         let recent = record.line("kvorum_member::peer::hub").expect("a line");
-        assert_eq!(recent.part, "member");
+        assert_eq!(recent.component, "member");
         assert_eq!(recent.text, "say \"hi\"\n count=3 urls=http://[::1]:1");
 
         let mut line = String::new();

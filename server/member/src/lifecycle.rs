@@ -164,7 +164,7 @@ impl Member {
             .shared
             .open_channel()
             .ok_or_else(|| StartError::System {
-                what: "too many I/O threads",
+                context: "too many I/O threads",
                 source: std::io::Error::other("a member supports at most 255"),
             })?;
         Ok(MemberHandle::new(self.shared.clone(), channel))
@@ -282,7 +282,7 @@ fn spawn(
         .name(name.into())
         .spawn(run)
         .map_err(|source| StartError::System {
-            what: "failed to start a thread",
+            context: "failed to start a thread",
             source,
         })
 }
@@ -300,7 +300,7 @@ fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, StartEr
         };
         self_replacement::write_rebuild_marker(&options.data_dir, &error).map_err(|source| {
             StartError::System {
-                what: "failed to mark the data directory as corrupt",
+                context: "failed to mark the data directory as corrupt",
                 source,
             }
         })?;

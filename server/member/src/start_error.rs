@@ -31,10 +31,10 @@ pub enum StartError {
     #[error("this member was replaced under a new ID: restart it")]
     MemberReplaced,
     /// The system denied a required resource.
-    #[error("{what}: {source}")]
+    #[error("{context}: {source}")]
     System {
         /// Failed operation.
-        what: &'static str,
+        context: &'static str,
         /// Underlying I/O error.
         source: std::io::Error,
     },

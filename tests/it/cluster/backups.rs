@@ -261,7 +261,7 @@ async fn status_shows_backups_without_quorum() {
     let data_dir = cluster.members[survivor].data_dir.clone();
     kvorum_tests::until::until(|| {
         let status = crate::ca::text(&crate::ca::run_cli(&data_dir, &["status"]));
-        assert!(!status.contains("last verified never"), "{status}");
+        assert!(!status.contains("not verified yet"), "{status}");
         let is_shown = status.contains("last verified 2") && status.contains("no leader");
         is_shown.then_some(()).ok_or(status)
     });

@@ -27,7 +27,7 @@ pub(crate) async fn change_member(
     member_id: String,
 ) -> Result<Empty, ApiError> {
     let path = match action {
-        MemberAction::Lead => "/admin/v1/members/leader",
+        MemberAction::TransferLeadership => "/admin/v1/members/leader",
         MemberAction::Promote => "/admin/v1/members/promote",
         MemberAction::Remove => "/admin/v1/members/remove",
     };

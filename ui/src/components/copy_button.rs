@@ -9,9 +9,12 @@ use crate::components::{Icon, IconName};
 
 const FEEDBACK_DURATION: Duration = Duration::from_millis(1500);
 
-/// Copies `text` to the clipboard. The button's label is "Copy `what`".
+/// Copies `text` to the clipboard. The button's label is "Copy `subject`".
 #[component]
-pub(crate) fn CopyButton(#[prop(into)] text: Signal<String>, what: &'static str) -> impl IntoView {
+pub(crate) fn CopyButton(
+    #[prop(into)] text: Signal<String>,
+    subject: &'static str,
+) -> impl IntoView {
     let copied = RwSignal::new(false);
     let copy = move |_| {
         let promise = window()
@@ -43,7 +46,7 @@ pub(crate) fn CopyButton(#[prop(into)] text: Signal<String>, what: &'static str)
         if copied.get() {
             "Copied".to_owned()
         } else {
-            format!("Copy {what}")
+            format!("Copy {subject}")
         }
     };
     view! {

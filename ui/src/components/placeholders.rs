@@ -87,7 +87,7 @@ pub(crate) fn CommandLine(#[prop(into)] text: String) -> impl IntoView {
     view! {
         <p class="command">
             <code tabindex="0">{text}</code>
-            <CopyButton text=Signal::derive(move || copied.clone()) what="command"/>
+            <CopyButton text=Signal::derive(move || copied.clone()) subject="command"/>
         </p>
     }
 }

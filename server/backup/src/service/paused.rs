@@ -30,8 +30,7 @@ impl BackupTask {
             .peers()
             .iter()
             .any(|peer| peer.id.0 == responsible.id && !peer.is_connected);
-        is_down
-            .then(|| format!("backups are paused: member {name} saves them and is not connected"))
+        is_down.then(|| format!("backups are paused: backup member {name} is unreachable"))
     }
 
     /// Reports the pause, with the files that this member finds in the target.

@@ -146,13 +146,13 @@ impl BackupStatus {
         let now_ms = self.clock.time().now_ms;
         let since_ms = *self.since_ms.get_or_insert(now_ms);
         let mut report = self.get_or_init(&mut self.report.borrow().clone()).clone();
-        report.waiting_files = spooled as u64;
+        report.pending_files = spooled as u64;
 
         let verified_ms = report
             .verified_unix_ms
             .and_then(|unix_ms| i64::try_from(unix_ms).ok());
         let age_ms = now_ms - verified_ms.unwrap_or(since_ms);
-        report.is_old = age_ms > millis(interval * 2 + GRACE);
+        report.is_stale = age_ms > millis(interval * 2 + GRACE);
         self.verified.set(verified_ms.unwrap_or(0) / 1000);
         self.archived.set(report.archived_revision);
         self.spooled.set(i64::try_from(spooled).unwrap_or(i64::MAX));
@@ -169,7 +169,7 @@ impl BackupStatus {
         let is_throttled = self
             .last_logged
             .is_some_and(|at| at.elapsed() < STALE_LOG_INTERVAL);
-        if !report.is_old {
+        if !report.is_stale {
             self.last_logged = None;
         } else if !is_throttled {
             self.last_logged = Some(Instant::now());

@@ -25,7 +25,7 @@ pub fn explain_leader_change(change: &LeaderChange) -> String {
     };
     let reason = match &change.cause {
         LeaderChangeCause::Unknown => "cause unknown".to_owned(),
-        LeaderChangeCause::Started => "the members had just started".to_owned(),
+        LeaderChangeCause::Started => "initial election".to_owned(),
         LeaderChangeCause::Unresponsive { silent_ms } => {
             let duration = format::short_duration(*silent_ms);
             format!("{previous} was unresponsive for {duration}")
@@ -97,7 +97,7 @@ pub fn predict_full_disk(disk: &DiskReport) -> (Severity, String) {
         ..FULL_SOON_S => Severity::Warning,
         _ => Severity::Good,
     };
-    let left = format::rough_duration(left_s);
+    let left = format::approximate_duration(left_s);
     let text =
         format!("At the current rate, {event} in about {left}. Writes will then be rejected.");
     (severity, text)
@@ -132,7 +132,7 @@ mod tests {
             ),
             (
                 change("a", "", None, LeaderChangeCause::Started),
-                "a became the leader: the members had just started.",
+                "a became the leader: initial election.",
             ),
             (
                 change("b", "", Some(30), LeaderChangeCause::Stopped),

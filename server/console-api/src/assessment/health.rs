@@ -81,7 +81,7 @@ pub fn assess_disks(
 #[must_use]
 pub fn assess_backups(backups: Option<&BackupReport>, health: HealthSummary) -> HealthSummary {
     match backups {
-        Some(backups) if backups.is_old && health.severity == Severity::Good => {
+        Some(backups) if backups.is_stale && health.severity == Severity::Good => {
             let problem = backups.problem.as_deref().unwrap_or("see the log");
             let reason = format!("No recent verified backup: {problem}.");
             HealthSummary::new(Severity::Warning, "Stale backups", reason)
@@ -308,15 +308,16 @@ fn healthy(overview: &Overview) -> HealthSummary {
         "" => "This member",
         name => name,
     };
+    let online = quorum.online;
     let reason = match (quorum.voters, quorum.voters.saturating_sub(quorum.needed())) {
         (0 | 1, _) => format!("{leader} is the only voter; no failure is tolerated."),
         (2, _) if !overview.members.iter().any(|member| member.is_arbiter) => format!(
-            "{leader} leads 2 voters; no failure is tolerated. Add an arbiter or a third member."
+            "{online} of 2 voters online; no failure is tolerated. Add an arbiter or a third member."
         ),
-        (voters, 0) => format!("{leader} leads {voters} voters; no failure is tolerated."),
-        (voters, 1) => format!("{leader} leads {voters} voters; one failure is tolerated."),
+        (voters, 0) => format!("{online} of {voters} voters online; no failure is tolerated."),
+        (voters, 1) => format!("{online} of {voters} voters online; one failure is tolerated."),
         (voters, spare) => {
-            format!("{leader} leads {voters} voters; {spare} failures are tolerated.")
+            format!("{online} of {voters} voters online; {spare} failures are tolerated.")
         }
     };
     HealthSummary::new(Severity::Good, "Healthy", reason)
@@ -384,19 +385,19 @@ mod tests {
                 "ab",
                 "",
                 "Healthy",
-                "a leads 2 voters; no failure is tolerated. Add an arbiter or a third member.",
+                "2 of 2 voters online; no failure is tolerated. Add an arbiter or a third member.",
             ),
             (
                 "abc",
                 "",
                 "Healthy",
-                "a leads 3 voters; one failure is tolerated.",
+                "3 of 3 voters online; one failure is tolerated.",
             ),
             (
                 "abcde",
                 "",
                 "Healthy",
-                "a leads 5 voters; 2 failures are tolerated.",
+                "5 of 5 voters online; 2 failures are tolerated.",
             ),
             (
                 "abc",

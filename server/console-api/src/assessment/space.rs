@@ -31,11 +31,11 @@ pub enum Remedy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Benefit {
     /// Frees enough space.
-    Enough,
+    Sufficient,
     /// Frees some space.
     Partial,
     /// Frees no space, or is unnecessary after the other remedies.
-    Useless,
+    Ineffective,
 }
 
 /// Advice about one remedy.
@@ -71,7 +71,7 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
             "The file system of {name} has only {free} free, so {name} rejects writes and cannot compact. Delete \
              other files there, or enlarge it; writes then resume automatically."
         );
-        Advice::new(Remedy::FreeDisk, Benefit::Enough, text)
+        Advice::new(Remedy::FreeDisk, Benefit::Sufficient, text)
     }));
 
     let with_quota = disks(members).filter(|(_, disk)| disk.quota > 0);
@@ -84,17 +84,17 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
     }
     if disk.is_compacting {
         let text = format!("{name} is still removing old versions after the last compaction.");
-        advice.push(Advice::new(Remedy::Wait, Benefit::Enough, text));
+        advice.push(Advice::new(Remedy::Wait, Benefit::Sufficient, text));
         return advice;
     }
 
     let live_bytes = disk.db_size.saturating_sub(old_bytes);
     let compact = match percent(live_bytes, disk.quota) {
-        ..ADVICE_PERCENT => Benefit::Enough,
+        ..ADVICE_PERCENT => Benefit::Sufficient,
         _ if percent(old_bytes, disk.quota) >= FREE_MIN_PERCENT => Benefit::Partial,
-        _ => Benefit::Useless,
+        _ => Benefit::Ineffective,
     };
-    let is_enough = compact == Benefit::Enough;
+    let is_enough = compact == Benefit::Sufficient;
 
     let sizes = format!(
         "Old versions use about {} of {}.",
@@ -106,7 +106,7 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
     let text =
         "kvorum defragments automatically, and the quota applies to the data, not the file size."
             .to_owned();
-    advice.push(Advice::new(Remedy::Defragment, Benefit::Useless, text));
+    advice.push(Advice::new(Remedy::Defragment, Benefit::Ineffective, text));
     advice.push(advise_deletion(is_enough, live_bytes));
     advice.push(advise_quota(is_enough, name, disk));
     advice
@@ -116,12 +116,12 @@ fn advise_deletion(is_compaction_enough: bool, live_bytes: u64) -> Advice {
     let live = format::bytes(live_bytes);
     let (benefit, text) = if is_compaction_enough {
         (
-            Benefit::Useless,
+            Benefit::Ineffective,
             format!("Not needed: current values use only about {live}."),
         )
     } else {
         (
-            Benefit::Enough,
+            Benefit::Sufficient,
             format!(
                 "Current values alone use about {live}. The space of deleted keys is reclaimed by the next compaction."
             ),
@@ -132,16 +132,16 @@ fn advise_deletion(is_compaction_enough: bool, live_bytes: u64) -> Advice {
 
 fn advise_quota(is_compaction_enough: bool, name: &str, disk: &DiskReport) -> Advice {
     let (benefit, text) = match (is_compaction_enough, disk.disk_free > disk.quota) {
-        (true, _) => (Benefit::Useless, "Not needed.".to_owned()),
+        (true, _) => (Benefit::Ineffective, "Not needed.".to_owned()),
         (false, false) => (
-            Benefit::Useless,
+            Benefit::Ineffective,
             format!(
                 "The file system of {name} has only {} free, too little for a larger quota.",
                 format::bytes(disk.disk_free)
             ),
         ),
         (false, true) => (
-            Benefit::Enough,
+            Benefit::Sufficient,
             format!(
                 "Set quota-backend-bytes = \"{}\" on every member, then restart the members one at a time. The quota \
                  cannot be changed at runtime.",
@@ -160,7 +160,7 @@ fn required_headroom(quota: u64) -> u64 {
 
 /// Explains why the `NOSPACE` alarm would soon recur if cleared; `None` if there is enough space.
 #[must_use]
-pub fn find_alarm_obstacle(members: &[MemberReport<DiskReport>]) -> Option<String> {
+pub fn alarm_clear_blocker(members: &[MemberReport<DiskReport>]) -> Option<String> {
     let is_full = |disk: &DiskReport| {
         let free = disk.quota.saturating_sub(disk.db_size);
         disk.quota > 0 && free <= required_headroom(disk.quota)
@@ -175,7 +175,7 @@ pub fn find_alarm_obstacle(members: &[MemberReport<DiskReport>]) -> Option<Strin
 
 /// Explains why a snapshot file is too large to upload for verification; `None` if it fits. Sizes are in bytes.
 #[must_use]
-pub fn find_upload_obstacle(file_bytes: u64, disk_free: u64) -> Option<String> {
+pub fn upload_blocker(file_bytes: u64, disk_free: u64) -> Option<String> {
     let bytes_max = disk_free / 2;
     (file_bytes > bytes_max).then(|| {
         format!(
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn recommends_remedies() {
-        use Benefit::{Enough, Partial, Useless};
+        use Benefit::{Ineffective, Partial, Sufficient};
         use Remedy::{Compact, Defragment, DeleteKeys, FreeDisk, RaiseQuota, Wait};
 
         let disk = |db_mib: u64, free_mib: u64| DiskReport {
@@ -256,7 +256,7 @@ mod tests {
         let usual = |compact, delete, raise| {
             vec![
                 (Compact, compact),
-                (Defragment, Useless),
+                (Defragment, Ineffective),
                 (DeleteKeys, delete),
                 (RaiseQuota, raise),
             ]
@@ -268,37 +268,37 @@ mod tests {
                 "old versions use most of the space",
                 disk(100, 900),
                 60,
-                usual(Enough, Useless, Useless),
+                usual(Sufficient, Ineffective, Ineffective),
             ),
             (
                 "old versions use some of the space",
                 disk(100, 900),
                 10,
-                usual(Partial, Enough, Enough),
+                usual(Partial, Sufficient, Sufficient),
             ),
             (
                 "there are no old versions",
                 disk(100, 900),
                 0,
-                usual(Useless, Enough, Enough),
+                usual(Ineffective, Sufficient, Sufficient),
             ),
             (
                 "the disk is too small for a larger quota",
                 disk(100, 50),
                 0,
-                usual(Useless, Enough, Useless),
+                usual(Ineffective, Sufficient, Ineffective),
             ),
             (
                 "a compaction is running",
                 is_compacting,
                 60,
-                vec![(Wait, Enough)],
+                vec![(Wait, Sufficient)],
             ),
             (
                 "the file system is full",
                 is_full,
                 40,
-                vec![(FreeDisk, Enough)],
+                vec![(FreeDisk, Sufficient)],
             ),
         ] {
             let advice = advise(&members(disk), old_mib * MIB);
@@ -316,7 +316,7 @@ mod tests {
     #[test]
     fn clearing_alarm_requires_headroom() {
         let obstacle = |db_size| {
-            find_alarm_obstacle(&members(DiskReport {
+            alarm_clear_blocker(&members(DiskReport {
                 db_size,
                 ..DiskReport::default()
             }))

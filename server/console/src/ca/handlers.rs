@@ -30,7 +30,7 @@ type RequestContext = (
 pub(crate) async fn authority(State(console): ConsoleStateExt) -> Response {
     let public = console.public.as_ref();
     json_response(&CaResponse {
-        own: ca_status(&console.member),
+        cluster_ca: ca_status(&console.member),
         public: public.map(|public| public.borrow().clone()),
     })
 }
@@ -113,7 +113,7 @@ async fn change(
     let user = caller
         .user()
         .ok_or_else(|| ApiError::invalid("this console has no login"))?;
-    let (what, detail) = change.describe();
+    let (operation, detail) = change.describe();
     let by = format!("{user} (console)");
     run_to_completion(async move {
         let changed = console
@@ -121,7 +121,7 @@ async fn change(
             .change_ca(&by, change)
             .await
             .map_err(api_error);
-        let attempt = AuditRecord { what, detail };
+        let attempt = AuditRecord { operation, detail };
         record(&console.gate, &caller, &peer, attempt, &changed).await?;
         Ok(match changed? {
             Some(created) => json_response(&CreateJoinTokenResponse {

@@ -40,11 +40,11 @@ fn describe(handle: &MemberHandle, ca_state: &CaState) -> ClusterCaStatus {
     let members = handle.members();
     let mut tokens: Vec<&JoinToken> = ca_state.tokens.values().collect();
     tokens.sort_by_key(|token| std::cmp::Reverse(token.created_unix_s));
-    let mut denied: Vec<&kvorumpb::Revocation> = ca_state
+    let mut revocations: Vec<&kvorumpb::Revocation> = ca_state
         .revoked_serials()
         .chain(ca_state.revoked_users.values())
         .collect();
-    denied.sort_by_key(|revocation| std::cmp::Reverse(revocation.since_unix_s));
+    revocations.sort_by_key(|revocation| std::cmp::Reverse(revocation.since_unix_s));
 
     ClusterCaStatus {
         domain: format!("{:x}", ca_state.trust_domain()),
@@ -54,7 +54,7 @@ fn describe(handle: &MemberHandle, ca_state: &CaState) -> ClusterCaStatus {
             .map_or(0, |issuer| issuer.not_after_unix_s),
         certificates: certificates(ca_state, &members),
         tokens: tokens.into_iter().map(token).collect(),
-        denied: denied.into_iter().filter_map(revocation).collect(),
+        revocations: revocations.into_iter().filter_map(revocation).collect(),
         rotation: rotation(handle, ca_state, &members),
     }
 }
@@ -75,7 +75,7 @@ fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
             added_unix_s: root.added_unix_s,
             not_after_unix_s: Validity::from_certificate(&der)
                 .map_or(0, |validity| validity.not_after_unix),
-            signs: signing == Some(root.id),
+            is_active: signing == Some(root.id),
         }
     };
     ca_state.roots.values().map(row).collect()
@@ -85,9 +85,9 @@ fn certificates(ca_state: &CaState, members: &[Member]) -> Vec<CertificateSummar
     let new_root = ca_state.rotation().map(|rotation| rotation.new_root);
     let summary = |serial: &[u8], root: u64, not_after_unix_s| CertificateSummary {
         serial: Serial::from_bytes(serial).to_string(),
-        denied: ca_state.is_serial_revoked(serial),
+        is_revoked: ca_state.is_serial_revoked(serial),
         not_after_unix_s,
-        of_newest_root: new_root.is_none_or(|new_root| new_root == root),
+        is_from_latest_root: new_root.is_none_or(|new_root| new_root == root),
         ..CertificateSummary::default()
     };
 
@@ -113,7 +113,7 @@ fn certificates(ca_state: &CaState, members: &[Member]) -> Vec<CertificateSummar
             },
             subject: entry.subject.clone(),
             issued_by: entry.issued_by.clone(),
-            denied: summary.denied || ca_state.is_user_revoked(&entry.subject),
+            is_revoked: summary.is_revoked || ca_state.is_user_revoked(&entry.subject),
             ..summary
         }
     });
@@ -148,7 +148,7 @@ fn revocation(revocation: &kvorumpb::Revocation) -> Option<Revocation> {
     Some(Revocation {
         target,
         since_unix_s: revocation.since_unix_s,
-        denied_by: revocation.denied_by.clone(),
+        revoked_by: revocation.revoked_by.clone(),
     })
 }
 
@@ -170,14 +170,15 @@ fn rotation(
     };
 
     let names = |ids: &[u64]| ids.iter().map(|id| member_name(members, *id)).collect();
-    let unreached = handle.unreachable_members().into_iter().map(|id| id.0);
-    let unreached = unreached.filter(|id| !rotation.without_members.contains(id));
+    let unreachable_members = handle.unreachable_members().into_iter().map(|id| id.0);
+    let unreachable_members =
+        unreachable_members.filter(|id| !rotation.without_members.contains(id));
     Some(RotationStatus {
         stage,
         started_by: rotation.started_by.clone(),
         started_unix_s: rotation.started_unix_s,
-        waits_for: names(&progress.waiting_members),
-        unreached: names(&unreached.collect::<Vec<_>>()),
+        pending_members: names(&progress.waiting_members),
+        unreachable_members: names(&unreachable_members.collect::<Vec<_>>()),
         old_users: progress.old_users,
         grace_until_unix_s: progress.grace_until_unix_s,
     })

@@ -211,7 +211,7 @@ impl BulkPermit {
         ];
         let counts = counts.iter().filter(|(keys, _)| *keys > 0);
         let counts: Vec<String> = counts
-            .map(|(keys, what)| format!("{} {what}", format::count(*keys)))
+            .map(|(keys, operation)| format!("{} {operation}", format::count(*keys)))
             .collect();
 
         let end = match change.state {
@@ -253,7 +253,7 @@ impl BulkPermit {
         result: &Result<(), StoreError>,
     ) -> Result<(), ApiError> {
         let event = AuditEvent {
-            what: audit_action(self.kind).to_owned(),
+            operation: audit_action(self.kind).to_owned(),
             detail,
             prefix_change: prefix_change(change, result),
             ..AuditEvent::default()
@@ -292,7 +292,7 @@ pub(crate) async fn stop(
         let stopped = is_visible.then(|| console.bulk.stop(request.number));
         if let Some(change) = stopped.flatten() {
             let event = AuditRecord {
-                what: audit_action(change.kind),
+                operation: audit_action(change.kind),
                 detail: format!("stop requested; {}", quote(&change.prefix.bytes())),
             };
             let result = Ok::<(), StoreError>(());

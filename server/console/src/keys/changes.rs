@@ -56,7 +56,7 @@ async fn apply(
     change: KeyChange,
 ) -> Result<Response, ApiError> {
     let key = quote(&change.key);
-    let what = match (&change.value, change.seen_revision) {
+    let operation = match (&change.value, change.seen_revision) {
         (None, _) => "key deleted",
         (Some(_), 0) => "key created",
         (Some(_), _) => "key changed",
@@ -68,7 +68,7 @@ async fn apply(
             Ok(revision) => format!("{key} at revision {revision}"),
             Err(_) => key,
         };
-        let attempt = AuditRecord { what, detail };
+        let attempt = AuditRecord { operation, detail };
         record(&console.gate, &caller, &peer, attempt, &changed).await?;
         Ok(changed?)
     })

@@ -36,13 +36,13 @@ pub(crate) async fn deletions(
             continue;
         }
 
-        let is_visible = caller.is_root() || caller.user() == Some(&event.who);
+        let is_visible = caller.is_root() || caller.user() == Some(&event.actor);
         if is_visible && change.revision >= compacted && !restored.contains(&deletion) {
             deletions.push(PrefixDeletion {
                 prefix: ByteString::new(&change.prefix),
                 revision: change.revision,
                 unix_ms: event.unix_ms.unsigned_abs(),
-                user: event.who.clone(),
+                user: event.actor.clone(),
             });
         }
     }

@@ -60,7 +60,7 @@ pub(crate) fn view(at: KeyAt) -> Option<KeyDetail> {
         current_revision: at.current_revision,
         row: summary(&kv, kv.value.len(), PREVIEW_BYTES),
         value: ByteString::new(truncate_utf8(&kv.value, VALUE_BYTES)),
-        value_cut: kv.value.len() > VALUE_BYTES,
+        is_value_truncated: kv.value.len() > VALUE_BYTES,
         yaml: value_text::to_yaml(&kv.value),
     })
 }
@@ -86,7 +86,7 @@ pub(crate) fn history(key: &[u8], revisions: KeyRevisions) -> KeyHistory {
             .collect(),
         compact_revision: revisions.compact_revision,
         current_revision: revisions.current_revision,
-        cut: revisions.is_truncated,
+        is_truncated: revisions.is_truncated,
     }
 }
 

@@ -107,7 +107,7 @@ async fn report(
         }
         Err(_) => {
             let visible = || report.leases.iter();
-            report.late = visible().filter(|lease| lease.is_late).count() as u64;
+            report.overdue = visible().filter(|lease| lease.is_overdue).count() as u64;
             report.keys = visible().map(|lease| lease.key_count).sum();
             Vec::new()
         }
@@ -132,8 +132,8 @@ fn add_renewals(report: &mut LeaseReport, members: Vec<MemberReport<Vec<Option<L
     }
     report.leases.sort_by(|a, b| {
         let late_ms = |lease: &kvorum_console_api::LeaseSummary| {
-            if lease.is_late {
-                lease.left_ms
+            if lease.is_overdue {
+                lease.remaining_ms
             } else {
                 u64::MAX
             }
@@ -167,7 +167,7 @@ pub(crate) async fn grant(
         Ok(lease_id_text(response.id))
     };
     let attempt = AuditRecord {
-        what: "lease granted",
+        operation: "lease granted",
         detail: format!("for {ttl_s} s"),
     };
     let id = change(console, caller, peer, attempt, granted).await?;
@@ -202,7 +202,7 @@ pub(crate) async fn keep_alive(
         }
     };
     let attempt = AuditRecord {
-        what: "lease renewed",
+        operation: "lease renewed",
         detail: lease_id_text(id),
     };
     change(console, caller, peer, attempt, renewed).await?;
@@ -230,7 +230,7 @@ pub(crate) async fn revoke(
         ))
     };
     let attempt = AuditRecord {
-        what: "lease revoked",
+        operation: "lease revoked",
         detail: lease_id_text(id),
     };
     change(console, caller, peer, attempt, revoked).await?;

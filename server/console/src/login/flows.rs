@@ -145,9 +145,9 @@ impl Gate {
         let session = signer.open(user.to_owned(), password_hash, via, self.now_ms())?;
         self.sign_out(headers, peer).await;
         self.replicate(Op::Audit(AuditEvent {
-            who: user.to_owned(),
+            actor: user.to_owned(),
             from: peer.rate_limit_key(),
-            what: "sign in".into(),
+            operation: "sign in".into(),
             result: "ok".into(),
             detail: detail.into(),
             ..AuditEvent::default()

@@ -63,7 +63,7 @@ fn state(gate: &Gate, caller: &Caller, peer: &ConnectionInfo) -> SessionState {
                 } else {
                     readable_prefixes(&users, known)
                 },
-                ends_unix_ms: user.session.ends_unix_ms(),
+                expires_unix_ms: user.session.expires_unix_ms(),
             }
         }
     }
@@ -211,9 +211,9 @@ fn event(event: &kvorumpb::AuditEvent) -> AuditEvent {
     AuditEvent {
         number: event.number,
         unix_ms: event.unix_ms,
-        who: event.who.clone(),
+        actor: event.actor.clone(),
         from: event.from.clone(),
-        what: event.what.clone(),
+        operation: event.operation.clone(),
         result: event.result.clone(),
         detail: event.detail.clone(),
     }

@@ -41,7 +41,7 @@ pub(crate) struct Session {
 
 impl Session {
     /// Returns the session's absolute expiry time, in Unix milliseconds.
-    pub(super) fn ends_unix_ms(&self) -> i64 {
+    pub(super) fn expires_unix_ms(&self) -> i64 {
         self.opened_unix_ms.saturating_add(LIFETIME_MS)
     }
 

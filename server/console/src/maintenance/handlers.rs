@@ -7,9 +7,9 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use kvorum_console_api::space::find_alarm_obstacle;
+use kvorum_console_api::space::alarm_clear_blocker;
 use kvorum_console_api::{
-    Alarm, CompactRequest, DiskReport, Empty, ErrorCode, KeptHistory, MemberReport, format,
+    Alarm, CompactRequest, DiskReport, Empty, ErrorCode, HistoryRetention, MemberReport, format,
     parse_hex_id,
 };
 use kvorum_member::{ConnectionInfo, Error};
@@ -45,15 +45,15 @@ pub(crate) async fn plans(
     State(console): ConsoleStateExt,
     query: Result<Query<PlansQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    let kept = [
-        KeptHistory::LastHour,
-        KeptHistory::Revisions(parameters(query)?.keep.max(1).unsigned_abs()),
-        KeptHistory::Revisions(0),
+    let retention = [
+        HistoryRetention::LastHour,
+        HistoryRetention::Revisions(parameters(query)?.keep.max(1).unsigned_abs()),
+        HistoryRetention::Revisions(0),
     ];
     let inspector = console.member.inspector();
 
     // Planning scans all keys and reads some values from disk.
-    let plans = tokio::task::spawn_blocking(move || inspector.plan_compactions(&kept)).await;
+    let plans = tokio::task::spawn_blocking(move || inspector.plan_compactions(&retention)).await;
     let plans = plans.unwrap_or(Err(Error::Stopped)).map_err(api_error)?;
     Ok(json_response(&plans))
 }
@@ -73,7 +73,7 @@ pub(crate) async fn compact(
         let compacted = console.member.compact(&auth_info, compaction).await;
         let compacted = compacted.map_err(api_error);
         let attempt = AuditRecord {
-            what: "history compacted",
+            operation: "history compacted",
             detail: format!("at revision {}", format::signed(request.revision)),
         };
         record(&console.gate, &caller, &peer, attempt, &compacted).await?;
@@ -96,7 +96,7 @@ pub(crate) async fn clear_alarm(
 ) -> Result<Response, ApiError> {
     run_to_completion(async move {
         let obstacle = if alarm.kind == AlarmType::Nospace.as_str_name() {
-            find_alarm_obstacle(&disks(&console).await)
+            alarm_clear_blocker(&disks(&console).await)
         } else {
             None
         };
@@ -121,7 +121,7 @@ async fn clear_when_resolved(console: Arc<ConsoleState>, caller: Caller, peer: C
                 .filter(|disk| disk.member_id == alarm.member_id);
             member_disks.any(|disk| disk.report().is_some_and(|disk| !disk.is_compacting))
         };
-        if alarms.iter().all(is_done) && find_alarm_obstacle(&disks).is_none() {
+        if alarms.iter().all(is_done) && alarm_clear_blocker(&disks).is_none() {
             for alarm in alarms {
                 // A failure is recorded in the audit log, and the alarm stays visible.
                 let _ = clear(&console, &caller, &peer, &alarm, None).await;
@@ -176,7 +176,7 @@ async fn clear(
             .map_err(api_error),
     };
     let attempt = AuditRecord {
-        what: "alarm cleared",
+        operation: "alarm cleared",
         detail: format!("{} of member {member_id:x}", alarm.kind),
     };
     record(&console.gate, caller, peer, attempt, &cleared).await?;

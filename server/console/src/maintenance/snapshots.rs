@@ -33,7 +33,7 @@ pub(crate) async fn download(
 ) -> Result<Response, ApiError> {
     let started = start(&console, &caller).await;
     let attempt = AuditRecord {
-        what: "snapshot downloaded",
+        operation: "snapshot downloaded",
         detail: match &started {
             Ok((_, first)) => format!("at revision {}", format::signed(first.revision)),
             Err(_) => String::new(),

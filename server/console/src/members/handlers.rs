@@ -55,7 +55,14 @@ pub(crate) async fn transfer_leadership(
     Extension(caller): Extension<Caller>,
     JsonBody(request): JsonBody<ChangeMemberRequest>,
 ) -> Result<Response, ApiError> {
-    change(console, caller, peer, MemberAction::Lead, &request).await
+    change(
+        console,
+        caller,
+        peer,
+        MemberAction::TransferLeadership,
+        &request,
+    )
+    .await
 }
 
 /// Changes a member and records the attempt.
@@ -68,8 +75,8 @@ async fn change(
 ) -> Result<Response, ApiError> {
     let id = parse_hex_id(&request.member_id);
     let id = id.ok_or_else(|| ApiError::invalid("member_id is not hexadecimal"))?;
-    let what = match action {
-        MemberAction::Lead => "leadership handed over",
+    let operation = match action {
+        MemberAction::TransferLeadership => "leadership handed over",
         MemberAction::Promote => "member promoted",
         MemberAction::Remove => "member removed",
     };
@@ -79,7 +86,7 @@ async fn change(
             Some(name) => format!("{name}, id {id:x}"),
             None => format!("id {id:x}"),
         };
-        let attempt = AuditRecord { what, detail };
+        let attempt = AuditRecord { operation, detail };
         record(&console.gate, &caller, &peer, attempt, &changed).await?;
         changed
     })
@@ -101,7 +108,7 @@ async fn attempt(
     };
 
     let name = Some(member_label(member));
-    if let Some(obstacle) = action.find_obstacle(&overview, member) {
+    if let Some(obstacle) = action.blocker(&overview, member) {
         return (name, Err(ApiError::new(ErrorCode::Conflict, obstacle)));
     }
 
@@ -112,9 +119,10 @@ async fn attempt(
     let changed = match successor {
         // Transfer leadership first, so that writes do not have to wait for an election.
         Some(successor) => {
-            let lead = console
-                .members
-                .change(MemberAction::Lead, successor, by.clone());
+            let lead =
+                console
+                    .members
+                    .change(MemberAction::TransferLeadership, successor, by.clone());
             match lead.await {
                 Ok(()) => console.members.change(action, id, by).await,
                 failed => failed,

@@ -44,7 +44,8 @@ pub(crate) struct LogQuery {
     /// Minimum level.
     level: LogLevel,
     /// Component; empty for all.
-    part: String,
+    #[serde(rename = "part")]
+    component: String,
     /// Text that the lines contain; empty for all.
     text: String,
     /// Hexadecimal ID of the only member to query; empty for all.
@@ -71,7 +72,7 @@ pub(crate) async fn log(
     let member_query = |id: MemberId| {
         let request = LogRequest {
             level: query.level,
-            part: query.part.clone(),
+            component: query.component.clone(),
             text: query.text.clone(),
             after: after.get(&id).copied().unwrap_or_default(),
         };

@@ -285,13 +285,13 @@ impl ClusterQueries {
     }
     /// Returns all members, sorted by name.
     pub(crate) fn members(&self) -> Vec<QueriedMember> {
-        let own = self.handle.identity().member_id;
+        let local_id = self.handle.identity().member_id;
         let members = self.handle.members().into_iter();
         let mut members: Vec<_> = members
             .map(|member| QueriedMember {
                 id: MemberId(member.id),
                 name: member.name,
-                is_self: member.id == own.0,
+                is_self: member.id == local_id.0,
             })
             .collect();
         members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
@@ -309,7 +309,7 @@ impl ClusterQueries {
         self.handle
             .authorize(&by, &[RequiredPermission::RootRole])?;
         match action {
-            MemberAction::Lead => {
+            MemberAction::TransferLeadership => {
                 let by = by.user_name().unwrap_or_default().to_owned();
                 return self.move_leader(member, by).await;
             }

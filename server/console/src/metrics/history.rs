@@ -130,16 +130,17 @@ pub(crate) async fn prefixes(
 ) -> Result<Response, ApiError> {
     console.store.check_read_all(caller.auth_info())?;
     let prefix = parameters(query)?.parse()?;
-    let own = console
+    let local = console
         .members
         .members()
         .into_iter()
         .find(|member| member.is_self);
-    let own = own.ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "the member is starting"))?;
+    let local =
+        local.ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "the member is starting"))?;
     let query = MemberQuery::PrefixUsage {
         prefix64: base64::encode_url(&prefix),
     };
-    let usage: Result<Vec<PrefixUsage>, String> = console.members.query_one(own.id, query).await;
+    let usage: Result<Vec<PrefixUsage>, String> = console.members.query_one(local.id, query).await;
     let usage = usage.map_err(|reason| ApiError::new(ErrorCode::Unavailable, reason))?;
     Ok(json_response(&usage))
 }

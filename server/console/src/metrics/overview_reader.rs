@@ -75,12 +75,12 @@ impl OverviewReader {
 
     /// Returns the status of all members, based on this member's peer connections.
     fn members(&self, leader: u64) -> Vec<MemberStatus> {
-        let own = self.handle.identity().member_id.0;
+        let local_id = self.handle.identity().member_id.0;
         let peers = self.handle.peers();
         let status = |member: pb::Member| {
             let peer = peers.iter().find(|peer| peer.id.0 == member.id);
             let disconnected = peer.filter(|peer| !peer.is_connected);
-            let build = if member.id == own {
+            let build = if member.id == local_id {
                 Some(kvorum_member::own_build())
             } else {
                 peer.and_then(|peer| peer.build.clone())
@@ -99,9 +99,9 @@ impl OverviewReader {
                     MemberRole::Follower
                 },
                 is_arbiter: self.handle.is_arbiter(kvorum_core::MemberId(member.id)),
-                is_self: member.id == own,
+                is_self: member.id == local_id,
                 unreachable_since_unix_ms: disconnected.map(|peer| self.unix_ms_at(peer.since)),
-                behind: if member.id == own {
+                behind: if member.id == local_id {
                     Some(0)
                 } else {
                     peer.and_then(|peer| peer.behind)
@@ -123,7 +123,7 @@ impl OverviewReader {
         let status = self.handle.status();
         let metrics = self.handle.inspector().latest_metrics();
         let members = self.handle.members();
-        let own = self.handle.identity().member_id.0;
+        let local_id = self.handle.identity().member_id.0;
         let leader = members.iter().find(|member| member.id == status.leader);
         let learners = members.iter().filter(|member| member.is_learner).count();
         let (configured_timeout, election_timeout) = self.handle.election_timeouts();
@@ -137,7 +137,7 @@ impl OverviewReader {
                     format!("{:x}", status.leader)
                 },
                 leader_name: leader.map(|member| member.name.clone()).unwrap_or_default(),
-                is_leader: status.leader == own,
+                is_leader: status.leader == local_id,
                 term: status.term,
                 voters: (members.len() - learners) as u32,
                 learners: learners as u32,

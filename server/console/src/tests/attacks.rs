@@ -28,7 +28,7 @@ use tokio::sync::watch;
 use super::fetch;
 use super::harness::{PASSWORD, TestConsole, TestMember};
 use super::login::{CODE, assert_error};
-use crate::AdminOptions;
+use crate::ConsoleOptions;
 use crate::login::Caller;
 use crate::web::route_rule::{RouteAccess, RouteRule};
 use crate::web::routes::{RULES, RouteDecision, authorize_route};
@@ -388,11 +388,11 @@ async fn sends_hsts_only_with_public_certificate() {
     };
     let (status, seen) = watch::channel(certificate(None));
 
-    let options = AdminOptions {
+    let options = ConsoleOptions {
         https: true,
         host_names: vec!["node1.example".into()],
         public: Some(seen),
-        ..AdminOptions::default()
+        ..ConsoleOptions::default()
     };
 
     let console = TestConsole::with_options(TestMember::with_sample_keys().await, options);

@@ -168,7 +168,7 @@ async fn undo_restores_only_deleted_keys() {
         .events
         .iter()
         .take(4)
-        .map(|event| (&*event.what, &*event.detail))
+        .map(|event| (&*event.operation, &*event.detail))
         .collect();
     assert_eq!(
         recorded[0],

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::harness::{TestConsole, TestMember, member_options, wait_until};
 use super::login::{Browser, assert_error};
-use crate::AdminOptions;
+use crate::ConsoleOptions;
 
 const ROTATE: &str = "/admin/v1/authority/rotate";
 
@@ -71,7 +71,7 @@ async fn member_with_ca() -> TestMember {
 async fn status(browser: &Browser<'_>) -> ClusterCaStatus {
     let response: CaResponse = browser.get("/admin/v1/authority").await.json();
     assert_eq!(response.public, None);
-    response.own.expect("the cluster has a CA")
+    response.cluster_ca.expect("the cluster has a CA")
 }
 
 fn trust_domain(member: &TestMember) -> String {
@@ -124,9 +124,9 @@ async fn applies_and_audits_ca_changes() {
         StatusCode::OK,
     )
     .await;
-    let revocation = &ca.denied[0];
+    let revocation = &ca.revocations[0];
     assert_eq!(
-        (&revocation.target, &*revocation.denied_by),
+        (&revocation.target, &*revocation.revoked_by),
         (&RevocationTarget::User("eve".into()), "ada (console)")
     );
     change(
@@ -159,7 +159,7 @@ async fn applies_and_audits_ca_changes() {
     .await;
 
     let audit: AuditPage = browser.get("/admin/v1/audit").await.json();
-    for (what, is_ok) in [
+    for (operation, is_ok) in [
         ("join token made", true),
         ("join token revoked", true),
         ("certificate revoked", true),
@@ -167,12 +167,15 @@ async fn applies_and_audits_ca_changes() {
         ("change of the root begun", true),
         ("change of the root forced on", true),
     ] {
-        let event = audit.events.iter().find(|event| event.what == what);
-        let event = event.unwrap_or_else(|| panic!("{what}: {:?}", audit.events));
+        let event = audit
+            .events
+            .iter()
+            .find(|event| event.operation == operation);
+        let event = event.unwrap_or_else(|| panic!("{operation}: {:?}", audit.events));
         assert_eq!(
-            (&*event.who, event.result == "ok"),
+            (&*event.actor, event.result == "ok"),
             ("ada", is_ok),
-            "{what}"
+            "{operation}"
         );
     }
 
@@ -184,10 +187,10 @@ async fn applies_and_audits_ca_changes() {
 
 #[tokio::test]
 async fn ca_routes_require_signed_in_user() {
-    let options = AdminOptions {
+    let options = ConsoleOptions {
         host_names: vec!["console.example".into()],
         https: true,
-        ..AdminOptions::default()
+        ..ConsoleOptions::default()
     };
     let with_login = TestConsole::with_login(member_with_ca().await);
     let without_login = TestConsole::with_options(member_with_ca().await, options);

@@ -24,19 +24,19 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::state::ConsoleState;
-use crate::{AdminOptions, Login, ProcessInfo, guarded_router, serve_queries};
+use crate::{ConsoleOptions, Login, ProcessInfo, guarded_router, serve_queries};
 
 pub(super) const PASSWORD: &str = "vier gelbe Kähne";
 /// Far longer than any step takes, even on a loaded host.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until `condition` holds.
-pub(super) async fn wait_until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+pub(super) async fn wait_until(description: &str, mut condition: impl AsyncFnMut() -> bool) {
     let started = Instant::now();
     while !condition().await {
         assert!(
             started.elapsed() < TIMEOUT,
-            "timed out waiting until {what}"
+            "timed out waiting until {description}"
         );
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -65,7 +65,12 @@ pub(super) fn member_options() -> MemberOptions {
 fn process_info() -> ProcessInfo {
     let echo = |request: &LogRequest| LogPage {
         lines: vec![LogLine {
-            text: format!("{} {} {}", request.level.name(), request.part, request.text),
+            text: format!(
+                "{} {} {}",
+                request.level.name(),
+                request.component,
+                request.text
+            ),
             ..LogLine::default()
         }],
         last: request.after + 1,
@@ -288,7 +293,7 @@ pub(super) struct TestConsole {
 }
 
 impl TestConsole {
-    pub(super) fn with_options(member: TestMember, options: AdminOptions) -> Self {
+    pub(super) fn with_options(member: TestMember, options: ConsoleOptions) -> Self {
         let state = ConsoleState::new(member.handle.clone(), process_info(), &options);
         Self {
             router: guarded_router(Arc::clone(&state), options),
@@ -299,21 +304,21 @@ impl TestConsole {
 
     /// Serves `member` over plain HTTP with login disabled.
     pub(super) fn without_login(member: TestMember) -> Self {
-        let options = AdminOptions {
+        let options = ConsoleOptions {
             host_names: vec!["console.example".into()],
-            ..AdminOptions::default()
+            ..ConsoleOptions::default()
         };
         Self::with_options(member, options)
     }
 
     /// Serves `member` over HTTPS with login required.
     pub(super) fn with_login(member: TestMember) -> Self {
-        let options = AdminOptions {
+        let options = ConsoleOptions {
             cluster_name: "shop".into(),
             host_names: vec!["console.example".into()],
             login: Login::Required,
             https: true,
-            ..AdminOptions::default()
+            ..ConsoleOptions::default()
         };
         Self::with_options(member, options)
     }

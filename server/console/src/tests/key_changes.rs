@@ -51,9 +51,9 @@ async fn change_requires_current_revision() {
     let changes = log
         .events
         .iter()
-        .filter(|event| event.what.starts_with("key "));
+        .filter(|event| event.operation.starts_with("key "));
     let recorded: Vec<(&str, bool)> = changes
-        .map(|event| (&*event.what, event.result == "ok"))
+        .map(|event| (&*event.operation, event.result == "ok"))
         .collect();
     assert_eq!(recorded.len(), 12);
     assert_eq!(recorded.iter().filter(|(_, ok)| *ok).count(), 4);

@@ -43,14 +43,14 @@ async fn lists_leases_with_renewals_overdue_first() {
 
     let list = async |query: &str| browser.get(&format!("/admin/v1/leases{query}")).await;
     wait_until("a lease is overdue", async || {
-        list("").await.json::<LeaseReport>().late == 1
+        list("").await.json::<LeaseReport>().overdue == 1
     })
     .await;
     let all: LeaseReport = list("").await.json();
     let found: Vec<_> = all
         .leases
         .iter()
-        .map(|lease| (&*lease.id, lease.is_late))
+        .map(|lease| (&*lease.id, lease.is_overdue))
         .collect();
     assert_eq!(
         found,
@@ -162,9 +162,9 @@ async fn audits_lease_changes() {
     let attempts = log
         .events
         .iter()
-        .filter(|event| event.what.starts_with("lease"));
+        .filter(|event| event.operation.starts_with("lease"));
     let attempts: Vec<_> = attempts
-        .map(|event| (&*event.what, &*event.detail, event.result == "ok"))
+        .map(|event| (&*event.operation, &*event.detail, event.result == "ok"))
         .collect();
     assert_eq!(
         attempts,

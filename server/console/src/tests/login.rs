@@ -350,7 +350,7 @@ async fn audit_log_contains_no_secrets() {
     let response = browser.get("/admin/v1/audit").await;
     let audit: AuditPage = response.json();
     let line = |event: &kvorum_console_api::AuditEvent| {
-        format!("{} {} {}", event.who, event.what, event.result)
+        format!("{} {} {}", event.actor, event.operation, event.result)
     };
     let lines: Vec<String> = audit.events.iter().map(line).collect();
     assert_eq!(lines[0], "ada sign in ok");
@@ -377,7 +377,7 @@ async fn paginates_audit_log() {
     browser.sign_in("ada", PASSWORD).await;
     for n in 0..250u64 {
         let event = kvorum_proto::kvorumpb::AuditEvent {
-            what: format!("event {n}"),
+            operation: format!("event {n}"),
             ..Default::default()
         };
         assert_eq!(console.member.handle.audit(event).await, Ok(()));

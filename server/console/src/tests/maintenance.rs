@@ -5,7 +5,8 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use kvorum_console_api::space::{Benefit, Remedy, advise};
 use kvorum_console_api::{
-    AuditPage, CompactionPlan, DiskReport, ErrorCode, KeptHistory, MemberReport, SnapshotSummary,
+    AuditPage, CompactionPlan, DiskReport, ErrorCode, HistoryRetention, MemberReport,
+    SnapshotSummary,
 };
 use kvorum_member::{AuthInfo, Error, MemberOptions};
 use kvorum_proto::etcdserverpb::PutRequest;
@@ -54,12 +55,15 @@ async fn compaction_clears_nospace_alarm() {
 
     let plans = browser.get(&format!("{COMPACTIONS}?keep=10")).await;
     let plans: Vec<CompactionPlan> = plans.json();
-    let kept: Vec<_> = plans.iter().map(|plan| plan.kept).collect();
+    let retention: Vec<_> = plans.iter().map(|plan| plan.retention).collect();
 
     // The member has not run for an hour.
     assert_eq!(
-        kept,
-        [KeptHistory::Revisions(10), KeptHistory::Revisions(0)]
+        retention,
+        [
+            HistoryRetention::Revisions(10),
+            HistoryRetention::Revisions(0)
+        ]
     );
     assert_eq!(plans[0].versions + 10, plans[1].versions);
 
@@ -67,7 +71,7 @@ async fn compaction_clears_nospace_alarm() {
     let advice = advise(&disks, plans[1].bytes);
     assert_eq!(
         (advice[0].remedy, advice[0].benefit),
-        (Remedy::Compact, Benefit::Enough),
+        (Remedy::Compact, Benefit::Sufficient),
         "{advice:?}"
     );
 
@@ -89,7 +93,7 @@ async fn compaction_clears_nospace_alarm() {
     let recorded = log
         .events
         .iter()
-        .map(|event| (&*event.what, event.result == "ok"));
+        .map(|event| (&*event.operation, event.result == "ok"));
     let recorded: Vec<_> = recorded.take(4).collect();
     assert_eq!(
         recorded,
@@ -135,7 +139,7 @@ async fn downloads_snapshot_and_detects_corruption() {
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
     let latest = &log.events[0];
     assert_eq!(
-        (&*latest.what, &*latest.detail),
+        (&*latest.operation, &*latest.detail),
         ("snapshot downloaded", "at revision 4")
     );
 }

@@ -65,10 +65,10 @@ async fn changes_members_or_explains_obstacle() {
 
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
     let changes = log.events.iter().filter(|event| {
-        event.what.starts_with("member ") || event.what == "leadership handed over"
+        event.operation.starts_with("member ") || event.operation == "leadership handed over"
     });
     let changes: Vec<_> = changes
-        .map(|event| (&*event.what, &*event.detail, event.result == "ok"))
+        .map(|event| (&*event.operation, &*event.detail, event.result == "ok"))
         .collect();
     assert_eq!(changes.len(), 8, "{changes:?}");
 

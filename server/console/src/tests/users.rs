@@ -89,7 +89,7 @@ async fn applies_and_audits_changes_without_passwords() {
 
     let granted = latest
         .iter()
-        .find(|event| event.what == "permission granted");
+        .find(|event| event.operation == "permission granted");
     assert_eq!(
         granted.expect("it is recorded").detail,
         "write \"motd\", to role \"app\""

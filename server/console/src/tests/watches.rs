@@ -72,7 +72,7 @@ async fn lists_and_cancels_watches() {
     let attempts = log
         .events
         .iter()
-        .filter(|event| event.what == "watch canceled");
+        .filter(|event| event.operation == "watch canceled");
     let results: Vec<_> = attempts
         .map(|event| (&*event.detail, &*event.result))
         .collect();

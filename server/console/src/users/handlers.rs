@@ -88,9 +88,9 @@ pub(crate) async fn change(
     JsonBody(change): JsonBody<UserChange>,
 ) -> Result<Response, ApiError> {
     run_to_completion(async move {
-        let (what, detail) = describe(&change);
+        let (operation, detail) = describe(&change);
         let changed = apply(&console.member, &caller, change).await;
-        let attempt = AuditRecord { what, detail };
+        let attempt = AuditRecord { operation, detail };
         record(&console.gate, &caller, &peer, attempt, &changed).await?;
         changed
     })

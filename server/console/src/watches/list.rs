@@ -64,7 +64,7 @@ pub(crate) async fn cancel(
 
         let watch = canceled.clone().unwrap_or(request.id);
         let attempt = AuditRecord {
-            what: "watch canceled",
+            operation: "watch canceled",
             detail: format!("{watch} at member {}", request.member_id),
         };
         record(&console.gate, &caller, &peer, attempt, &canceled).await?;

@@ -7,7 +7,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{Response, sse};
 use futures_util::{Stream, StreamExt};
-use kvorum_console_api::{ByteString, ErrorCode, TailEvent, TailMessage, ValueStart};
+use kvorum_console_api::{ByteString, ErrorCode, TailEvent, TailMessage, ValuePreview};
 use kvorum_member::{ClientOrigin, ConnectionInfo};
 use kvorum_proto::mvccpb::{self, event::EventType};
 use tokio::sync::mpsc;
@@ -145,7 +145,7 @@ impl PendingEvent {
 
 impl From<PendingEvents> for TailMessage {
     fn from(pending: PendingEvents) -> Self {
-        let value = |(start, bytes): (Vec<u8>, u64)| ValueStart {
+        let value = |(start, bytes): (Vec<u8>, u64)| ValuePreview {
             start: ByteString::new(&start),
             bytes,
         };

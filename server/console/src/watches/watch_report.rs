@@ -26,15 +26,15 @@ pub(crate) fn report(inspector: &Inspector) -> WatchReport {
         client: origin(&entry.client),
         streams: entry.streams,
         watches: entry.watches,
-        late: entry.late,
+        lagging: entry.lagging,
         behind_revisions: entry.lag.revisions,
-        waiting_bytes: entry.lag.bytes,
+        buffered_bytes: entry.lag.bytes,
         opened_last_minute: entry.opened,
     });
 
     WatchReport {
         total: list.total,
-        late: list.late,
+        lagging: list.lagging,
         watches: watches.collect(),
         clients: clients.collect(),
     }
@@ -75,11 +75,11 @@ fn summary(watch: &ClientWatch, client: usize) -> WatchSummary {
         port: watch.client.port,
         key: start(key),
         range_end: (!end.is_empty()).then(|| start(end)),
-        range_cut: key.len().max(end.len()) > KEY_BYTES_MAX,
+        is_range_truncated: key.len().max(end.len()) > KEY_BYTES_MAX,
         start_revision: status.first_revision,
         behind_revisions: status.lag.revisions,
-        waiting_bytes: status.lag.bytes,
-        is_late: status.is_late,
+        buffered_bytes: status.lag.bytes,
+        is_lagging: status.is_lagging,
         events: status.events,
         age_ms: watch.age_ms,
     }

@@ -14,7 +14,7 @@ use kvorum_console_api::{ErrorCode, PublicCertificateStatus};
 use kvorum_member::ConnectionInfo;
 use tokio::sync::watch;
 
-use crate::AdminOptions;
+use crate::ConsoleOptions;
 use crate::error::ApiError;
 use crate::login::{Gate, is_json};
 use crate::time::unix_s;
@@ -40,7 +40,7 @@ pub(crate) struct AllowedHosts {
 }
 
 impl AllowedHosts {
-    pub(crate) fn new(options: &AdminOptions) -> Self {
+    pub(crate) fn new(options: &ConsoleOptions) -> Self {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
@@ -96,7 +96,7 @@ struct RequestGuard {
 }
 
 /// Adds the guard to all routes.
-pub(crate) fn with_guard(router: Router, gate: Arc<Gate>, options: AdminOptions) -> Router {
+pub(crate) fn with_guard(router: Router, gate: Arc<Gate>, options: ConsoleOptions) -> Router {
     let guard = RequestGuard {
         hosts: AllowedHosts::new(&options),
         gate,
@@ -257,12 +257,14 @@ impl RequestGuard {
             return forbidden("changes require the header X-Kvorum: 1");
         }
 
-        let own = format!("{}{authority}", self.scheme());
+        let expected_origin = format!("{}{authority}", self.scheme());
         let mut origins = headers.get_all(header::ORIGIN).iter();
         let origin = origins.next();
         let second = origins.next();
         let origin = origin.and_then(|origin| origin.to_str().ok());
-        if second.is_some() || !origin.is_some_and(|origin| origin.eq_ignore_ascii_case(&own)) {
+        if second.is_some()
+            || !origin.is_some_and(|origin| origin.eq_ignore_ascii_case(&expected_origin))
+        {
             return forbidden("changes require an Origin header with this console's URL");
         }
 
@@ -344,9 +346,9 @@ mod tests {
 
     #[test]
     fn allows_configured_names_and_local_address() {
-        let options = AdminOptions {
+        let options = ConsoleOptions {
             host_names: vec!["Node1.example".into(), "*.wild.example".into()],
-            ..AdminOptions::default()
+            ..ConsoleOptions::default()
         };
         let hosts = AllowedHosts::new(&options);
         let local_address = Some("::ffff:192.0.2.7".parse().expect("an address"));

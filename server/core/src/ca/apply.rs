@@ -157,7 +157,7 @@ impl CaState {
             }
             _ => return Err(CaError::Malformed),
         };
-        if revocation.denied_by.len() > NAME_BYTES {
+        if revocation.revoked_by.len() > NAME_BYTES {
             return Err(CaError::Malformed);
         }
 

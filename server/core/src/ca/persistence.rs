@@ -124,7 +124,7 @@ impl CaState {
         next.set_removed_members(&BTreeSet::new());
         if let Some(rotation) = &mut next.metadata.rotation {
             rotation.without_members.clear();
-            rotation.without_unreached = false;
+            rotation.skip_unreachable = false;
         }
 
         next

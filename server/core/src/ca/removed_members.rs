@@ -53,7 +53,7 @@ impl CaState {
             subject: Some(Subject::Serial(certificate.serial.clone())),
             // Placeholder until the leader records the time of the revocation.
             since_unix_s: certificate.issued_unix_s,
-            denied_by: REVOKED_BY_REMOVAL.to_owned(),
+            revoked_by: REVOKED_BY_REMOVAL.to_owned(),
             not_after_unix_s: certificate.not_after_unix_s,
         };
 
@@ -175,7 +175,7 @@ mod tests {
 
         let revocations: Vec<_> = ca.revoked_serials().collect();
         assert_eq!(revocations.len(), 1);
-        assert_eq!(revocations[0].denied_by, REVOKED_BY_REMOVAL);
+        assert_eq!(revocations[0].revoked_by, REVOKED_BY_REMOVAL);
         assert_eq!(revocations[0].subject, Some(Subject::Serial(serial(1))));
         assert_eq!(revocations[0].not_after_unix_s, NOW + 90 * DAY);
 
@@ -191,7 +191,7 @@ mod tests {
         ca.set_removed_members(&removed(&[0xa1]));
         let revocation = Revocation {
             subject: Some(Subject::Serial(serial(1))),
-            denied_by: REVOKED_BY_REMOVAL.into(),
+            revoked_by: REVOKED_BY_REMOVAL.into(),
             ..Revocation::default()
         };
         assert_eq!(ca.next_unrecorded_revocation(), Some(&serial(1)));

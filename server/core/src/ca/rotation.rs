@@ -142,8 +142,8 @@ impl CaState {
         }
 
         rotation.end_grace |= force.end_grace;
-        rotation.without_unreached |= force.without_unreached;
-        rotation.without_unreached &= !force.unreached_named;
+        rotation.skip_unreachable |= force.skip_unreachable;
+        rotation.skip_unreachable &= !force.unreachable_listed;
         Ok(())
     }
 
@@ -173,16 +173,16 @@ impl CaState {
 
     /// Adds a trusted root and returns its ID.
     pub(super) fn add_root(&mut self, der: &Bytes, sealed_key: &Bytes, now_unix_s: i64) -> u64 {
-        self.metadata.newest_root += 1;
+        self.metadata.latest_root += 1;
         self.metadata.bundle += 1;
         let root = RootCaRecord {
-            id: self.metadata.newest_root,
+            id: self.metadata.latest_root,
             der: der.clone(),
             sealed_key: sealed_key.clone(),
             added_unix_s: now_unix_s,
         };
         self.writes.push(CaTableKey::Root(root.id).put(&root));
         self.roots.insert(root.id, root);
-        self.metadata.newest_root
+        self.metadata.latest_root
     }
 }

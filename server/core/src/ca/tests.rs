@@ -452,7 +452,7 @@ fn restore_keeps_revocations_and_drops_tokens() {
         after: cluster.ca.version(),
         without_members: vec![2],
         end_grace: false,
-        without_unreached: true,
+        skip_unreachable: true,
         ..RotationForce::default()
     }));
 
@@ -477,6 +477,6 @@ fn restore_keeps_revocations_and_drops_tokens() {
     let denied = (next.revoked_users.len(), next.revoked_serials().count());
     assert_eq!(denied, (1, 1));
     let rotation = next.rotation().expect("rotation in progress");
-    assert!(rotation.without_members.is_empty() && !rotation.without_unreached);
+    assert!(rotation.without_members.is_empty() && !rotation.skip_unreachable);
     assert_eq!(CaState::default().to_metadata_writes(), []);
 }

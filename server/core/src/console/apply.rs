@@ -55,9 +55,9 @@ impl ConsoleStore {
 impl ConsoleTxn<'_> {
     fn record_failed_login(&mut self, fail: &LoginFailed) {
         let event = AuditEvent {
-            who: fail.user.clone(),
+            actor: fail.user.clone(),
             from: fail.source.clone(),
-            what: "sign in".into(),
+            operation: "sign in".into(),
             // Stored in the replicated audit log, so the wording is fixed.
             result: "refused".into(),
             ..Default::default()
@@ -79,9 +79,9 @@ impl ConsoleTxn<'_> {
         }
 
         self.push_event(AuditEvent {
-            who: change.user.clone(),
+            actor: change.user.clone(),
             from: change.source.clone(),
-            what: "password changed".into(),
+            operation: "password changed".into(),
             result: "ok".into(),
             detail: "other sessions ended".into(),
             ..Default::default()
@@ -102,8 +102,8 @@ impl ConsoleTxn<'_> {
         self.put_session_key(change.key.clone());
         if change.replace {
             self.push_event(AuditEvent {
-                who: change.by.clone(),
-                what: "all sessions ended".into(),
+                actor: change.by.clone(),
+                operation: "all sessions ended".into(),
                 result: "ok".into(),
                 ..Default::default()
             });
@@ -119,9 +119,9 @@ impl ConsoleTxn<'_> {
 
         self.put_ended_session(end.clone());
         self.push_event(AuditEvent {
-            who: end.user.clone(),
+            actor: end.user.clone(),
             from: end.source.clone(),
-            what: "sign out".into(),
+            operation: "sign out".into(),
             result: "ok".into(),
             ..Default::default()
         });

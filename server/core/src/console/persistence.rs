@@ -99,7 +99,7 @@ impl ConsoleTxn<'_> {
 
     /// Appends an event, classified by the user who caused it.
     pub(super) fn push_event(&mut self, event: AuditEvent) {
-        let user = self.auth.user(&event.who);
+        let user = self.auth.user(&event.actor);
         let is_user = user.is_some_and(|user| user.roles.iter().all(|role| role != ROOT_ROLE));
         let kind = if self.rules >= 2 && is_user {
             EventKind::User
@@ -162,9 +162,9 @@ impl ConsoleTxn<'_> {
         event.number = self.console_store.next_number();
         event.unix_ms = self.now_ms;
         for text in [
-            &mut event.who,
+            &mut event.actor,
             &mut event.from,
-            &mut event.what,
+            &mut event.operation,
             &mut event.result,
             &mut event.detail,
         ] {
@@ -195,7 +195,7 @@ impl ConsoleTxn<'_> {
 fn oldest_event_of_busiest_user(events: &BTreeMap<u64, Arc<AuditEvent>>) -> Option<u64> {
     let mut by_user: BTreeMap<&str, (usize, u64)> = BTreeMap::new();
     for (number, event) in events {
-        by_user.entry(&event.who).or_insert((0, *number)).0 += 1;
+        by_user.entry(&event.actor).or_insert((0, *number)).0 += 1;
     }
     let busiest = by_user.into_values().max_by_key(|(count, _)| *count);
     busiest.map(|(_, oldest)| oldest)

@@ -67,8 +67,8 @@ impl ConsoleTxn<'_> {
             user: create.user.clone(),
         });
         self.push_event(AuditEvent {
-            who: create.by.clone(),
-            what: "setup link created".into(),
+            actor: create.by.clone(),
+            operation: "setup link created".into(),
             result: "ok".into(),
             detail: format!("for {}", create.user),
             ..Default::default()
@@ -88,9 +88,9 @@ impl ConsoleTxn<'_> {
         }
 
         self.push_event(AuditEvent {
-            who: redeem.user.clone(),
+            actor: redeem.user.clone(),
             from: redeem.source.clone(),
-            what: "setup link used".into(),
+            operation: "setup link used".into(),
             result: match &result {
                 Ok(()) => "ok".to_owned(),
                 Err(error) => error.to_string(),

@@ -214,7 +214,7 @@ fn events_are_bounded_per_kind() {
     fixture.add_user("alice");
     for _ in 0..EVENTS_MAX + 50 {
         let event = AuditEvent {
-            who: "é".repeat(400),
+            actor: "é".repeat(400),
             ..Default::default()
         };
         assert_eq!(fixture.run(Op::Audit(event)), Ok(()));
@@ -223,20 +223,20 @@ fn events_are_bounded_per_kind() {
     let admin_events = |fixture: &Fixture| {
         let events = fixture.console.events(u64::MAX);
         let admin_events =
-            events.filter(|event| event.result != "refused" && event.who.starts_with('é'));
+            events.filter(|event| event.result != "refused" && event.actor.starts_with('é'));
         admin_events.cloned().collect::<Vec<_>>()
     };
     let before = admin_events(&fixture);
-    assert_eq!((before.len(), before[0].who.len()), (EVENTS_MAX, 256));
+    assert_eq!((before.len(), before[0].actor.len()), (EVENTS_MAX, 256));
 
     for _ in 0..2 * FAILED_LOGINS_MAX {
         assert_eq!(fixture.run(Op::Fail(LoginFailed::default())), Ok(()));
     }
 
     fixture.add_user("bob");
-    for who in iter::once("bob").chain(iter::repeat_n("alice", EVENTS_MAX + 50)) {
+    for actor in iter::once("bob").chain(iter::repeat_n("alice", EVENTS_MAX + 50)) {
         let event = AuditEvent {
-            who: who.into(),
+            actor: actor.into(),
             ..Default::default()
         };
         assert_eq!(fixture.run(Op::Audit(event)), Ok(()));
@@ -246,7 +246,7 @@ fn events_are_bounded_per_kind() {
         fixture
             .console
             .events(u64::MAX)
-            .any(|event| event.who == "bob")
+            .any(|event| event.actor == "bob")
     );
     assert_eq!(admin_events(&fixture), before);
 

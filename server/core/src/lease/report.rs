@@ -22,7 +22,7 @@ pub struct LeaseReport {
     /// Total number of leases.
     pub total: usize,
     /// Number of leases that have not been renewed for more than half of their TTL.
-    pub late: usize,
+    pub overdue: usize,
     /// Number of keys that are attached to any lease.
     pub keys: usize,
     /// The requested leases, or those that expire first.
@@ -39,9 +39,9 @@ pub struct LeaseStatus {
     /// Granted TTL, in seconds.
     pub granted_s: i64,
     /// Remaining TTL, in milliseconds.
-    pub left_ms: u64,
+    pub remaining_ms: u64,
     /// True if the lease has not been renewed for more than half of its TTL. Clients renew after a third.
-    pub is_late: bool,
+    pub is_overdue: bool,
     /// Number of attached keys.
     pub key_count: usize,
     /// The first attached keys, excluding very long ones.
@@ -49,7 +49,7 @@ pub struct LeaseStatus {
 }
 
 impl ActiveLease<'_> {
-    fn is_late(&self) -> bool {
+    fn is_overdue(&self) -> bool {
         let granted_ms = u64::try_from(self.granted_s)
             .unwrap_or_default()
             .saturating_mul(1000);
@@ -64,8 +64,8 @@ impl From<ActiveLease<'_>> for LeaseStatus {
         Self {
             id: lease.id,
             granted_s: lease.granted_s,
-            left_ms: lease.remaining_ms,
-            is_late: lease.is_late(),
+            remaining_ms: lease.remaining_ms,
+            is_overdue: lease.is_overdue(),
             key_count: lease.keys.len(),
             keys: keys.take(KEYS_MAX).cloned().collect(),
         }
@@ -86,7 +86,7 @@ impl Lessor {
         let mut report = LeaseReport::default();
         for lease in self.active(now_ms) {
             report.total += 1;
-            report.late += usize::from(lease.is_late());
+            report.overdue += usize::from(lease.is_overdue());
             report.keys += lease.keys.len();
         }
 

@@ -127,12 +127,12 @@ fn report_lists_leases_by_deadline() {
     l.renew(LeaseId(300), 400_000);
     let may_read = |id, _| id != LeaseId(299);
     let report = l.report(None, 400_000, may_read);
-    assert_eq!((report.total, report.late, report.keys), (300, 99, 7));
+    assert_eq!((report.total, report.overdue, report.keys), (300, 99, 7));
     assert_eq!((report.leases.len(), report.is_truncated), (200, true));
 
     let first = &report.leases[0];
-    assert_eq!((first.id, first.left_ms), (LeaseId(298), 302_000));
-    assert!(first.is_late);
+    assert_eq!((first.id, first.remaining_ms), (LeaseId(298), 302_000));
+    assert!(first.is_overdue);
     assert_eq!((first.key_count, first.keys.len()), (5, 3), "{first:?}");
 
     let ids = [299, 300, 999].map(LeaseId);
@@ -141,8 +141,8 @@ fn report_lists_leases_by_deadline() {
         panic!("{by_id:?}")
     };
 
-    assert_eq!((renewed.id, renewed.left_ms), (LeaseId(300), 700_000));
-    assert!(!renewed.is_late && !by_id.is_truncated);
+    assert_eq!((renewed.id, renewed.remaining_ms), (LeaseId(300), 700_000));
+    assert!(!renewed.is_overdue && !by_id.is_truncated);
     l.demote();
     assert_eq!(l.report(None, 0, may_read).total, 0);
 }

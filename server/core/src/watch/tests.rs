@@ -205,20 +205,20 @@ fn reports_and_cancels_lagging_watcher() {
 
     fixture.hub.tick_lag();
     assert!(
-        !fixture.hub.status(1).watchers[0].is_late,
+        !fixture.hub.status(1).watchers[0].is_lagging,
         "not late after one tick"
     );
     fixture.hub.tick_lag();
     let status = fixture.hub.status(1);
-    let late: Vec<_> = status.streams.iter().map(|s| (s.id, s.late)).collect();
-    assert_eq!(late, [(reader, 0), (stalled, 1)]);
+    let lagging: Vec<_> = status.streams.iter().map(|s| (s.id, s.lagging)).collect();
+    assert_eq!(lagging, [(reader, 0), (stalled, 1)]);
 
     let [slow] = &status.watchers[..] else {
         panic!("expected one watcher")
     };
 
     assert_eq!((slow.stream, slow.created_ms), (stalled, 70));
-    assert_eq!((slow.lag.revisions, slow.is_late), (40, true));
+    assert_eq!((slow.lag.revisions, slow.is_lagging), (40, true));
     assert!((1 << 20..2 << 20).contains(&slow.lag.bytes), "{slow:?}");
 
     let current = fixture.store.current();

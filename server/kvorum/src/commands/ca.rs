@@ -127,8 +127,8 @@ async fn export(cluster: &EndpointArgs) -> Result<String> {
 }
 
 async fn revocation_list(args: &CrlArgs) -> Result<String> {
-    let life_s = args.ttl;
-    let request = RevocationListRequest { life_s };
+    let lifetime_s = args.ttl;
+    let request = RevocationListRequest { lifetime_s };
     let response = args
         .cluster
         .call(async |client| client.trust().revocation_list(request).await)

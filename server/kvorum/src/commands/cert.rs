@@ -289,13 +289,13 @@ async fn list(cluster: &EndpointArgs) -> Result<String> {
         .map(|certificate| format_entry(certificate, statuses.describe(certificate)))
         .collect();
 
-    for revocation in &list.denied {
+    for revocation in &list.revocations {
         if let Some(revocation::Subject::User(user)) = &revocation.subject {
             lines.push_str(&format!(
                 "user {}: revoked at {} by {}\n",
                 escape_for_terminal(user),
                 time::format_utc(revocation.since_unix_s),
-                escape_for_terminal(&revocation.denied_by)
+                escape_for_terminal(&revocation.revoked_by)
             ));
         }
     }

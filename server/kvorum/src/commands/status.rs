@@ -154,14 +154,17 @@ fn describe_backups(backups: &BackupReport) -> String {
         return format!("Backups in {target}: state unknown\n{problem}");
     }
 
-    let verified = verified.map_or_else(|| "never".to_owned(), format_time);
+    let verified = verified.map_or_else(
+        || "not verified yet".to_owned(),
+        |time| format!("last verified {}", format_time(time)),
+    );
     let archived = format::signed(backups.archived_revision);
-    let pending = match backups.waiting_files {
+    let pending = match backups.pending_files {
         0 => String::new(),
         files => format!(", {} change files pending upload", format::count(files)),
     };
     format!(
-        "Backups in {target}: last verified {verified}, archived up to revision {archived}{pending}\n{problem}"
+        "Backups in {target}: {verified}, archived up to revision {archived}{pending}\n{problem}"
     )
 }
 

@@ -81,7 +81,7 @@ impl RecentLines {
         let text = request.text.to_lowercase();
         let matches_filter = |line: &&Arc<LogLine>| {
             line.level >= request.level
-                && (request.part.is_empty() || line.part == request.part)
+                && (request.component.is_empty() || line.component == request.component)
                 && (text.is_empty() || line.text.to_lowercase().contains(&text))
         };
         let mut matching = lines.iter().rev().filter(matches_filter);
@@ -92,7 +92,7 @@ impl RecentLines {
         LogPage {
             lines,
             last,
-            is_cut: request.after > 0 && (has_gap || matching.next().is_some()),
+            is_truncated: request.after > 0 && (has_gap || matching.next().is_some()),
         }
     }
 }
@@ -114,7 +114,7 @@ mod tests {
     fn line(text: impl Into<String>, level: LogLevel) -> LogLine {
         LogLine {
             level,
-            part: "member".into(),
+            component: "member".into(),
             text: text.into(),
             ..LogLine::default()
         }
@@ -143,17 +143,17 @@ mod tests {
 
         recent.record(line("more", LogLevel::Info));
         let second = read(&next(first.last));
-        assert_eq!((texts(&second), second.is_cut), (vec!["more"], false));
+        assert_eq!((texts(&second), second.is_truncated), (vec!["more"], false));
 
         for (request, expected) in [
             (("disk", "", LogLevel::Debug), &["Disk is slow"][..]),
             (("", "member", LogLevel::Warn), &["Disk is slow"]),
             (("", "admin", LogLevel::Debug), &[]),
         ] {
-            let (text, part, level) = request;
+            let (text, component, level) = request;
             let request = LogRequest {
                 level,
-                part: part.into(),
+                component: component.into(),
                 text: text.into(),
                 after: 0,
             };
@@ -163,14 +163,14 @@ mod tests {
         // Sequence numbers from an earlier and a later process.
         for after in [1, u64::MAX] {
             let all = read(&next(after));
-            assert_eq!((all.lines.len(), all.is_cut), (3, true));
+            assert_eq!((all.lines.len(), all.is_truncated), (3, true));
         }
 
         for number in 0..LINES_MAX {
             recent.record(line(number.to_string(), LogLevel::Info));
         }
         let late = read(&next(first.last));
-        assert!(late.is_cut, "the next line was evicted");
+        assert!(late.is_truncated, "the next line was evicted");
         assert_eq!(late.lines.len(), PAGE_LINES_MAX);
         assert_eq!(texts(&late).last(), Some(&"4095"));
     }

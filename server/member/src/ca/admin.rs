@@ -90,7 +90,7 @@ impl CaChange {
                     (*end_grace, "the rest of the grace period"),
                 ];
                 let without = without.iter().filter(|(is_skipped, _)| *is_skipped);
-                let without = without.map(|(_, what)| *what).collect::<Vec<_>>();
+                let without = without.map(|(_, operation)| *operation).collect::<Vec<_>>();
                 let detail = format!("without {}", without.join(" and "));
                 ("change of the root forced on", detail)
             }
@@ -124,7 +124,7 @@ impl MemberHandle {
     ) -> Result<Option<TokenCreateResponse>, CaRequestError> {
         let revocation = |subject| Revocation {
             subject: Some(subject),
-            denied_by: by.to_owned(),
+            revoked_by: by.to_owned(),
             ..Revocation::default()
         };
         let op = match change {
@@ -165,7 +165,7 @@ impl MemberHandle {
                 end_grace,
             } => Op::RotationForce(RotationForce {
                 after: self.latest_ca_state().await?.version(),
-                without_unreached: without_members,
+                skip_unreachable: without_members,
                 end_grace,
                 ..RotationForce::default()
             }),

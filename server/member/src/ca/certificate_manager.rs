@@ -272,7 +272,7 @@ impl CertificateManager {
         let init =
             init.map_err(|_| MemberCertError::corrupt_state("pki/founding is unreadable"))?;
         handle.propose_ca_change(Op::Init(init)).await?;
-        tracing::info!(domain = %self.keys.domain, "created the cluster certificate authority");
+        tracing::info!(domain = %self.keys.domain, "replicated the cluster CA");
         Ok(())
     }
 

@@ -68,10 +68,10 @@ pub(super) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin
 
     // An unknown token ID is untrusted input, so it is not logged.
     let id = token.map_or("none", |token| &token.id);
-    let event = |what: &str, result: &str, detail| AuditEvent {
-        who: format!("token {id}"),
+    let event = |operation: &str, result: &str, detail| AuditEvent {
+        actor: format!("token {id}"),
         from: remote.ip().to_canonical().to_string(),
-        what: what.to_owned(),
+        operation: operation.to_owned(),
         result: result.to_owned(),
         detail,
         ..AuditEvent::default()
@@ -79,7 +79,7 @@ pub(super) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin
     let (result, event) = match joined {
         Ok(accepted) => {
             let name = &accepted.name;
-            let (what, subject) = match accepted.member_id {
+            let (operation, subject) = match accepted.member_id {
                 0 => (
                     "certificate issued by a token",
                     format!("for client {name}"),
@@ -92,7 +92,7 @@ pub(super) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin
             tracing::info!(%remote, token = id, subject, "accepted a join request");
             (
                 JoinResult::Granted(accepted),
-                Some(event(what, "ok", subject)),
+                Some(event(operation, "ok", subject)),
             )
         }
         Err(error) => {
@@ -202,13 +202,14 @@ fn describe_second_use(first_member: u64) -> String {
 
 /// Records the result of a join request in the audit log. A repeated result is recorded only once.
 async fn record(handle: &MemberHandle, event: AuditEvent) {
-    let is_same = |known: &AuditEvent| known.who == event.who && known.what == event.what;
+    let is_same =
+        |known: &AuditEvent| known.actor == event.actor && known.operation == event.operation;
     if handle.console().events(u64::MAX).any(is_same) {
         return;
     }
-    let what = event.what.clone();
+    let operation = event.operation.clone();
     if let Err(error) = handle.audit(event).await {
-        tracing::warn!(%error, event = what, "failed to write audit event");
+        tracing::warn!(%error, event = operation, "failed to write audit event");
     }
 }
 

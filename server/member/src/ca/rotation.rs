@@ -132,7 +132,7 @@ impl Leader<'_> {
             subject: Some(Subject::Serial(
                 ca_state.next_unrecorded_revocation()?.clone(),
             )),
-            denied_by: REVOKED_BY_REMOVAL.to_owned(),
+            revoked_by: REVOKED_BY_REMOVAL.to_owned(),
             ..Revocation::default()
         };
         self.step_now(
@@ -149,11 +149,11 @@ impl Leader<'_> {
         };
 
         let unreachable = self.unreachable.iter().map(|id| id.0);
-        if rotation.without_unreached && self.knows_reachable {
+        if rotation.skip_unreachable && self.knows_reachable {
             let force = RotationForce {
                 after,
                 without_members: unreachable.collect(),
-                unreached_named: true,
+                unreachable_listed: true,
                 ..RotationForce::default()
             };
             return Ok(self.step_now(Op::RotationForce(force), "skipped unreachable members"));

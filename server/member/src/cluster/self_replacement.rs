@@ -115,7 +115,7 @@ fn sync(dir: &Path) -> io::Result<()> {
 
 fn prepare_error(path: &Path, error: io::Error) -> StartError {
     StartError::System {
-        what: "failed to prepare the data directory for a rebuild",
+        context: "failed to prepare the data directory for a rebuild",
         source: io::Error::new(error.kind(), format!("{}: {error}", path.display())),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kvorum_console_api::{CompactionPlan, KeptHistory};
+use kvorum_console_api::{CompactionPlan, HistoryRetention};
 use kvorum_core::Error;
 use kvorum_core::mvcc::compaction_preview::CompactionPreview;
 
@@ -14,24 +14,27 @@ const HOUR_S: u64 = 3600;
 const SEARCH_S: u64 = 600;
 
 impl Inspector {
-    /// Previews one compaction per entry of `kept`, skipping those that would remove nothing. Sizes are estimated from
+    /// Previews one compaction per entry of `retention`, skipping those that would remove nothing. Sizes are estimated from
     /// a sample of records.
     ///
     /// Blocks the thread on disk reads. Writers wait for at most one page of keys.
-    pub fn plan_compactions(&self, kept: &[KeptHistory]) -> Result<Vec<CompactionPlan>, Error> {
+    pub fn plan_compactions(
+        &self,
+        retention: &[HistoryRetention],
+    ) -> Result<Vec<CompactionPlan>, Error> {
         let (current, compacted) = {
             let store = self.handle.shared.store.read();
             (store.current(), store.compacted())
         };
-        let planned = kept.iter().filter_map(|kept| {
-            let at = match kept {
-                KeptHistory::LastHour => self.revision_an_hour_ago()?,
-                KeptHistory::Revisions(count) => current.checked_sub_unsigned(*count)?,
+        let planned = retention.iter().filter_map(|retention| {
+            let at = match retention {
+                HistoryRetention::LastHour => self.revision_an_hour_ago()?,
+                HistoryRetention::Revisions(count) => current.checked_sub_unsigned(*count)?,
             };
             // Nothing precedes the first revision.
-            (at > compacted.max(1)).then_some((*kept, at))
+            (at > compacted.max(1)).then_some((*retention, at))
         });
-        let planned: Vec<(KeptHistory, i64)> = planned.collect();
+        let planned: Vec<(HistoryRetention, i64)> = planned.collect();
         let revisions: Vec<i64> = planned.iter().map(|(_, at)| *at).collect();
 
         let mut preview = CompactionPreview::new(&revisions);
@@ -39,14 +42,14 @@ impl Inspector {
         let times = self.revision_times(&revisions);
         let mut plans = Vec::new();
         let removed = preview.finish().into_iter().zip(times);
-        for ((kept, revision), (removed, unix_s)) in planned.into_iter().zip(removed) {
+        for ((retention, revision), (removed, unix_s)) in planned.into_iter().zip(removed) {
             if removed.count == 0 {
                 continue;
             }
 
             let mean = self.mean_bytes(&removed.revisions)?;
             plans.push(CompactionPlan {
-                kept,
+                retention,
                 revision,
                 unix_s,
                 versions: removed.count,

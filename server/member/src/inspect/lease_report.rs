@@ -84,10 +84,10 @@ impl MemberHandle {
 fn describe(report: lease::LeaseReport) -> LeaseReport {
     LeaseReport {
         total: report.total as u64,
-        late: report.late as u64,
+        overdue: report.overdue as u64,
         keys: report.keys as u64,
         leases: report.leases.into_iter().map(summary).collect(),
-        is_cut: report.is_truncated,
+        is_truncated: report.is_truncated,
         unreachable_members: Vec::new(),
     }
 }
@@ -96,8 +96,8 @@ fn summary(lease: LeaseStatus) -> LeaseSummary {
     LeaseSummary {
         id: lease_id_text(lease.id.0),
         granted_s: u64::try_from(lease.granted_s).unwrap_or_default(),
-        left_ms: lease.left_ms,
-        is_late: lease.is_late,
+        remaining_ms: lease.remaining_ms,
+        is_overdue: lease.is_overdue,
         key_count: lease.key_count as u64,
         keys: lease.keys.iter().map(|key| ByteString::new(key)).collect(),
         renewal: None,

@@ -102,13 +102,13 @@ impl Inspector {
         queues.retain(|_, entries| !entries.is_empty());
 
         let queues = sort(queues);
-        let is_cut = more || queues.len() > LOCKS_MAX;
+        let is_truncated = more || queues.len() > LOCKS_MAX;
         let shown = queues.into_iter().take(LOCKS_MAX);
         let locks =
             shown.map(|(name, entries)| self.describe_lock(scan.revision(), &name, entries));
         Ok(LockReport {
             locks: locks.collect::<Result<_, _>>()?,
-            is_cut,
+            is_truncated,
             unreachable_members: Vec::new(),
         })
     }

@@ -60,17 +60,17 @@ impl MemberHandle {
                 user: request.client.user,
                 user_agent: request.client.user_agent,
             },
-            took_ms: (completed - request.arrived).as_secs_f64() * 1000.0,
+            duration_ms: (completed - request.arrived).as_secs_f64() * 1000.0,
             stages: stages.flatten(),
             error: request.error,
         };
 
-        let mut kept = self.shared.slow_requests.lock();
-        if kept.len() == CAPACITY {
-            kept.pop_front();
+        let mut requests = self.shared.slow_requests.lock();
+        if requests.len() == CAPACITY {
+            requests.pop_front();
         }
 
-        kept.push_back(slow);
+        requests.push_back(slow);
     }
 }
 
@@ -78,7 +78,7 @@ impl Inspector {
     /// Returns recent slow requests, newest first.
     #[must_use]
     pub fn slow_requests(&self) -> Vec<SlowRequest> {
-        let kept = self.handle.shared.slow_requests.lock();
-        kept.iter().rev().cloned().collect()
+        let requests = self.handle.shared.slow_requests.lock();
+        requests.iter().rev().cloned().collect()
     }
 }

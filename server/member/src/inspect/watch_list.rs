@@ -76,7 +76,7 @@ pub struct WatchClient {
     /// Number of watches.
     pub watches: u64,
     /// Number of watches whose events the client has not read for more than half a second.
-    pub late: u64,
+    pub lagging: u64,
     /// Largest lag in revisions, and total size of the responses queued for the client.
     pub lag: WatcherLag,
     /// Number of watches opened within the last minute, including closed ones.
@@ -90,8 +90,8 @@ pub struct WatchList {
     pub clients: Vec<WatchClient>,
     /// Number of watches of all clients.
     pub total: u64,
-    /// Number of late watches of all clients.
-    pub late: u64,
+    /// Number of lagging watches of all clients.
+    pub lagging: u64,
     /// The watches that are furthest behind.
     pub watches: Vec<ClientWatch>,
 }
@@ -112,11 +112,11 @@ impl Inspector {
                 let client = clients.entry(origin).or_default();
                 client.streams += 1;
                 client.watches += stream.watchers;
-                client.late += stream.late;
+                client.lagging += stream.lagging;
                 client.lag.revisions = client.lag.revisions.max(stream.lag.revisions);
                 client.lag.bytes += stream.lag.bytes;
                 list.total += stream.watchers;
-                list.late += stream.late;
+                list.lagging += stream.lagging;
             }
 
             list.watches
@@ -141,8 +141,14 @@ impl Inspector {
             })
             .collect();
 
-        let rank =
-            |client: &WatchClient| (client.late > 0, client.lag, client.opened, client.watches);
+        let rank = |client: &WatchClient| {
+            (
+                client.lagging > 0,
+                client.lag,
+                client.opened,
+                client.watches,
+            )
+        };
         list.clients.sort_by_key(|client| Reverse(rank(client)));
         list.clients.truncate(CLIENTS_MAX);
         list

@@ -6,7 +6,7 @@ use crate::start_error::StartError;
 pub(crate) fn random() -> Result<u64, StartError> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes).map_err(|e| StartError::System {
-        what: "failed to get random numbers",
+        context: "failed to get random numbers",
         source: std::io::Error::other(e.to_string()),
     })?;
     Ok(u64::from_be_bytes(bytes))

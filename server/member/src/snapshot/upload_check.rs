@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kvorum_console_api::space::find_upload_obstacle;
+use kvorum_console_api::space::upload_blocker;
 use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_etcd_files::bbolt::ChecksumPolicy;
@@ -86,7 +86,7 @@ impl SnapshotUpload {
     /// Returns an error if the file is too large for the disk, or cannot be written.
     pub fn write(&mut self, part: &[u8]) -> Result<(), SnapshotUploadError> {
         let bytes = self.bytes + part.len() as u64;
-        if let Some(reason) = find_upload_obstacle(bytes, self.disk_free) {
+        if let Some(reason) = upload_blocker(bytes, self.disk_free) {
             return Err(SnapshotUploadError::TooLarge(reason));
         }
 

@@ -129,9 +129,11 @@ async fn invalid_tokens_get_distinct_errors() {
     assert_distinct(error);
 }
 
-fn audit_events(seed: &TestHost, what: &str) -> Vec<AuditEvent> {
+fn audit_events(seed: &TestHost, operation: &str) -> Vec<AuditEvent> {
     let console = seed.handle().console();
-    let events = console.events(u64::MAX).filter(|event| event.what == what);
+    let events = console
+        .events(u64::MAX)
+        .filter(|event| event.operation == operation);
     events.cloned().collect()
 }
 
@@ -159,13 +161,13 @@ async fn audits_join_and_token_reuse_once() {
         !audit_events(&seed, used).is_empty()
     })
     .await;
-    let who = format!("token {}", token.id);
+    let actor = format!("token {}", token.id);
     let joined = audit_events(&seed, "member let in by a token");
     let [joined] = &joined[..] else {
         panic!("{joined:?}");
     };
 
-    assert_eq!((&*joined.who, &*joined.result), (&*who, "ok"));
+    assert_eq!((&*joined.actor, &*joined.result), (&*actor, "ok"));
     assert_eq!(joined.from, "127.0.0.1");
     let id = format!("{:x}", first.member_id.0);
     assert!(joined.detail.contains(&id), "{joined:?}");
@@ -175,7 +177,7 @@ async fn audits_join_and_token_reuse_once() {
         panic!("{stolen:?}");
     };
 
-    assert_eq!((&*stolen.who, &*stolen.result), (&*who, "refused"));
+    assert_eq!((&*stolen.actor, &*stolen.result), (&*actor, "refused"));
     assert!(stolen.detail.contains(&id), "{stolen:?}");
     let text = format!(
         "{:?}",

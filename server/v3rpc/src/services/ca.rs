@@ -165,7 +165,7 @@ impl Trust for ServiceContext {
             certificates: members
                 .chain(ca_state.certificates.values().cloned())
                 .collect(),
-            denied: revocations.cloned().collect(),
+            revocations: revocations.cloned().collect(),
         }))
     }
 
@@ -241,7 +241,7 @@ impl Trust for ServiceContext {
         request: Request<RevocationListRequest>,
     ) -> Reply<RevocationListResponse> {
         let request = request.into_inner();
-        let pem = self.handle.ca_revocation_list(request.life_s).await;
+        let pem = self.handle.ca_revocation_list(request.lifetime_s).await;
         Ok(Response::new(RevocationListResponse {
             header: self.header(),
             pem: pem.map_err(to_status)?,

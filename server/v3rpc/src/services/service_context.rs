@@ -23,12 +23,12 @@ impl ServiceContext {
         Some(self.handle.header(0))
     }
 
-    /// Completes a change and writes its record, even if the client cancels the call. `what` and `detail` describe the
+    /// Completes a change and writes its record, even if the client cancels the call. `operation` and `detail` describe the
     /// change.
     pub(crate) async fn run_audited<T: Send + 'static>(
         &self,
         caller: &Caller,
-        (what, detail): (&str, impl Into<String>),
+        (operation, detail): (&str, impl Into<String>),
         change: impl Future<Output = Result<T, Status>> + Send + 'static,
     ) -> Result<T, Status> {
         let name = caller.admin_name.as_deref();
@@ -36,9 +36,9 @@ impl ServiceContext {
         let name = name.or(caller.cert_user.as_deref());
         let from = caller.from.map(|from| from.to_canonical().to_string());
         let event = AuditEvent {
-            who: name.unwrap_or("nobody").to_owned(),
+            actor: name.unwrap_or("nobody").to_owned(),
             from: from.unwrap_or_default(),
-            what: what.to_owned(),
+            operation: operation.to_owned(),
             result: "ok".to_owned(),
             detail: detail.into(),
             ..AuditEvent::default()
@@ -61,7 +61,9 @@ async fn write(handle: &MemberHandle, event: AuditEvent) {
         written = handle.audit(event.clone()).await;
     }
     if let Err(error) = written {
-        let AuditEvent { what, who, .. } = event;
-        tracing::warn!(%error, what, who, "failed to write audit event");
+        let AuditEvent {
+            operation, actor, ..
+        } = event;
+        tracing::warn!(%error, operation, actor, "failed to write audit event");
     }
 }

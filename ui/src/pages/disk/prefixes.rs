@@ -108,11 +108,7 @@ fn row(
     let prefix = used.prefix.bytes();
     let keys = KeysUrl::default().under(&prefix).href();
     let (name, href, icon) = if used.is_direct {
-        (
-            format!("keys directly in {}", describe_parent(&prefix)),
-            keys.clone(),
-            None,
-        )
+        (describe_direct_keys(&prefix), keys.clone(), None)
     } else {
         (
             bytes::escaped(bytes::last_segment(&prefix, parent)),
@@ -142,11 +138,11 @@ fn row(
     }
 }
 
-/// Names the parent of keys that are not in a subfolder.
-fn describe_parent(prefix: &[u8]) -> String {
+/// Labels the keys that are in no subfolder of `prefix`.
+fn describe_direct_keys(prefix: &[u8]) -> String {
     match prefix {
-        [] => "the root".to_owned(),
-        prefix => bytes::escaped(prefix),
+        [] => "top-level keys".to_owned(),
+        prefix => format!("keys directly in {}", bytes::escaped(prefix)),
     }
 }
 

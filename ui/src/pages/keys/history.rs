@@ -32,7 +32,7 @@ pub(super) fn HistorySection(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoV
 fn count(history: &AsyncValue<KeyHistory>) -> Option<String> {
     let history = history.value.as_ref()?;
     let changes = format::plural(history.versions.len() as u64, "change", "changes");
-    Some(if history.cut {
+    Some(if history.is_truncated {
         format!("latest {changes}")
     } else {
         changes

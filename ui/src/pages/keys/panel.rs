@@ -42,7 +42,7 @@ pub(super) fn KeyPanel() -> impl IntoView {
                     <Icon shape=IconName::Back/>
                 </a>
                 <h2 id="key-name" class="key">{name}</h2>
-                <CopyButton text=name what="key"/>
+                <CopyButton text=name subject="key"/>
                 <span class="spacer"></span>
                 <Actions view/>
                 <a href=close class="ghost square" aria-label="Close" title="Close (Esc)">
@@ -93,7 +93,7 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
 
 /// Returns `true` if the value is not truncated, which editing and restoring require.
 fn has_full_value(view: &FetchedKey) -> bool {
-    matches!(&view.value, Some(Some(view)) if !view.value_cut)
+    matches!(&view.value, Some(Some(view)) if !view.is_value_truncated)
 }
 
 fn confirm_delete(key: &[u8], seen: i64) -> Confirmation {

@@ -26,7 +26,7 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
         })
     });
 
-    let is_truncated = view.value_cut;
+    let is_truncated = view.is_value_truncated;
     let copied = Signal::derive(move || match format.get() {
         _ if is_truncated => None,
         ValueFormat::Yaml => Some(yaml.get_value()),
@@ -34,7 +34,7 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
     });
     let copy = move || {
         copied.get().map(
-            |text| view! { <CopyButton text=Signal::derive(move || text.clone()) what="value"/> },
+            |text| view! { <CopyButton text=Signal::derive(move || text.clone()) subject="value"/> },
         )
     };
 

@@ -20,7 +20,7 @@ pub(super) async fn version(
     revision: Option<i64>,
 ) -> Result<Option<KeyDetail>, ApiError> {
     match api::key(key, revision).await? {
-        Some(detail) if detail.value_cut => Err(ApiError {
+        Some(detail) if detail.is_value_truncated => Err(ApiError {
             code: Some(ErrorCode::TooLarge),
             message: format!(
                 "the value ({}) is too large for the console; use etcdctl",

@@ -102,7 +102,7 @@ fn row((member, request): &(String, SlowRequest)) -> impl IntoView + use<> {
             <td><b>{member.clone()}</b></td>
             <td class="wrap">{request.method.clone()}" "{range(request)}{error}</td>
             <td class="wrap">{client}" "<span class="muted small">{user_agent}</span></td>
-            <td class="number">{format::millis(request.took_ms)}</td>
+            <td class="number">{format::millis(request.duration_ms)}</td>
             <td class="wrap">{describe_stages(request)}</td>
         </tr>
     }
@@ -159,7 +159,7 @@ fn describe_stages(request: &SlowRequest) -> String {
     ];
     let listed = stages
         .into_iter()
-        .filter(|(_, ms)| *ms >= request.took_ms * STAGE_SHARE_MIN)
+        .filter(|(_, ms)| *ms >= request.duration_ms * STAGE_SHARE_MIN)
         .map(|(stage, ms)| format!("{stage} {}", format::millis(ms)));
     listed.collect::<Vec<_>>().join(", ")
 }
@@ -177,7 +177,7 @@ mod tests {
             key: ByteString::new(b"a"),
             range_end: None,
             client: ClientOrigin::default(),
-            took_ms: 100.0,
+            duration_ms: 100.0,
             stages: Some(CommitStages {
                 waiting: 0.2,
                 log_sync: 90.0,

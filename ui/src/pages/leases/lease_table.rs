@@ -38,17 +38,17 @@ fn notes(report: &LeaseReport, is_search: bool) -> Vec<String> {
         0 => String::new(),
         keys => format!(" with {}", format::plural(keys, "key", "keys")),
     };
-    let overdue = match report.late {
+    let overdue = match report.overdue {
         0 => String::new(),
-        late => format!(
+        overdue => format!(
             " {} not renewed for over half the TTL.",
-            format::plural(late, "lease", "leases")
+            format::plural(overdue, "lease", "leases")
         ),
     };
     let mut notes = vec![format!("The cluster has {leases}{keys}.{overdue}")];
 
     let hidden = report.total.saturating_sub(report.leases.len() as u64);
-    match (is_search, report.is_cut, hidden) {
+    match (is_search, report.is_truncated, hidden) {
         (true, ..) | (false, false, 0) => {}
         (false, true, _) => notes.push(
             "Showing only the leases that expire soonest. Search by ID to find others.".to_owned(),
@@ -90,10 +90,10 @@ fn row(lease: &LeaseSummary) -> TableRow {
 /// Returns the remaining TTL, highlighted if renewal is overdue.
 pub(super) fn remaining_ttl(lease: &LeaseSummary) -> Cell {
     let granted_ms = lease.granted_s.saturating_mul(1000);
-    let left = format::duration(lease.left_ms);
+    let left = format::duration(lease.remaining_ms);
     let granted = format::duration(granted_ms);
-    if lease.is_late {
-        let since_renewal = format::duration(granted_ms.saturating_sub(lease.left_ms));
+    if lease.is_overdue {
+        let since_renewal = format::duration(granted_ms.saturating_sub(lease.remaining_ms));
         return Cell::Warning(
             left,
             format!("of {granted}, not renewed for {since_renewal}"),
@@ -207,8 +207,8 @@ mod tests {
         LeaseSummary {
             id: "7a".into(),
             granted_s: 60,
-            left_ms: left_s * 1000,
-            is_late: left_s < 30,
+            remaining_ms: left_s * 1000,
+            is_overdue: left_s < 30,
             key_count,
             keys: keys
                 .iter()
@@ -220,14 +220,14 @@ mod tests {
 
     #[test]
     fn highlights_overdue_lease() {
-        let mut late = lease(12, &["a/b"], 3);
+        let mut overdue = lease(12, &["a/b"], 3);
         let text = |text: &str, note: &str| Cell::Text(text.into(), note.into());
         let warning = Cell::Warning("12 s".into(), "of 1 min, not renewed for 48 s".into());
-        assert_eq!(remaining_ttl(&late), warning);
+        assert_eq!(remaining_ttl(&overdue), warning);
         assert_eq!(remaining_ttl(&lease(50, &[], 0)), text("50 s", "of 1 min"));
-        assert_eq!(client(&late), text("–", "no renewal recorded"));
+        assert_eq!(client(&overdue), text("–", "no renewal recorded"));
 
-        late.renewal = Some(LeaseRenewal {
+        overdue.renewal = Some(LeaseRenewal {
             client: ClientOrigin {
                 address: "10.0.0.7".into(),
                 user: "billing".into(),
@@ -236,10 +236,13 @@ mod tests {
             member_name: "a".into(),
             age_ms: 48_000,
         });
-        assert_eq!(client(&late), text("billing", "10.0.0.7 · via a, 48 s ago"));
+        assert_eq!(
+            client(&overdue),
+            text("billing", "10.0.0.7 · via a, 48 s ago")
+        );
 
         let links = vec![("a/b".into(), "/keys?key=a/b".into())];
-        assert_eq!(keys(&late), Cell::Links(links, "and 2 more".into()));
+        assert_eq!(keys(&overdue), Cell::Links(links, "and 2 more".into()));
     }
 
     #[test]
@@ -268,10 +271,10 @@ mod tests {
     fn notes_omitted_leases() {
         let mut report = LeaseReport {
             total: 3,
-            late: 1,
+            overdue: 1,
             keys: 2,
             leases: vec![lease(50, &[], 0)],
-            is_cut: false,
+            is_truncated: false,
             unreachable_members: Vec::new(),
         };
         let notes = |report: &LeaseReport| notes(report, false);
@@ -283,7 +286,7 @@ mod tests {
             ]
         );
 
-        report.is_cut = true;
+        report.is_truncated = true;
         report.unreachable_members = vec!["b".into()];
         let notes = notes(&report);
         assert!(notes[1].starts_with("Showing only the leases that expire soonest"));

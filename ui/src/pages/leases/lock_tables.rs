@@ -17,7 +17,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
 
 fn tables(report: &LockReport) -> Vec<DataTable> {
     let mut notes = Vec::from_iter(unreachable_note(&report.unreachable_members));
-    if report.is_cut {
+    if report.is_truncated {
         notes.push("The list is truncated. Locks without waiters are omitted first.".into());
     }
 

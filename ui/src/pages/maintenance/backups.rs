@@ -23,7 +23,7 @@ fn table(members: &[MemberReport<Vec<BackupReport>>], now_ms: u64) -> DataTable 
             None => "never".to_owned(),
         };
         let problem = backups.problem.clone().unwrap_or_default();
-        let verified = if backups.is_old {
+        let verified = if backups.is_stale {
             Cell::Warning(age, problem)
         } else {
             Cell::Text(age, problem)
@@ -74,7 +74,7 @@ mod tests {
 
         let old = BackupReport {
             verified_unix_ms: Some(1000),
-            is_old: true,
+            is_stale: true,
             problem: Some("no space".into()),
             ..BackupReport::default()
         };

@@ -17,7 +17,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
     Box::pin(async {
         let overview: Overview = api::get("/admin/v1/overview").await?;
         let disks = api::disk_reports().await?;
-        let has_ca = api::ca_status().await?.own.is_some();
+        let has_ca = api::ca_status().await?.cluster_ca.is_some();
         Ok(vec![guide(&overview.members, &disks, has_ca)])
     })
 }

@@ -1,6 +1,6 @@
 //! Snapshot download and verification.
 
-use kvorum_console_api::space::find_upload_obstacle;
+use kvorum_console_api::space::upload_blocker;
 use kvorum_console_api::{Overview, SnapshotSummary, format};
 use leptos::ev::Event;
 use leptos::prelude::*;
@@ -79,7 +79,7 @@ async fn verify(file: File) -> Result<SnapshotSummary, ApiError> {
     let local = local.and_then(|member| member.report());
 
     // Check the size first, because browsers upload the whole file before they report a rejection.
-    let blocker = local.and_then(|disk| find_upload_obstacle(file.size() as u64, disk.disk_free));
+    let blocker = local.and_then(|disk| upload_blocker(file.size() as u64, disk.disk_free));
     match blocker {
         Some(message) => Err(ApiError {
             code: None,

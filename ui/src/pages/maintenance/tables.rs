@@ -1,9 +1,10 @@
 //! Maintenance tables: alarms, storage by prefix, recommended actions and compaction plans.
 
 use kvorum_console_api::health::{describe_alarm, member_label};
-use kvorum_console_api::space::{Advice, Benefit, Remedy, advise, find_alarm_obstacle};
+use kvorum_console_api::space::{Advice, Benefit, Remedy, advise, alarm_clear_blocker};
 use kvorum_console_api::{
-    Alarm, CompactionPlan, DiskReport, KeptHistory, MemberReport, Overview, PrefixUsage, format,
+    Alarm, CompactionPlan, DiskReport, HistoryRetention, MemberReport, Overview, PrefixUsage,
+    format,
 };
 
 use crate::api;
@@ -43,7 +44,7 @@ pub(super) fn fetch_storage(keep: String) -> TablesFuture {
 
 fn alarms(overview: &Overview, disks: &[MemberReport<DiskReport>]) -> DataTable {
     let is_raised = overview.alarms.iter().any(|alarm| alarm.kind == NO_SPACE);
-    let blocker = find_alarm_obstacle(disks);
+    let blocker = alarm_clear_blocker(disks);
     let note = match (is_raised, &blocker) {
         (false, _) => None,
         (true, None) => Some(
@@ -163,9 +164,9 @@ fn recommended_actions(advice: Vec<Advice>) -> DataTable {
         };
 
         let benefit = match advice.benefit {
-            Benefit::Enough => "yes",
+            Benefit::Sufficient => "yes",
             Benefit::Partial => "partially",
-            Benefit::Useless => "no",
+            Benefit::Ineffective => "no",
         };
 
         TableRow {
@@ -182,7 +183,7 @@ fn recommended_actions(advice: Vec<Advice>) -> DataTable {
     DataTable {
         title: "Recommended actions".to_owned(),
         notes: Vec::new(),
-        columns: &["Action", "Effective", "Details"],
+        columns: &["Action", "Resolves issue", "Details"],
         rows: advice.into_iter().map(row).collect(),
         empty: "No action needed. There is enough free space.".to_owned(),
     }
@@ -191,15 +192,15 @@ fn recommended_actions(advice: Vec<Advice>) -> DataTable {
 /// Lists the compaction plans. While a NOSPACE alarm is active, each plan can also clear it.
 fn compactions(plans: &[CompactionPlan], is_raised: bool, now_unix_s: u64) -> DataTable {
     let row = |plan: &CompactionPlan| {
-        let kept = describe_retention(plan.kept);
+        let retention = describe_retention(plan.retention);
         let age = plan.unix_s.map(|unix_s| now_unix_s.saturating_sub(unix_s));
-        let age = age.map(|age_s| format!("about {} old", format::rough_duration(age_s)));
+        let age = age.map(|age_s| format!("about {} old", format::approximate_duration(age_s)));
         let removed = format::plural(plan.versions, "version", "versions");
 
         TableRow {
-            id: format!("keep {kept}"),
+            id: format!("keep {retention}"),
             cells: vec![
-                Cell::text(kept),
+                Cell::text(retention),
                 Cell::Text(format::signed(plan.revision), age.unwrap_or_default()),
                 Cell::Text(removed, format!("about {}", format::bytes(plan.bytes))),
             ],
@@ -225,11 +226,11 @@ fn compactions(plans: &[CompactionPlan], is_raised: bool, now_unix_s: u64) -> Da
     }
 }
 
-fn describe_retention(kept: KeptHistory) -> String {
-    match kept {
-        KeptHistory::LastHour => "last hour".to_owned(),
-        KeptHistory::Revisions(0) => "latest values only".to_owned(),
-        KeptHistory::Revisions(count) => {
+fn describe_retention(retention: HistoryRetention) -> String {
+    match retention {
+        HistoryRetention::LastHour => "last hour".to_owned(),
+        HistoryRetention::Revisions(0) => "latest values only".to_owned(),
+        HistoryRetention::Revisions(count) => {
             format!("last {}", format::plural(count, "revision", "revisions"))
         }
     }
@@ -251,7 +252,7 @@ fn confirm_compact(plan: &CompactionPlan, clear_alarm: bool) -> Confirmation {
         command = format!("etcdctl compact --physical {revision} && etcdctl alarm disarm");
     }
 
-    let title = format!("Compact and keep {}?", describe_retention(plan.kept));
+    let title = format!("Compact and keep {}?", describe_retention(plan.retention));
     Confirmation::new(title, text, "Compact", command, move || async move {
         api::compact(revision, clear_alarm).await.map(drop)
     })
@@ -305,7 +306,7 @@ mod tests {
     #[test]
     fn compaction_plan_shows_impact_and_commands() {
         let plan = CompactionPlan {
-            kept: KeptHistory::Revisions(1000),
+            retention: HistoryRetention::Revisions(1000),
             revision: 5000,
             unix_s: Some(1000),
             versions: 3999,

@@ -17,14 +17,14 @@ const fn available_actions(role: MemberRole, is_arbiter: bool) -> &'static [Memb
     match role {
         MemberRole::Follower if is_arbiter => &[MemberAction::Remove],
         MemberRole::Leader => &[MemberAction::Remove],
-        MemberRole::Follower => &[MemberAction::Lead, MemberAction::Remove],
+        MemberRole::Follower => &[MemberAction::TransferLeadership, MemberAction::Remove],
         MemberRole::Learner => &[MemberAction::Promote, MemberAction::Remove],
     }
 }
 
 const fn label(action: MemberAction) -> &'static str {
     match action {
-        MemberAction::Lead => "Transfer leadership",
+        MemberAction::TransferLeadership => "Transfer leadership",
         MemberAction::Promote => "Promote",
         MemberAction::Remove => "Remove",
     }
@@ -53,7 +53,7 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
     let blocker = move |action: MemberAction| {
         context.live.with(|live| {
             let member = id.with_value(|id| find(live, id))?;
-            action.find_obstacle(live.overview.as_ref()?, member)
+            action.blocker(live.overview.as_ref()?, member)
         })
     };
 
@@ -121,7 +121,7 @@ pub(super) fn confirm_action(
     let name = member_label(member);
     let effect = action.describe_effect(&overview.members, member);
     let (title, text, command) = match action {
-        MemberAction::Lead => {
+        MemberAction::TransferLeadership => {
             let command = move_leader_command(overview, id);
             (format!("Transfer leadership to {name}?"), effect, command)
         }
@@ -147,7 +147,7 @@ pub(super) fn confirm_action(
     let confirmation = Confirmation::new(title, text, label(action), command, run);
     Some(match action {
         MemberAction::Remove => confirmation,
-        MemberAction::Lead | MemberAction::Promote => confirmation.non_destructive(),
+        MemberAction::TransferLeadership | MemberAction::Promote => confirmation.non_destructive(),
     })
 }
 
@@ -190,7 +190,7 @@ mod tests {
         assert!(remove.text.contains("2 voters remain"), "{}", remove.text);
         assert_eq!(remove.command, "kvorum member remove 3");
 
-        let lead = build("2", MemberAction::Lead).expect("member exists");
+        let lead = build("2", MemberAction::TransferLeadership).expect("member exists");
         assert_eq!(
             lead.command,
             "etcdctl --endpoints=https://m1:2379 move-leader 2"

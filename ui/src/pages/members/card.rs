@@ -94,7 +94,7 @@ fn Facts(id: String, processes: Processes) -> impl IntoView {
             <div><dt>"Uptime"</dt><dd>{process_fact(|process| format::duration(process.uptime_s * 1000))}</dd></div>
             <div>
                 <dt>"ID"</dt>
-                <dd><code>{id}</code><CopyButton text=Signal::derive(move || copied.clone()) what="member ID"/></dd>
+                <dd><code>{id}</code><CopyButton text=Signal::derive(move || copied.clone()) subject="member ID"/></dd>
             </div>
         </dl>
     }

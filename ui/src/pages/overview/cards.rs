@@ -168,11 +168,11 @@ pub(super) fn MemberCard() -> impl IntoView {
                 <Fact name="Uptime" value=uptime/>
                 <div>
                     <dt>"Member ID"</dt>
-                    <dd><code>{member_id}</code><CopyButton text=member_id what="member ID"/></dd>
+                    <dd><code>{member_id}</code><CopyButton text=member_id subject="member ID"/></dd>
                 </div>
                 <div>
                     <dt>"Cluster ID"</dt>
-                    <dd><code>{cluster_id}</code><CopyButton text=cluster_id what="cluster ID"/></dd>
+                    <dd><code>{cluster_id}</code><CopyButton text=cluster_id subject="cluster ID"/></dd>
                 </div>
             </dl>
         </section>

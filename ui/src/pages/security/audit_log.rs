@@ -74,7 +74,7 @@ fn row(event: AuditEvent) -> impl IntoView {
     } else {
         "warning"
     };
-    let user = match event.who.as_str() {
+    let user = match event.actor.as_str() {
         "" => "–".to_owned(),
         // Unknown user names are stored as digests, because they may be passwords typed into the wrong field.
         name if name.starts_with('?') => "unknown user".to_owned(),
@@ -91,7 +91,7 @@ fn row(event: AuditEvent) -> impl IntoView {
             <td><RelativeTime unix_ms=event.unix_ms/></td>
             <td>{user}</td>
             <td>{from}</td>
-            <td>{label(&event.what)} <span class="muted small">" " {event.detail}</span></td>
+            <td>{label(&event.operation)} <span class="muted small">" " {event.detail}</span></td>
             <td><span class="result" data-level=level><i class="dot"></i>{label(&event.result)}</span></td>
         </tr>
     }
@@ -102,14 +102,18 @@ fn label(stored: &str) -> String {
     match stored {
         "authentication switched on" | "authentication turned on" => "authentication enabled",
         "authentication switched off" | "authentication turned off" => "authentication disabled",
+        "certificate issued by a token" => "certificate enrolled",
         "change of the root begun" => "root CA rotation started",
         "change of the root forced on" => "root CA rotation forced",
         "join token made" => "join token created",
         "join token used a second time" => "join token reused",
         "leadership handed over" => "leadership transferred",
-        "password of a user changed" => "user password changed",
+        "member let in by a token" => "member joined",
+        "password of a user changed" | "user's password changed" => "user password changed",
         "refused" => "rejected",
         "revocation taken back" => "revocation removed",
+        "role's permission granted" => "permission granted",
+        "role's permission revoked" => "permission revoked",
         other => other,
     }
     .to_owned()

@@ -27,8 +27,8 @@ pub(crate) fn CaCards(refresh: RwSignal<u32>) -> impl IntoView {
     let state = use_async_value(Memo::new(|_| ()), polls, |()| api::ca_status());
     let is_rotating = Memo::new(move |_| {
         state.with(|state| {
-            let own = state.value.as_ref().and_then(|ca| ca.own.as_ref());
-            own.is_some_and(|own| own.rotation.is_some())
+            let cluster_ca = state.value.as_ref().and_then(|ca| ca.cluster_ca.as_ref());
+            cluster_ca.is_some_and(|cluster_ca| cluster_ca.rotation.is_some())
         })
     });
 
@@ -73,7 +73,7 @@ pub(crate) fn CaCards(refresh: RwSignal<u32>) -> impl IntoView {
 
 #[component]
 fn Cards(ca: CaResponse, confirm: ConfirmContext, refresh: RwSignal<u32>) -> impl IntoView {
-    let cluster_ca = match ca.own {
+    let cluster_ca = match ca.cluster_ca {
         Some(status) => view! { <ClusterCa status confirm refresh/> }.into_any(),
         None => view! {
             <EmptyView
@@ -103,14 +103,14 @@ fn ClusterCa(
         issuer_not_after_unix_s,
         certificates,
         tokens,
-        denied,
+        revocations,
         rotation,
     } = status;
 
     // These actions require a signed-in root user.
     let can_modify = use_auth().is_root().get_untracked();
     view! {
-        <Certificates certificates denied rotating=rotation.is_some() can_modify confirm/>
+        <Certificates certificates revocations rotating=rotation.is_some() can_modify confirm/>
         <div class="halves even">
             <Tokens tokens can_modify confirm refresh/>
             <RootCaCard domain roots issuer_not_after_unix_s rotation can_modify confirm/>

@@ -17,14 +17,14 @@ const EXPIRY_WARNING_MS: u64 = 5 * DAY_MS;
 #[component]
 pub(super) fn Certificates(
     certificates: Vec<CertificateSummary>,
-    denied: Vec<Revocation>,
+    revocations: Vec<Revocation>,
     rotating: bool,
     can_modify: bool,
     confirm: ConfirmContext,
 ) -> impl IntoView {
     let row = move |certificate| view! { <Row certificate rotating can_modify confirm/> };
     let revocations =
-        (!denied.is_empty()).then(|| view! { <Revocations denied can_modify confirm/> });
+        (!revocations.is_empty()).then(|| view! { <Revocations revocations can_modify confirm/> });
     view! {
         <section class="card certificates">
             <h2>"Certificates"</h2>
@@ -61,8 +61,8 @@ fn Row(
         subject,
         not_after_unix_s,
         issued_by,
-        of_newest_root,
-        denied,
+        is_from_latest_root,
+        is_revoked,
         ..
     } = certificate;
     let is_member = kind == CertificateKind::Member;
@@ -72,7 +72,7 @@ fn Row(
         CertificateKind::Client => "client",
         CertificateKind::Admin => "administrator",
     };
-    let old = (rotating && !of_newest_root).then(|| {
+    let old = (rotating && !is_from_latest_root).then(|| {
         view! { " " <span class="badge" data-level="warning">"old root"</span> }
     });
 
@@ -89,7 +89,7 @@ fn Row(
         confirm.open(CaAction::Revoke(target, description.clone(), is_member));
     };
 
-    let action = match (denied, can_modify) {
+    let action = match (is_revoked, can_modify) {
         (true, _) => {
             view! { <span class="badge" data-level="critical">"Revoked"</span> }.into_any()
         }
@@ -119,7 +119,7 @@ fn SerialNumber(serial: String) -> impl IntoView {
     view! {
         <span class="serial">
             <code title=serial>{shown}</code>
-            <CopyButton text=Signal::derive(move || full.clone()) what="serial number"/>
+            <CopyButton text=Signal::derive(move || full.clone()) subject="serial number"/>
         </span>
     }
 }
@@ -168,7 +168,7 @@ fn format_expiry(unix_ms: i64, left_ms: u64) -> String {
 
 #[component]
 fn Revocations(
-    denied: Vec<Revocation>,
+    revocations: Vec<Revocation>,
     can_modify: bool,
     confirm: ConfirmContext,
 ) -> impl IntoView {
@@ -188,7 +188,7 @@ fn Revocations(
             <tr>
                 <th scope="row">{description}</th>
                 <td><RelativeTime unix_ms=revocation.since_unix_s.saturating_mul(1000)/></td>
-                <td>{revocation.denied_by}</td>
+                <td>{revocation.revoked_by}</td>
                 <td class="number">{button}</td>
             </tr>
         }
@@ -205,7 +205,7 @@ fn Revocations(
                         <th scope="col"><span class="sr-only">"Actions"</span></th>
                     </tr>
                 </thead>
-                <tbody>{denied.into_iter().map(row).collect_view()}</tbody>
+                <tbody>{revocations.into_iter().map(row).collect_view()}</tbody>
             </table>
         </div>
     }

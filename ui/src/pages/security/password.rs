@@ -19,9 +19,9 @@ pub(crate) fn AccountCard(refresh: RwSignal<u32>) -> impl IntoView {
         AuthStatus::Known(SessionState::SignedIn {
             user,
             has_password,
-            ends_unix_ms,
+            expires_unix_ms,
             ..
-        }) => Some((user, has_password, ends_unix_ms)),
+        }) => Some((user, has_password, expires_unix_ms)),
         _ => None,
     });
     let name = move || session.get().map(|(user, ..)| user);

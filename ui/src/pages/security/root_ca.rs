@@ -42,7 +42,7 @@ pub(super) fn RootCaCard(
                     <dt>"Trust domain"</dt>
                     <dd>
                         <code>{domain}</code>
-                        <CopyButton text=Signal::derive(move || copied.clone()) what="trust domain"/>
+                        <CopyButton text=Signal::derive(move || copied.clone()) subject="trust domain"/>
                     </dd>
                 </div>
                 <div><dt>"Issuing CA expires"</dt><dd><ExpiryTime unix_s=issuer_not_after_unix_s/></dd></div>
@@ -54,7 +54,7 @@ pub(super) fn RootCaCard(
 }
 
 fn root(row: RootCertificate) -> impl IntoView {
-    let label = if row.signs {
+    let label = if row.is_active {
         "Root CA"
     } else {
         "Inactive root CA"
@@ -71,7 +71,7 @@ fn root(row: RootCertificate) -> impl IntoView {
             <dt>{label}</dt>
             <dd>
                 <code title=row.fingerprint>{shown}</code>
-                <CopyButton text=Signal::derive(move || full.clone()) what="root CA fingerprint"/>
+                <CopyButton text=Signal::derive(move || full.clone()) subject="root CA fingerprint"/>
             </dd>
         </div>
         <div><dt>{label} " expires"</dt><dd><ExpiryTime unix_s=row.not_after_unix_s/></dd></div>
@@ -120,8 +120,8 @@ fn Progress(
         <h3>"Rotation in progress"</h3>
         <ol class="steps">{STAGES.into_iter().map(step).collect_view()}</ol>
         <dl class="facts">
-            {list("Waiting for", &rotation.waits_for)}
-            {list("Unreachable", &rotation.unreached)}
+            {list("Waiting for", &rotation.pending_members)}
+            {list("Unreachable", &rotation.unreachable_members)}
             {list("Users with only old certificates", &rotation.old_users)}
             {grace}
         </dl>

@@ -70,7 +70,7 @@ impl LogLines {
                 None => self.positions.push((report.member_id, page.last)),
             }
 
-            if let Some(first) = page.lines.first().filter(|_| page.is_cut) {
+            if let Some(first) = page.lines.first().filter(|_| page.is_truncated) {
                 let note = format!(
                     "Lines from {name} may be missing: it restarted or its log buffer overflowed."
                 );
@@ -78,7 +78,7 @@ impl LogLines {
             }
 
             for line in page.lines {
-                let text = format!("{}: {}", line.part, line.text);
+                let text = format!("{}: {}", line.component, line.text);
                 let text = if is_cluster {
                     format!("{name} {text}")
                 } else {
@@ -127,7 +127,7 @@ mod tests {
         let line = |(time, text): &(&str, &str)| LogLine {
             time: (*time).into(),
             level: LogLevel::Info,
-            part: "member".into(),
+            component: "member".into(),
             text: (*text).into(),
         };
         MemberReport {
@@ -137,7 +137,7 @@ mod tests {
             response: MemberResponse::Report(LogPage {
                 lines: lines.iter().map(line).collect(),
                 last,
-                is_cut: false,
+                is_truncated: false,
             }),
         }
     }
@@ -178,7 +178,7 @@ mod tests {
         // A line that arrives late is sorted into position.
         let mut restarted = page("b", &[("3", "late")], 2);
         if let MemberResponse::Report(page) = &mut restarted.response {
-            page.is_cut = true;
+            page.is_truncated = true;
         }
 
         assert!(lines.apply(vec![page("a", &[("5", "last")], 14), restarted]));

@@ -54,8 +54,8 @@ fn ClusterView(cluster: Memo<Option<ClusterWatches>>, url: Memo<WatchesUrl>) -> 
         cluster.with(|cluster| cluster.as_ref().map(summary))
     };
     let level = move || {
-        let late = cluster.with(|cluster| cluster.as_ref().map_or(0, |cluster| cluster.late));
-        if late > 0 { "warning" } else { "good" }
+        let lagging = cluster.with(|cluster| cluster.as_ref().map_or(0, |cluster| cluster.lagging));
+        if lagging > 0 { "warning" } else { "good" }
     };
     let missing = Memo::new(move |_| {
         cluster.with(|cluster| {
@@ -161,7 +161,7 @@ fn row(client: &ClientWatches, opened: Option<&str>) -> AnyView {
                 </a>
             </th>
             <td class="number">{format::count(totals.watches)}</td>
-            <td class="number" data-late=(totals.late > 0).to_string()>{lag(client)}</td>
+            <td class="number" data-lagging=(totals.lagging > 0).to_string()>{lag(client)}</td>
             <td class="number wide-only">{client.events_per_s().map_or_else(|| "–".to_owned(), format::rate)}</td>
         </tr>
     }
@@ -171,7 +171,7 @@ fn row(client: &ClientWatches, opened: Option<&str>) -> AnyView {
 /// Renders a client's lag in revisions. Narrow layouts omit the unit.
 fn lag(client: &ClientWatches) -> AnyView {
     let totals = &client.totals;
-    if totals.late == 0 {
+    if totals.lagging == 0 {
         return "none".into_any();
     }
     let unit = match totals.behind_revisions {

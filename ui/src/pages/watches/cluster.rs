@@ -17,7 +17,7 @@ const RATE_MS_MIN: u64 = 500;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ClusterWatches {
     pub(super) total: u64,
-    pub(super) late: u64,
+    pub(super) lagging: u64,
     /// Lagging clients first, then those with high watch churn.
     pub(super) clients: Vec<ClientWatches>,
     /// Name of each member that did not respond, with the reason.
@@ -64,7 +64,7 @@ impl ClusterWatches {
                 }
             };
             all.total += report.total;
-            all.late += report.late;
+            all.lagging += report.lagging;
 
             let first = all.clients.len();
             let clients = report.clients.iter().cloned();
@@ -97,10 +97,10 @@ impl ClusterWatches {
     fn join_clients(&mut self) {
         self.clients
             .sort_by(|a, b| a.totals.client.cmp(&b.totals.client));
-        self.clients.dedup_by(|next, kept| {
-            let is_same = next.totals.client == kept.totals.client;
+        self.clients.dedup_by(|next, previous| {
+            let is_same = next.totals.client == previous.totals.client;
             if is_same {
-                kept.add(next);
+                previous.add(next);
             }
             is_same
         });
@@ -123,9 +123,12 @@ impl ClusterWatches {
             .filter(|client| client.totals.watches > 0);
         let watches = format::plural(self.total, "watch", "watches");
         let clients = format::plural(watching.count() as u64, "client", "clients");
-        match self.late {
+        match self.lagging {
             0 => format!("{watches} from {clients}, all up to date"),
-            late => format!("{watches} from {clients}, {} lagging", format::count(late)),
+            lagging => format!(
+                "{watches} from {clients}, {} lagging",
+                format::count(lagging)
+            ),
         }
     }
 }
@@ -136,9 +139,9 @@ impl ClientWatches {
         let more = &other.totals;
         all.streams += more.streams;
         all.watches += more.watches;
-        all.late += more.late;
+        all.lagging += more.lagging;
         all.behind_revisions = all.behind_revisions.max(more.behind_revisions);
-        all.waiting_bytes += more.waiting_bytes;
+        all.buffered_bytes += more.buffered_bytes;
         all.opened_last_minute += more.opened_last_minute;
         self.watches.append(&mut other.watches);
     }
@@ -154,7 +157,7 @@ impl ClientWatches {
     fn rank(&self) -> (u64, bool, u64) {
         let totals = &self.totals;
         let behind = totals.behind_revisions.max(1);
-        let behind = if totals.late > 0 { behind } else { 0 };
+        let behind = if totals.lagging > 0 { behind } else { 0 };
         (behind, self.has_high_churn(), totals.watches)
     }
 
@@ -190,7 +193,7 @@ impl WatchLine {
 
     /// Returns the lag in revisions, or 0 if the watch is only missing very recent events.
     pub(super) fn behind(&self) -> u64 {
-        if self.watch.is_late {
+        if self.watch.is_lagging {
             self.watch.behind_revisions.max(1)
         } else {
             0
@@ -201,7 +204,7 @@ impl WatchLine {
 /// Formats a watch's key range.
 pub(super) fn describe_range(watch: &WatchSummary) -> String {
     let text = |part: &ByteString| {
-        let more = if watch.range_cut { "…" } else { "" };
+        let more = if watch.is_range_truncated { "…" } else { "" };
         bytes::escaped(&part.bytes()) + more
     };
     let key = watch.key.bytes();
@@ -209,7 +212,7 @@ pub(super) fn describe_range(watch: &WatchSummary) -> String {
         None => text(&watch.key),
         Some((end, _)) if end == [0] && key == [0] => "all keys".to_owned(),
         Some((end, _)) if end == [0] => format!("keys from {} onward", text(&watch.key)),
-        Some((end, _)) if end == bytes::prefix_end(&key) && !watch.range_cut => {
+        Some((end, _)) if end == bytes::prefix_end(&key) && !watch.is_range_truncated => {
             format!("keys under {}", text(&watch.key))
         }
         Some((_, end)) => format!("keys from {} to {}", text(&watch.key), text(end)),
@@ -222,15 +225,15 @@ mod tests {
 
     use super::*;
 
-    fn client(user: &str, watches: u64, late: u64, opened: u64) -> WatchClient {
+    fn client(user: &str, watches: u64, lagging: u64, opened: u64) -> WatchClient {
         WatchClient {
             client: ClientOrigin {
                 user: user.into(),
                 ..ClientOrigin::default()
             },
             watches,
-            late,
-            behind_revisions: late * 100,
+            lagging,
+            behind_revisions: lagging * 100,
             opened_last_minute: opened,
             ..WatchClient::default()
         }
@@ -257,7 +260,7 @@ mod tests {
             is_self: false,
             response: MemberResponse::Report(WatchReport {
                 total: clients.iter().map(|client| client.watches).sum(),
-                late: clients.iter().map(|client| client.late).sum(),
+                lagging: clients.iter().map(|client| client.lagging).sum(),
                 clients,
                 watches,
             }),

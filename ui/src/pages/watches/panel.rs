@@ -98,7 +98,7 @@ fn line(
     });
 
     view! {
-        <li data-late=(watch.behind() > 0).to_string()>
+        <li data-lagging=(watch.behind() > 0).to_string()>
             <p class="key">{range}</p>
             {cancel}
             <p class="small">{position(watch)}</p>
@@ -110,7 +110,7 @@ fn line(
 
 /// Describes a watch's lag and event rate.
 fn position(line: &WatchLine) -> String {
-    let position = match (line.behind(), line.watch.waiting_bytes) {
+    let position = match (line.behind(), line.watch.buffered_bytes) {
         (0, _) => "Up to date".to_owned(),
         (behind, waiting) => {
             let behind = format::plural(behind, "revision", "revisions");
@@ -178,7 +178,7 @@ mod tests {
             events_per_s: Some(12.0),
             watch: WatchSummary {
                 behind_revisions: 3,
-                waiting_bytes: 2048,
+                buffered_bytes: 2048,
                 start_revision: 7,
                 age_ms: 61_000,
                 port: 4711,
@@ -188,7 +188,7 @@ mod tests {
         };
         assert_eq!(position(&line), "Up to date · 12 events/s");
 
-        line.watch.is_late = true;
+        line.watch.is_lagging = true;
         assert_eq!(
             position(&line),
             "3 revisions behind, 2 KiB queued · 12 events/s"

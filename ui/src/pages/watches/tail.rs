@@ -10,7 +10,9 @@ use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use super::tail_lines::{TailContent, TailLine, TailLines, both_values, cut_note, summarize};
+use super::tail_lines::{
+    TailContent, TailLine, TailLines, both_values, summarize, truncation_note,
+};
 use super::tail_stream::{StreamEvent, TailStream};
 use super::url::{TailRange, WatchesUrl};
 use crate::api::{self, ApiError};
@@ -336,7 +338,7 @@ fn event_diff(event: &TailEvent) -> AnyView {
     view! {
         <div class="change">
             <Diff before after label="Diff"/>
-            <p class="muted small">{cut_note(event)}" "<a href=key>"View key"</a></p>
+            <p class="muted small">{truncation_note(event)}" "<a href=key>"View key"</a></p>
         </div>
     }
     .into_any()

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use kvorum_console_api::{TailEvent, TailMessage, ValueStart, format};
+use kvorum_console_api::{TailEvent, TailMessage, ValuePreview, format};
 
 use crate::text::bytes;
 use crate::text::value_text::Notation;
@@ -117,7 +117,7 @@ pub(super) fn summarize(event: &TailEvent) -> (&'static str, String) {
 
 /// Returns the values before and after an event as text, or as hex if either is binary.
 pub(super) fn both_values(event: &TailEvent) -> (String, String) {
-    let value = |value: &Option<ValueStart>| {
+    let value = |value: &Option<ValuePreview>| {
         let value = value.as_ref();
         value.map_or_else(Vec::new, |value| value.start.bytes())
     };
@@ -133,7 +133,7 @@ pub(super) fn both_values(event: &TailEvent) -> (String, String) {
 }
 
 /// Returns a note if either value is truncated.
-pub(super) fn cut_note(event: &TailEvent) -> Option<String> {
+pub(super) fn truncation_note(event: &TailEvent) -> Option<String> {
     let values = [&event.previous, &event.value].into_iter().flatten();
     let truncated = values.filter(|value| value.bytes > value.start.bytes().len() as u64);
     let largest = truncated.map(|value| value.bytes).max()?;
@@ -147,9 +147,9 @@ mod tests {
 
     use super::*;
 
-    fn value(text: &str, bytes: u64) -> Option<ValueStart> {
+    fn value(text: &str, bytes: u64) -> Option<ValuePreview> {
         let start = ByteString::new(text.as_bytes());
-        Some(ValueStart { start, bytes })
+        Some(ValuePreview { start, bytes })
     }
 
     fn event(key: &str, text: &str) -> TailEvent {
@@ -202,11 +202,11 @@ mod tests {
     fn summarizes_event_types() {
         let mut changed = event("a", "{\n  \"b\": 1 }");
         assert_eq!(summarize(&changed), ("created", "{ \"b\": 1 }".into()));
-        assert_eq!(cut_note(&changed), None);
+        assert_eq!(truncation_note(&changed), None);
         changed.previous = value("old", 9000);
         assert_eq!(summarize(&changed).0, "changed");
         assert_eq!(both_values(&changed).0, "old");
-        assert!(cut_note(&changed).is_some_and(|note| note.contains("8.79 KiB")));
+        assert!(truncation_note(&changed).is_some_and(|note| note.contains("8.79 KiB")));
         changed.value = None;
         assert_eq!(summarize(&changed), ("deleted", String::new()));
     }

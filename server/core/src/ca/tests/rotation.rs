@@ -144,13 +144,13 @@ fn skipping_members_does_not_end_grace_period() {
         ..RotationForce::default()
     };
     let skip_unreachable = RotationForce {
-        without_unreached: true,
+        skip_unreachable: true,
         ..force(&cluster)
     };
     cluster.must_apply(Op::RotationForce(skip_unreachable));
 
     let rotation = |cluster: &Cluster| cluster.ca.rotation().expect("rotation in progress").clone();
-    assert!(rotation(&cluster).without_unreached);
+    assert!(rotation(&cluster).skip_unreachable);
     assert_eq!(
         cluster.stage(),
         RotationStage::DistributeRoot,
@@ -159,11 +159,11 @@ fn skipping_members_does_not_end_grace_period() {
 
     let skip_member = RotationForce {
         without_members: vec![2],
-        unreached_named: true,
+        unreachable_listed: true,
         ..force(&cluster)
     };
     cluster.must_apply(Op::RotationForce(skip_member));
-    assert!(!rotation(&cluster).without_unreached);
+    assert!(!rotation(&cluster).skip_unreachable);
     assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
 
     cluster.issue_from(2).expect("allowed");

@@ -36,7 +36,7 @@ pub struct WatcherStatus {
     /// How far the client is behind the latest revision.
     pub lag: WatcherLag,
     /// True if the client has not read the revision marked by the second-to-last `tick_lag`.
-    pub is_late: bool,
+    pub is_lagging: bool,
 }
 
 /// State of a stream with watchers.
@@ -47,7 +47,7 @@ pub struct StreamStatus {
     /// Number of watchers on the stream.
     pub watchers: u64,
     /// Number of watchers that are late.
-    pub late: u64,
+    pub lagging: u64,
     /// Lag of the watcher that is furthest behind, with the size of all buffered responses.
     pub lag: WatcherLag,
 }
@@ -83,7 +83,7 @@ impl WatchHub {
             let mut status = StreamStatus {
                 id: *id,
                 watchers: stream.watchers.len() as u64,
-                late: 0,
+                lagging: 0,
                 lag: WatcherLag::default(),
             };
 
@@ -92,7 +92,7 @@ impl WatchHub {
                     continue;
                 };
                 let lag = self.lag(w, unread.get(key));
-                status.late += u64::from(self.is_late(lag));
+                status.lagging += u64::from(self.is_lagging(lag));
                 status.lag.revisions = status.lag.revisions.max(lag.revisions);
                 status.lag.bytes += lag.bytes;
                 ranked.push((Reverse(lag), *key));
@@ -150,7 +150,7 @@ impl WatchHub {
             created_ms: w.created_ms,
             events: w.events,
             lag,
-            is_late: self.is_late(lag),
+            is_lagging: self.is_lagging(lag),
         }
     }
 
@@ -165,7 +165,7 @@ impl WatchHub {
     }
 
     /// Returns `true` if the client has not read the revision marked by the second-to-last `tick_lag`.
-    fn is_late(&self, lag: WatcherLag) -> bool {
+    fn is_lagging(&self, lag: WatcherLag) -> bool {
         let [_, mark] = self.lag_marks;
         lag.revisions > u64::try_from(self.revision - mark).unwrap_or_default()
     }

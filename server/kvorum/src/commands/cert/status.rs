@@ -11,7 +11,7 @@ use kvorum_proto::kvorumpb::{
 
 /// Derives the status of certificates from the cluster's certificate list.
 pub(super) struct CertificateStatuses<'a> {
-    denied: &'a [Revocation],
+    revocations: &'a [Revocation],
     replaced: BTreeSet<&'a Bytes>,
     /// Oldest root that is still trusted.
     oldest_root: u64,
@@ -35,7 +35,7 @@ impl<'a> CertificateStatuses<'a> {
         };
 
         Self {
-            denied: &list.denied,
+            revocations: &list.revocations,
             replaced: all().flat_map(|c| &c.replaces).collect(),
             oldest_root: oldest_root.unwrap_or_default(),
             now_unix_s: now,
@@ -44,11 +44,11 @@ impl<'a> CertificateStatuses<'a> {
 
     pub(super) fn describe(&self, certificate: &CertificateEntry) -> &'static str {
         match self
-            .denied
+            .revocations
             .iter()
             .find(|revoked| applies_to(revoked, certificate))
         {
-            Some(revoked) if revoked.denied_by == REVOKED_BY_REMOVAL => {
+            Some(revoked) if revoked.revoked_by == REVOKED_BY_REMOVAL => {
                 return "revoked (its member was removed)";
             }
             Some(_) => return "revoked",

@@ -122,7 +122,7 @@ fn cluster(health: &HealthSummary) -> Verdict {
 fn backups(report: &BackupReport) -> Verdict {
     match &report.problem {
         Some(problem) => bail!("{}: {problem}", report.target),
-        None if report.is_old => bail!(
+        None if report.is_stale => bail!(
             "the latest backup in {} is overdue; check the log",
             report.target
         ),
