@@ -378,6 +378,7 @@ async fn rate_limits_wrong_passwords_per_address() {
     let password = String::from("root").into();
     let token = cluster
         .handle
+        .auth()
         .authenticate(other_address, "root", password)
         .await;
     token.expect("another address is not limited");

@@ -30,7 +30,7 @@ use kvorum_tests::until::WAIT_TIMEOUT;
 async fn wait_for_ca(handle: &MemberHandle) {
     let id = handle.identity().member_id;
     until_async(async || {
-        let is_ready = handle.ca_state().member_statuses.contains_key(&id);
+        let is_ready = handle.ca().state().member_statuses.contains_key(&id);
         is_ready.then_some(()).ok_or("the cluster CA is not ready")
     })
     .await;
@@ -154,7 +154,7 @@ impl Cluster {
             ttl_s,
             ..CertificateIssueRequest::default()
         };
-        let issued = self.handle.issue_certificate("test", &request).await;
+        let issued = self.handle.ca().issue_certificate("test", &request).await;
         let issued = issued.expect("signed");
         let key = PrivateKeyDer::try_from(key.pkcs8().to_vec()).expect("a key");
 
@@ -186,7 +186,7 @@ impl Cluster {
         protocol: &[u8],
     ) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
-        for root in self.handle.ca_state().roots.values() {
+        for root in self.handle.ca().state().roots.values() {
             let root = CertificateDer::from(root.der.to_vec());
             roots.add(root).expect("a root");
         }
@@ -232,7 +232,7 @@ impl Cluster {
     }
 
     pub(crate) async fn revoke(&self, subject: Subject) {
-        let revoked = self.handle.change_ca("test", CaChange::Revoke(subject));
+        let revoked = self.handle.ca().change("test", CaChange::Revoke(subject));
         revoked.await.expect("revoked");
     }
 

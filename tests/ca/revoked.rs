@@ -280,7 +280,7 @@ async fn unrevoke_restores_access() {
     assert_rejected(&cluster, &credentials).await;
 
     let allowed = CaChange::Unrevoke(Subject::User("ann".into()));
-    let allowed = cluster.handle.change_ca("test", allowed).await;
+    let allowed = cluster.handle.ca().change("test", allowed).await;
     allowed.expect("allowed");
     expect_end("the revocation", async {
         loop {

@@ -21,6 +21,7 @@ const LIFETIME: Duration = Duration::from_secs(3600);
 async fn save_snapshot(host: &TestHost, dir: &Path) -> PathBuf {
     let mut stream = host
         .handle()
+        .maintenance()
         .snapshot(&AuthInfo::internal())
         .await
         .expect("the snapshot starts");
@@ -64,7 +65,7 @@ async fn cluster_with_snapshot(scratch: &TempDir) -> (TestHost, PathBuf) {
     let seed = TestHost::bootstrap("old", LIFETIME).await;
     seed.put("before").await.expect("served");
     let revocation = CaChange::Revoke(Subject::User("mallory".into()));
-    let revoked = seed.handle().change_ca("test", revocation).await;
+    let revoked = seed.handle().ca().change("test", revocation).await;
     revoked.expect("revoked");
     seed.token(TokenRole::Voter, 0).await;
     let file = save_snapshot(&seed, &scratch.0).await;
@@ -82,8 +83,8 @@ async fn restored_cluster_keeps_ca() {
         host.member_id = result.expect("restored").member_id;
     }
 
-    let domain = seed.handle().ca_state().trust_domain().clone();
-    let roots: Vec<_> = seed.handle().ca_state().roots.values().cloned().collect();
+    let domain = seed.handle().ca().state().trust_domain().clone();
+    let roots: Vec<_> = seed.handle().ca().state().roots.values().cloned().collect();
     seed.stop().await;
 
     // No member can reach a quorum before it has verified the others' certificates.
@@ -94,11 +95,11 @@ async fn restored_cluster_keeps_ca() {
     for host in &hosts {
         let handle = host.handle().clone();
         until("all are known again", || {
-            handle.ca_state().member_statuses.len() == 3
+            handle.ca().state().member_statuses.len() == 3
         })
         .await;
 
-        let ca_state = handle.ca_state();
+        let ca_state = handle.ca().state();
         assert_eq!(ca_state.trust_domain(), &domain);
         assert_eq!(ca_state.roots.values().cloned().collect::<Vec<_>>(), roots);
         assert_eq!(ca_state.revoked_users.len(), 1);

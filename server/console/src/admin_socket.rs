@@ -150,8 +150,8 @@ pub fn metrics(data_dir: &Path) -> Result<Vec<MemberReport<HistoryPoint>>, Admin
     }
 }
 
-/// Passes the new hosts of other members to the member running on `data_dir`; see [`MemberHandle::relocate`]. Returns
-/// the name and peer URLs of each member.
+/// Passes the new hosts of other members to the member running on `data_dir`; see
+/// [`kvorum_member::ClusterHandle::relocate`]. Returns the name and peer URLs of each member.
 pub fn relocate(
     data_dir: &Path,
     moves: Vec<(String, String)>,
@@ -268,15 +268,17 @@ impl AdminSocket {
                 Ok(SocketRequest::Metrics {}) => {
                     SocketResponse::Metrics(latest_metrics(members).await)
                 }
-                Ok(SocketRequest::Relocate { moves }) => match self.handle.relocate(&moves).await {
-                    Ok(members) => SocketResponse::Relocated(
-                        members
-                            .into_iter()
-                            .map(|member| (member.name, member.peer_ur_ls))
-                            .collect(),
-                    ),
-                    Err(error) => SocketResponse::Rejected(error.to_string()),
-                },
+                Ok(SocketRequest::Relocate { moves }) => {
+                    match self.handle.cluster().relocate(&moves).await {
+                        Ok(members) => SocketResponse::Relocated(
+                            members
+                                .into_iter()
+                                .map(|member| (member.name, member.peer_ur_ls))
+                                .collect(),
+                        ),
+                        Err(error) => SocketResponse::Rejected(error.to_string()),
+                    }
+                }
                 Ok(request) => self.handle_link_request(request).await,
                 Err(_) => SocketResponse::Rejected(
                     "unknown request; the member may be running a different version".into(),
@@ -430,7 +432,7 @@ pub async fn first_link(
     console_url: &str,
 ) -> Result<Option<LoginLink>, ConsoleRequestError> {
     handle.create_session_key().await?;
-    if handle.auth().has_administrator() {
+    if handle.auth().store().has_administrator() {
         return Ok(None);
     }
     let created = create_link(handle, console_url, true, ROOT_USER, "member startup");

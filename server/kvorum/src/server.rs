@@ -353,7 +353,10 @@ fn start_space_management(member: &Member, settings: &Config) -> Result<(), Earl
         .map_err(|error| system_error("start a thread", &error))?;
     // etcd leaves the alarm to the administrator.
     if settings.etcd.is_none() {
-        tokio::spawn(handle.clone().recover_from_nospace());
+        tokio::spawn({
+            let handle = handle.clone();
+            async move { handle.maintenance().recover_from_nospace().await }
+        });
     }
     tokio::spawn(kvorum_member::auto_compaction::run(handle));
     Ok(())
@@ -490,7 +493,7 @@ impl RunningServer<'_> {
         let settings = settings.clone();
         let urls = urls.clone();
         tokio::spawn(async move {
-            handle.commit_own_address().await;
+            handle.cluster().commit_own_address().await;
             match setup_link {
                 setup_link if settings.logging.welcome => {
                     welcome::print(&settings, &urls, &handle, setup_link).await;
@@ -525,7 +528,7 @@ impl RunningServer<'_> {
                 _ = files.tick() => {
                     self.live.reload_changed_files();
                     if let Some(validity) = self.live.server_certificate() {
-                        handle.set_server_certificate(validity);
+                        handle.ca().set_server_certificate(validity);
                     }
                     handle.notices().set(NoticeKind::Restored, auto_restore::report(&settings.data_dir));
                     let has_moved = address.as_mut().is_some_and(AddressMonitor::has_moved);
@@ -638,7 +641,10 @@ async fn transfer_leadership(member: &Member) {
     let start = std::time::Instant::now();
     let is_leader = handle.leader() == handle.identity().member_id.0;
     let has_peers = handle.members().len() > 1;
-    match (is_leader && has_peers, handle.transfer_before_stop().await) {
+    match (
+        is_leader && has_peers,
+        handle.cluster().transfer_before_stop().await,
+    ) {
         (true, true) => info!(
             took_ms = start.elapsed().as_millis(),
             leader = format!("{:x}", handle.leader()),

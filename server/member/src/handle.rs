@@ -25,11 +25,39 @@ use crate::runtime::state::{MemberState, ReplicaInput};
 
 /// Handle to a running member. Cheap to clone. Create one per I/O thread with `Member::handle` and spawn its `run`
 /// future on that thread's runtime.
+///
+/// The handle itself serves keys, leases, watches and the member's status. Everything else is grouped behind
+/// [`auth`](Self::auth), [`cluster`](Self::cluster), [`ca`](Self::ca) and [`maintenance`](Self::maintenance), which
+/// only borrow the handle, and [`inspector`](Self::inspector).
 #[derive(Clone, Debug)]
 pub struct MemberHandle {
     pub(crate) shared: Arc<MemberState>,
     pub(crate) channel: Arc<ReplicaChannel>,
     pub(crate) watch_service: Arc<WatchService>,
+}
+
+/// API for users, roles and authentication.
+#[derive(Clone, Copy, Debug)]
+pub struct AuthHandle<'a> {
+    pub(crate) handle: &'a MemberHandle,
+}
+
+/// API for membership, leadership transfers and upgrades.
+#[derive(Clone, Copy, Debug)]
+pub struct ClusterHandle<'a> {
+    pub(crate) handle: &'a MemberHandle,
+}
+
+/// API for the cluster CA and its certificates.
+#[derive(Clone, Copy, Debug)]
+pub struct CaHandle<'a> {
+    pub(crate) handle: &'a MemberHandle,
+}
+
+/// API for alarms, hashes, defragmentation, snapshots and the change feed for backups.
+#[derive(Clone, Copy, Debug)]
+pub struct MaintenanceHandle<'a> {
+    pub(crate) handle: &'a MemberHandle,
 }
 
 /// How often timed-out requests are removed.
@@ -120,6 +148,30 @@ impl MemberHandle {
             Ok(false) => {}
             Err(error) => self.shared.fail(error),
         }
+    }
+
+    /// Returns the API for users, roles and authentication.
+    #[must_use]
+    pub fn auth(&self) -> AuthHandle<'_> {
+        AuthHandle { handle: self }
+    }
+
+    /// Returns the API for membership, leadership transfers and upgrades.
+    #[must_use]
+    pub fn cluster(&self) -> ClusterHandle<'_> {
+        ClusterHandle { handle: self }
+    }
+
+    /// Returns the API for the cluster CA and its certificates.
+    #[must_use]
+    pub fn ca(&self) -> CaHandle<'_> {
+        CaHandle { handle: self }
+    }
+
+    /// Returns the API for alarms, hashes, defragmentation, snapshots and the change feed for backups.
+    #[must_use]
+    pub fn maintenance(&self) -> MaintenanceHandle<'_> {
+        MaintenanceHandle { handle: self }
     }
 
     /// Returns the identity of this member.
@@ -235,22 +287,6 @@ impl MemberHandle {
         Ok(self.status())
     }
 
-    /// Returns all members to an authenticated client.
-    ///
-    /// # Errors
-    /// Returns an error if the caller is not authenticated, or if `linearizable` is set and the read barrier fails.
-    pub async fn member_list(
-        &self,
-        caller: &AuthInfo,
-        linearizable: bool,
-    ) -> Result<Vec<pb::Member>, Error> {
-        if linearizable {
-            self.read_barrier().await?;
-        }
-        self.authorize(caller, &[RequiredPermission::Authenticated])?;
-        Ok(self.members())
-    }
-
     /// Returns all members as applied by this member.
     #[must_use]
     pub fn members(&self) -> Vec<pb::Member> {
@@ -263,13 +299,40 @@ impl MemberHandle {
         self.shared.peers.statuses()
     }
 
+    /// Stops the member after a state store error, and returns the error for the current request.
+    pub(crate) fn storage_failed(&self, error: impl Into<BackendError>) -> Error {
+        self.shared.fail(error);
+        Error::Stopped
+    }
+}
+
+impl ClusterHandle<'_> {
+    /// Returns all members to an authenticated client.
+    ///
+    /// # Errors
+    /// Returns an error if the caller is not authenticated, or if `linearizable` is set and the read barrier fails.
+    pub async fn member_list(
+        self,
+        caller: &AuthInfo,
+        linearizable: bool,
+    ) -> Result<Vec<pb::Member>, Error> {
+        if linearizable {
+            self.handle.read_barrier().await?;
+        }
+        self.handle
+            .authorize(caller, &[RequiredPermission::Authenticated])?;
+        Ok(self.handle.members())
+    }
+}
+
+impl MaintenanceHandle<'_> {
     /// Returns about `limit` changes starting at revision `from`, ending at a revision boundary. If `complete_to` is
     /// less than `from`, the changes are temporarily unavailable.
     ///
     /// # Errors
     /// Returns `Compacted` if a compaction may have removed some of them, and an error if the state store has failed.
-    pub fn changes(&self, from: i64, limit: usize) -> Result<HistoryPage, Error> {
-        let history = StoreHistory(&self.shared);
+    pub fn changes(self, from: i64, limit: usize) -> Result<HistoryPage, Error> {
+        let history = StoreHistory(&self.handle.shared);
         let current = history.current();
         if from > current {
             return Ok(HistoryPage {
@@ -279,10 +342,16 @@ impl MemberHandle {
         }
 
         let page = history.page(from, current, limit);
-        let page = page.map_err(|error| self.storage_failed(error))?;
+        let page = page.map_err(|error| self.handle.storage_failed(error))?;
 
         // Compaction updates this revision before it removes records.
-        match self.shared.published.removed_to.load(Ordering::SeqCst) {
+        match self
+            .handle
+            .shared
+            .published
+            .removed_to
+            .load(Ordering::SeqCst)
+        {
             i64::MAX => Ok(HistoryPage {
                 records: Vec::new(),
                 complete_to: from - 1,
@@ -294,20 +363,19 @@ impl MemberHandle {
 
     /// Returns the highest revision whose changes a compaction may have removed.
     #[must_use]
-    pub fn removed_to(&self) -> i64 {
-        let removed_to = self.shared.published.removed_to.load(Ordering::SeqCst);
-        removed_to.min(StoreHistory(&self.shared).compacted())
+    pub fn removed_to(self) -> i64 {
+        let removed_to = self
+            .handle
+            .shared
+            .published
+            .removed_to
+            .load(Ordering::SeqCst);
+        removed_to.min(StoreHistory(&self.handle.shared).compacted())
     }
 
     /// Prevents compaction from removing changes at or after revision `from`, until the next call. 0 releases the hold.
-    pub fn keep_changes(&self, from: i64) {
-        let published = &self.shared.published;
+    pub fn keep_changes(self, from: i64) {
+        let published = &self.handle.shared.published;
         published.needed_from.store(from, Ordering::SeqCst);
-    }
-
-    /// Stops the member after a state store error, and returns the error for the current request.
-    pub(crate) fn storage_failed(&self, error: impl Into<BackendError>) -> Error {
-        self.shared.fail(error);
-        Error::Stopped
     }
 }

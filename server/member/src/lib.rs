@@ -45,7 +45,7 @@ pub use cluster::membership::{AddedMember, MembershipError, Replacement};
 pub use cluster::planned_identity::{PlannedIdentity, planned_identity};
 pub use cluster::self_replacement;
 pub use exit_reason::{ExitReason, can_rebuild_from_peers};
-pub use handle::MemberHandle;
+pub use handle::{AuthHandle, CaHandle, ClusterHandle, MaintenanceHandle, MemberHandle};
 pub use inspect::console_changes;
 pub use inspect::console_query::ConsoleQuery;
 pub use inspect::inspector::Inspector;

@@ -40,7 +40,7 @@ impl BackupTask {
             return;
         }
 
-        let content = encode_access_rows(self.handle.access_rows());
+        let content = encode_access_rows(self.handle.auth().access_rows());
         let digest = digest(&content).to_vec();
         if let Some(unchanged) = saved.take_if(|saved| saved.digest == digest) {
             unchanged.checked = Instant::now();

@@ -110,7 +110,7 @@ impl Archive {
         let mut bytes = 0;
         let mut next = self.next;
         while bytes < FILE_BYTES {
-            let page = handle.changes(next, PAGE_RECORDS)?;
+            let page = handle.maintenance().changes(next, PAGE_RECORDS)?;
             if page.complete_to < next {
                 break;
             }
@@ -155,7 +155,7 @@ impl Archive {
     /// Skips compacted revisions and returns their inclusive range.
     pub(super) fn skip_compacted(&mut self, handle: &MemberHandle) -> (i64, i64) {
         let first = self.next;
-        let last = handle.removed_to();
+        let last = handle.maintenance().removed_to();
         self.next = last + 1;
         (first, last)
     }

@@ -192,7 +192,7 @@ async fn run(
 
 impl Drop for BackupTask {
     fn drop(&mut self) {
-        self.handle.keep_changes(0);
+        self.handle.maintenance().keep_changes(0);
     }
 }
 
@@ -243,7 +243,9 @@ impl BackupTask {
             // compaction.
             self.target = None;
             self.target_backoff = Backoff::new();
-            self.handle.keep_changes(i64::from(is_responsible));
+            self.handle
+                .maintenance()
+                .keep_changes(i64::from(is_responsible));
         }
 
         match self.pause_reason() {
@@ -289,7 +291,7 @@ impl BackupTask {
             } else {
                 0
             };
-            self.handle.keep_changes(needed_from);
+            self.handle.maintenance().keep_changes(needed_from);
         }
 
         self.send_spooled().await;
@@ -327,7 +329,11 @@ impl BackupTask {
         }
 
         self.next_name_check = Instant::now() + NAME_CHECK_INTERVAL;
-        let found = self.handle.member_list(&AuthInfo::internal(), false).await;
+        let found = self
+            .handle
+            .cluster()
+            .member_list(&AuthInfo::internal(), false)
+            .await;
         let is_arbiter = |id| self.handle.is_arbiter(kvorum_core::MemberId(id));
         if found.is_ok_and(|list| {
             list.iter()
@@ -370,7 +376,10 @@ impl BackupTask {
     /// ID.
     async fn folder_name(&self) -> Result<String, ConsoleRequestError> {
         // Linearizable read: a newly elected leader may not have applied all entries yet.
-        self.handle.member_list(&AuthInfo::internal(), true).await?;
+        self.handle
+            .cluster()
+            .member_list(&AuthInfo::internal(), true)
+            .await?;
         // The session key is random and shared by all members, and its digest does not reveal it.
         self.handle.create_session_key().await?;
         Ok(self.known_folder_name().ok_or(Error::Timeout)?)
@@ -426,7 +435,10 @@ impl BackupTask {
         if self.was_responsible {
             let mut files = opened.catalog.clone();
             self.spool.files().for_each(|file| files.add(file));
-            if let Some((first, last)) = self.archive.resume(&files, self.handle.removed_to()) {
+            if let Some((first, last)) = self
+                .archive
+                .resume(&files, self.handle.maintenance().removed_to())
+            {
                 self.lost_to = self.lost_to.max(last);
                 warn_lost(first, last);
             }

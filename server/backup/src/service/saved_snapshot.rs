@@ -40,11 +40,11 @@ pub(super) async fn save(
     retention_ms: i64,
     public_keys: &[PublicKey],
 ) -> Result<SavedSnapshot, BackupError> {
-    let mut stream = handle.snapshot(&AuthInfo::internal()).await?;
+    let mut stream = handle.maintenance().snapshot(&AuthInfo::internal()).await?;
     let first = stream.next().await?.ok_or(BackupError::EmptySnapshot)?;
 
     // Hash the store immediately, before a compaction can remove this revision.
-    let store = handle.store_hash(first.revision).await;
+    let store = handle.maintenance().store_hash(first.revision).await;
     let store = store.map_err(BackupError::StoreHash)?;
     let snapshot = Snapshot {
         revision: first.revision,

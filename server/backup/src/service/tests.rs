@@ -205,7 +205,10 @@ impl Fixture {
         );
 
         let files = self.folder.list().await.expect("exists");
-        if let Some(lost) = self.archive.resume(&files, self.handle.removed_to()) {
+        if let Some(lost) = self
+            .archive
+            .resume(&files, self.handle.maintenance().removed_to())
+        {
             self.lost.push(lost);
             self.save_snapshot().await;
         }

@@ -118,7 +118,8 @@ async fn change(
     run_to_completion(async move {
         let changed = console
             .member
-            .change_ca(&by, change)
+            .ca()
+            .change(&by, change)
             .await
             .map_err(api_error);
         let attempt = AuditRecord { operation, detail };

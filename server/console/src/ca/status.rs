@@ -30,7 +30,7 @@ pub(super) fn token_role(api_role: JoinTokenRole) -> TokenRole {
 
 /// Returns the CA status as known to this member, or `None` if the cluster has no CA.
 pub(super) fn ca_status(handle: &MemberHandle) -> Option<ClusterCaStatus> {
-    let ca_state = handle.ca_state();
+    let ca_state = handle.ca().state();
     ca_state
         .is_initialized()
         .then(|| describe(handle, &ca_state))
@@ -158,7 +158,7 @@ fn rotation(
     members: &[Member],
 ) -> Option<RotationStatus> {
     let rotation = ca_state.rotation()?;
-    let progress = handle.ca_rotation_progress();
+    let progress = handle.ca().rotation_progress();
     let stage = match progress.stage() {
         // The rotation has ended since the check above.
         ca::RotationStage::None => return None,
@@ -170,7 +170,11 @@ fn rotation(
     };
 
     let names = |ids: &[u64]| ids.iter().map(|id| member_name(members, *id)).collect();
-    let unreachable_members = handle.unreachable_members().into_iter().map(|id| id.0);
+    let unreachable_members = handle
+        .cluster()
+        .unreachable_members()
+        .into_iter()
+        .map(|id| id.0);
     let unreachable_members =
         unreachable_members.filter(|id| !rotation.without_members.contains(id));
     Some(RotationStatus {

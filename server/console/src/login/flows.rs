@@ -167,6 +167,7 @@ impl Gate {
     ) -> Result<Bytes, ApiError> {
         match self
             .member
+            .auth()
             .check_password(peer.address, user, password)
             .await
         {
@@ -188,7 +189,7 @@ impl Gate {
     /// Returns the name for the audit log. An unknown name may be a password typed into the wrong field, so only its
     /// digest is stored.
     fn recorded_name(&self, user: &str) -> String {
-        match self.member.auth().user(user) {
+        match self.member.auth().store().user(user) {
             Some(_) => user.to_owned(),
             None => format!("?{}", name_digest(user)),
         }
@@ -223,7 +224,7 @@ impl Gate {
             .admin
             .as_ref()
             .ok_or_else(|| wrong_credentials("this connection has no administrator certificate"))?;
-        let users = self.member.auth();
+        let users = self.member.auth().store();
         let user = users.user(&admin.user).ok_or_else(|| {
             wrong_credentials(&format!(
                 "the certificate is for {}, but no such user exists; create the user first, without a password",
@@ -240,7 +241,7 @@ impl Gate {
     pub(super) fn link(&self, code: &Secret) -> Result<SetupLinkCheckResponse, ApiError> {
         self.require_login()?;
         let console = self.member.console();
-        let users = self.member.auth();
+        let users = self.member.auth().store();
         let link = console.link(&digest(code.0.as_bytes()), &users, self.now_ms());
 
         // A link that is valid for longer was created while the clock was ahead.
@@ -268,7 +269,7 @@ impl Gate {
         let user = self.link(&setup.code)?.user;
         let password = Password::new(setup.password.0);
         password::check(&password)?;
-        let hash = self.member.hash_password(password).await;
+        let hash = self.member.auth().hash_password(password).await;
         let hash = hash.map_err(hashing_failed)?;
         let redeem = SetupLinkRedeem {
             code: digest(setup.code.0.as_bytes()),
@@ -296,7 +297,7 @@ impl Gate {
         let old_hash = self
             .check_password(user, current, peer, error_message)
             .await?;
-        let hash = self.member.hash_password(new).await;
+        let hash = self.member.auth().hash_password(new).await;
         let hash = hash.map_err(hashing_failed)?;
         self.change(Op::Password(PasswordChange {
             user: user.to_owned(),

@@ -128,7 +128,7 @@ impl Gate {
     }
 
     pub(super) fn signed_in(&self, session: Session) -> Caller {
-        let users = self.member.auth();
+        let users = self.member.auth().store();
         Caller::SignedIn(SignedIn {
             auth_info: AuthInfo::console_user(&*session.user, users.revision()),
             is_root: users.is_root(&session.user),
@@ -153,7 +153,7 @@ impl Gate {
 
     /// Returns `true` if a session is valid, ignoring the idle timeout.
     pub(super) fn is_valid(&self, session: &Session, peer: &ConnectionInfo) -> bool {
-        let users = self.member.auth();
+        let users = self.member.auth().store();
         let (Some(signer), Some(user)) = (self.signer(), users.user(&session.user)) else {
             return false;
         };

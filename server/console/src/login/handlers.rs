@@ -45,7 +45,7 @@ pub(crate) async fn session(
 }
 
 fn state(gate: &Gate, caller: &Caller, peer: &ConnectionInfo) -> SessionState {
-    let users = gate.member.auth();
+    let users = gate.member.auth().store();
     match caller {
         Caller::AuthDisabled => SessionState::LoginDisabled,
         Caller::Anonymous => SessionState::SignedOut {

@@ -170,6 +170,7 @@ async fn clear(
         Some(obstacle) => Err(obstacle),
         None => console
             .member
+            .maintenance()
             .alarm(&auth_info, request)
             .await
             .map(drop)

@@ -86,6 +86,7 @@ async fn start(
     let auth_info = console.store.current(caller.auth_info());
     let mut snapshot = console
         .member
+        .maintenance()
         .snapshot(&auth_info)
         .await
         .map_err(unavailable)?;
@@ -130,7 +131,7 @@ async fn receive(
     upload: &mut Upload,
 ) -> Result<SnapshotSummary, ApiError> {
     let auth_info = console.store.current(caller.auth_info());
-    let mut file = console.member.receive_snapshot(&auth_info)?;
+    let mut file = console.member.maintenance().receive_snapshot(&auth_info)?;
     while let Some(chunk) = upload.next().await? {
         if !console.gate.should_continue(caller, peer) {
             return Err(ApiError::new(

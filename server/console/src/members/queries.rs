@@ -161,7 +161,7 @@ async fn serve_locally(
         MemberQuery::Watches => json(watch_report::report(&inspector)),
         MemberQuery::CancelWatch { id } => json(watch_report::cancel(&inspector, &id)),
         MemberQuery::Leases { user, ids } => {
-            let by = AuthInfo::console_user(user, handle.auth().revision());
+            let by = AuthInfo::console_user(user, handle.auth().store().revision());
             let report = inspector.lease_report(&by, ids).await;
             json(report.map_err(Error::code))
         }
@@ -175,7 +175,10 @@ async fn serve_locally(
         MemberQuery::Notices => json(handle.notices().list()),
         MemberQuery::Log(request) => json((process.read_log)(&request)),
         MemberQuery::TransferLeadership { to, by } => {
-            let moved = handle.transfer_leadership(MemberId(to), &by).await;
+            let moved = handle
+                .cluster()
+                .transfer_leadership(MemberId(to), &by)
+                .await;
             json(moved.map_err(Error::code))
         }
     }
@@ -305,7 +308,7 @@ impl ClusterQueries {
         member: MemberId,
         by: AuthInfo,
     ) -> Result<(), ChangeMemberError> {
-        let by = by.at_revision(self.handle.auth().revision());
+        let by = by.at_revision(self.handle.auth().store().revision());
         self.handle
             .authorize(&by, &[RequiredPermission::RootRole])?;
         match action {
@@ -313,8 +316,8 @@ impl ClusterQueries {
                 let by = by.user_name().unwrap_or_default().to_owned();
                 return self.move_leader(member, by).await;
             }
-            MemberAction::Promote => self.handle.member_promote(&by, member).await?,
-            MemberAction::Remove => self.handle.member_remove(&by, member).await?,
+            MemberAction::Promote => self.handle.cluster().member_promote(&by, member).await?,
+            MemberAction::Remove => self.handle.cluster().member_remove(&by, member).await?,
         };
 
         Ok(())

@@ -78,7 +78,7 @@ impl KeyStore {
     /// Moves `auth_info` to the current auth revision. The session proves the user's identity regardless of what has
     /// changed since the request started.
     pub(crate) fn current(&self, auth_info: AuthInfo) -> AuthInfo {
-        auth_info.at_revision(self.member.auth().revision())
+        auth_info.at_revision(self.member.auth().store().revision())
     }
 
     /// Checks that the user may read the whole keyspace.

@@ -62,7 +62,7 @@ async fn member_with_ca() -> TestMember {
         .run(member.new_handle())
         .expect("the thread starts");
     wait_until("the CA is initialized", async || {
-        member.handle.ca_state().is_initialized()
+        member.handle.ca().state().is_initialized()
     })
     .await;
     member
@@ -75,12 +75,12 @@ async fn status(browser: &Browser<'_>) -> ClusterCaStatus {
 }
 
 fn trust_domain(member: &TestMember) -> String {
-    format!("{:x}", member.handle.ca_state().trust_domain())
+    format!("{:x}", member.handle.ca().state().trust_domain())
 }
 
 /// Asserts that no token, revocation or rotation exists.
 fn assert_unchanged(member: &TestMember) {
-    let ca = member.handle.ca_state();
+    let ca = member.handle.ca().state();
     assert!(ca.tokens.is_empty() && ca.revoked_users.is_empty() && ca.rotation().is_none());
     assert_eq!(ca.roots.len(), 1);
 }
@@ -141,6 +141,7 @@ async fn applies_and_audits_ca_changes() {
     let learner = console
         .member
         .handle
+        .cluster()
         .member_add(&AuthInfo::internal(), &urls, true)
         .await;
     learner.expect("the URL is unused");
@@ -154,7 +155,7 @@ async fn applies_and_audits_ca_changes() {
     )
     .await;
     wait_until("the rotation finishes", async || {
-        console.member.handle.ca_state().rotation().is_none()
+        console.member.handle.ca().state().rotation().is_none()
     })
     .await;
 

@@ -191,7 +191,7 @@ impl TestMember {
     }
 
     pub(super) async fn change_auth(&self, op: auth_op::Op) {
-        let response = self.handle.auth_change(&AuthInfo::internal(), op).await;
+        let response = self.handle.auth().change(&AuthInfo::internal(), op).await;
         response.expect("a valid auth change");
     }
 
@@ -227,7 +227,11 @@ impl TestMember {
             ..UserAdd::default()
         };
         if !password.is_empty() {
-            let hash = self.handle.hash_password(password.to_owned().into()).await;
+            let hash = self
+                .handle
+                .auth()
+                .hash_password(password.to_owned().into())
+                .await;
             add.password_hash = hash.expect("a valid password");
         }
 
@@ -398,7 +402,11 @@ impl DegradedCluster {
                     .find(|member| member.handle.leader() == member.id().0)
                 {
                     // Retried until every member agrees.
-                    let _ = leader.handle.transfer_leadership(target.id(), "root").await;
+                    let _ = leader
+                        .handle
+                        .cluster()
+                        .transfer_leadership(target.id(), "root")
+                        .await;
                 }
                 members
                     .iter()

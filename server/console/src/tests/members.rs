@@ -42,6 +42,7 @@ async fn changes_members_or_explains_obstacle() {
     let learner = console
         .member
         .handle
+        .cluster()
         .member_add(&AuthInfo::internal(), &urls, true)
         .await;
     let learner = format!("{:x}", learner.expect("the URL is unused").member.id);

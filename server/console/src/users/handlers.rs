@@ -100,7 +100,7 @@ pub(crate) async fn change(
 
 /// Returns the users and roles after checking that the caller has the root role.
 fn auth_store(member: &MemberHandle, caller: &Caller) -> Result<Arc<AuthStore>, ApiError> {
-    let store = member.auth();
+    let store = member.auth().store();
     let needed = [RequiredPermission::RootRole];
     store
         .authorize(&caller.auth_info(), &needed)
@@ -113,7 +113,7 @@ async fn apply(member: &MemberHandle, caller: &Caller, change: UserChange) -> Re
         check_can_have_password(&*auth_store(member, caller)?, name)?;
     }
     let op = operation(member, change).await?;
-    let changed = member.auth_change(&caller.auth_info(), op).await;
+    let changed = member.auth().change(&caller.auth_info(), op).await;
     changed.map(drop).map_err(api_error)
 }
 
@@ -187,7 +187,7 @@ async fn operation(member: &MemberHandle, change: UserChange) -> Result<Op, ApiE
 async fn hash(member: &MemberHandle, Secret(password): Secret) -> Result<Bytes, ApiError> {
     let password = Password::new(password);
     check_password(&password)?;
-    let hash = member.hash_password(password).await;
+    let hash = member.auth().hash_password(password).await;
     hash.map_err(|error| match error {
         PasswordError::TooLong => {
             ApiError::unprocessable("the password is too long: the limit is 72 bytes")

@@ -3,17 +3,17 @@
 use bytes::Bytes;
 use kvorum_core::backend::MetadataWrite;
 
-use crate::handle::MemberHandle;
+use crate::handle::AuthHandle;
 
 /// Rows of the meta table that hold users, roles and the CA state.
 pub type AccessRows = Vec<(String, Bytes)>;
 
-impl MemberHandle {
+impl AuthHandle<'_> {
     /// Returns the current users and roles, and the part of the CA state that a restored cluster keeps.
     #[must_use]
-    pub fn access_rows(&self) -> AccessRows {
-        let ca = self.shared.ca_state.borrow().clone();
-        let mut writes = self.auth().to_metadata_writes();
+    pub fn access_rows(self) -> AccessRows {
+        let ca = self.handle.shared.ca_state.borrow().clone();
+        let mut writes = self.store().to_metadata_writes();
         writes.extend(ca.for_restored_cluster().to_metadata_writes());
 
         let row = |write| match write {

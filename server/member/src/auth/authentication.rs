@@ -14,7 +14,7 @@ use crate::auth::login_rate_limit::{LoginAdmission, LoginAttempt};
 use crate::auth::password_hasher::{PasswordError, cost_of};
 use crate::auth::tokens::jwt::{Claims, JwtSignError};
 use crate::auth::tokens::{self, SimpleToken, TokenProvider, token_fingerprint};
-use crate::handle::MemberHandle;
+use crate::handle::AuthHandle;
 
 /// Maximum attempts to verify a password and issue a token. The auth store may change between the two steps.
 const ATTEMPTS: usize = 8;
@@ -43,16 +43,16 @@ pub enum AuthenticateError {
     Key,
 }
 
-impl MemberHandle {
-    fn authentication(&self) -> &Authenticator {
-        &self.shared.authentication
+impl<'a> AuthHandle<'a> {
+    fn authentication(self) -> &'a Authenticator {
+        &self.handle.shared.authentication
     }
 
     /// Returns the bcrypt hash of a password for a user command.
     ///
     /// # Errors
     /// Returns an error if the password is too long or the hasher is busy.
-    pub async fn hash_password(&self, password: Zeroizing<String>) -> Result<Bytes, PasswordError> {
+    pub async fn hash_password(self, password: Zeroizing<String>) -> Result<Bytes, PasswordError> {
         let hash = self.authentication().passwords.hash(password).await?;
         Ok(hash.into_bytes().into())
     }
@@ -62,12 +62,12 @@ impl MemberHandle {
     /// # Errors
     /// Fails if the password is wrong, the source is rate limited, or the cluster is unavailable.
     pub async fn authenticate(
-        &self,
+        self,
         from: Option<IpAddr>,
         user: &str,
         password: Zeroizing<String>,
     ) -> Result<String, AuthenticateError> {
-        self.read_barrier().await?;
+        self.handle.read_barrier().await?;
         let issue = self.compare_and_issue(user, password.clone());
         self.rate_limited(from, user, &password, issue).await
     }
@@ -78,13 +78,13 @@ impl MemberHandle {
     /// # Errors
     /// Fails if the password is wrong or the source is rate limited. A user without a password is treated as unknown.
     pub async fn check_password(
-        &self,
+        self,
         from: IpAddr,
         user: &str,
         password: Zeroizing<String>,
     ) -> Result<Bytes, AuthenticateError> {
         let check = async {
-            let auth = self.auth();
+            let auth = self.store();
             self.compare(&auth, user, password.clone()).await?;
             Ok(auth.password_hash(user)?.clone())
         };
@@ -93,7 +93,7 @@ impl MemberHandle {
 
     /// Runs a password check once the rate limiter admits it, and records a failure.
     async fn rate_limited<T>(
-        &self,
+        self,
         from: Option<IpAddr>,
         user: &str,
         password: &str,
@@ -108,7 +108,7 @@ impl MemberHandle {
         // `NoPasswordUser` reveals that the user exists, so it counts as a failed attempt too.
         if let Err(AuthenticateError::Rejected(Error::AuthFailed | Error::NoPasswordUser)) = result
         {
-            attempt.fail(self.shared.clock.now_ms());
+            attempt.fail(self.handle.shared.clock.now_ms());
         }
 
         result
@@ -116,13 +116,13 @@ impl MemberHandle {
 
     /// Waits for the rate limiter to admit a login attempt.
     async fn admission(
-        &self,
+        self,
         from: Option<IpAddr>,
         user: &str,
         password: &str,
-    ) -> Result<LoginAttempt<'_>, AuthenticateError> {
+    ) -> Result<LoginAttempt<'a>, AuthenticateError> {
         for _ in 0..ADMISSION_POLLS_MAX {
-            let now_ms = self.shared.clock.now_ms();
+            let now_ms = self.handle.shared.clock.now_ms();
             match self
                 .authentication()
                 .rate_limiter
@@ -137,13 +137,13 @@ impl MemberHandle {
     }
 
     async fn compare_and_issue(
-        &self,
+        self,
         user: &str,
         password: Zeroizing<String>,
     ) -> Result<String, AuthenticateError> {
         let mut last_error = Error::AuthOldRevision;
         for _ in 0..ATTEMPTS {
-            let auth = self.auth();
+            let auth = self.store();
             if !auth.is_enabled() {
                 return Err(Error::AuthNotEnabled.into());
             }
@@ -156,7 +156,7 @@ impl MemberHandle {
                 Err(AuthenticateError::Rejected(Error::AuthOldRevision)) => {
                     // Catch up with the latest auth store before verifying the password again.
                     last_error = Error::AuthOldRevision;
-                    self.read_barrier().await?;
+                    self.handle.read_barrier().await?;
                 }
                 result => return result,
             }
@@ -167,7 +167,7 @@ impl MemberHandle {
 
     /// Verifies the password. A failure takes the same time whether or not the user exists.
     async fn compare(
-        &self,
+        self,
         auth: &AuthStore,
         user: &str,
         password: Zeroizing<String>,
@@ -194,14 +194,14 @@ impl MemberHandle {
         }
     }
 
-    async fn issue(&self, auth: &AuthStore, user: &str) -> Result<String, AuthenticateError> {
+    async fn issue(self, auth: &AuthStore, user: &str) -> Result<String, AuthenticateError> {
         if let TokenProvider::Jwt(jwt) = &self.authentication().provider {
             let claims = Claims {
                 user: user.to_owned(),
                 revision: auth.revision(),
             };
             return jwt
-                .sign(&claims, self.time().now_s())
+                .sign(&claims, self.handle.time().now_s())
                 .map_err(|error| match error {
                     JwtSignError::VerifyOnly => AuthenticateError::VerifyOnly,
                     JwtSignError::Key => AuthenticateError::Key,
@@ -218,10 +218,10 @@ impl MemberHandle {
     ///
     /// # Errors
     /// Returns `InvalidAuthToken` if the token is unknown or invalid, or an error if the cluster is unavailable.
-    pub async fn auth_info_from_token(&self, token: &str) -> Result<AuthInfo, Error> {
+    pub async fn auth_info_from_token(self, token: &str) -> Result<AuthInfo, Error> {
         let caller = match &self.authentication().provider {
             TokenProvider::Simple => self.simple_token_auth_info(token).await?,
-            TokenProvider::Jwt(jwt) => match jwt.verify(token, self.time().now_s()) {
+            TokenProvider::Jwt(jwt) => match jwt.verify(token, self.handle.time().now_s()) {
                 Ok(claims) => Some(AuthInfo::user(claims.user, claims.revision)),
                 Err(error) => {
                     tracing::debug!(%error, "rejected JWT");
@@ -238,23 +238,23 @@ impl MemberHandle {
         })
     }
 
-    async fn simple_token_auth_info(&self, token: &str) -> Result<Option<AuthInfo>, Error> {
+    async fn simple_token_auth_info(self, token: &str) -> Result<Option<AuthInfo>, Error> {
         let Some((digest, index)) = tokens::parse(token) else {
             return Ok(None);
         };
 
         let find = || {
-            let now_ms = self.shared.clock.now_ms();
+            let now_ms = self.handle.shared.clock.now_ms();
             self.authentication().tokens.user(&digest, now_ms)
         };
         let mut user = find();
-        if user.is_none() && index > self.shared.published.applied.load(Ordering::SeqCst) {
+        if user.is_none() && index > self.handle.shared.published.applied.load(Ordering::SeqCst) {
             // Another member may have issued the token. Its entry is committed, so a read barrier ensures that it has
             // been applied here.
-            self.read_barrier().await?;
+            self.handle.read_barrier().await?;
             user = find();
         }
 
-        Ok(user.map(|user| AuthInfo::user(user, self.auth().revision())))
+        Ok(user.map(|user| AuthInfo::user(user, self.store().revision())))
     }
 }

@@ -7,39 +7,16 @@ use kvorum_core::auth::{AuthInfo, AuthStore, RequiredPermission};
 use tokio::sync::watch;
 
 use crate::auth::shared_store::AuthListener;
-use crate::handle::MemberHandle;
+use crate::handle::{AuthHandle, MemberHandle};
 
 /// Auth revision at the start of a read; `None` if no permission was checked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadPermit(Option<u64>);
 
 impl MemberHandle {
-    /// Returns `true` if authentication is enabled.
-    #[must_use]
-    pub fn is_auth_enabled(&self) -> bool {
-        self.shared.auth.is_enabled()
-    }
-
-    /// Returns the users and roles as applied by this member.
-    #[must_use]
-    pub fn auth(&self) -> Arc<AuthStore> {
-        self.shared.auth.current()
-    }
-
-    /// Returns a receiver for a counter that increases whenever users or roles change.
-    #[must_use]
-    pub fn auth_changed(&self) -> watch::Receiver<u64> {
-        self.shared.auth.subscribe()
-    }
-
-    /// Adds a listener for issued and revoked tokens.
-    pub fn on_auth_event(&self, listener: AuthListener) {
-        self.shared.auth.listen(listener);
-    }
-
     /// Returns `true` if the permissions of this caller are checked.
     fn is_checked(&self, caller: &AuthInfo) -> bool {
-        !caller.is_internal() && (self.is_auth_enabled() || caller.is_by_console())
+        !caller.is_internal() && (self.auth().is_enabled() || caller.is_by_console())
     }
 
     /// Checks that the caller holds all required permissions. For requests that have no dedicated check.
@@ -68,7 +45,7 @@ impl MemberHandle {
             self.check_auth_revision(caller)?;
         }
 
-        self.auth().authorize(caller, required)
+        self.auth().store().authorize(caller, required)
     }
 
     /// Returns `AuthOldRevision` if the user's credentials are older than the last change applied by this member.
@@ -76,7 +53,7 @@ impl MemberHandle {
         let stale = |user: &AuthInfo| {
             user.user_name().is_some()
                 && self.is_checked(user)
-                && user.auth_revision() < self.auth().revision()
+                && user.auth_revision() < self.auth().store().revision()
         };
         if stale(caller) {
             Err(Error::AuthOldRevision)
@@ -88,13 +65,13 @@ impl MemberHandle {
     /// Rejects requests without credentials, after a read barrier has confirmed that authentication is enabled.
     /// Nothing is written to the log.
     pub(crate) async fn reject_anonymous(&self, caller: &AuthInfo) -> Result<(), Error> {
-        if !caller.is_anonymous() || !self.is_auth_enabled() {
+        if !caller.is_anonymous() || !self.auth().is_enabled() {
             return Ok(());
         }
 
         // Authentication may have been disabled through another member.
         self.read_barrier().await?;
-        if self.is_auth_enabled() {
+        if self.auth().is_enabled() {
             Err(Error::UserEmpty)
         } else {
             Ok(())
@@ -110,7 +87,7 @@ impl MemberHandle {
         if !self.is_checked(caller) {
             return Ok(ReadPermit(None));
         }
-        let store = self.auth();
+        let store = self.auth().store();
         store.authorize(caller, &required())?;
         Ok(ReadPermit(Some(store.revision())))
     }
@@ -124,10 +101,35 @@ impl MemberHandle {
         required: impl FnOnce() -> Vec<RequiredPermission<'n>>,
     ) -> Result<(), Error> {
         match permit.0 {
-            Some(revision) if revision == self.auth().revision() => Ok(()),
+            Some(revision) if revision == self.auth().store().revision() => Ok(()),
             Some(_) => Err(Error::AuthOldRevision),
             // Authentication was enabled during the read.
             None => self.begin_read(caller, required).map(drop),
         }
+    }
+}
+
+impl AuthHandle<'_> {
+    /// Returns `true` if authentication is enabled.
+    #[must_use]
+    pub fn is_enabled(self) -> bool {
+        self.handle.shared.auth.is_enabled()
+    }
+
+    /// Returns the users and roles as applied by this member.
+    #[must_use]
+    pub fn store(self) -> Arc<AuthStore> {
+        self.handle.shared.auth.current()
+    }
+
+    /// Returns a receiver for a counter that increases whenever users or roles change.
+    #[must_use]
+    pub fn subscribe(self) -> watch::Receiver<u64> {
+        self.handle.shared.auth.subscribe()
+    }
+
+    /// Adds a listener for issued and revoked tokens.
+    pub fn on_event(self, listener: AuthListener) {
+        self.handle.shared.auth.listen(listener);
     }
 }

@@ -11,25 +11,21 @@ use kvorum_core::command_result::{AuthResult, CommandResult};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{AuthOp, TokenIssued, auth_op, command::Op};
 
-use crate::handle::MemberHandle;
+use crate::handle::AuthHandle;
 
 fn to_string_lossy(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }
 
-impl MemberHandle {
+impl AuthHandle<'_> {
     /// Changes users or roles, or enables or disables authentication.
     ///
     /// # Errors
     /// Fails if the change is invalid, permission is denied, or the cluster is unavailable.
-    pub async fn auth_change(
-        &self,
-        caller: &AuthInfo,
-        change: auth_op::Op,
-    ) -> Result<AuthResult, Error> {
-        self.check_auth_revision(caller)?;
+    pub async fn change(self, caller: &AuthInfo, change: auth_op::Op) -> Result<AuthResult, Error> {
+        self.handle.check_auth_revision(caller)?;
         let op = Op::Auth(AuthOp { op: Some(change) });
-        match self.propose(caller, op).await? {
+        match self.handle.propose(caller, op).await? {
             CommandResult::Auth(result) => Ok(result),
             // Unreachable: each command has its own type of result.
             _ => Err(Error::Stopped),
@@ -43,7 +39,7 @@ impl MemberHandle {
     /// Returns `AuthOldRevision` if users or roles have changed since then; the caller must verify the password again.
     /// Also fails if authentication is disabled, the user does not exist, or the cluster is unavailable.
     pub async fn issue_token(
-        &self,
+        self,
         user: &str,
         token_sha256: [u8; 32],
         checked_auth_revision: u64,
@@ -54,26 +50,26 @@ impl MemberHandle {
             auth_revision: checked_auth_revision,
         };
         let op = auth_op::Op::TokenIssued(issued);
-        self.auth_change(&AuthInfo::internal(), op).await
+        self.change(&AuthInfo::internal(), op).await
     }
 
     /// Returns the current users and roles if the caller holds the permission.
     async fn authorized_store(
-        &self,
+        self,
         caller: &AuthInfo,
         permission: RequiredPermission<'_>,
     ) -> Result<Arc<AuthStore>, Error> {
-        self.read_barrier().await?;
-        self.authorize(caller, &[permission])?;
-        Ok(self.auth())
+        self.handle.read_barrier().await?;
+        self.handle.authorize(caller, &[permission])?;
+        Ok(self.store())
     }
 
     /// Returns the authentication status. As in etcd 3.7, this requires no permission.
-    pub async fn auth_status(&self) -> Result<pb::AuthStatusResponse, Error> {
-        self.read_barrier().await?;
-        let auth = self.auth();
+    pub async fn status(self) -> Result<pb::AuthStatusResponse, Error> {
+        self.handle.read_barrier().await?;
+        let auth = self.store();
         Ok(pb::AuthStatusResponse {
-            header: Some(self.header(0)),
+            header: Some(self.handle.header(0)),
             enabled: auth.is_enabled(),
             auth_revision: auth.revision(),
         })
@@ -81,7 +77,7 @@ impl MemberHandle {
 
     /// Returns a user's roles. The caller must be that user or have the root role.
     pub async fn user_get(
-        &self,
+        self,
         caller: &AuthInfo,
         name: &str,
     ) -> Result<pb::AuthUserGetResponse, Error> {
@@ -90,18 +86,18 @@ impl MemberHandle {
             .await?;
         let user = auth.user(name).ok_or(Error::UserNotFound)?;
         Ok(pb::AuthUserGetResponse {
-            header: Some(self.header(0)),
+            header: Some(self.handle.header(0)),
             roles: user.roles.clone(),
         })
     }
 
     /// Lists all users. Requires the root role.
-    pub async fn user_list(&self, caller: &AuthInfo) -> Result<pb::AuthUserListResponse, Error> {
+    pub async fn user_list(self, caller: &AuthInfo) -> Result<pb::AuthUserListResponse, Error> {
         let auth = self
             .authorized_store(caller, RequiredPermission::RootRole)
             .await?;
         Ok(pb::AuthUserListResponse {
-            header: Some(self.header(0)),
+            header: Some(self.handle.header(0)),
             users: auth
                 .users()
                 .map(|user| to_string_lossy(&user.name))
@@ -111,7 +107,7 @@ impl MemberHandle {
 
     /// Returns a role's permissions. The caller must have that role or the root role.
     pub async fn role_get(
-        &self,
+        self,
         caller: &AuthInfo,
         name: &str,
     ) -> Result<pb::AuthRoleGetResponse, Error> {
@@ -119,18 +115,18 @@ impl MemberHandle {
             .authorized_store(caller, RequiredPermission::RoleHolderOrRoot(name))
             .await?;
         Ok(pb::AuthRoleGetResponse {
-            header: Some(self.header(0)),
+            header: Some(self.handle.header(0)),
             perm: auth.permissions(name)?,
         })
     }
 
     /// Lists all roles. Requires the root role.
-    pub async fn role_list(&self, caller: &AuthInfo) -> Result<pb::AuthRoleListResponse, Error> {
+    pub async fn role_list(self, caller: &AuthInfo) -> Result<pb::AuthRoleListResponse, Error> {
         let auth = self
             .authorized_store(caller, RequiredPermission::RootRole)
             .await?;
         Ok(pb::AuthRoleListResponse {
-            header: Some(self.header(0)),
+            header: Some(self.handle.header(0)),
             roles: auth
                 .roles()
                 .map(|role| to_string_lossy(&role.name))

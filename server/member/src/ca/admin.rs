@@ -24,7 +24,7 @@ use super::managed::{MANAGED_ISSUER, Managed, blocking};
 use super::options::{ROOT_USER, seconds};
 use super::pki_dir::{PKI, PkiDir};
 use super::{rotation, validate};
-use crate::handle::MemberHandle;
+use crate::handle::CaHandle;
 use crate::runtime::ca_key_store::{CaKeyStore, CaRequestError, der, to_bytes};
 
 const DAY_S: i64 = 24 * 3600;
@@ -115,10 +115,10 @@ fn describe_token(request: &TokenCreateRequest) -> String {
     }
 }
 
-impl MemberHandle {
+impl CaHandle<'_> {
     /// Applies a change on behalf of the administrator `by`. Returns the join token, if one was created.
-    pub async fn change_ca(
-        &self,
+    pub async fn change(
+        self,
         by: &str,
         change: CaChange,
     ) -> Result<Option<TokenCreateResponse>, CaRequestError> {
@@ -143,7 +143,7 @@ impl MemberHandle {
                 return self.revoke_series(&serial, revocation).await.map(|()| None);
             }
             CaChange::Unrevoke(Subject::Serial(serial)) => {
-                let ca_state = self.latest_ca_state().await?;
+                let ca_state = self.latest_state().await?;
                 let others = ca_state.series(&serial).into_iter().rev();
                 for other in
                     others.filter(|other| *other != serial && ca_state.is_serial_revoked(other))
@@ -156,15 +156,21 @@ impl MemberHandle {
             CaChange::Revoke(subject) => Op::Deny(revocation(subject)),
             CaChange::Unrevoke(subject) => Op::Allow(revocation(subject)),
             CaChange::Rotate { grace_s } => {
-                let (keys, ca_state) = self.ca().await?;
+                let (keys, ca_state) = self.keys_and_state().await?;
                 let grace_s = (grace_s != 0).then_some(grace_s);
-                rotation::start_op(&keys, &ca_state, self.feature_level().level, grace_s, by)?
+                rotation::start_op(
+                    &keys,
+                    &ca_state,
+                    self.handle.feature_level().level,
+                    grace_s,
+                    by,
+                )?
             }
             CaChange::ForceRotation {
                 without_members,
                 end_grace,
             } => Op::RotationForce(RotationForce {
-                after: self.latest_ca_state().await?.version(),
+                after: self.latest_state().await?.version(),
                 skip_unreachable: without_members,
                 end_grace,
                 ..RotationForce::default()
@@ -179,16 +185,16 @@ impl MemberHandle {
     /// Revoking the first certificate of a series stops further renewals, so the state read afterward lists all of
     /// them.
     async fn revoke_series(
-        &self,
+        self,
         serial: &Bytes,
         revocation: impl Fn(Subject) -> Revocation,
     ) -> Result<(), CaRequestError> {
         let revoke = |serial| self.propose_ca_change(Op::Deny(revocation(Subject::Serial(serial))));
-        let lineage = self.latest_ca_state().await?.lineage(serial);
+        let lineage = self.latest_state().await?.lineage(serial);
 
         for first in lineage {
             revoke(first.clone()).await?;
-            let ca_state = self.ca_state();
+            let ca_state = self.state();
             for renewal in ca_state.series(&first) {
                 if !ca_state.is_serial_revoked(&renewal) {
                     revoke(renewal).await?;
@@ -200,11 +206,11 @@ impl MemberHandle {
     }
 
     async fn create_join_token(
-        &self,
+        self,
         by: &str,
         request: TokenCreateRequest,
     ) -> Result<TokenCreateResponse, CaRequestError> {
-        let (keys, ca_state) = self.ca().await?;
+        let (keys, ca_state) = self.keys_and_state().await?;
         let lifetime_s = match (request.ttl_s, request.role()) {
             (0, TokenRole::Admin) => ADMIN_TOKEN_TTL_S,
             (0, _) => TOKEN_TTL_S,
@@ -212,10 +218,11 @@ impl MemberHandle {
         };
         validate::token(&ca_state, &request, lifetime_s)?;
         if request.role() == TokenRole::Arbiter {
-            self.check_arbiters_enabled()?;
+            self.handle.cluster().check_arbiters_enabled()?;
         }
         if request.member_id != 0
             && !self
+                .handle
                 .members()
                 .iter()
                 .any(|member| member.id == request.member_id)
@@ -238,7 +245,7 @@ impl MemberHandle {
         }
 
         let token = JoinToken::generate(RootPin::from_certificate(&der(&root.der))?, &addresses)?;
-        let now_s = self.time().now_s();
+        let now_s = self.handle.time().now_s();
         let expires_unix_s = now_s + lifetime_s;
         let stored = StoredToken {
             id: token.id.clone(),
@@ -262,9 +269,9 @@ impl MemberHandle {
     }
 
     /// Returns the addresses to put into a join token: this member's first, then those of the other voters.
-    fn join_addresses(&self, on_client_port: bool) -> Vec<String> {
-        let own = self.shared.identity.member_id.0;
-        let mut members = self.members();
+    fn join_addresses(self, on_client_port: bool) -> Vec<String> {
+        let own = self.handle.shared.identity.member_id.0;
+        let mut members = self.handle.members();
         members.retain(|member| member.id == own || !member.is_learner);
         members.sort_by_key(|member| member.id != own);
 
@@ -273,7 +280,7 @@ impl MemberHandle {
                 member.peer_ur_ls.iter()
             } else if member.id == own {
                 // A member publishes its client URLs only shortly after startup.
-                self.shared.options.client_urls.iter()
+                self.handle.shared.options.client_urls.iter()
             } else {
                 member.client_ur_ls.iter()
             };
@@ -291,34 +298,34 @@ impl MemberHandle {
 
     /// Returns the CA state as applied by this member.
     #[must_use]
-    pub fn ca_state(&self) -> Arc<CaState> {
-        self.shared.ca_state.borrow().clone()
+    pub fn state(self) -> Arc<CaState> {
+        self.handle.shared.ca_state.borrow().clone()
     }
 
     /// Returns the CA state after a read barrier. In a new cluster, waits briefly for the CA to be created.
-    pub async fn latest_ca_state(&self) -> Result<Arc<CaState>, Error> {
+    pub async fn latest_state(self) -> Result<Arc<CaState>, Error> {
         // Ignore the error: a cluster without a CA still has a state.
-        let _ = self.ca_keys().await;
-        self.read_barrier().await?;
-        Ok(self.ca_state())
+        let _ = self.keys().await;
+        self.handle.read_barrier().await?;
+        Ok(self.state())
     }
 
     /// Returns the latest CA state, or the last known state if there is no quorum. The flag is `true` if it may be
     /// stale.
-    pub async fn last_known_ca_state(&self) -> (Arc<CaState>, bool) {
-        let _ = self.ca_keys().await;
+    pub async fn last_known_state(self) -> (Arc<CaState>, bool) {
+        let _ = self.keys().await;
         let is_current = matches!(
-            timeout(QUORUM_TIMEOUT, self.read_barrier()).await,
+            timeout(QUORUM_TIMEOUT, self.handle.read_barrier()).await,
             Ok(Ok(()))
         );
-        (self.ca_state(), !is_current)
+        (self.state(), !is_current)
     }
 
     /// Returns the CA keys. In a new cluster, waits briefly for the CA to be created.
-    pub(super) async fn ca_keys(&self) -> Result<Arc<CaKeyStore>, CaError> {
-        let keys = self.shared.ca_keys.get().cloned();
+    pub(super) async fn keys(self) -> Result<Arc<CaKeyStore>, CaError> {
+        let keys = self.handle.shared.ca_keys.get().cloned();
         let keys = keys.ok_or(CaError::NotInitialized)?;
-        let mut changes = self.shared.ca_state.subscribe();
+        let mut changes = self.handle.shared.ca_state.subscribe();
         let ready = changes.wait_for(|ca_state| ca_state.is_initialized());
         match timeout(CA_INIT_TIMEOUT, ready).await {
             Ok(Ok(_)) => Ok(keys),
@@ -327,17 +334,19 @@ impl MemberHandle {
     }
 
     /// Returns the CA keys and the latest CA state.
-    pub(super) async fn ca(&self) -> Result<(Arc<CaKeyStore>, Arc<CaState>), CaRequestError> {
-        Ok((self.ca_keys().await?, self.latest_ca_state().await?))
+    pub(super) async fn keys_and_state(
+        self,
+    ) -> Result<(Arc<CaKeyStore>, Arc<CaState>), CaRequestError> {
+        Ok((self.keys().await?, self.latest_state().await?))
     }
 
     /// Issues a client certificate. A replaced certificate must belong to the same user and determines the kind.
     pub async fn issue_certificate(
-        &self,
+        self,
         by: &str,
         request: &CertificateIssueRequest,
     ) -> Result<CertificateIssueResponse, CaRequestError> {
-        let (keys, ca_state) = self.ca().await?;
+        let (keys, ca_state) = self.keys_and_state().await?;
         validate::user(&ca_state, &request.user)?;
         let mut kind = request.kind();
         let replaced = ca_state.certificates.get(&request.replaces);
@@ -356,7 +365,7 @@ impl MemberHandle {
             ),
             requested => requested,
         };
-        if request.no_renewal && self.feature_level().level < FeatureLevel::UNATTENDED {
+        if request.no_renewal && self.handle.feature_level().level < FeatureLevel::UNATTENDED {
             let text = "--no-renewal requires feature level 3: run `kvorum upgrade --finalize`";
             return Err(CaRequestError::Precondition(text.into()));
         }
@@ -393,7 +402,7 @@ impl MemberHandle {
 
     /// Issues a certificate into a directory on this host and registers it for automatic renewal.
     async fn issue_managed(
-        &self,
+        self,
         keys: &CaKeyStore,
         ca_state: &Arc<CaState>,
         mut order: ClientCertificateOrder,
@@ -418,7 +427,7 @@ impl MemberHandle {
 
         let installed = chain.clone();
         let ca_state = ca_state.clone();
-        let files = PkiDir::open(&self.shared.options.data_dir.join(PKI))?;
+        let files = PkiDir::open(&self.handle.shared.options.data_dir.join(PKI))?;
         let saved = blocking(move || {
             managed.install_roots(&ca_state)?;
             managed.install(&installed)?;
@@ -434,15 +443,17 @@ impl MemberHandle {
 
     /// Returns the progress of a root CA rotation.
     #[must_use]
-    pub fn ca_rotation_progress(&self) -> RotateCaResponse {
-        self.ca_state()
-            .rotation_progress(&self.member_table(), self.time().settled_s())
+    pub fn rotation_progress(self) -> RotateCaResponse {
+        self.state().rotation_progress(
+            &self.handle.cluster().member_table(),
+            self.handle.time().settled_s(),
+        )
     }
 
     /// Returns the current revocation list (X.509 CRL) as PEM, for verifiers outside of the cluster; members use the
     /// replicated CA state. `lifetime_s` is the time until the next list is due, 0 for a week.
-    pub async fn ca_revocation_list(&self, lifetime_s: i64) -> Result<String, CaRequestError> {
-        let (keys, ca_state) = self.ca().await?;
+    pub async fn revocation_list(self, lifetime_s: i64) -> Result<String, CaRequestError> {
+        let (keys, ca_state) = self.keys_and_state().await?;
         let lifetime_s = if lifetime_s == 0 {
             CRL_LIFETIME_S
         } else {
@@ -453,10 +464,10 @@ impl MemberHandle {
         }
 
         let (issuer, _) = keys.issuer(&ca_state)?;
-        let now = self.time().now_s();
+        let now = self.handle.time().now_s();
 
         // CRL numbers must increase; deriving them from the time avoids a stored counter.
-        let number = self.time().settled_ms.unsigned_abs() * 1000;
+        let number = self.handle.time().settled_ms.unsigned_abs() * 1000;
         Ok(issuer.crl_pem(&revoked(&ca_state), number, now, now + lifetime_s)?)
     }
 }

@@ -135,7 +135,7 @@ impl CertificateManager {
             self.certs.report_expiry(&expiry, &self.options);
             let seen = &self.listeners.authenticator.seen;
             let expiring =
-                seen.report_expiry(&handle.ca_state(), handle.time().now_s(), &client_expiry);
+                seen.report_expiry(&handle.ca().state(), handle.time().now_s(), &client_expiry);
             handle
                 .notices()
                 .set(NoticeKind::ClientCertificates, expiring);
@@ -178,7 +178,7 @@ impl CertificateManager {
             self.is_current = matches!(current, Ok(Ok(())));
         }
 
-        let state = handle.ca_state();
+        let state = handle.ca().state();
         let ca_state = &*state;
         if !ca_state.is_initialized() {
             return self.init_ca(handle).await;
@@ -228,7 +228,9 @@ impl CertificateManager {
     /// Publishes the validity of the client-facing certificate for the readiness probe.
     fn publish_validity(&self, handle: &MemberHandle) {
         if self.options.serves_clients {
-            handle.set_server_certificate(self.certs.node().chain.validity);
+            handle
+                .ca()
+                .set_server_certificate(self.certs.node().chain.validity);
         }
     }
 
@@ -244,10 +246,10 @@ impl CertificateManager {
             keys: &self.keys,
             view,
             level: handle.feature_level().level,
-            unreachable: &handle.unreachable_members(),
+            unreachable: &handle.cluster().unreachable_members(),
         };
         if let Some((change, step)) = leader.next_step()? {
-            handle.propose_ca_op(change).await?;
+            handle.ca().propose_ca_op(change).await?;
             tracing::info!(step, "updated the certificate authority");
         }
 
@@ -271,7 +273,7 @@ impl CertificateManager {
         let init = CaInit::decode(&pending[..]);
         let init =
             init.map_err(|_| MemberCertError::corrupt_state("pki/founding is unreadable"))?;
-        handle.propose_ca_change(Op::Init(init)).await?;
+        handle.ca().propose_ca_change(Op::Init(init)).await?;
         tracing::info!(domain = %self.keys.domain, "replicated the cluster CA");
         Ok(())
     }
@@ -346,7 +348,7 @@ impl CertificateManager {
 
 async fn propose_all(handle: &MemberHandle, ops: Vec<Op>) -> Result<(), Error> {
     for op in ops {
-        handle.propose_ca_change(op).await?;
+        handle.ca().propose_ca_change(op).await?;
     }
     Ok(())
 }

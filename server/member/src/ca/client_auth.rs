@@ -14,7 +14,7 @@ use tokio_rustls::StartHandshake;
 
 use super::seen_certificates::SeenCertificates;
 use crate::clocks::wall::WallClock;
-use crate::handle::MemberHandle;
+use crate::handle::CaHandle;
 use crate::net::connection_info::AdminIdentity;
 
 /// Client identified by a certificate from the cluster CA.
@@ -127,39 +127,39 @@ impl ClientCertAuthenticator {
     }
 }
 
-impl MemberHandle {
+impl CaHandle<'_> {
     /// Takes over a client port connection that is for enrollment or certificate renewal. Any other connection is
     /// returned to the caller.
     #[must_use]
     pub fn take_enrollment(
-        &self,
+        self,
         hello: StartHandshake<TcpStream>,
         remote: SocketAddr,
     ) -> Option<StartHandshake<TcpStream>> {
-        self.shared.peers.take_enrollment(hello, remote)
+        self.handle.shared.peers.take_enrollment(hello, remote)
     }
 
     /// Records the validity of the certificate that the client listener presents.
-    pub fn set_server_certificate(&self, validity: Validity) {
-        *self.shared.server_certificate.lock() = Some(validity);
+    pub fn set_server_certificate(self, validity: Validity) {
+        *self.handle.shared.server_certificate.lock() = Some(validity);
     }
 
     /// Returns the reason why clients with a correct clock would reject the client listener's certificate, if any.
     #[must_use]
-    pub fn server_certificate_error(&self) -> Option<String> {
-        self.shared.server_certificate_error()
+    pub fn server_certificate_error(self) -> Option<String> {
+        self.handle.shared.server_certificate_error()
     }
 
     /// Returns a receiver that observes every applied CA state change.
     #[must_use]
-    pub fn watch_ca_state(&self) -> watch::Receiver<Arc<CaState>> {
-        self.shared.ca_state.subscribe()
+    pub fn watch_state(self) -> watch::Receiver<Arc<CaState>> {
+        self.handle.shared.ca_state.subscribe()
     }
 
     /// Checks that the caller's user is not revoked, regardless of the authentication method.
-    pub fn check_user_not_revoked(&self, caller: &AuthInfo) -> Result<(), Error> {
+    pub fn check_user_not_revoked(self, caller: &AuthInfo) -> Result<(), Error> {
         match caller.user_name() {
-            Some(user) if self.shared.ca_state.borrow().is_user_revoked(user) => {
+            Some(user) if self.handle.shared.ca_state.borrow().is_user_revoked(user) => {
                 Err(CaError::UserRevoked.into())
             }
             _ => Ok(()),

@@ -7,7 +7,7 @@ use kvorum_core::feature_level::FeatureLevel;
 use kvorum_pki::{CertificateChain, CertificateSubject, Validity};
 use kvorum_proto::kvorumpb::{CertificateEntry, CertificateKind, ca_op::Op};
 
-use crate::handle::MemberHandle;
+use crate::handle::CaHandle;
 use crate::runtime::ca_key_store::{CaKeyStore, CaRequestError};
 
 /// Client certificate to be issued.
@@ -66,23 +66,24 @@ pub(super) fn record_op(chain: &CertificateChain, entry: CertificateEntry) -> Op
     })
 }
 
-impl MemberHandle {
+impl CaHandle<'_> {
     /// Signs and records a client or administrator certificate.
     pub(super) async fn issue_to_client(
-        &self,
+        self,
         keys: &CaKeyStore,
         ca_state: &CaState,
         mut order: ClientCertificateOrder,
     ) -> Result<CertificateChain, CaRequestError> {
-        order.entry.has_renewal_policy = self.feature_level().level >= FeatureLevel::UNATTENDED;
+        order.entry.has_renewal_policy =
+            self.handle.feature_level().level >= FeatureLevel::UNATTENDED;
 
         // Use the same timestamp for both, so that the recorded lifetime is exact and does not drift across renewals.
-        let now_s = self.time().now_s();
+        let now_s = self.handle.time().now_s();
         let (chain, op) = order.sign(keys, ca_state, now_s)?;
         self.propose_ca_op(super::rotation::at(now_s, op)).await?;
 
         // A concurrent revocation of the series may have been applied first and missed this certificate.
-        let ca_state = self.ca_state();
+        let ca_state = self.state();
         let series = ca_state.series(&chain.serial.as_bytes().to_vec().into());
         if series
             .iter()

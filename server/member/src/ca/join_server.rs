@@ -63,7 +63,7 @@ pub(super) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin
         join_request.from.is_client_port,
     )
     .await;
-    let ca_state = handle.ca_state();
+    let ca_state = handle.ca().state();
     let token = ca_state.tokens.get(&join_request.request.token_id);
 
     // An unknown token ID is untrusted input, so it is not logged.
@@ -157,7 +157,7 @@ async fn renew(
         .certificate
         .as_ref()
         .ok_or(CaError::Malformed)?;
-    let (keys, ca_state) = handle.ca().await?;
+    let (keys, ca_state) = handle.ca().keys_and_state().await?;
     let time = handle.time();
     let old = ca_state.renewable(
         &serial.as_bytes().to_vec().into(),
@@ -172,6 +172,7 @@ async fn renew(
         let order = ClientCertificateOrder::renewal(old, join_request.request.csr_der.clone());
         chain_der = to_bytes(
             &handle
+                .ca()
                 .issue_to_client(&keys, &ca_state, order)
                 .await?
                 .certificates,
@@ -226,7 +227,7 @@ async fn join(
         kvorum_pki::check_subject_name(&request.name)?;
     }
 
-    let (_, ca_state) = handle.ca().await?;
+    let (_, ca_state) = handle.ca().keys_and_state().await?;
     let token = ca_state.tokens.get(&request.token_id);
     let token = token.ok_or(CaError::TokenUnknown)?;
     check_secret(token, &request.secret)?;
@@ -257,11 +258,11 @@ async fn join(
         key_sha256: key_sha256.to_vec().into(),
         role: request.role,
     });
-    let CommandResult::TokenRedeemed(token) = handle.propose_ca_change(redeem).await? else {
+    let CommandResult::TokenRedeemed(token) = handle.ca().propose_ca_change(redeem).await? else {
         return Err(Error::Stopped.into());
     };
 
-    check_not_revoked(&handle.ca_state(), &token)?;
+    check_not_revoked(&handle.ca().state(), &token)?;
     match member_role(&token) {
         Some(role) => {
             let joined = add_member(handle, id, &request.peer_urls, role).await;
@@ -403,7 +404,7 @@ async fn add_member(
     role: Role,
 ) -> Result<Vec<pb::Member>, MembershipError> {
     handle.read_barrier().await?;
-    let urls = handle.checked_urls(requested_urls, Some(id))?;
+    let urls = handle.cluster().checked_urls(requested_urls, Some(id))?;
     let members = handle.members();
     let caller = AuthInfo::internal();
     match members.iter().find(|member| member.id == id.0) {
@@ -415,11 +416,11 @@ async fn add_member(
                 arbiter: role == Role::Arbiter,
             });
             let add = MemberOp { op: Some(add) };
-            Ok(handle.change(&caller, vec![add]).await?)
+            Ok(handle.cluster().change(&caller, vec![add]).await?)
         }
         Some(own) if peer_urls(&own.peer_ur_ls).as_ref() == Ok(&urls) => Ok(members),
         // An earlier attempt had other peer URLs.
-        Some(_) => handle.member_update(&caller, id, &urls).await,
+        Some(_) => handle.cluster().member_update(&caller, id, &urls).await,
     }
 }
 
@@ -438,7 +439,7 @@ fn describe_conflict(
     let text = match error {
         Error::PeerUrlExists => describe_owner(&members, peer_urls),
         Error::Unhealthy => {
-            let unreachable = handle.unreachable_members();
+            let unreachable = handle.cluster().unreachable_members();
             let unreachable = members
                 .iter()
                 .find(|member| unreachable.contains(&MemberId(member.id)));
@@ -486,8 +487,8 @@ async fn sign(
     members: Vec<pb::Member>,
 ) -> Result<JoinAccepted, CaRequestError> {
     // The state includes the redemption of the token.
-    let keys = handle.ca_keys().await?;
-    let ca_state = handle.ca_state();
+    let keys = handle.ca().keys().await?;
+    let ca_state = handle.ca().state();
     let csr_der = &request.csr_der;
     let accepted = JoinAccepted {
         bundle_der: ca_state
@@ -519,7 +520,7 @@ async fn sign(
             lifetime_s: seconds(keys.lifetimes.client),
             entry,
         };
-        let signed = handle.issue_to_client(&keys, &ca_state, order);
+        let signed = handle.ca().issue_to_client(&keys, &ca_state, order);
         return Ok(JoinAccepted {
             chain_der: to_bytes(&signed.await?.certificates),
             members,
@@ -534,7 +535,7 @@ async fn sign(
     let names = [&token.name, &own.name, &request.name];
     let name = names.into_iter().find(|name| !name.is_empty());
     let name = name.cloned().unwrap_or_default();
-    let chain_der = handle.sign_member(csr_der, own, &name).await?;
+    let chain_der = handle.ca().sign_member(csr_der, own, &name).await?;
 
     if token.role() == TokenRole::Rejoin {
         // Peers reject a member for as long as its last reported certificate is revoked.
@@ -546,14 +547,17 @@ async fn sign(
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,
         };
-        handle.propose_ca_change(Op::Ack(status)).await?;
+        handle.ca().propose_ca_change(Op::Ack(status)).await?;
     }
 
     let issued = TokenRedeemed {
         id: token.id.clone(),
         member_id: id.0,
     };
-    handle.propose_ca_change(Op::TokenIssued(issued)).await?;
+    handle
+        .ca()
+        .propose_ca_change(Op::TokenIssued(issued))
+        .await?;
 
     Ok(JoinAccepted {
         chain_der,

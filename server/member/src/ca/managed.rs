@@ -171,7 +171,7 @@ async fn renew(
     keys: &CaKeyStore,
     managed: Managed,
 ) -> Result<(), CaRequestError> {
-    let ca_state = handle.ca_state();
+    let ca_state = handle.ca().state();
     let now_s = handle.time().now_s();
     let checked = managed.clone();
     let state = ca_state.clone();
@@ -179,7 +179,7 @@ async fn renew(
         return Ok(());
     };
 
-    let chain = handle.issue_to_client(keys, &ca_state, order).await?;
+    let chain = handle.ca().issue_to_client(keys, &ca_state, order).await?;
     let user = managed.0.user.clone();
     let dir = managed.0.dir.clone();
     blocking(move || managed.install(&chain)).await?;

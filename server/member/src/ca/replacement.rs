@@ -12,7 +12,7 @@ use kvorum_proto::etcdserverpb as pb;
 
 use super::options::CertUse;
 use super::pki_dir::{PKI, PkiDir};
-use crate::handle::MemberHandle;
+use crate::handle::CaHandle;
 use crate::runtime::ca_key_store::{CaRequestError, MemberCertError, received, to_bytes};
 
 /// Returns the subject of a member certificate. Host names come from the member list and `extra_names`, never from a
@@ -32,19 +32,19 @@ pub(super) fn member_subject(
     }
 }
 
-impl MemberHandle {
+impl CaHandle<'_> {
     /// Signs the certificate of a member. Returns the chain, leaf first.
     pub(crate) async fn sign_member(
-        &self,
+        self,
         csr_der: &[u8],
         member: &pb::Member,
         name: &str,
     ) -> Result<Vec<Bytes>, CaRequestError> {
-        let keys = self.ca_keys().await?;
+        let keys = self.keys().await?;
         let subject = member_subject(member, name, &[]);
         // Peers ignore the validity period, and the member soon signs its own client-facing certificate.
-        let validity = CertUse::Node.validity(keys.lifetimes, self.time());
-        let (chain, _) = keys.sign(&self.ca_state(), csr_der, &subject, validity)?;
+        let validity = CertUse::Node.validity(keys.lifetimes, self.handle.time());
+        let (chain, _) = keys.sign(&self.state(), csr_der, &subject, validity)?;
         Ok(to_bytes(&chain.certificates))
     }
 }

@@ -16,7 +16,7 @@ use kvorum_proto::kvorumpb::{
 };
 
 use super::renewal::ClusterView;
-use crate::handle::MemberHandle;
+use crate::handle::{CaHandle, ClusterHandle, MemberHandle};
 use crate::runtime::ca_key_store::{CaKeyStore, MemberCertError, der};
 
 const DAY_S: i64 = 24 * 3600;
@@ -26,32 +26,40 @@ const GRACE_S: i64 = 90 * DAY_S;
 const ROOT_RESERVE_S: i64 = 730 * DAY_S;
 
 impl MemberHandle {
-    /// Proposes a change of the CA state, with the current time.
-    pub(crate) async fn propose_ca_change(&self, op: Op) -> Result<CommandResult, Error> {
-        self.propose_ca_op(at(self.time().now_s(), op)).await
-    }
-
-    pub(super) async fn propose_ca_op(&self, change: CaOp) -> Result<CommandResult, Error> {
-        let op = command::Op::Trust(Box::new(change));
-        self.propose(&AuthInfo::internal(), op).await
-    }
-
     pub(crate) fn is_leader(&self) -> bool {
         self.leader() == self.shared.identity.member_id.0
     }
+}
 
+impl CaHandle<'_> {
+    /// Proposes a change of the CA state, with the current time.
+    pub(crate) async fn propose_ca_change(self, op: Op) -> Result<CommandResult, Error> {
+        self.propose_ca_op(at(self.handle.time().now_s(), op)).await
+    }
+
+    pub(super) async fn propose_ca_op(self, change: CaOp) -> Result<CommandResult, Error> {
+        let op = command::Op::Trust(Box::new(change));
+        self.handle.propose(&AuthInfo::internal(), op).await
+    }
+}
+
+impl ClusterHandle<'_> {
     /// Returns the member list in the form that the rotation rules use.
-    pub(crate) fn member_table(&self) -> ClusterMembership {
-        ClusterMembership::initial(self.members())
+    pub(crate) fn member_table(self) -> ClusterMembership {
+        ClusterMembership::initial(self.handle.members())
     }
 
     /// Returns the members that this member is not connected to.
     #[must_use]
-    pub fn unreachable_members(&self) -> Vec<MemberId> {
-        let connected = self.peers().into_iter().filter(|peer| peer.is_connected);
+    pub fn unreachable_members(self) -> Vec<MemberId> {
+        let connected = self
+            .handle
+            .peers()
+            .into_iter()
+            .filter(|peer| peer.is_connected);
         let connected: BTreeSet<MemberId> = connected.map(|peer| peer.id).collect();
-        let own = self.shared.identity.member_id;
-        let ids = self.members().into_iter().map(|m| MemberId(m.id));
+        let own = self.handle.shared.identity.member_id;
+        let ids = self.handle.members().into_iter().map(|m| MemberId(m.id));
         ids.filter(|id| *id != own && !connected.contains(id))
             .collect()
     }

@@ -13,7 +13,7 @@ use kvorum_proto::kvorumpb::{PeerRequest, PeerStatusRequest, peer_request, peer_
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::membership::MembershipError;
-use crate::handle::MemberHandle;
+use crate::handle::ClusterHandle;
 use crate::peer::placeholder_url;
 
 /// How often the member list is compared with this member's address.
@@ -52,22 +52,25 @@ pub enum RelocateError {
     Rejected(MembershipError),
 }
 
-impl MemberHandle {
+impl ClusterHandle<'_> {
     /// Commits this member's peer URLs if it announces them or is the only member. Call it when the member is ready. If
     /// the first attempt fails, a task of the current runtime retries.
     ///
     /// The URLs are committed only once per start, so that two processes with the same identity do not keep overwriting
     /// each other.
-    pub async fn commit_own_address(&self) {
-        tokio::spawn(self.clone().commit_announced_addresses());
+    pub async fn commit_own_address(self) {
+        let handle = self.handle.clone();
+        tokio::spawn(async move { handle.cluster().commit_announced_addresses().await });
 
-        let peers = &self.shared.peers;
-        if peers.own_urls().is_empty() || !(peers.announces_urls() || self.members().len() == 1) {
+        let peers = &self.handle.shared.peers;
+        if peers.own_urls().is_empty()
+            || !(peers.announces_urls() || self.handle.members().len() == 1)
+        {
             return;
         }
 
-        let handle = self.clone();
-        let own = self.identity().member_id;
+        let handle = self.handle.clone();
+        let own = self.handle.identity().member_id;
         let mut result = self.commit_address(own, peers.own_urls()).await;
         if let Err(error) = &result {
             tracing::warn!(%error, "failed to update this member's address in the member list; retrying");
@@ -77,8 +80,9 @@ impl MemberHandle {
             while !handle.shared.is_stopping() {
                 sleep(CHECK_INTERVAL).await;
                 // Another member may have claimed the address while this one was cut off.
-                if result.is_err() || handle.listed_urls(own) == [placeholder_url(own)] {
+                if result.is_err() || handle.cluster().listed_urls(own) == [placeholder_url(own)] {
                     result = handle
+                        .cluster()
                         .commit_address(own, handle.shared.peers.own_urls())
                         .await;
                 }
@@ -90,9 +94,9 @@ impl MemberHandle {
     /// knows where the other is.
     async fn commit_announced_addresses(self) {
         let mut previous = Vec::new();
-        while !self.shared.is_stopping() {
+        while !self.handle.shared.is_stopping() {
             sleep(CHECK_INTERVAL).await;
-            let moved = self.shared.peers.moved_peers();
+            let moved = self.handle.shared.peers.moved_peers();
             for (id, urls) in moved.iter().filter(|peer| previous.contains(*peer)) {
                 if let Err(error) = self.commit_address(*id, urls).await {
                     tracing::debug!(%error, "failed to update the address of a peer; retrying");
@@ -109,12 +113,12 @@ impl MemberHandle {
     /// Fails if a name or host is invalid, a member does not respond, or there is still no quorum. Nothing is committed
     /// unless every named member has responded at its new address.
     pub async fn relocate(
-        &self,
+        self,
         moves: &[(String, String)],
     ) -> Result<Vec<pb::Member>, RelocateError> {
-        let own = self.identity().member_id;
-        let peers = &self.shared.peers;
-        let members = self.members();
+        let own = self.handle.identity().member_id;
+        let peers = &self.handle.shared.peers;
+        let members = self.handle.members();
         let mut targets = vec![(own, peers.own_urls().to_vec())];
         let mut probes = Vec::new();
 
@@ -149,23 +153,19 @@ impl MemberHandle {
                     sleep(CHECK_INTERVAL / 10).await;
                 }
             }
-            Ok(self.members())
+            Ok(self.handle.members())
         };
         let committed = timeout(COMMIT_TIMEOUT, commit_all).await;
         committed.unwrap_or(Err(RelocateError::NoQuorum))
     }
 
     /// Checks that a member responds at these URLs.
-    async fn probe(
-        &self,
-        name: &str,
-        id: MemberId,
-        urls: Vec<String>,
-    ) -> Result<(), RelocateError> {
+    async fn probe(self, name: &str, id: MemberId, urls: Vec<String>) -> Result<(), RelocateError> {
         let request = PeerRequest {
             request: Some(peer_request::Request::Status(PeerStatusRequest::default())),
         };
         let reason = match self
+            .handle
             .shared
             .peers
             .request(&urls, request, PROBE_TIMEOUT)
@@ -186,19 +186,19 @@ impl MemberHandle {
     }
 
     /// Sets the peer URLs of a member if they differ from those in the member list.
-    async fn commit_address(&self, id: MemberId, urls: &[String]) -> Result<(), MembershipError> {
+    async fn commit_address(self, id: MemberId, urls: &[String]) -> Result<(), MembershipError> {
         let urls = peer_urls(urls)?;
         if peer_urls(&self.listed_urls(id)).as_ref() == Ok(&urls) {
             return Ok(());
         }
 
         // No two members may have the same URL, so two that have swapped addresses would wait for each other.
-        let own = self.identity().member_id;
+        let own = self.handle.identity().member_id;
         let caller = AuthInfo::internal();
-        for other in self.members() {
+        for other in self.handle.members() {
             let holder = MemberId(other.id);
             let holds_url = holder != id && other.peer_ur_ls.iter().any(|url| urls.contains(url));
-            if holds_url && (holder == own || !self.shared.peers.is_at_listed_url(holder)) {
+            if holds_url && (holder == own || !self.handle.shared.peers.is_at_listed_url(holder)) {
                 self.member_update(&caller, holder, &[placeholder_url(holder)])
                     .await?;
             }
@@ -213,8 +213,12 @@ impl MemberHandle {
         Ok(())
     }
 
-    fn listed_urls(&self, id: MemberId) -> Vec<String> {
-        let member = self.members().into_iter().find(|member| member.id == id.0);
+    fn listed_urls(self, id: MemberId) -> Vec<String> {
+        let member = self
+            .handle
+            .members()
+            .into_iter()
+            .find(|member| member.id == id.0);
         member.map(|member| member.peer_ur_ls).unwrap_or_default()
     }
 }

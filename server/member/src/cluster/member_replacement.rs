@@ -114,6 +114,7 @@ async fn replace(
         attempt: request.attempt,
     };
     let added = match handle
+        .cluster()
         .member_replace(&AuthInfo::internal(), replacement)
         .await
     {
@@ -132,6 +133,7 @@ async fn replace(
             return Err(ReplaceError::AlreadyStarted);
         }
         chain_der = handle
+            .ca()
             .sign_member(&request.csr_der, &added.member, name)
             .await?;
     }

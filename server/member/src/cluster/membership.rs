@@ -14,7 +14,7 @@ use kvorum_proto::kvorumpb::{
 };
 
 use crate::cluster::identity::added_member_id;
-use crate::handle::MemberHandle;
+use crate::handle::{ClusterHandle, MemberHandle};
 use crate::peer::is_placeholder;
 use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse};
 
@@ -76,19 +76,22 @@ impl MemberHandle {
     pub fn is_learner(&self) -> bool {
         self.shared.published.is_learner.load(Ordering::Relaxed)
     }
+}
 
+impl ClusterHandle<'_> {
     /// Adds a voter or a learner.
     ///
     /// # Errors
     /// Returns an error if the URLs are invalid or in use, the cluster could lose its quorum, or the caller lacks the
     /// role root.
     pub async fn member_add(
-        &self,
+        self,
         caller: &AuthInfo,
         requested_urls: &[String],
         is_learner: bool,
     ) -> Result<AddedMember, MembershipError> {
-        self.authorize(caller, &[RequiredPermission::RootRole])?;
+        self.handle
+            .authorize(caller, &[RequiredPermission::RootRole])?;
         let urls = self.checked_urls(requested_urls, None)?;
         let new = NewMember {
             id: added_member_id(&urls, unix_nanoseconds()).0,
@@ -112,11 +115,12 @@ impl MemberHandle {
     /// # Errors
     /// Returns an error in the same cases as `member_add`, and if the feature level is too low.
     pub async fn member_add_arbiter(
-        &self,
+        self,
         caller: &AuthInfo,
         requested_urls: &[String],
     ) -> Result<AddedMember, MembershipError> {
-        self.authorize(caller, &[RequiredPermission::RootRole])?;
+        self.handle
+            .authorize(caller, &[RequiredPermission::RootRole])?;
         self.check_arbiters_enabled()?;
 
         let peer_urls = self.checked_urls(requested_urls, None)?;
@@ -131,8 +135,8 @@ impl MemberHandle {
     }
 
     /// Checks the feature level before a request is sent, as a leader of an older version could not explain it.
-    pub(crate) fn check_arbiters_enabled(&self) -> Result<(), Error> {
-        if self.feature_level().level < FeatureLevel::ARBITERS {
+    pub(crate) fn check_arbiters_enabled(self) -> Result<(), Error> {
+        if self.handle.feature_level().level < FeatureLevel::ARBITERS {
             return Err(Error::ArbitersNotEnabled);
         }
         Ok(())
@@ -144,11 +148,12 @@ impl MemberHandle {
     /// Returns an error if the member does not exist, the cluster could lose its quorum, or the caller lacks the role
     /// root.
     pub async fn member_remove(
-        &self,
+        self,
         caller: &AuthInfo,
         id: MemberId,
     ) -> Result<Vec<pb::Member>, Error> {
-        self.authorize(caller, &[RequiredPermission::RootRole])?;
+        self.handle
+            .authorize(caller, &[RequiredPermission::RootRole])?;
         self.change(caller, vec![op(Op::Remove(id.0))]).await
     }
 
@@ -158,11 +163,12 @@ impl MemberHandle {
     /// Returns an error if the member does not exist, is a voter, has not caught up, or the caller lacks the role
     /// root.
     pub async fn member_promote(
-        &self,
+        self,
         caller: &AuthInfo,
         id: MemberId,
     ) -> Result<Vec<pb::Member>, Error> {
-        self.authorize(caller, &[RequiredPermission::RootRole])?;
+        self.handle
+            .authorize(caller, &[RequiredPermission::RootRole])?;
         self.change(caller, vec![op(Op::Promote(id.0))]).await
     }
 
@@ -172,13 +178,14 @@ impl MemberHandle {
     /// Returns an error if the member does not exist, the URLs are invalid or in use, or the caller lacks the role
     /// root.
     pub async fn member_update(
-        &self,
+        self,
         caller: &AuthInfo,
         id: MemberId,
         requested_urls: &[String],
     ) -> Result<Vec<pb::Member>, MembershipError> {
-        self.authorize(caller, &[RequiredPermission::RootRole])?;
-        if !self.members().iter().any(|member| member.id == id.0) {
+        self.handle
+            .authorize(caller, &[RequiredPermission::RootRole])?;
+        if !self.handle.members().iter().any(|member| member.id == id.0) {
             return Err(Error::MemberNotFound.into());
         }
 
@@ -187,7 +194,7 @@ impl MemberHandle {
             member_id: id.0,
             peer_urls: urls,
         });
-        match self.propose(caller, update).await? {
+        match self.handle.propose(caller, update).await? {
             CommandResult::Members(members) => Ok(members),
             _ => Err(Error::Stopped.into()),
         }
@@ -200,11 +207,12 @@ impl MemberHandle {
     /// Returns an error if the member does not exist, the URLs belong to another member, the cluster still needs the
     /// old one, or the caller lacks the root role.
     pub async fn member_replace(
-        &self,
+        self,
         caller: &AuthInfo,
         replacement: Replacement,
     ) -> Result<AddedMember, MembershipError> {
-        self.authorize(caller, &[RequiredPermission::RootRole])?;
+        self.handle
+            .authorize(caller, &[RequiredPermission::RootRole])?;
         let urls = self.checked_urls(&replacement.peer_urls, Some(replacement.old))?;
         let nonce = match replacement.attempt {
             0 => unix_nanoseconds(),
@@ -214,8 +222,8 @@ impl MemberHandle {
 
         // A retry after a lost response.
         if replacement.attempt != 0 {
-            self.read_barrier().await?;
-            let members = self.members();
+            self.handle.read_barrier().await?;
+            let members = self.handle.members();
             // The hash concatenates the URLs and the nonce, so different requests can yield the same ID.
             let is_replacement = |member: &pb::Member| {
                 member.id == id.0 && peer_urls(&member.peer_ur_ls).as_ref() == Ok(&urls)
@@ -230,7 +238,7 @@ impl MemberHandle {
             id: id.0,
             peer_urls: urls,
             promote: true,
-            arbiter: self.is_arbiter(replacement.old),
+            arbiter: self.handle.is_arbiter(replacement.old),
         };
         let ops = vec![op(Op::Remove(replacement.old.0)), op(Op::AddLearner(new))];
         let members = self.change(caller, ops).await?;
@@ -242,8 +250,9 @@ impl MemberHandle {
     /// # Errors
     /// Fails if this member is not the leader, the target is not a voter or did not take over in time, or the caller
     /// lacks the root role.
-    pub async fn move_leader(&self, caller: &AuthInfo, to: MemberId) -> Result<(), Error> {
-        self.authorize(caller, &[RequiredPermission::RootRole])?;
+    pub async fn move_leader(self, caller: &AuthInfo, to: MemberId) -> Result<(), Error> {
+        self.handle
+            .authorize(caller, &[RequiredPermission::RootRole])?;
         let by = caller.user_name().unwrap_or_default();
         self.transfer_leadership(to, by).await
     }
@@ -252,9 +261,10 @@ impl MemberHandle {
     ///
     /// # Errors
     /// Fails if this member is not the leader, or the target is not a voter or did not take over in time.
-    pub async fn transfer_leadership(&self, to: MemberId, by: &str) -> Result<(), Error> {
+    pub async fn transfer_leadership(self, to: MemberId, by: &str) -> Result<(), Error> {
         let by = by.to_owned();
         match self
+            .handle
             .call_replica(|id| ReplicaRequest::TransferLeader { id, to, by })
             .await
         {
@@ -268,13 +278,13 @@ impl MemberHandle {
 
     /// Transfers leadership to a voter other than an arbiter, if one is connected, before this member stops.
     /// Returns `true` if this member is no longer the leader.
-    pub async fn transfer_before_stop(&self) -> bool {
-        let own = self.shared.identity.member_id.0;
-        let options = &self.shared.options;
+    pub async fn transfer_before_stop(self) -> bool {
+        let own = self.handle.shared.identity.member_id.0;
+        let options = &self.handle.shared.options;
         let start = Instant::now();
         let mut last_attempt: Option<Instant> = None;
         loop {
-            match self.leader() {
+            match self.handle.leader() {
                 leader if leader != own && (leader != 0 || last_attempt.is_none()) => return true,
                 // The other voters have stopped too, as in a full cluster shutdown.
                 _ if !self.has_successor() => return false,
@@ -295,6 +305,7 @@ impl MemberHandle {
             if last_attempt.is_none_or(|at| at.elapsed() >= options.election_timeout) {
                 last_attempt = Some(Instant::now());
                 if self
+                    .handle
                     .call_replica(ReplicaRequest::ResignLeadership)
                     .await
                     .is_err()
@@ -307,19 +318,20 @@ impl MemberHandle {
         }
     }
 
-    fn has_successor(&self) -> bool {
-        let own = self.shared.identity.member_id;
+    fn has_successor(self) -> bool {
+        let own = self.handle.shared.identity.member_id;
         let unreachable = self.unreachable_members();
         let voters = self
+            .handle
             .members()
             .into_iter()
             .filter(|member| !member.is_learner);
         let mut ids = voters.map(|member| MemberId(member.id));
-        ids.any(|id| id != own && !unreachable.contains(&id) && !self.is_arbiter(id))
+        ids.any(|id| id != own && !unreachable.contains(&id) && !self.handle.is_arbiter(id))
     }
 
     pub(crate) async fn change(
-        &self,
+        self,
         caller: &AuthInfo,
         ops: Vec<MemberOp>,
     ) -> Result<Vec<pb::Member>, Error> {
@@ -330,7 +342,7 @@ impl MemberHandle {
                 caller: caller.to_wire(),
             })
         };
-        match self.call_replica(change).await? {
+        match self.handle.call_replica(change).await? {
             ReplicaResponse::Applied(Ok(CommandResult::Members(members))) => Ok(members),
             ReplicaResponse::Applied(Err(error)) | ReplicaResponse::Rejected(error) => Err(error),
             _ => Err(Error::Stopped),
@@ -339,12 +351,12 @@ impl MemberHandle {
 
     /// Validates and normalizes peer URLs. `owner` is the member that they are for, if it exists.
     pub(crate) fn checked_urls(
-        &self,
+        self,
         requested_urls: &[String],
         owner: Option<MemberId>,
     ) -> Result<Vec<String>, MembershipError> {
         let urls = peer_urls(requested_urls)?;
-        let members = self.members();
+        let members = self.handle.members();
         let others = members
             .iter()
             .filter(|member| Some(MemberId(member.id)) != owner);

@@ -14,8 +14,8 @@ const HOUR_S: u64 = 3600;
 const SEARCH_S: u64 = 600;
 
 impl Inspector {
-    /// Previews one compaction per entry of `retention`, skipping those that would remove nothing. Sizes are estimated from
-    /// a sample of records.
+    /// Previews one compaction per entry of `retention`, skipping those that would remove nothing. Sizes are estimated
+    /// from a sample of records.
     ///
     /// Blocks the thread on disk reads. Writers wait for at most one page of keys.
     pub fn plan_compactions(

@@ -9,7 +9,7 @@ use kvorum_core::command_result::HashKvResult;
 use kvorum_core::mvcc::hash::KvHasher;
 use kvorum_core::watch::HistoryReader;
 
-use crate::handle::MemberHandle;
+use crate::handle::MaintenanceHandle;
 use crate::kv::history::StoreHistory;
 
 /// Maximum number of records per page, and the page size above which the next page is made smaller.
@@ -27,17 +27,18 @@ pub struct StoreHash {
     pub hash: u32,
 }
 
-impl MemberHandle {
+impl MaintenanceHandle<'_> {
     /// Returns the hash of the store at a revision, 0 for the current one. It is equal on all members, and equal to
     /// etcd's for the same content. A negative revision hashes nothing.
     ///
     /// # Errors
     /// Returns an error if the revision is compacted or in the future, or the caller lacks the root role.
-    pub async fn hash_kv(&self, caller: &AuthInfo, revision: i64) -> Result<HashKvResult, Error> {
-        self.authorize(caller, &[RequiredPermission::RootRole])?;
+    pub async fn hash_kv(self, caller: &AuthInfo, revision: i64) -> Result<HashKvResult, Error> {
+        self.handle
+            .authorize(caller, &[RequiredPermission::RootRole])?;
         let start = Instant::now();
         let result = self.hash_at(revision).await;
-        let metrics = &self.shared.metrics;
+        let metrics = &self.handle.shared.metrics;
         metrics
             .hash_rev_seconds
             .observe(start.elapsed().as_secs_f64());
@@ -48,20 +49,20 @@ impl MemberHandle {
     ///
     /// # Errors
     /// Returns the errors of `hash_kv`.
-    pub async fn store_hash(&self, revision: i64) -> Result<StoreHash, Error> {
+    pub async fn store_hash(self, revision: i64) -> Result<StoreHash, Error> {
         let result = self.hash_at(revision).await?;
         Ok(StoreHash {
             revision,
             compact_revision: result.compact_revision,
-            has_keys: self.shared.store.read().has_keys_at(revision),
+            has_keys: self.handle.shared.store.read().has_keys_at(revision),
             hash: result.hash,
         })
     }
 
-    async fn hash_at(&self, revision: i64) -> Result<HashKvResult, Error> {
+    async fn hash_at(self, revision: i64) -> Result<HashKvResult, Error> {
         loop {
             let (current, compact, at, has_keys) = {
-                let store = self.shared.store.read();
+                let store = self.handle.shared.store.read();
                 let at = match revision {
                     0 => store.current(),
                     requested => requested,
@@ -87,7 +88,7 @@ impl MemberHandle {
 
             // If a compaction ran in the meantime, it may have removed unread records: retry with the new compact
             // revision.
-            if self.shared.store.read().compacted() == compact {
+            if self.handle.shared.store.read().compacted() == compact {
                 return Ok(HashKvResult {
                     hash: hasher.finish(),
                     compact_revision: compact,
@@ -99,7 +100,7 @@ impl MemberHandle {
     }
 
     async fn hash_records(
-        &self,
+        self,
         hasher: &mut KvHasher,
         at: i64,
         has_keys: bool,
@@ -107,12 +108,12 @@ impl MemberHandle {
         let mut from = 1;
         let mut limit = PAGE_RECORDS / 64;
         while from <= at {
-            if self.shared.is_stopping() {
+            if self.handle.shared.is_stopping() {
                 return Err(Error::Stopped);
             }
 
             let result = self.hash_page(hasher, from, at, has_keys, limit);
-            let (next, bytes) = result.map_err(|e| self.storage_failed(e))?;
+            let (next, bytes) = result.map_err(|e| self.handle.storage_failed(e))?;
             from = next;
             limit = if bytes > PAGE_BYTES {
                 (limit / 4).max(1)
@@ -127,15 +128,15 @@ impl MemberHandle {
 
     /// Hashes one page. Returns the start of the next one and the bytes hashed.
     fn hash_page(
-        &self,
+        self,
         hasher: &mut KvHasher,
         from: i64,
         to: i64,
         has_keys: bool,
         limit: usize,
     ) -> Result<(i64, usize), BackendError> {
-        let page = StoreHistory(&self.shared).page(from, to, limit)?;
-        let store = self.shared.store.read();
+        let page = StoreHistory(&self.handle.shared).page(from, to, limit)?;
+        let store = self.handle.shared.store.read();
         for record in &page.records {
             hasher.add(record, store.hash_includes(record, to, has_keys));
         }
@@ -147,11 +148,12 @@ impl MemberHandle {
     ///
     /// # Errors
     /// Returns the errors of `hash_kv`.
-    pub async fn hash(&self, caller: &AuthInfo) -> Result<u32, Error> {
-        self.authorize(caller, &[RequiredPermission::RootRole])?;
+    pub async fn hash(self, caller: &AuthInfo) -> Result<u32, Error> {
+        self.handle
+            .authorize(caller, &[RequiredPermission::RootRole])?;
         let start = Instant::now();
         let result = self.hash_at(0).await;
-        let metrics = &self.shared.metrics;
+        let metrics = &self.handle.shared.metrics;
         metrics.hash_seconds.observe(start.elapsed().as_secs_f64());
         Ok(result?.hash)
     }
@@ -161,13 +163,14 @@ impl MemberHandle {
     /// # Errors
     /// Returns an error if the member is stopping or the caller lacks the root role.
     #[allow(clippy::unused_async, reason = "callers await all requests uniformly")]
-    pub async fn defragment(&self, caller: &AuthInfo) -> Result<(), Error> {
-        self.authorize(caller, &[RequiredPermission::RootRole])?;
-        if self.shared.is_stopping() {
+    pub async fn defragment(self, caller: &AuthInfo) -> Result<(), Error> {
+        self.handle
+            .authorize(caller, &[RequiredPermission::RootRole])?;
+        if self.handle.shared.is_stopping() {
             Err(Error::Stopped)
         } else {
             // Record a zero-duration defragmentation.
-            self.shared.metrics.disk.defrag.observe(0.0);
+            self.handle.shared.metrics.disk.defrag.observe(0.0);
             Ok(())
         }
     }

@@ -14,7 +14,7 @@ use kvorum_proto::kvorumpb::{Command, command::Op};
 use pb::alarm_request::AlarmAction;
 use prost::Message;
 
-use crate::handle::MemberHandle;
+use crate::handle::{MaintenanceHandle, MemberHandle};
 use crate::net::client_origin::ClientOrigin;
 use crate::runtime::free_space;
 use crate::runtime::memory_budget::{MemoryBudget, MemoryReservation};
@@ -287,22 +287,6 @@ impl MemberHandle {
         })
     }
 
-    /// Lists, raises or clears alarms. All three go through the log.
-    ///
-    /// # Errors
-    /// Returns an error if the type or action is unknown or the cluster is unavailable.
-    pub async fn alarm(
-        &self,
-        caller: &AuthInfo,
-        request: pb::AlarmRequest,
-    ) -> Result<pb::AlarmResponse, Error> {
-        validate::alarm(&request)?;
-        if required_permissions::alarm(&request) == RequiredPermission::RootRole {
-            self.check_auth_revision(caller)?;
-        }
-        expect_response!(self, self.propose(caller, Op::Alarm(request)).await?, Alarm)
-    }
-
     /// Rejects a write that exceeds the quota and raises the alarm, unless compaction frees enough space. (etcd:
     /// api/v3rpc/quota.go)
     async fn check_quota(&self, caller: &AuthInfo, op: &Op) -> Result<(), Error> {
@@ -370,7 +354,10 @@ impl MemberHandle {
             member_id: self.shared.identity.member_id.0,
             alarm: pb::AlarmType::Nospace as i32,
         };
-        self.alarm(&AuthInfo::internal(), request).await.map(drop)
+        self.maintenance()
+            .alarm(&AuthInfo::internal(), request)
+            .await
+            .map(drop)
     }
 
     /// Proposes a command and waits for its result.
@@ -425,6 +412,28 @@ impl MemberHandle {
         }
         // The channel drops the sender when the request times out.
         self.channel.send(build).await.map_err(|_| Error::Timeout)
+    }
+}
+
+impl MaintenanceHandle<'_> {
+    /// Lists, raises or clears alarms. All three go through the log.
+    ///
+    /// # Errors
+    /// Returns an error if the type or action is unknown or the cluster is unavailable.
+    pub async fn alarm(
+        self,
+        caller: &AuthInfo,
+        request: pb::AlarmRequest,
+    ) -> Result<pb::AlarmResponse, Error> {
+        validate::alarm(&request)?;
+        if required_permissions::alarm(&request) == RequiredPermission::RootRole {
+            self.handle.check_auth_revision(caller)?;
+        }
+        expect_response!(
+            self.handle,
+            self.handle.propose(caller, Op::Alarm(request)).await?,
+            Alarm
+        )
     }
 }
 

@@ -30,7 +30,7 @@ impl MemberHandle {
             members: self.members(),
             is_leader: status.leader == self.shared.identity.member_id.0,
             is_learner: self.is_learner(),
-            auth_revision: self.auth().revision(),
+            auth_revision: self.auth().store().revision(),
             status,
             quota_bytes: self.shared.options.reported_quota_bytes(),
             pending: self.shared.channels.read().iter().map(pending).sum(),

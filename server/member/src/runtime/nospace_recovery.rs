@@ -6,7 +6,7 @@ use kvorum_core::auth::AuthInfo;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType};
 
-use crate::handle::MemberHandle;
+use crate::handle::MaintenanceHandle;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive checks that must find space, so that monitoring sees the alarm and it does not flap.
@@ -14,17 +14,18 @@ const CHECKS: u32 = 5;
 /// Share of the quota below which the store has space, in percent.
 const SPACE_PERCENT: i64 = 95;
 
-impl MemberHandle {
+impl MaintenanceHandle<'_> {
     /// Disarms `NOSPACE` alarms until the member stops. With size-based compaction, deleting keys is enough to clear an
     /// alarm.
     pub async fn recover_from_nospace(self) {
-        let size_max = self.shared.options.quota_bytes() / 100 * SPACE_PERCENT;
+        let size_max = self.handle.shared.options.quota_bytes() / 100 * SPACE_PERCENT;
         let mut checks = 0;
-        while !self.shared.is_stopping() {
+        while !self.handle.shared.is_stopping() {
             tokio::time::sleep(CHECK_INTERVAL).await;
 
             let alarmed = self.alarms_to_disarm();
-            let has_space = !alarmed.is_empty() && self.shrink_below(size_max).await == Ok(true);
+            let has_space =
+                !alarmed.is_empty() && self.handle.shrink_below(size_max).await == Ok(true);
             checks = if has_space { checks + 1 } else { 0 };
             if checks < CHECKS {
                 continue;
@@ -50,16 +51,16 @@ impl MemberHandle {
     /// Returns the members whose alarms this member is responsible for. Each member has its own quota and disarms its
     /// own alarm. Because any alarm blocks the whole cluster, the leader also disarms the alarms of members that are
     /// down or removed.
-    fn alarms_to_disarm(&self) -> Vec<u64> {
-        let own = self.identity().member_id.0;
-        let peers = self.peers();
+    fn alarms_to_disarm(self) -> Vec<u64> {
+        let own = self.handle.identity().member_id.0;
+        let peers = self.handle.peers();
         let is_up = |id| {
             peers
                 .iter()
                 .any(|peer| peer.id.0 == id && peer.is_connected)
         };
 
-        let view = self.shared.view.read().clone();
+        let view = self.handle.shared.view.read().clone();
 
         let alarms = view
             .alarms
@@ -67,7 +68,7 @@ impl MemberHandle {
             .filter(|alarm| alarm.alarm() == AlarmType::Nospace);
         let alarmed = alarms.map(|alarm| alarm.member_id);
         alarmed
-            .filter(|id| *id == own || (self.leader() == own && !is_up(*id)))
+            .filter(|id| *id == own || (self.handle.leader() == own && !is_up(*id)))
             .collect()
     }
 }

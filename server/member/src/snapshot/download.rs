@@ -20,7 +20,7 @@ use kvorum_etcd_files::bbolt::{
 use kvorum_storage::{DataDir, DiskFile, RealDisk, StateView, StorageError, temp_file};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-use crate::handle::MemberHandle;
+use crate::handle::MaintenanceHandle;
 use crate::runtime::state::MemberState;
 use crate::runtime::store_recovery::state_machine_options;
 use crate::snapshot::etcd_tables::etcd_tables;
@@ -107,15 +107,16 @@ impl SnapshotStream {
     }
 }
 
-impl MemberHandle {
+impl MaintenanceHandle<'_> {
     /// Starts a snapshot with everything acknowledged before this call.
     ///
     /// # Errors
     /// Returns an error if the caller lacks the root role, the member is stopping, too many snapshots are in progress,
     /// or the disk is too full.
-    pub async fn snapshot(&self, caller: &AuthInfo) -> Result<SnapshotStream, SnapshotError> {
-        self.authorize(caller, &[RequiredPermission::RootRole])?;
-        let shared = self.shared.clone();
+    pub async fn snapshot(self, caller: &AuthInfo) -> Result<SnapshotStream, SnapshotError> {
+        self.handle
+            .authorize(caller, &[RequiredPermission::RootRole])?;
+        let shared = self.handle.shared.clone();
         if shared.is_stopping() {
             return Err(Error::Stopped.into());
         }

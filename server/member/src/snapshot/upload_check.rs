@@ -11,7 +11,7 @@ use kvorum_etcd_files::bbolt::ChecksumPolicy;
 use kvorum_storage::{DataDir, DiskFile, RealDisk, StorageError, temp_file};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::handle::MemberHandle;
+use crate::handle::MaintenanceHandle;
 use crate::snapshot::download::{SPACE_CHECK_BYTES, SnapshotError, check_space};
 use crate::snapshot::status::{SnapshotStatus, read_status};
 
@@ -45,7 +45,7 @@ pub struct SnapshotUpload {
     _permit: OwnedSemaphorePermit,
 }
 
-impl MemberHandle {
+impl MaintenanceHandle<'_> {
     /// Prepares to receive a snapshot file. It may take half of the free disk space, and only one is received at a
     /// time.
     ///
@@ -53,18 +53,25 @@ impl MemberHandle {
     /// Returns an error if the caller lacks the root role, the member is stopping, too many snapshots are in progress,
     /// or the disk is too full.
     pub fn receive_snapshot(
-        &self,
+        self,
         caller: &AuthInfo,
     ) -> Result<SnapshotUpload, SnapshotUploadError> {
-        let allowed = self.authorize(caller, &[RequiredPermission::RootRole]);
+        let allowed = self
+            .handle
+            .authorize(caller, &[RequiredPermission::RootRole]);
         allowed.map_err(SnapshotError::from)?;
-        if self.shared.is_stopping() {
+        if self.handle.shared.is_stopping() {
             return Err(SnapshotError::from(Error::Stopped).into());
         }
 
-        let permit = self.shared.snapshot_uploads.clone().try_acquire_owned();
+        let permit = self
+            .handle
+            .shared
+            .snapshot_uploads
+            .clone()
+            .try_acquire_owned();
         let permit = permit.map_err(|_| SnapshotError::TooMany)?;
-        let data_dir = self.shared.options.data_dir.clone();
+        let data_dir = self.handle.shared.options.data_dir.clone();
         check_space(&data_dir, SPACE_CHECK_BYTES)?;
 
         let (file, _) = temp_file::create_unlinked(&RealDisk::new(&data_dir))?;

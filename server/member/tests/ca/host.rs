@@ -159,13 +159,13 @@ impl TestHost {
 
         let handle = host.handle().clone();
         until("the CA is initialized", || {
-            handle.ca_state().is_initialized()
+            handle.ca().state().is_initialized()
         })
         .await;
 
         let id = host.member_id;
         until("the member has reported its certificate", || {
-            handle.ca_state().member_statuses.contains_key(&id)
+            handle.ca().state().member_statuses.contains_key(&id)
         })
         .await;
         host
@@ -256,7 +256,7 @@ impl TestHost {
             ttl_s,
             ..TokenCreateRequest::default()
         });
-        let created = self.handle().change_ca("test", change).await;
+        let created = self.handle().ca().change("test", change).await;
         let created = created.expect("allowed").expect("a token");
         JoinToken::parse(&created.token).expect("well formed")
     }
@@ -314,7 +314,7 @@ pub(crate) async fn three_member_cluster(node_lifetime: Duration) -> [TestHost; 
         .await;
 
         until("all members have reported their certificates", || {
-            handle.ca_state().member_statuses.len() == count
+            handle.ca().state().member_statuses.len() == count
         })
         .await;
     }

@@ -53,7 +53,10 @@ async fn host_joins_and_becomes_voter() {
     joiner.put("after").await.expect("served by the new member");
 
     // It has received the seal key and can sign.
-    until("it has the CA state", || handle.ca_state().is_initialized()).await;
+    until("it has the CA state", || {
+        handle.ca().state().is_initialized()
+    })
+    .await;
     joiner.token(TokenRole::Voter, 0).await;
 }
 
@@ -73,7 +76,7 @@ async fn invalid_tokens_get_distinct_errors() {
 
     let revoked = seed.token(TokenRole::Voter, 0).await;
     let revoke = CaChange::RevokeToken(revoked.id.clone());
-    let revoke = seed.handle().change_ca("test", revoke).await;
+    let revoke = seed.handle().ca().change("test", revoke).await;
     revoke.expect("revoked");
 
     let error = joining("b").join(&revoked).await.expect_err("revoked");
@@ -116,7 +119,7 @@ async fn invalid_tokens_get_distinct_errors() {
 
     // A token that expires immediately would be rejected.
     let short = seed.token(TokenRole::Voter, 5).await;
-    let ca_state = seed.handle().ca_state();
+    let ca_state = seed.handle().ca().state();
     let id = short.id.clone();
     let expires = ca_state.tokens.get(&id).expect("kept").expires_unix_s;
     until("the token has expired", || crate::host::now() >= expires).await;
@@ -251,7 +254,7 @@ async fn wrong_secret_does_not_consume_token() {
         );
     }
 
-    let untouched = seed.handle().ca_state();
+    let untouched = seed.handle().ca().state();
     let kept = untouched.tokens.get(&token.id).expect("kept");
     assert!(kept.key_sha256.is_empty(), "the token is still unused");
 }
@@ -306,7 +309,7 @@ async fn used_token_cannot_bypass_revocation() {
 
     let serial = Serial::from_certificate(&accepted.chain_der[0][..].into());
     let serial = Subject::Serial(serial.expect("a certificate").as_bytes().to_vec().into());
-    let revoked = seed.handle().change_ca("test", CaChange::Revoke(serial));
+    let revoked = seed.handle().ca().change("test", CaChange::Revoke(serial));
     revoked.await.expect("revoked");
     let again = exchange(connect(&token, seed.port).await, &request_with_role).await;
     assert_eq!(reason(again), JoinErrorCode::TokenUnknown);
@@ -320,7 +323,7 @@ async fn rejects_token_with_duplicate_member_name() {
         name: "a".into(),
         ..TokenCreateRequest::default()
     });
-    let created = seed.handle().change_ca("test", named).await;
+    let created = seed.handle().ca().change("test", named).await;
     let token = JoinToken::parse(&created.expect("allowed").expect("a token").token);
     let joined = TestHost::new("b", LIFETIME)
         .join(&token.expect("well formed"))
@@ -376,6 +379,7 @@ async fn concurrent_redemptions_admit_one_host() {
         let anonymous = kvorum_member::AuthInfo::anonymous();
         let removed = hosts[0]
             .handle()
+            .cluster()
             .member_remove(&anonymous, kvorum_core::MemberId(id));
         removed.await.expect("removed");
     }

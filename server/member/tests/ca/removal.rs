@@ -109,14 +109,15 @@ async fn evict(hosts: &mut [TestHost; 3]) -> MemberHandle {
         own.map(|c| c.serial.clone())
     };
     until("its administrator's certificate is listed", || {
-        admin_serial(&handle.ca_state()).is_some()
+        admin_serial(&handle.ca().state()).is_some()
     })
     .await;
 
-    let serial = admin_serial(&handle.ca_state()).expect("listed");
+    let serial = admin_serial(&handle.ca().state()).expect("listed");
     hosts[2].stop().await;
     let remove = async || {
         handle
+            .cluster()
             .member_remove(&AuthInfo::internal(), removed_id)
             .await
     };
@@ -125,17 +126,17 @@ async fn evict(hosts: &mut [TestHost; 3]) -> MemberHandle {
 
     for host in &hosts[..2] {
         until("its admin certificate is revoked", || {
-            host.handle().ca_state().is_serial_revoked(&serial)
+            host.handle().ca().state().is_serial_revoked(&serial)
         })
         .await;
     }
 
     until("the revocation time is recorded", || {
-        handle.ca_state().next_unrecorded_revocation().is_none()
+        handle.ca().state().next_unrecorded_revocation().is_none()
     })
     .await;
 
-    let revoked = handle.ca_state();
+    let revoked = handle.ca().state();
     let revoked: Vec<_> = revoked.revoked_serials().collect();
     assert_eq!(revoked.len(), 1);
     assert!(revoked[0].since_unix_s > 0);
@@ -147,7 +148,12 @@ async fn evict(hosts: &mut [TestHost; 3]) -> MemberHandle {
 async fn assert_cannot_take_over_id(peers: &Peers, host: &TestHost, removed_id: MemberId) {
     let handle = host.handle();
     let urls = ["https://127.0.0.1:4567".to_owned()];
-    let add = async || handle.member_add(&AuthInfo::internal(), &urls, true).await;
+    let add = async || {
+        handle
+            .cluster()
+            .member_add(&AuthInfo::internal(), &urls, true)
+            .await
+    };
     let victim = eventually("a learner", add).await.member;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let now = now.expect("after 1970").as_secs();
@@ -172,6 +178,7 @@ async fn assert_cannot_take_over_id(peers: &Peers, host: &TestHost, removed_id: 
     }
 
     let removed = handle
+        .cluster()
         .member_remove(&AuthInfo::internal(), MemberId(victim.id))
         .await;
     removed.expect("it never ran");
@@ -236,7 +243,7 @@ async fn removed_member_is_notified_and_has_no_access() {
         member_id: removed_id.0,
         ..TokenCreateRequest::default()
     });
-    let result = handle.change_ca("test", rejoin).await;
+    let result = handle.ca().change("test", rejoin).await;
     assert!(result.is_err(), "there is no such member");
     assert_eq!(handle.members().len(), 2);
     hosts[1].put("after removal").await.expect("served");
@@ -256,11 +263,11 @@ async fn member_reissues_revoked_admin_certificate() {
     let first = serial().expect("it is there");
     let serial_bytes = first.as_bytes().to_vec().into();
     let revocation = CaChange::Revoke(Subject::Serial(serial_bytes));
-    let revoked = host.handle().change_ca("test", revocation).await;
+    let revoked = host.handle().ca().change("test", revocation).await;
     revoked.expect("denied");
     until("there is another", || serial() != Some(first.clone())).await;
 
-    let ca_state = host.handle().ca_state();
+    let ca_state = host.handle().ca().state();
     assert!(ca_state.is_serial_revoked(first.as_bytes()));
     let second: Serial = serial().expect("it is there");
 
@@ -289,11 +296,12 @@ async fn member_reissues_revoked_admin_certificate() {
     assert!(cert.exists());
 
     let handle = host.handle().clone();
-    until("it is back", || handle.ca_state().is_initialized()).await;
+    until("it is back", || handle.ca().state().is_initialized()).await;
     assert!(
         !host
             .handle()
-            .ca_state()
+            .ca()
+            .state()
             .is_serial_revoked(second.as_bytes())
     );
 }

@@ -32,7 +32,7 @@ async fn renewal_does_not_interrupt_requests() {
             puts += 1;
         }
 
-        for ack in hosts[0].handle().ca_state().member_statuses.values() {
+        for ack in hosts[0].handle().ca().state().member_statuses.values() {
             let serials = seen.entry(ack.member_id).or_default();
             serials.insert(ack.serial.to_vec());
         }
@@ -60,16 +60,17 @@ async fn revoked_member_is_disconnected_and_can_rejoin() {
     let handle = hosts[0].handle().clone();
     let id = hosts[2].member_id;
     until("it is connected", || {
-        !handle.unreachable_members().contains(&id)
+        !handle.cluster().unreachable_members().contains(&id)
     })
     .await;
     until("it has reported its certificate", || {
-        handle.ca_state().member_statuses.contains_key(&id)
+        handle.ca().state().member_statuses.contains_key(&id)
     })
     .await;
 
     let serial = handle
-        .ca_state()
+        .ca()
+        .state()
         .member_statuses
         .get(&id)
         .expect("reported")
@@ -78,10 +79,10 @@ async fn revoked_member_is_disconnected_and_can_rejoin() {
 
     let start = Instant::now();
     let revoked = CaChange::Revoke(Subject::Serial(serial));
-    let revoked = handle.change_ca("test", revoked).await;
+    let revoked = handle.ca().change("test", revoked).await;
     revoked.expect("denied");
     until("it is cut off", || {
-        handle.unreachable_members().contains(&id)
+        handle.cluster().unreachable_members().contains(&id)
     })
     .await;
     println!("cut off after {:?}", start.elapsed());
@@ -92,7 +93,10 @@ async fn revoked_member_is_disconnected_and_can_rejoin() {
     hosts[2].stop().await;
     rejoin(&hosts[0], &hosts[2]).await;
     hosts[2].start().await;
-    until("it is back", || !handle.unreachable_members().contains(&id)).await;
+    until("it is back", || {
+        !handle.cluster().unreachable_members().contains(&id)
+    })
+    .await;
 }
 
 /// Gets a new certificate for a stopped member.
@@ -102,7 +106,7 @@ async fn rejoin(from: &TestHost, target: &TestHost) {
         member_id: target.member_id.0,
         ..TokenCreateRequest::default()
     });
-    let created = from.handle().change_ca("test", requested).await;
+    let created = from.handle().ca().change("test", requested).await;
     let created = created.expect("allowed").expect("a token");
     let token = kvorum_pki::JoinToken::parse(&created.token).expect("well formed");
     let options = target.join_options();
@@ -122,7 +126,8 @@ async fn member_with_expired_certificate_recovers_automatically() {
     hosts[2].stop().await;
 
     let expiry = handle
-        .ca_state()
+        .ca()
+        .state()
         .member_statuses
         .get(&id)
         .expect("reported")
@@ -132,7 +137,10 @@ async fn member_with_expired_certificate_recovers_automatically() {
     })
     .await;
     hosts[2].start().await;
-    until("it is back", || !handle.unreachable_members().contains(&id)).await;
+    until("it is back", || {
+        !handle.cluster().unreachable_members().contains(&id)
+    })
+    .await;
 
     let handle = hosts[2].handle().clone();
     until("it follows again", || handle.leader() != 0).await;

@@ -14,7 +14,8 @@ const LIFETIME: Duration = Duration::from_secs(3600);
 
 fn roots(host: &TestHost) -> Vec<u64> {
     host.handle()
-        .ca_state()
+        .ca()
+        .state()
         .roots
         .values()
         .map(|root| root.id)
@@ -64,13 +65,13 @@ async fn rotation_survives_restarts_at_every_stage() {
             .position(|h| (h.member_id.0 == leader) == is_leader)
             .expect("there is one");
         let other = (at + 1) % 3;
-        let started = hosts[other].handle().change_ca("test", ROTATE).await;
+        let started = hosts[other].handle().ca().change("test", ROTATE).await;
         started.expect("started");
         new_root += 1;
 
         let handle = hosts[other].handle().clone();
         until("the stage is reached", || {
-            let progress = handle.ca_rotation_progress();
+            let progress = handle.ca().rotation_progress();
             progress.stage() >= stage || roots(&hosts[other]) == [new_root]
         })
         .await;
@@ -98,14 +99,14 @@ async fn old_root_is_kept_while_member_is_down_unless_forced() {
     let id = hosts[2].member_id;
     hosts[2].stop().await;
     let handle = hosts[0].handle().clone();
-    let started = handle.change_ca("test", ROTATE).await;
+    let started = handle.ca().change("test", ROTATE).await;
     started.expect("started");
     until("the others trust it", || {
-        handle.ca_rotation_progress().waiting_members == [id.0]
+        handle.ca().rotation_progress().waiting_members == [id.0]
     })
     .await;
     assert_eq!(
-        handle.ca_rotation_progress().stage(),
+        handle.ca().rotation_progress().stage(),
         RotationStage::DistributeRoot
     );
     assert_eq!(roots(&hosts[0]), [1, 2]);
@@ -114,7 +115,7 @@ async fn old_root_is_kept_while_member_is_down_unless_forced() {
         without_members: true,
         end_grace: false,
     };
-    let forced = handle.change_ca("test", without).await;
+    let forced = handle.ca().change("test", without).await;
     forced.expect("the leader names the unreachable members");
     wait_for_rotation(&hosts[..2], 2).await;
     hosts[0].put("without it").await.expect("served");

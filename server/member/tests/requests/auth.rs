@@ -19,7 +19,7 @@ use super::Running;
 
 impl Running {
     async fn change(&self, op: Op) {
-        let changed = self.handle.auth_change(&AuthInfo::internal(), op).await;
+        let changed = self.handle.auth().change(&AuthInfo::internal(), op).await;
         changed.expect("it is allowed");
     }
 
@@ -52,7 +52,7 @@ impl Running {
     }
 
     fn caller(&self, name: &str) -> AuthInfo {
-        AuthInfo::user(name, self.handle.auth().revision())
+        AuthInfo::user(name, self.handle.auth().store().revision())
     }
 }
 
@@ -144,33 +144,66 @@ async fn root_only_requests(
         attempt: 0,
     };
 
-    let snapshot = match handle.snapshot(caller).await {
+    let snapshot = match handle.maintenance().snapshot(caller).await {
         Err(SnapshotError::Rejected(rejection)) => Some(rejection),
         _ => None,
     };
 
     vec![
         ("compact", handle.compact(caller, compact).await.err()),
-        ("alarm", handle.alarm(caller, raise).await.err()),
-        ("hash", handle.hash(caller).await.err()),
-        ("hash_kv", handle.hash_kv(caller, 0).await.err()),
-        ("defragment", handle.defragment(caller).await.err()),
+        (
+            "alarm",
+            handle.maintenance().alarm(caller, raise).await.err(),
+        ),
+        ("hash", handle.maintenance().hash(caller).await.err()),
+        (
+            "hash_kv",
+            handle.maintenance().hash_kv(caller, 0).await.err(),
+        ),
+        (
+            "defragment",
+            handle.maintenance().defragment(caller).await.err(),
+        ),
         ("snapshot", snapshot),
-        ("move_leader", handle.move_leader(caller, id).await.err()),
-        ("remove", handle.member_remove(caller, id).await.err()),
-        ("promote", handle.member_promote(caller, id).await.err()),
+        (
+            "move_leader",
+            handle.cluster().move_leader(caller, id).await.err(),
+        ),
+        (
+            "remove",
+            handle.cluster().member_remove(caller, id).await.err(),
+        ),
+        (
+            "promote",
+            handle.cluster().member_promote(caller, id).await.err(),
+        ),
         (
             "update",
-            member(handle.member_update(caller, id, &urls).await.map(drop)),
+            member(
+                handle
+                    .cluster()
+                    .member_update(caller, id, &urls)
+                    .await
+                    .map(drop),
+            ),
         ),
         (
             "replace",
-            member(handle.member_replace(caller, replacement).await.map(drop)),
+            member(
+                handle
+                    .cluster()
+                    .member_replace(caller, replacement)
+                    .await
+                    .map(drop),
+            ),
         ),
-        ("user_list", handle.user_list(caller).await.err()),
-        ("role_list", handle.role_list(caller).await.err()),
-        ("user_get", handle.user_get(caller, "root").await.err()),
-        ("role_get", handle.role_get(caller, "x").await.err()),
+        ("user_list", handle.auth().user_list(caller).await.err()),
+        ("role_list", handle.auth().role_list(caller).await.err()),
+        (
+            "user_get",
+            handle.auth().user_get(caller, "root").await.err(),
+        ),
+        ("role_get", handle.auth().role_get(caller, "x").await.err()),
         (
             "permit",
             handle
@@ -178,7 +211,7 @@ async fn root_only_requests(
                 .err(),
         ),
         // Last, because it makes the caller's auth revision stale.
-        ("auth", handle.auth_change(caller, add("v")).await.err()),
+        ("auth", handle.auth().change(caller, add("v")).await.err()),
     ]
 }
 
@@ -298,11 +331,14 @@ async fn lease_and_list_requests_require_authentication() {
     );
     assert_eq!(handle.lease_leases(&user).await.err(), None);
     assert_eq!(handle.lease_revoke(&user, revoke).await.err(), denied);
-    assert_eq!(handle.member_list(&user, true).await.err(), None);
+    assert_eq!(handle.cluster().member_list(&user, true).await.err(), None);
     assert!(handle.client_status(&user).is_ok());
 
     let list_alarms = pb::AlarmRequest::default();
-    assert_eq!(handle.alarm(&user, list_alarms).await.err(), None);
+    assert_eq!(
+        handle.maintenance().alarm(&user, list_alarms).await.err(),
+        None
+    );
     assert_eq!(handle.lease_grant(&anonymous, grant).await.err(), empty);
     assert_eq!(
         handle
@@ -320,9 +356,19 @@ async fn lease_and_list_requests_require_authentication() {
     );
     assert_eq!(handle.lease_leases(&anonymous).await.err(), empty);
     assert_eq!(handle.lease_revoke(&anonymous, revoke).await.err(), empty);
-    assert_eq!(handle.member_list(&anonymous, false).await.err(), empty);
+    assert_eq!(
+        handle.cluster().member_list(&anonymous, false).await.err(),
+        empty
+    );
     assert_eq!(handle.client_status(&anonymous).err(), empty);
-    assert_eq!(handle.alarm(&anonymous, list_alarms).await.err(), empty);
+    assert_eq!(
+        handle
+            .maintenance()
+            .alarm(&anonymous, list_alarms)
+            .await
+            .err(),
+        empty
+    );
 }
 
 #[tokio::test]
@@ -330,17 +376,21 @@ async fn user_can_read_own_roles() {
     let running = Running::with_users().await;
     let handle = &running.handle;
     let user = running.caller("u");
-    let response = handle.user_get(&user, "u").await.expect("oneself");
+    let response = handle.auth().user_get(&user, "u").await.expect("oneself");
     assert_eq!(response.roles, ["r"]);
 
-    let response = handle.role_get(&user, "r").await.expect("an own role");
+    let response = handle
+        .auth()
+        .role_get(&user, "r")
+        .await
+        .expect("an own role");
     assert_eq!(response.perm.len(), 2);
     let root = running.caller("root");
-    let users = handle.user_list(&root).await.expect("by root").users;
+    let users = handle.auth().user_list(&root).await.expect("by root").users;
     assert_eq!(users, ["root", "u"]);
 
-    let status = handle.auth_status().await.expect("by anyone");
-    assert!(status.enabled && status.auth_revision == handle.auth().revision());
+    let status = handle.auth().status().await.expect("by anyone");
+    assert!(status.enabled && status.auth_revision == handle.auth().store().revision());
 }
 
 fn create(key: &str, end: &str) -> pb::WatchRequest {
@@ -455,11 +505,11 @@ async fn enabling_auth_cancels_anonymous_watch() {
 #[tokio::test]
 async fn auth_state_survives_restart() {
     let mut running = Running::with_users().await;
-    let before = running.handle.auth();
+    let before = running.handle.auth().store();
     for _ in 0..2 {
         running = running.restart().await;
-        assert_eq!(running.handle.auth(), before);
-        assert!(running.handle.is_auth_enabled());
+        assert_eq!(running.handle.auth().store(), before);
+        assert!(running.handle.auth().is_enabled());
         let anonymous = running
             .handle
             .put(&AuthInfo::anonymous(), put("w/b", 0))
@@ -474,14 +524,14 @@ async fn token_events_arrive_in_order() {
     let handle = &running.handle;
     let events: Arc<Mutex<Vec<AuthEvent>>> = Arc::default();
     let listener = events.clone();
-    handle.on_auth_event(Box::new(move |event| {
+    handle.auth().on_event(Box::new(move |event| {
         listener.lock().expect("not poisoned").push(event.clone());
     }));
 
-    let now = handle.auth().revision();
-    let issued = handle.issue_token("u", [3; 32], now).await;
+    let now = handle.auth().store().revision();
+    let issued = handle.auth().issue_token("u", [3; 32], now).await;
     let index = issued.expect("it is a user").index;
-    let old = handle.issue_token("u", [3; 32], now - 1).await;
+    let old = handle.auth().issue_token("u", [3; 32], now - 1).await;
     assert_eq!(old.err(), Some(Error::AuthOldRevision));
 
     running.change(Op::UserDelete("u".into())).await;

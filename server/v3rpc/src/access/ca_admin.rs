@@ -22,7 +22,7 @@ pub(crate) fn admin_name(
     identity: &ClientIdentity,
     headers: &HeaderMap,
 ) -> Result<String, Status> {
-    let is_auth_enabled = handle.is_auth_enabled();
+    let is_auth_enabled = handle.auth().is_enabled();
     let by_token = is_auth_enabled && has_token(headers);
     let forwarded = is_from_gateway(headers);
     if !by_token

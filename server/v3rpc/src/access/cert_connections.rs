@@ -37,7 +37,7 @@ impl CertConnections {
     pub(crate) fn new(handle: &MemberHandle, options: &ServerOptions) -> Self {
         Self {
             authenticator: options.client_authenticator.clone(),
-            ca_state: RefCell::new(handle.watch_ca_state()),
+            ca_state: RefCell::new(handle.ca().watch_state()),
             certificates: RefCell::default(),
         }
     }

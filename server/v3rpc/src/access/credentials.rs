@@ -54,7 +54,7 @@ impl Credentials {
     /// While authentication is disabled, tokens are ignored, but the certificate's user is still returned, so that a
     /// watch can continue after authentication is enabled if that user may read its keys.
     pub(crate) async fn auth_info(&self, handle: &MemberHandle) -> Result<AuthInfo, Error> {
-        let is_enabled = handle.is_auth_enabled();
+        let is_enabled = handle.auth().is_enabled();
         if let Some(token) = &self.token {
             if !is_enabled {
                 return Ok(AuthInfo::anonymous());
@@ -62,17 +62,17 @@ impl Credentials {
             let text = token.to_str().map_err(|_| Error::InvalidAuthToken)?;
             let text = text.strip_prefix(BEARER).unwrap_or(text);
             // Boxed, as it is not needed while authentication is disabled.
-            let auth_info = Box::pin(handle.auth_info_from_token(text)).await?;
-            handle.check_user_not_revoked(&auth_info)?;
+            let auth_info = Box::pin(handle.auth().auth_info_from_token(text)).await?;
+            handle.ca().check_user_not_revoked(&auth_info)?;
             return Ok(auth_info);
         }
 
         let Some(name) = &self.cert_user else {
             return Ok(AuthInfo::anonymous());
         };
-        let auth_info = AuthInfo::user(name.clone(), handle.auth().revision());
+        let auth_info = AuthInfo::user(name.clone(), handle.auth().store().revision());
         if is_enabled {
-            handle.check_user_not_revoked(&auth_info)?;
+            handle.ca().check_user_not_revoked(&auth_info)?;
         }
 
         Ok(auth_info)
@@ -84,7 +84,7 @@ impl Credentials {
             return pending().await;
         }
 
-        let mut changes = handle.watch_ca_state();
+        let mut changes = handle.ca().watch_state();
         // An error means that the member has stopped.
         while changes.changed().await.is_ok() {
             // Other errors, such as an expired token, do not end a call.

@@ -57,7 +57,7 @@ impl AccessRule {
             }
             // `check` gets no certificate; `ca_admin` handles this rule.
             Self::CaAdmin => return Err(Error::PermissionDenied.into()),
-            _ if !handle.is_auth_enabled() => return Ok(()),
+            _ if !handle.auth().is_enabled() => return Ok(()),
             Self::Authenticated | Self::AuthenticatedWithLeaseKeys => {
                 RequiredPermission::Authenticated
             }

@@ -111,7 +111,7 @@ fn relies_on_common_name(
         && info.identity.user().is_some()
         && !request.headers().contains_key(header::AUTHORIZATION)
         && path != AUTHENTICATE
-        && cx.handle.is_auth_enabled()
+        && cx.handle.auth().is_enabled()
 }
 
 /// Reads and discards the body of a rejected request. Otherwise an HTTP/2 client that is still sending could see a

@@ -120,7 +120,7 @@ async fn identify(
     };
 
     // Public RPCs ignore the token: a client with an expired one must be able to get a new one.
-    let authenticates = rule != AccessRule::Public && cx.handle.is_auth_enabled();
+    let authenticates = rule != AccessRule::Public && cx.handle.auth().is_enabled();
 
     // Authentication may be enabled while a blocking call waits.
     if authenticates || rpc.is_blocking() {
@@ -244,7 +244,7 @@ fn check_access(
     let needs_ca_admin = match route.rule {
         AccessRule::CaAdmin => true,
         AccessRule::RootOrCaAdmin => {
-            !cx.handle.is_auth_enabled() && cx.cert_connections.has_cluster_ca()
+            !cx.handle.auth().is_enabled() && cx.cert_connections.has_cluster_ca()
         }
         _ => false,
     };

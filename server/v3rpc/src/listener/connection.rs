@@ -158,7 +158,7 @@ async fn serve_socket(
                     if config.scope == ListenerScope::Client
                         && cx.cert_connections.has_cluster_ca() =>
                 {
-                    api.handle.take_enrollment(hello, remote)
+                    api.handle.ca().take_enrollment(hello, remote)
                 }
                 _ => Some(hello),
             };

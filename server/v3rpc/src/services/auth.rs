@@ -29,7 +29,7 @@ impl ServiceContext {
     ) -> Result<Option<ResponseHeader>, Status> {
         let handle = self.handle.clone();
         let auth_info = caller.auth_info.clone();
-        let change = async move { Ok(handle.auth_change(&auth_info, op).await?) };
+        let change = async move { Ok(handle.auth().change(&auth_info, op).await?) };
         self.run_audited(caller, description, change).await?;
         Ok(self.header())
     }
@@ -58,7 +58,7 @@ impl Auth for ServiceContext {
 
     async fn auth_status(&self, request: Request<AuthStatusRequest>) -> Reply<AuthStatusResponse> {
         let (_, AuthStatusRequest {}) = unpack(request)?;
-        to_reply(self.handle.auth_status().await)
+        to_reply(self.handle.auth().status().await)
     }
 
     async fn authenticate(
@@ -69,11 +69,13 @@ impl Auth for ServiceContext {
         let password = Zeroizing::new(request.password);
         let token = self
             .handle
+            .auth()
             .authenticate(caller.from, &request.name, password);
         let token = token.await.map_err(to_status)?;
 
         // Checked after the password, so that only the user learns of the revocation.
         self.handle
+            .ca()
             .check_user_not_revoked(&AuthInfo::user(request.name, 0))
             .map_err(to_status)?;
 
@@ -92,6 +94,7 @@ impl Auth for ServiceContext {
             Bytes::new()
         } else {
             self.handle
+                .auth()
                 .hash_password(password)
                 .await
                 .map_err(to_status)?
@@ -110,7 +113,12 @@ impl Auth for ServiceContext {
 
     async fn user_get(&self, request: Request<AuthUserGetRequest>) -> Reply<AuthUserGetResponse> {
         let (caller, request) = unpack(request)?;
-        to_reply(self.handle.user_get(&caller.auth_info, &request.name).await)
+        to_reply(
+            self.handle
+                .auth()
+                .user_get(&caller.auth_info, &request.name)
+                .await,
+        )
     }
 
     async fn user_list(
@@ -118,7 +126,7 @@ impl Auth for ServiceContext {
         request: Request<AuthUserListRequest>,
     ) -> Reply<AuthUserListResponse> {
         let (caller, AuthUserListRequest {}) = unpack(request)?;
-        to_reply(self.handle.user_list(&caller.auth_info).await)
+        to_reply(self.handle.auth().user_list(&caller.auth_info).await)
     }
 
     async fn user_delete(
@@ -148,6 +156,7 @@ impl Auth for ServiceContext {
                 .into()
         } else {
             self.handle
+                .auth()
                 .hash_password(password)
                 .await
                 .map_err(to_status)?
@@ -193,7 +202,12 @@ impl Auth for ServiceContext {
 
     async fn role_get(&self, request: Request<AuthRoleGetRequest>) -> Reply<AuthRoleGetResponse> {
         let (caller, request) = unpack(request)?;
-        to_reply(self.handle.role_get(&caller.auth_info, &request.role).await)
+        to_reply(
+            self.handle
+                .auth()
+                .role_get(&caller.auth_info, &request.role)
+                .await,
+        )
     }
 
     async fn role_list(
@@ -201,7 +215,7 @@ impl Auth for ServiceContext {
         request: Request<AuthRoleListRequest>,
     ) -> Reply<AuthRoleListResponse> {
         let (caller, AuthRoleListRequest {}) = unpack(request)?;
-        to_reply(self.handle.role_list(&caller.auth_info).await)
+        to_reply(self.handle.auth().role_list(&caller.auth_info).await)
     }
 
     async fn role_delete(

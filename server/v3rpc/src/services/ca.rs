@@ -51,7 +51,7 @@ impl ServiceContext {
         let handle = self.handle.clone();
         let admin = admin_name(caller)?;
         let description = change.describe();
-        let apply = async move { Ok(handle.change_ca(&admin, change).await?) };
+        let apply = async move { Ok(handle.ca().change(&admin, change).await?) };
         self.run_audited(caller, description, apply).await
     }
 
@@ -90,7 +90,7 @@ impl Trust for ServiceContext {
     }
 
     async fn token_list(&self, _request: Request<TokenListRequest>) -> Reply<TokenListResponse> {
-        let (ca_state, is_stale) = self.handle.last_known_ca_state().await;
+        let (ca_state, is_stale) = self.handle.ca().last_known_state().await;
         let without_secret = |token: &JoinToken| JoinToken {
             secret_sha256: Bytes::new(),
             ..token.clone()
@@ -130,7 +130,7 @@ impl Trust for ServiceContext {
         let description = ("certificate issued", format!("for {kind} {}", request.user));
         let handle = self.handle.clone();
         let admin = admin_name(&caller)?;
-        let issue = async move { Ok(handle.issue_certificate(&admin, &request).await?) };
+        let issue = async move { Ok(handle.ca().issue_certificate(&admin, &request).await?) };
         let issued = self.run_audited(&caller, description, issue).await?;
 
         Ok(Response::new(CertificateIssueResponse {
@@ -143,7 +143,7 @@ impl Trust for ServiceContext {
         &self,
         _request: Request<CertificateListRequest>,
     ) -> Reply<CertificateListResponse> {
-        let (ca_state, is_stale) = self.handle.last_known_ca_state().await;
+        let (ca_state, is_stale) = self.handle.ca().last_known_state().await;
         let members = ca_state
             .member_statuses
             .values()
@@ -197,17 +197,22 @@ impl Trust for ServiceContext {
         };
         match change {
             Some(change) => drop(self.change_ca(&caller, change).await?),
-            None => drop(self.handle.last_known_ca_state().await),
+            None => drop(self.handle.ca().last_known_state().await),
         }
 
-        let mut progress = self.handle.ca_rotation_progress();
+        let mut progress = self.handle.ca().rotation_progress();
         if progress.stage() == RotationStage::RemoveOldRoot {
             // The last stage also waits for members that are not reachable.
-            let ca_state = self.handle.ca_state();
+            let ca_state = self.handle.ca().state();
             let skipped = ca_state
                 .rotation()
                 .map(|rotation| &rotation.without_members[..]);
-            let unreachable = self.handle.unreachable_members().into_iter().map(|id| id.0);
+            let unreachable = self
+                .handle
+                .cluster()
+                .unreachable_members()
+                .into_iter()
+                .map(|id| id.0);
             let unreachable = unreachable.filter(|id| !skipped.is_some_and(|all| all.contains(id)));
             progress.waiting_members.extend(unreachable);
         }
@@ -217,7 +222,7 @@ impl Trust for ServiceContext {
     }
 
     async fn trust_status(&self, _request: Request<CaStatusRequest>) -> Reply<CaStatusResponse> {
-        let (ca_state, is_stale) = self.handle.last_known_ca_state().await;
+        let (ca_state, is_stale) = self.handle.ca().last_known_state().await;
         let issuer = ca_state.issuer().cloned().unwrap_or_default();
         Ok(Response::new(CaStatusResponse {
             is_stale,
@@ -232,7 +237,7 @@ impl Trust for ServiceContext {
             issuer_not_after_unix_s: issuer.not_after_unix_s,
             members: ca_state.member_statuses.values().cloned().collect(),
             bundle: ca_state.bundle_version(),
-            stage: self.handle.ca_rotation_progress().stage,
+            stage: self.handle.ca().rotation_progress().stage,
         }))
     }
 
@@ -241,7 +246,7 @@ impl Trust for ServiceContext {
         request: Request<RevocationListRequest>,
     ) -> Reply<RevocationListResponse> {
         let request = request.into_inner();
-        let pem = self.handle.ca_revocation_list(request.lifetime_s).await;
+        let pem = self.handle.ca().revocation_list(request.lifetime_s).await;
         Ok(Response::new(RevocationListResponse {
             header: self.header(),
             pem: pem.map_err(to_status)?,

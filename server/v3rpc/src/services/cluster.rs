@@ -26,6 +26,7 @@ impl Cluster for ServiceContext {
         let (caller, request) = unpack(request)?;
         let listing = self
             .handle
+            .cluster()
             .member_list(&caller.auth_info, request.linearizable);
         Ok(Response::new(MemberListResponse {
             members: listing.await.map_err(to_status)?,
@@ -37,7 +38,10 @@ impl Cluster for ServiceContext {
         let (caller, request) = unpack(request)?;
         let urls = &request.peer_ur_ls;
         let is_learner = request.is_learner;
-        let adding = self.handle.member_add(&caller.auth_info, urls, is_learner);
+        let adding = self
+            .handle
+            .cluster()
+            .member_add(&caller.auth_info, urls, is_learner);
         let added = adding.await.map_err(to_status)?;
 
         Ok(Response::new(MemberAddResponse {
@@ -53,7 +57,7 @@ impl Cluster for ServiceContext {
     ) -> Reply<MemberRemoveResponse> {
         let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
-        let removing = self.handle.member_remove(&caller.auth_info, id);
+        let removing = self.handle.cluster().member_remove(&caller.auth_info, id);
         Ok(Response::new(MemberRemoveResponse {
             members: removing.await.map_err(to_status)?,
             header: self.bare_header(),
@@ -67,7 +71,10 @@ impl Cluster for ServiceContext {
         let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
         let urls = &request.peer_ur_ls;
-        let updating = self.handle.member_update(&caller.auth_info, id, urls);
+        let updating = self
+            .handle
+            .cluster()
+            .member_update(&caller.auth_info, id, urls);
         Ok(Response::new(MemberUpdateResponse {
             members: updating.await.map_err(to_status)?,
             header: self.bare_header(),
@@ -80,7 +87,7 @@ impl Cluster for ServiceContext {
     ) -> Reply<MemberPromoteResponse> {
         let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
-        let promoting = self.handle.member_promote(&caller.auth_info, id);
+        let promoting = self.handle.cluster().member_promote(&caller.auth_info, id);
         Ok(Response::new(MemberPromoteResponse {
             members: promoting.await.map_err(to_status)?,
             header: self.bare_header(),
@@ -97,6 +104,7 @@ impl Membership for ServiceContext {
         let (caller, request) = unpack(request)?;
         let adding = self
             .handle
+            .cluster()
             .member_add_arbiter(&caller.auth_info, &request.peer_urls);
         let added = adding.await.map_err(to_status)?;
 
@@ -112,7 +120,7 @@ impl Membership for ServiceContext {
         request: Request<kvorumpb::ListArbitersRequest>,
     ) -> Reply<kvorumpb::ListArbitersResponse> {
         let (caller, _) = unpack(request)?;
-        let listing = self.handle.member_list(&caller.auth_info, false);
+        let listing = self.handle.cluster().member_list(&caller.auth_info, false);
         let ids = listing
             .await
             .map_err(to_status)?
@@ -132,7 +140,11 @@ impl Membership for ServiceContext {
         request: Request<kvorumpb::RaiseFeatureLevelRequest>,
     ) -> Reply<kvorumpb::RaiseFeatureLevelResponse> {
         let (caller, _) = unpack(request)?;
-        let raised = self.handle.raise_feature_level(&caller.auth_info).await;
+        let raised = self
+            .handle
+            .cluster()
+            .raise_feature_level(&caller.auth_info)
+            .await;
         to_reply(
             raised.map(|(previous, level)| kvorumpb::RaiseFeatureLevelResponse {
                 header: self.bare_header(),
@@ -152,7 +164,10 @@ impl Membership for ServiceContext {
             peer_urls: request.peer_urls,
             attempt: 0,
         };
-        let replacing = self.handle.member_replace(&caller.auth_info, replacement);
+        let replacing = self
+            .handle
+            .cluster()
+            .member_replace(&caller.auth_info, replacement);
         let added = replacing.await.map_err(to_status)?;
 
         Ok(Response::new(kvorumpb::ReplaceMemberResponse {

@@ -16,7 +16,12 @@ use crate::version::{CLUSTER_VERSION, DOWNGRADE_VERSION, SERVER_VERSION, STORAGE
 impl Maintenance for ServiceContext {
     async fn alarm(&self, request: Request<AlarmRequest>) -> Reply<AlarmResponse> {
         let (caller, request) = unpack(request)?;
-        to_reply(self.handle.alarm(&caller.auth_info, request).await)
+        to_reply(
+            self.handle
+                .maintenance()
+                .alarm(&caller.auth_info, request)
+                .await,
+        )
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Reply<StatusResponse> {
@@ -45,7 +50,11 @@ impl Maintenance for ServiceContext {
     /// Defragments the state file. The response has no header; clients of the gateway expect exactly `{}`.
     async fn defragment(&self, request: Request<DefragmentRequest>) -> Reply<DefragmentResponse> {
         let (caller, DefragmentRequest {}) = unpack(request)?;
-        let defragmented = self.handle.defragment(&caller.auth_info).await;
+        let defragmented = self
+            .handle
+            .maintenance()
+            .defragment(&caller.auth_info)
+            .await;
         to_reply(defragmented.map(|()| DefragmentResponse { header: None }))
     }
 
@@ -54,6 +63,7 @@ impl Maintenance for ServiceContext {
         Ok(Response::new(HashResponse {
             hash: self
                 .handle
+                .maintenance()
                 .hash(&caller.auth_info)
                 .await
                 .map_err(to_status)?,
@@ -65,6 +75,7 @@ impl Maintenance for ServiceContext {
         let (caller, request) = unpack(request)?;
         let hashed = self
             .handle
+            .maintenance()
             .hash_kv(&caller.auth_info, request.revision)
             .await;
         let hashed = hashed.map_err(to_status)?;
@@ -91,7 +102,11 @@ impl Maintenance for ServiceContext {
 
         if request.target_id != own_id {
             let target = MemberId(request.target_id);
-            let moved = self.handle.move_leader(&caller.auth_info, target).await;
+            let moved = self
+                .handle
+                .cluster()
+                .move_leader(&caller.auth_info, target)
+                .await;
             moved.map_err(to_status)?;
         }
 

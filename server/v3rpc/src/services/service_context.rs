@@ -23,8 +23,8 @@ impl ServiceContext {
         Some(self.handle.header(0))
     }
 
-    /// Completes a change and writes its record, even if the client cancels the call. `operation` and `detail` describe the
-    /// change.
+    /// Completes a change and writes its record, even if the client cancels the call. `operation` and `detail` describe
+    /// the change.
     pub(crate) async fn run_audited<T: Send + 'static>(
         &self,
         caller: &Caller,

@@ -24,7 +24,7 @@ pub(crate) async fn snapshot(
 
     // The member creates only a few snapshots concurrently; no client may use all of them.
     let _snapshot_permit = limiter.acquire_snapshot()?;
-    let mut stream = cx.handle.snapshot(&auth_info).await?;
+    let mut stream = cx.handle.maintenance().snapshot(&auth_info).await?;
     drop(permit);
     while let Some(chunk) = stream.next().await? {
         let response = SnapshotResponse {

@@ -34,7 +34,9 @@ pub(super) fn JoinSteps(#[prop(optional)] is_arbiter: bool) -> impl IntoView {
     let state = use_async_value(Memo::new(|_| ()), refresh, |()| api::ca_status());
     (move || {
         state.with(|state| match (&state.value, &state.failure) {
-            (Some(ca), _) if ca.cluster_ca.is_some() => view! { <JoinCommand is_arbiter/> }.into_any(),
+            (Some(ca), _) if ca.cluster_ca.is_some() => {
+                view! { <JoinCommand is_arbiter/> }.into_any()
+            }
             (Some(_), _) => view! { <ManualSteps is_arbiter/> }.into_any(),
             (None, Some(failure)) => {
                 view! { <ErrorView failure=failure.clone() refresh latest=""/> }.into_any()
