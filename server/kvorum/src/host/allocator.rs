@@ -8,13 +8,18 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Periodically returns memory to the system that has been unused for a few seconds. Never completes.
+/// Time after which the allocator returns freed pages to the system, in milliseconds. Its default of 1 s adds a quarter
+/// to the memory usage under load, and 0 makes large responses a third more expensive.
+const PURGE_DELAY_MS: std::ffi::c_long = 100;
+
+/// Returns unused memory to the system. Never completes.
 ///
-/// mimalloc does that only in the course of later allocations, so an idle member would keep its peak. Its option to
-/// return memory immediately makes large responses a third more expensive.
+/// mimalloc purges only in the course of later allocations, so an idle member would otherwise keep its peak.
 pub(crate) async fn release_unused_memory() {
+    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY_MS);
+
     loop {
         tokio::time::sleep(RELEASE_INTERVAL).await;
-        mimalloc::collect(false);
+        mimalloc::collect(true);
     }
 }
