@@ -1,5 +1,5 @@
 //! Raft's storage: the tail of the log in memory. Entries stay here from the proposal until they are applied and
-//! flushed. A peer that needs older ones gets them from the log on disk.
+//! replicated. A peer that needs older ones gets them from the log on disk.
 
 use std::collections::VecDeque;
 

@@ -287,6 +287,10 @@ impl Replica {
         }
 
         self.tick_membership(now_ms);
+
+        // Applied entries are in the log on disk, so they need not stay in memory until the next flush.
+        let replicated = self.applied.min(Index(self.log_retention().all));
+        self.node.trim(replicated, self.options.tail_bytes);
     }
 
     /// Handles a request of a client of this member.
