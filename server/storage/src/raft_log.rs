@@ -567,7 +567,9 @@ impl RaftLog {
     }
 
     fn roll(&mut self, frame_bytes: u64) -> Result<(), StorageError> {
-        let id = self.recycler.take(frame_bytes + BLOCK as u64)?;
+        let id = self
+            .recycler
+            .take(frame_bytes + BLOCK as u64, self.active.len)?;
         let next = ActiveSegment::open(&*self.disk, id)?;
         let old = std::mem::replace(&mut self.active, next);
         self.older.push_back(FullSegment {

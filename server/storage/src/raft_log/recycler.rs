@@ -108,14 +108,15 @@ impl SegmentRecycler {
         Ok(any_work)
     }
 
-    /// Returns a segment with space for at least `bytes`, and creates it if none is ready.
-    pub(crate) fn take(&self, bytes: u64) -> Result<SegmentId, StorageError> {
+    /// Returns a segment with space for at least `bytes`, and creates it if none is ready. `filled_bytes` is the size
+    /// of the segment that it follows.
+    pub(crate) fn take(&self, bytes: u64, filled_bytes: u64) -> Result<SegmentId, StorageError> {
         let mut pool = lock(&self.0.pool);
         let fill_time = std::mem::replace(&mut pool.started, Instant::now()).elapsed();
         // On a nearly full disk, a new size would make the spare files unusable.
         if pool.may_grow {
-            pool.segment_bytes =
-                next_segment_bytes(pool.segment_bytes, fill_time).min(self.0.segment_bytes_max);
+            pool.segment_bytes = next_segment_bytes(pool.segment_bytes, filled_bytes, fill_time)
+                .min(self.0.segment_bytes_max);
         }
 
         if let Some((id, len)) = pool.ready {
@@ -259,12 +260,18 @@ impl SegmentRecycler {
     }
 }
 
-/// Returns the size of the next segments after one has taken `fill_time` to fill.
-fn next_segment_bytes(bytes: u64, fill_time: Duration) -> u64 {
+/// Returns the size of new segments after one of `filled_bytes` has taken `fill_time` to fill. Segments are created ahead
+/// of time, so that one may predate the last change of `bytes`, and must not cause the same change again.
+fn next_segment_bytes(bytes: u64, filled_bytes: u64, fill_time: Duration) -> u64 {
+    let sizes = std::iter::successors(Some(SEGMENT_BYTES_MIN), |size| {
+        size.checked_mul(RESIZE_FACTOR)
+    });
     if fill_time < FILL_TIME_MIN {
-        bytes * RESIZE_FACTOR
+        let mut larger = sizes.filter(|size| *size > filled_bytes);
+        larger.next().map_or(bytes, |size| size.max(bytes))
     } else if fill_time > FILL_TIME_MAX {
-        (bytes / RESIZE_FACTOR).max(SEGMENT_BYTES_MIN)
+        let smaller = sizes.take_while(|size| *size < filled_bytes).last();
+        smaller.unwrap_or(SEGMENT_BYTES_MIN).min(bytes)
     } else {
         bytes
     }
@@ -300,12 +307,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn short_burst_grows_segments_once() {
+        let next = |bytes| next_segment_bytes(bytes, SEGMENT_BYTES_MIN, Duration::ZERO);
+        assert_eq!(
+            next(next(SEGMENT_BYTES_MIN)),
+            SEGMENT_BYTES_MIN * RESIZE_FACTOR
+        );
+    }
+
+    #[test]
     fn segment_size_settles_at_any_write_rate() {
         for bytes_per_s in (10..27).map(|exponent| 1_u64 << exponent) {
             for start in [SEGMENT_BYTES_MIN, 32 << 20] {
                 let next = |bytes: u64| {
                     let fill_time = Duration::from_millis(bytes * 1000 / bytes_per_s);
-                    next_segment_bytes(bytes, fill_time).min(32 << 20)
+                    next_segment_bytes(bytes, bytes, fill_time).min(32 << 20)
                 };
                 let settled = next(next(start));
                 assert_eq!(next(settled), settled, "{bytes_per_s} B/s");
