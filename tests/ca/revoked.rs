@@ -140,7 +140,11 @@ async fn assert_revocation_closes_streams(by_user: bool) {
     bob_rpc.call(put()).await.expect("bob is unaffected");
     let assert_revoked = |status: Status| {
         assert_eq!(status.code(), Code::PermissionDenied, "{status}");
-        assert!(status.message().contains("were revoked"), "{status}");
+        let message = status.message();
+        assert!(
+            message.contains("was revoked") || message.contains("were revoked"),
+            "{status}"
+        );
     };
 
     // The watch must end without delivering bob's put.

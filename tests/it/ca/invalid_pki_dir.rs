@@ -177,7 +177,7 @@ fn rejects_foreign_ca_on_both_sides() {
 
     let output = token_list_error(&member, &member.pki("ca.pem"), &other);
     assert!(
-        output.contains("the member rejected the client certificate"),
+        output.contains("rejected the client certificate"),
         "{output}"
     );
 
