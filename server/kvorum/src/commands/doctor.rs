@@ -61,7 +61,11 @@ impl DoctorArgs {
             flags.push((CONFIG.name, service::CONFIG_FILE.to_owned()));
         }
 
-        let settings = read_settings(&flags)?;
+        let mut settings = read_settings(&flags)?;
+        if kvorum_member::arbiter::is_marked(&settings.data_dir) {
+            settings.make_arbiter();
+        }
+
         let config_file = flags
             .iter()
             .find(|(name, _)| *name == CONFIG.name)
