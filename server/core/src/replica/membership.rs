@@ -164,7 +164,7 @@ impl Replica {
         }
     }
 
-    fn is_arbiter(&self) -> bool {
+    pub(super) fn is_arbiter(&self) -> bool {
         self.state_machine.members().arbiters().contains(&self.id())
     }
 

@@ -374,8 +374,13 @@ impl Replica {
 
     /// Records that the log batch with this number, and all before it, are durable.
     pub fn on_persisted(&mut self, number: u64) {
-        self.timeouts
-            .record_write(self.slow_disk.finish_write(number));
+        // A member ignores candidates until its own timeout has passed, so the slow disk of an arbiter would delay every
+        // failover between the data members. An arbiter's timeout is several times longer anyway.
+        let write_ms = self.slow_disk.finish_write(number);
+        if !self.is_arbiter() {
+            self.timeouts.record_write(write_ms);
+        }
+
         self.node.on_persisted(number, &mut self.ready);
     }
 

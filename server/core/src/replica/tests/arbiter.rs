@@ -143,6 +143,19 @@ fn stalled_arbiter_delays_nothing() {
 }
 
 #[test]
+fn earlier_arbiter_stall_does_not_delay_failover() {
+    let (mut cluster, leader, other) = start();
+    cluster.stall_disk(ARBITER);
+    put(&mut cluster, leader);
+    cluster.ticks(30);
+    cluster.resume_disk(ARBITER);
+
+    cluster.isolate(leader);
+    cluster.ticks(21);
+    assert!(cluster.replica(other).leadership().is_leader);
+}
+
+#[test]
 fn arbiter_publishes_no_client_urls() {
     let (cluster, leader, _) = start();
     let members = cluster.state_machine(leader).members();
