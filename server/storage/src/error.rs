@@ -43,8 +43,8 @@ pub enum StorageError {
     /// The key index of the state store does not fit into the memory limit. The files are intact.
     #[error(
         "the key index needs about {index_mib} MiB of memory, which exceeds the memory limit: set memory-limit, and \
-         any limit of the container or service, to at least {}MiB; no data was changed",
-        index_mib * 2
+         any limit of the container or service, to at least {}MiB; no data is lost",
+        index_mib * 4 + 16
     )]
     IndexTooLarge { index_mib: usize },
     /// The call violates the required order. Nothing was written.

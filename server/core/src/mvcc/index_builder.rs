@@ -24,8 +24,10 @@ pub struct IndexBuilder {
     /// Changes that are not in `index` yet, and their memory.
     batch: Vec<(Box<[u8]>, LatestVersion)>,
     batch_bytes: usize,
+    /// Sum of all batches, including records that were only counted.
+    total_bytes: usize,
     bytes_max: usize,
-    /// Set once the index has exceeded `bytes_max`: its size at that point, and the number of changes in it.
+    /// Set once the index has exceeded `bytes_max`: its size and `total_bytes` at that point.
     overflow: Option<(usize, usize)>,
     count: usize,
     kv_bytes: usize,
@@ -46,7 +48,7 @@ impl Default for IndexBuilder {
 }
 
 impl IndexBuilder {
-    /// Creates a builder for an index of at most `bytes_max`. It needs a quarter more while it is building.
+    /// Creates a builder for an index of at most `bytes_max`. It needs an eighth more while it is building.
     #[must_use]
     pub fn with_limit(bytes_max: usize) -> Self {
         Self {
@@ -54,6 +56,7 @@ impl IndexBuilder {
             key_bytes: 0,
             batch: Vec::new(),
             batch_bytes: 0,
+            total_bytes: 0,
             bytes_max,
             overflow: None,
             count: 0,
@@ -72,6 +75,7 @@ impl IndexBuilder {
     ) {
         self.count += 1;
         self.kv_bytes += len;
+        self.total_bytes += CHANGE_BYTES + meta.key.len();
         self.max_revision = self.max_revision.max(revision.main);
         if self.overflow.is_some() {
             return;
@@ -85,7 +89,7 @@ impl IndexBuilder {
         };
         self.batch.push((meta.key.into(), latest));
         self.batch_bytes += CHANGE_BYTES + meta.key.len();
-        if self.batch_bytes > self.bytes_max / 4 {
+        if self.batch_bytes > self.bytes_max / 8 {
             self.merge_batch();
         }
     }
@@ -112,7 +116,7 @@ impl IndexBuilder {
 
         let bytes = index_bytes(self.index.len(), self.key_bytes, self.count);
         if bytes > self.bytes_max {
-            self.overflow = Some((bytes, self.count));
+            self.overflow = Some((bytes, self.total_bytes));
             self.index.clear();
         }
     }
@@ -125,13 +129,13 @@ impl IndexBuilder {
         if self.overflow.is_none() {
             self.merge_batch();
         }
-        let Some((bytes, count)) = self.overflow else {
+        let Some((bytes, total_bytes)) = self.overflow else {
             return Ok(());
         };
 
-        // The remaining records were only counted. Assume that they resemble the others.
+        // The remaining records were only counted. Assume that the same share of them are new keys.
         Err(IndexTooLarge {
-            needed_bytes: bytes.div_ceil(count) * self.count,
+            needed_bytes: (bytes * 256).div_ceil(total_bytes) * self.total_bytes.div_ceil(256),
         })
     }
 

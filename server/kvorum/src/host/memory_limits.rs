@@ -7,6 +7,9 @@ use rustix::process::{Resource, getrlimit};
 
 const MIB: u64 = 1 << 20;
 
+/// Memory of a member without data, after some load.
+const BASE_BYTES: u64 = 16 * MIB;
+
 /// Limits at or above this mean "unlimited", which cgroup v1 reports as a very large number.
 const UNLIMITED_BYTES: u64 = 1 << 60;
 
@@ -24,19 +27,20 @@ pub(crate) struct MemoryLimits {
 }
 
 impl MemoryLimits {
-    /// Assigns half to the key index, and an eighth to each other part, up to a useful maximum. These are upper bounds
-    /// that are rarely reached together. The rest is for connections, watch streams and the overhead of the allocator.
+    /// Assigns three eighths to the key index, and an eighth to each other part, up to a useful maximum. These are upper
+    /// bounds that are rarely reached together. The rest is for connections, watch streams and the allocator.
     pub(crate) fn new(limit_bytes: u64, large_request_bytes: Option<u64>) -> Self {
         let eighth = |low: u64, high: u64| {
             let share = (limit_bytes / 8).clamp(low, high);
             usize::try_from(share).unwrap_or(usize::MAX)
         };
+        let index_bytes = (limit_bytes.saturating_sub(BASE_BYTES) / 8 * 3).max(4 * MIB);
         let large = large_request_bytes.and_then(|bytes| usize::try_from(bytes).ok());
 
         Self {
             value_cache_bytes: eighth(4 * MIB, 128 * MIB),
             unflushed_bytes_max: eighth(4 * MIB, 128 * MIB),
-            index_bytes_max: usize::try_from(limit_bytes / 2).unwrap_or(usize::MAX),
+            index_bytes_max: usize::try_from(index_bytes).unwrap_or(usize::MAX),
             large_request_bytes: large.unwrap_or_else(|| eighth(4 * MIB, 1024 * MIB)),
         }
     }
@@ -163,6 +167,21 @@ mod tests {
         assert_eq!(cgroup_limit(&root.0, groups), Some(700));
         assert_eq!(cgroup_limit(&root.0, "4:memory:/other\n"), None);
         assert_eq!(cgroup_limit(&root.0, ""), None);
+    }
+
+    #[test]
+    fn suggested_limit_leaves_space_for_puts() {
+        for index_mib in [8, 100, 10_000] {
+            let error = kvorum_storage::StorageError::IndexTooLarge { index_mib }.to_string();
+            let (_, suggestion) = error.split_once("at least ").expect("has a suggestion");
+            let (limit_mib, _) = suggestion.split_once("MiB").expect("has a unit");
+            let limits =
+                MemoryLimits::new(limit_mib.parse::<u64>().expect("is a number") * MIB, None);
+            assert!(
+                limits.index_bytes_max >= (index_mib << 20) / 2 * 3,
+                "{error}"
+            );
+        }
     }
 
     #[test]

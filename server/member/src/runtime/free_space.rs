@@ -172,7 +172,7 @@ pub(crate) fn check_index_memory(shared: &MemberState) {
 
     let notice = (percent as u64 >= threshold.unsigned_abs()).then(|| {
         format!(
-            "The key index uses {percent}% of its {} MiB; at 100%, puts are rejected. Delete keys and compact, or raise \
+            "The key index uses {percent}% of its {} MiB; at 100%, this member rejects puts, and at 200% it cannot restart. Delete keys and compact, or raise \
              memory-limit.",
             shared.options.index_bytes_max >> 20
         )

@@ -19,10 +19,8 @@ pub fn store(
     restored: &RecoveredState,
     options: &MemberOptions,
 ) -> Result<MvccStore, StorageError> {
-    // Writes through other members may have exceeded this member's limit. It must still start if it can, so that keys
-    // can be deleted.
-    let index_bytes_max = options.index_bytes_max;
-    let mut builder = IndexBuilder::with_limit(index_bytes_max.saturating_add(index_bytes_max / 4));
+    // Deletes are accepted beyond the limit, and their tombstones can almost double the index until they are compacted.
+    let mut builder = IndexBuilder::with_limit(options.index_bytes_max.saturating_mul(2));
     let mut corrupt_revision = None;
     state.scan_all(|revision, tombstone, kv| match decode_meta(kv) {
         Some(meta) => builder.add(revision, tombstone, &meta, kv.len()),
