@@ -15,32 +15,19 @@ fn packaged_config_lists_all_defaults() {
     let known: Vec<&str> = crate::config::OPTIONS.iter().map(|key| key.name).collect();
     assert_eq!(keys, known);
 
-    // Except for file names, addresses and values that depend on the host, the file contains the defaults.
+    // Settings without a fixed default show an example. The others here change other settings by being set at all.
+    let mut skipped = vec!["-allow-plain", "client-cert-auth", "listen-peer-urls"];
+    let examples = crate::config::OPTIONS
+        .iter()
+        .filter(|option| option.default.is_none());
+    let examples: Vec<String> = examples
+        .map(|option| format!("#{} =", option.name))
+        .collect();
+    skipped.extend(examples.iter().map(String::as_str));
+
     let text: String = shipped
         .lines()
-        .filter(|line| {
-            ![
-                "-file =",
-                "-allowed-",
-                "advertise",
-                "#name =",
-                "-allow-plain",
-                "listen-peer-urls",
-                "io-threads",
-                "data-dir",
-                "client-cert-auth",
-                "large-request-memory",
-                "initial-cluster =",
-                "acme",
-                "backup-to",
-                "backup-member",
-                "backup-public-keys",
-                "traces-to",
-                "cipher-suites",
-            ]
-            .iter()
-            .any(|word| line.contains(word))
-        })
+        .filter(|line| !skipped.iter().any(|word| line.contains(word)))
         .map(|line| {
             line.strip_prefix('#')
                 .filter(|key| !key.starts_with(' '))
