@@ -578,7 +578,8 @@ fn all_members_learn_election_cause() {
     cluster.resume_disk(second);
     cluster.ticks(5);
     cluster.isolate(third);
-    cluster.ticks(40);
+    // The stall has lengthened one member's election timeout to 50 ticks.
+    cluster.ticks(140);
     cluster.heal();
     cluster.ticks(5);
 
