@@ -103,11 +103,12 @@ fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
     }
 }
 
-/// Returns the host and port of the first client URL.
+/// Returns the host and port of the first client URL, or of the peer URL for an arbiter.
 fn address(member: &MemberStatus) -> String {
     let url = member
         .client_urls
         .first()
+        .or(member.peer_urls.first())
         .map(String::as_str)
         .unwrap_or_default();
     url.split_once("://")
