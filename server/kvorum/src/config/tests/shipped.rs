@@ -15,8 +15,13 @@ fn packaged_config_lists_all_defaults() {
     let known: Vec<&str> = crate::config::OPTIONS.iter().map(|key| key.name).collect();
     assert_eq!(keys, known);
 
-    // Settings without a fixed default show an example. The others here change other settings by being set at all.
-    let mut skipped = vec!["-allow-plain", "client-cert-auth", "listen-peer-urls"];
+    // Settings without a fixed default show an example. The others here conflict with, or change, other settings.
+    let mut skipped = vec![
+        "-allow-plain",
+        "client-cert-auth",
+        "data-dir",
+        "listen-peer-urls",
+    ];
     let examples = crate::config::OPTIONS
         .iter()
         .filter(|option| option.default.is_none());
