@@ -178,8 +178,16 @@ fn rules_fire_only_on_faults() {
         "*",
         "-d",
         r#"{"key":"aw=="}"#,
-        &format!("{}/v3/kv/put?[1-30]", broken[1].url()),
+        &format!("{}/v3/kv/put?[1-5]", broken[1].url()),
     ]);
-    succeeded(&put.output().expect("starts")).expect("slow writes");
+
+    // The rule sees only the writes between two scrapes, and Prometheus discovers the new targets some time later.
+    site.until(|| {
+        succeeded(&put.output().expect("starts")).expect("slow writes");
+        let active = query(&site, r#"ALERTS{alertname="KvorumSlowDisk"}"#, "alertname")?;
+        (!active.is_empty())
+            .then_some(())
+            .ok_or("no slow disk alert".to_owned())
+    });
     wait_for(&site, &all.map(str::to_owned).collect());
 }
