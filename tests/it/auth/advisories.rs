@@ -296,12 +296,13 @@ impl LeakCheck {
         }
     }
 
-    fn assert_absent_from_dir(&self, dir: &Path) {
+    /// Returns the number of files that were searched.
+    fn assert_absent_from_dir(&self, dir: &Path) -> usize {
         let mut files = 0;
         for entry in fs::read_dir(dir).expect("readable").flatten() {
             let path = entry.path();
             if path.is_dir() {
-                self.assert_absent_from_dir(&path);
+                files += self.assert_absent_from_dir(&path);
             } else if path.is_file() {
                 let bytes = fs::read(&path).expect("readable");
                 self.assert_absent_from(&path.display().to_string(), &bytes);
@@ -309,7 +310,7 @@ impl LeakCheck {
             }
         }
 
-        assert!(files > 0 || dir.read_dir().is_ok());
+        files
     }
 }
 
@@ -354,7 +355,8 @@ async fn cve_2021_28235_secrets_do_not_leak() {
         assert!(log.contains("token_fingerprint"), "{log}");
 
         canaries.assert_absent_from("the log", log.as_bytes());
-        canaries.assert_absent_from_dir(member.dir.path());
+        let files = canaries.assert_absent_from_dir(member.dir.path());
+        assert!(files > 0, "the data directory is empty");
     }
 }
 
