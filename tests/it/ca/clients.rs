@@ -71,7 +71,7 @@ fn etcdctl_authenticates_by_certificate_or_password() {
     let dir = TestDir::new("users");
     let member = MemberFlags::new(&dir, "a").start();
     let app = Files::issue(&member, dir.path(), "app");
-    let unknown_user = Files::issue(&member, dir.path(), "stranger");
+    let unknown_user = Files::issue(&member, dir.path(), "unknown");
     enable_auth(&member);
     assert_success(&app.etcdctl(&member, &["put", "/app/a", "1"]));
 

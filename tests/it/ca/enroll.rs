@@ -122,12 +122,12 @@ fn interrupted_join_resumes_with_same_key() {
     let token = client_token(&member, "client", "app");
     let out = dir.path().join("out");
     fs::create_dir(&out).expect("the test directory is writable");
-    fs::write(out.join("app.key"), "somebody's").expect("the test directory is writable");
+    fs::write(out.join("app.key"), "existing key").expect("the test directory is writable");
 
     // This consumes the token, but the result cannot be saved.
     assert_fails(&enroll(&token, &out), "already exists");
     let kept = fs::read(out.join("app.key")).expect("the path exists");
-    assert_eq!(kept, b"somebody's");
+    assert_eq!(kept, b"existing key");
 
     assert_fails(&enroll(&token, &dir.path().join("other")), "used token");
     fs::remove_file(out.join("app.key")).expect("the test directory is writable");

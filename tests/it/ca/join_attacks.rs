@@ -177,7 +177,7 @@ fn secret_of(token: &str) -> String {
     token.split('.').nth(2).expect("kv1.ID.SECRET.…").to_owned()
 }
 
-const IMPOSTOR: &str = "somebody in between";
+const IMPOSTOR: &str = "man in the middle";
 const OTHER_CLUSTER: &str = "the address of another cluster";
 
 /// Error output by attack.

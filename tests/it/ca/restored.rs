@@ -83,7 +83,7 @@ async fn client_certificates_survive_restore() {
     });
 
     // Without the old PKI files the member creates a new CA, and the restore warns about it.
-    let options = MemberFlags::new(&dir, "stranger");
+    let options = MemberFlags::new(&dir, "unknown");
     let output = restore(&file, &options, None);
     assert!(output.contains("--pki-dir"), "{output}");
 
