@@ -1,13 +1,19 @@
 //! Local administration over a Unix socket in the data directory: status, metrics, setup links and relocation.
 //!
 //! No password or certificate is required, because a process that can open the socket can also read and replace all of
-//! the member's files. Each request and response is one line of JSON.
+//! the member's files. A connection carries either one line of JSON in each direction, or HTTP requests
+//! to the admin API ([`get`], [`post`]).
+
+mod api;
+
+pub use api::{get, post};
 
 use std::fmt;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use axum::Router;
 use kvorum_console_api::health::{HealthSummary, assess_backups, assess_disks, assess_health};
 use kvorum_console_api::{
     BackupReport, DiskReport, HistoryPoint, MemberReport, Overview, SettingReport,
@@ -21,6 +27,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 
+use crate::login::LOCAL_USER;
 use crate::members::process_info::ProcessInfo;
 use crate::members::queries::{ClusterQueries, MemberQuery};
 use crate::metrics::history::latest_metrics;
@@ -33,8 +40,6 @@ const LINE_BYTES_MAX: u64 = 4096;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Name of the setting that holds the backup target.
 const BACKUP_SETTING: &str = "backup-to";
-/// Requester recorded in the audit log.
-const AUDIT_USER: &str = "root (admin socket)";
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
@@ -173,9 +178,9 @@ fn unexpected_response() -> AdminSocketError {
     AdminSocketError::NoResponse(io::Error::other("unexpected response type"))
 }
 
-fn send(data_dir: &Path, request: &SocketRequest) -> Result<SocketResponse, AdminSocketError> {
+fn connect(data_dir: &Path) -> Result<std::os::unix::net::UnixStream, AdminSocketError> {
     let opened = local_socket::connect(data_dir, SOCKET);
-    let mut socket = opened.map_err(|source| {
+    let socket = opened.map_err(|source| {
         let data_dir = data_dir.to_owned();
         match source.kind() {
             io::ErrorKind::PermissionDenied => AdminSocketError::PermissionDenied { data_dir },
@@ -184,7 +189,11 @@ fn send(data_dir: &Path, request: &SocketRequest) -> Result<SocketResponse, Admi
     })?;
     socket.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     socket.set_write_timeout(Some(REQUEST_TIMEOUT))?;
+    Ok(socket)
+}
 
+fn send(data_dir: &Path, request: &SocketRequest) -> Result<SocketResponse, AdminSocketError> {
+    let mut socket = connect(data_dir)?;
     let mut line = serde_json::to_string(request).map_err(io::Error::other)?;
     line.push('\n');
     socket.write_all(line.as_bytes())?;
@@ -213,6 +222,8 @@ pub struct AdminSocket {
     pub console_url: Option<String>,
     /// Settings, log and backup status of this process.
     pub process: ProcessInfo,
+    /// The admin API, from [`Console::local_router`](crate::Console::local_router).
+    pub api: Router,
 }
 
 impl AdminSocket {
@@ -256,11 +267,18 @@ impl AdminSocket {
         members: &ClusterQueries,
     ) -> io::Result<()> {
         let uid = socket.peer_cred()?.uid();
-        let (read, mut write) = socket.into_split();
+        let mut socket = tokio::io::BufReader::new(socket);
         let response = if local_socket::is_trusted(uid) {
+            // HTTP starts with a method name.
+            let start = socket.fill_buf().await?;
+            if start.starts_with(b"GET ") || start.starts_with(b"POST ") {
+                tokio::spawn(api::serve(socket, self.api.clone()));
+                return Ok(());
+            }
+
             let mut line = String::new();
-            let mut read = tokio::io::BufReader::new(read.take(LINE_BYTES_MAX));
-            read.read_line(&mut line).await?;
+            let mut limited = (&mut socket).take(LINE_BYTES_MAX);
+            limited.read_line(&mut line).await?;
             match serde_json::from_str(&line) {
                 Ok(SocketRequest::Status {}) => {
                     SocketResponse::Status(Box::new(self.report(reader, members).await))
@@ -292,7 +310,7 @@ impl AdminSocket {
 
         let mut line = serde_json::to_string(&response).map_err(io::Error::other)?;
         line.push('\n');
-        write.write_all(line.as_bytes()).await
+        socket.write_all(line.as_bytes()).await
     }
 
     /// Returns the status of the cluster and its backups.
@@ -335,7 +353,7 @@ impl AdminSocket {
             _ => match self
                 .handle
                 .inspector()
-                .end_console_sessions(AUDIT_USER)
+                .end_console_sessions(LOCAL_USER)
                 .await
             {
                 Ok(()) => None,
@@ -348,7 +366,7 @@ impl AdminSocket {
         };
         let user = user.as_deref().unwrap_or(ROOT_USER);
 
-        match create_link(&self.handle, console_url, false, user, AUDIT_USER).await {
+        match create_link(&self.handle, console_url, false, user, LOCAL_USER).await {
             Ok(link) => SocketResponse::Link(link),
             Err(ConsoleRequestError::Rejected(error)) => {
                 SocketResponse::Rejected(format!("{user:?}: {error}"))

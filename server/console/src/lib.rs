@@ -65,14 +65,32 @@ pub struct ConsoleOptions {
     pub stopping: Option<watch::Receiver<bool>>,
 }
 
-/// Returns the console router for a running member. Requests must carry their [`kvorum_member::ConnectionInfo`] as an
-/// extension.
-///
-/// Must be called within a tokio runtime: it spawns a sampling task, which ends when the router is dropped or
-/// `stopping` becomes true.
-pub fn router(member: MemberHandle, process: ProcessInfo, options: ConsoleOptions) -> Router {
-    let console = ConsoleState::new(member, process, &options);
-    guarded_router(console, options)
+/// The console of a running member, with the state that its listener and the admin socket share.
+pub struct Console {
+    state: Arc<ConsoleState>,
+    options: ConsoleOptions,
+}
+
+impl Console {
+    /// Creates the console.
+    ///
+    /// Must be called within a tokio runtime: it spawns background tasks, which end when the console and its routers are
+    /// dropped or `stopping` becomes true.
+    #[must_use]
+    pub fn new(member: MemberHandle, process: ProcessInfo, options: ConsoleOptions) -> Self {
+        let state = ConsoleState::new(member, process, &options);
+        Self { state, options }
+    }
+
+    /// Returns the router for browsers. Requests must carry their [`kvorum_member::ConnectionInfo`] as an extension.
+    pub fn router(&self) -> Router {
+        guarded_router(Arc::clone(&self.state), self.options.clone())
+    }
+
+    /// Returns the router for the admin socket. It grants every request the rights of root.
+    pub fn local_router(&self) -> Router {
+        web::request_guard::as_local_root(web::routes::router(Arc::clone(&self.state)))
+    }
 }
 
 fn guarded_router(console: Arc<ConsoleState>, options: ConsoleOptions) -> Router {

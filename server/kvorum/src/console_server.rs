@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kvorum_console::admin_socket::AdminSocket;
-use kvorum_console::{ConsoleOptions, Login, ProcessInfo};
+use kvorum_console::{Console, ConsoleOptions, Login, ProcessInfo};
 use kvorum_member::{Member, MemberHandle};
 use kvorum_v3rpc::{ServerOptions, serve_router};
 use tokio::sync::watch;
@@ -56,16 +56,26 @@ impl ConsoleServer {
         let names = names.unwrap_or_default();
         let url = setup_link_url(settings, urls, &names);
 
+        let public = PublicCertificate::start(settings, certificate.as_ref());
+        let options = ConsoleOptions {
+            cluster_name: settings.cluster.token.clone(),
+            host_names: names,
+            listen_addresses: addresses(settings),
+            login: settings.console_login,
+            https: certificate.is_some(),
+            public: public.as_ref().map(|public| public.status.clone()),
+            stopping: Some(stop.clone()),
+        };
+        let console = Console::new(handle.clone(), program.clone(), options);
+
         let admin_socket = AdminSocket {
             handle: handle.clone(),
             process: program.clone(),
             cluster_name: settings.cluster.token.clone(),
             console_url: url.clone(),
+            api: console.local_router(),
         };
-        tokio::spawn(kvorum_console::serve_queries(
-            handle.clone(),
-            program.clone(),
-        ));
+        tokio::spawn(kvorum_console::serve_queries(handle.clone(), program));
         listen_locally(&settings.data_dir, admin_socket, stop.clone());
 
         let setup_link = url.map(|url| (handle.clone(), url));
@@ -77,17 +87,7 @@ impl ConsoleServer {
             });
         };
 
-        let public = PublicCertificate::start(settings, certificate.as_ref());
-        let options = ConsoleOptions {
-            cluster_name: settings.cluster.token.clone(),
-            host_names: names,
-            listen_addresses: addresses(settings),
-            login: settings.console_login,
-            https: certificate.is_some(),
-            public: public.as_ref().map(|public| public.status.clone()),
-            stopping: Some(stop.clone()),
-        };
-        let router = kvorum_console::router(handle.clone(), program, options);
+        let router = console.router();
         let tls = certificate
             .as_ref()
             .map(|certificate| certificate.tls(public.as_ref()));

@@ -25,6 +25,9 @@ pub enum Login {
 /// Maximum number of ended sessions that are remembered in memory.
 const ENDED_MAX: usize = 256;
 
+/// Name of [`Caller::Local`] in the audit log.
+pub(crate) const LOCAL_USER: &str = "root (admin socket)";
+
 /// Login state of a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Caller {
@@ -34,6 +37,8 @@ pub(crate) enum Caller {
     Anonymous,
     /// Signed in.
     SignedIn(SignedIn),
+    /// A process on the admin socket. It has all rights, even before the user `root` exists.
+    Local,
 }
 
 /// Signed-in user of a request.
@@ -49,19 +54,24 @@ impl Caller {
     pub(crate) fn user(&self) -> Option<&str> {
         match self {
             Self::SignedIn(user) => Some(&user.session.user),
+            Self::Local => Some(LOCAL_USER),
             Self::AuthDisabled | Self::Anonymous => None,
         }
     }
 
-    /// Returns `true` for a signed-in user with the root role.
+    /// Returns `true` for a signed-in user with the root role, and on the admin socket.
     pub(crate) const fn is_root(&self) -> bool {
-        matches!(self, Self::SignedIn(user) if user.is_root)
+        matches!(
+            self,
+            Self::Local | Self::SignedIn(SignedIn { is_root: true, .. })
+        )
     }
 
     /// Returns the identity for the store's permission checks.
     pub(crate) fn auth_info(&self) -> AuthInfo {
         match self {
             Self::SignedIn(user) => user.auth_info.clone(),
+            Self::Local => AuthInfo::internal(),
             Self::AuthDisabled | Self::Anonymous => AuthInfo::anonymous(),
         }
     }
@@ -177,6 +187,7 @@ impl Gate {
         match caller {
             Caller::AuthDisabled => self.login == Login::Off,
             Caller::Anonymous => false,
+            Caller::Local => true,
             Caller::SignedIn(user) => self.is_live(&user.session, peer),
         }
     }
@@ -185,7 +196,9 @@ impl Gate {
     pub(crate) fn should_continue(&self, caller: &Caller, peer: &ConnectionInfo) -> bool {
         match caller {
             Caller::SignedIn(user) => self.is_valid(&user.session, peer),
-            Caller::AuthDisabled | Caller::Anonymous => self.may_stream(caller, peer),
+            Caller::AuthDisabled | Caller::Anonymous | Caller::Local => {
+                self.may_stream(caller, peer)
+            }
         }
     }
 

@@ -47,7 +47,7 @@ pub(crate) async fn session(
 fn state(gate: &Gate, caller: &Caller, peer: &ConnectionInfo) -> SessionState {
     let users = gate.member.auth().store();
     match caller {
-        Caller::AuthDisabled => SessionState::LoginDisabled,
+        Caller::AuthDisabled | Caller::Local => SessionState::LoginDisabled,
         Caller::Anonymous => SessionState::SignedOut {
             first_run: users.users().all(|user| user.password.is_empty()),
             certificate: peer.admin.as_ref().map(|admin| admin.user.clone()),

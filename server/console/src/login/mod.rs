@@ -11,7 +11,7 @@ mod password;
 mod session;
 
 pub use gate::Login;
-pub(crate) use gate::{Caller, Gate};
+pub(crate) use gate::{Caller, Gate, LOCAL_USER};
 pub(crate) use handlers::{
     AuditQuery, audit, change_password, session, set_up, set_up_check, sign_in,
     sign_in_by_certificate, sign_out,

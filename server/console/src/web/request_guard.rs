@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, header};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::Response;
 use kvorum_console_api::{ErrorCode, PublicCertificateStatus};
 use kvorum_member::ConnectionInfo;
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use crate::ConsoleOptions;
 use crate::error::ApiError;
-use crate::login::{Gate, is_json};
+use crate::login::{Caller, Gate, is_json};
 use crate::time::unix_s;
 use crate::web::routes::{self, RouteDecision};
 
@@ -106,6 +106,20 @@ pub(crate) fn with_guard(router: Router, gate: Arc<Gate>, options: ConsoleOption
     router.layer(from_fn_with_state(Arc::new(guard), guard_request))
 }
 
+/// Serves all routes as [`Caller::Local`]. Only for connections whose user the admin socket has verified.
+pub(crate) fn as_local_root(router: Router) -> Router {
+    router.layer(from_fn(async |mut request: Request, next: Next| {
+        request.extensions_mut().insert(ConnectionInfo::default());
+        request.extensions_mut().insert(Caller::Local);
+
+        let mut response = next.run(request).await;
+        match response.extensions_mut().remove::<ApiError>() {
+            Some(error) => error.with_request_id("local"),
+            None => response,
+        }
+    }))
+}
+
 async fn guard_request(
     State(guard): State<Arc<RequestGuard>>,
     mut request: Request,
@@ -141,7 +155,7 @@ async fn guard_request(
 
 impl RequestGuard {
     /// Rejects cross-site requests and those without the required session. Attaches the
-    /// [`Caller`](crate::login::Caller) to accepted requests.
+    /// [`Caller`] to accepted requests.
     fn admit(&self, request: &mut Request) -> Result<(), ApiError> {
         let peer = request.extensions().get::<ConnectionInfo>().cloned();
         let peer = peer.unwrap_or_default();
