@@ -16,6 +16,7 @@ pub mod admin_socket;
 mod audit_record;
 mod ca;
 mod error;
+mod health;
 mod keys;
 mod leases;
 mod login;
@@ -29,6 +30,7 @@ mod users;
 mod watches;
 mod web;
 
+pub use health::results::HealthResults;
 pub use login::Login;
 pub use members::process_info::ProcessInfo;
 pub use members::queries::serve_queries;

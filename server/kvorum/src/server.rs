@@ -127,6 +127,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         let (backups, reports) = start_backups(&member, &settings)?;
         let program = ProcessInfo {
             settings: live.reports(),
+            health: kvorum_console::HealthResults::default(),
             read_log: logging::read_recent,
             backups: reports,
         };

@@ -4,6 +4,9 @@
 
 use crate::assessment::quorum::Quorum;
 
+pub use crate::assessment::check::{
+    CheckName, CheckRemedy, CheckSeverity, HealthCheck, is_passing,
+};
 pub use crate::assessment::summary::{HealthSummary, Severity};
 use crate::{
     BackupReport, DiskReport, MemberReport, MemberRole, MemberStatus, MetricsSample, Overview,

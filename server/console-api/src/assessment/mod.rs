@@ -2,6 +2,7 @@
 //!
 //! Start reading at [`health`].
 
+pub(crate) mod check;
 pub mod explain;
 pub mod health;
 pub mod quorum;

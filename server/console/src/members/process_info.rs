@@ -5,11 +5,15 @@ use std::sync::Arc;
 use kvorum_console_api::{BackupReport, LogPage, LogRequest, SettingReport};
 use tokio::sync::watch;
 
+use crate::health::results::HealthResults;
+
 /// Settings, log and backup status of this process.
 #[derive(Clone, Debug)]
 pub struct ProcessInfo {
     /// Effective settings, without secrets.
     pub settings: watch::Receiver<Arc<[SettingReport]>>,
+    /// Latest results of the health checks.
+    pub health: HealthResults,
     /// Returns the latest lines of the log. Must not block.
     pub read_log: fn(&LogRequest) -> LogPage,
     /// Backup status; `None` while this member is not taking backups.

@@ -1,0 +1,235 @@
+//! Health checks: their names, results and remedies.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Alarm, CancelWatchRequest, CompactRequest};
+
+/// Stable name of a health check. Checks of equal severity are listed in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum CheckName {
+    /// A majority of the voters is unreachable. Replaces `no-leader` and `member-down`.
+    Quorum,
+    /// A majority is reachable, but there is no leader.
+    NoLeader,
+    /// An etcd alarm is active. The subject is its type.
+    Alarm,
+    /// Clients reject the certificate of a member.
+    ServerCertificate,
+    /// A member is unreachable.
+    MemberDown,
+    /// The disk of a member is full, or will be soon.
+    DiskSpace,
+    /// The database is close to its quota.
+    Quota,
+    /// The key index of a member is close to its share of the memory limit.
+    MemoryLimit,
+    /// The WAL fsync latency of a member is high.
+    SlowDisk,
+    /// Many requests to a member fail.
+    ErrorRate,
+    /// The leader fails repeatedly.
+    FrequentElections,
+    /// A voter is far behind the leader.
+    MemberLag,
+    /// The members run different versions.
+    MixedVersions,
+    /// A member restored a backup automatically.
+    RestoredFromBackup,
+    /// A clock is wrong.
+    ClockOffset,
+    /// A member cannot renew the client certificates that it manages.
+    CertificateRenewal,
+    /// A client certificate in use expires soon.
+    ClientCertificate,
+    /// A client of a member does not read its watch events.
+    StuckWatcher,
+    /// Backups are configured, but there is no recent one.
+    StaleBackups,
+    /// A member could not apply a cluster setting.
+    SettingNotApplied,
+    /// Backups are not configured.
+    NoBackups,
+    /// No notification channel is configured.
+    NoNotifications,
+}
+
+impl CheckName {
+    /// All checks, in order.
+    pub const ALL: [Self; 22] = [
+        Self::Quorum,
+        Self::NoLeader,
+        Self::Alarm,
+        Self::ServerCertificate,
+        Self::MemberDown,
+        Self::DiskSpace,
+        Self::Quota,
+        Self::MemoryLimit,
+        Self::SlowDisk,
+        Self::ErrorRate,
+        Self::FrequentElections,
+        Self::MemberLag,
+        Self::MixedVersions,
+        Self::RestoredFromBackup,
+        Self::ClockOffset,
+        Self::CertificateRenewal,
+        Self::ClientCertificate,
+        Self::StuckWatcher,
+        Self::StaleBackups,
+        Self::SettingNotApplied,
+        Self::NoBackups,
+        Self::NoNotifications,
+    ];
+
+    /// Returns the name as it appears in JSON, in metrics and as a heading of the manual's `health-checks` page.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Quorum => "quorum",
+            Self::NoLeader => "no-leader",
+            Self::Alarm => "alarm",
+            Self::ServerCertificate => "server-certificate",
+            Self::MemberDown => "member-down",
+            Self::DiskSpace => "disk-space",
+            Self::Quota => "quota",
+            Self::MemoryLimit => "memory-limit",
+            Self::SlowDisk => "slow-disk",
+            Self::ErrorRate => "error-rate",
+            Self::FrequentElections => "frequent-elections",
+            Self::MemberLag => "member-lag",
+            Self::MixedVersions => "mixed-versions",
+            Self::RestoredFromBackup => "restored-from-backup",
+            Self::ClockOffset => "clock-offset",
+            Self::CertificateRenewal => "certificate-renewal",
+            Self::ClientCertificate => "client-certificate",
+            Self::StuckWatcher => "stuck-watcher",
+            Self::StaleBackups => "stale-backups",
+            Self::SettingNotApplied => "setting-not-applied",
+            Self::NoBackups => "no-backups",
+            Self::NoNotifications => "no-notifications",
+        }
+    }
+}
+
+/// Severity of a health check that does not pass, least urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum CheckSeverity {
+    /// The check cannot be evaluated. It is neither failing nor resolved.
+    Unknown,
+    /// Nothing is wrong, but the setup could be safer.
+    Advice,
+    /// The cluster is serving requests, but something needs attention.
+    Warning,
+    /// Requests fail or are blocked.
+    Critical,
+}
+
+impl CheckSeverity {
+    /// Returns the lowercase name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Advice => "advice",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+
+    /// Returns `true` for a warning or worse.
+    #[must_use]
+    pub const fn is_alert(self) -> bool {
+        matches!(self, Self::Warning | Self::Critical)
+    }
+}
+
+/// Action that resolves a failing check, or the console page that helps.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum CheckRemedy {
+    /// Open a page of the console.
+    Link {
+        /// Text of the link.
+        label: String,
+        /// Path and query of the page, such as `/recovery`.
+        path: String,
+    },
+    /// Compact the history.
+    Compact(CompactRequest),
+    /// Raise the `quota-backend-bytes` cluster setting.
+    RaiseQuota {
+        /// New quota, in bytes.
+        bytes: u64,
+    },
+    /// Cancel a watch.
+    CancelWatch(CancelWatchRequest),
+    /// Clear an alarm.
+    ClearAlarm(Alarm),
+}
+
+/// Health check that is failing or cannot be evaluated. Passing checks are not listed.
+///
+/// `name` and `subject` identify it. The texts contain current values, so they change while it fails.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct HealthCheck {
+    /// Name of the check.
+    pub name: CheckName,
+    /// Current severity.
+    pub severity: CheckSeverity,
+    /// What was checked, usually a member's name. Empty for the whole cluster; an unknown check with an empty subject
+    /// is unknown for all subjects.
+    pub subject: String,
+    /// Title of a few words, without the subject.
+    pub title: String,
+    /// Full sentences with the subject, the values and the consequence.
+    pub detail: String,
+    /// When the check started failing, in Unix milliseconds; 0 if it is unknown and was not failing before.
+    pub since_unix_ms: u64,
+    /// What to do; `None` if only the manual helps.
+    pub remedy: Option<CheckRemedy>,
+    /// For an unknown check that was failing: its last severity. The texts are from that time.
+    pub last_severity: Option<CheckSeverity>,
+    /// For an unknown check: when it was last evaluated, in Unix milliseconds; `None` if it never was.
+    pub evaluated_unix_ms: Option<u64>,
+    /// True for advice that an administrator has dismissed.
+    pub is_dismissed: bool,
+}
+
+impl HealthCheck {
+    /// Returns a failing check of the whole cluster, without a start time or a remedy.
+    #[must_use]
+    pub fn new(name: CheckName, severity: CheckSeverity, title: &str, detail: String) -> Self {
+        Self {
+            name,
+            severity,
+            subject: String::new(),
+            title: title.to_owned(),
+            detail,
+            since_unix_ms: 0,
+            remedy: None,
+            last_severity: None,
+            evaluated_unix_ms: None,
+            is_dismissed: false,
+        }
+    }
+
+    /// Returns a check that has not been evaluated for any subject.
+    #[must_use]
+    pub fn unknown(name: CheckName) -> Self {
+        Self::new(name, CheckSeverity::Unknown, "", String::new())
+    }
+}
+
+/// Returns `true` if `checks` shows that a check passes for `subject`: it is neither failing nor unknown.
+#[must_use]
+pub fn is_passing(checks: &[HealthCheck], name: CheckName, subject: &str) -> bool {
+    !checks.iter().any(|check| {
+        let covers_all = check.severity == CheckSeverity::Unknown && check.subject.is_empty();
+        check.name == name && (check.subject == subject || covers_all)
+    })
+}
