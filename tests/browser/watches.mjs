@@ -141,7 +141,6 @@ export async function checkWatches(browser, base, capture) {
     await page.waitForFunction(() => document.querySelectorAll(".watch-list li").length === 1);
     await button("Cancel watch on keys under app/").click();
     const dialog = page.getByRole("dialog");
-    await dialog.getByText("No equivalent etcdctl command").waitFor();
     await dialog.getByRole("button", { name: "Cancel watch", exact: true }).click();
     await watch.until("an administrator has canceled this watch");
     await page.getByText("This client has no active watches").waitFor();

@@ -55,6 +55,15 @@ pub(crate) struct ApiError {
 }
 
 impl ApiError {
+    /// Creates an error for input that is rejected before any request is sent.
+    pub(crate) fn invalid_input(message: &str) -> Self {
+        Self {
+            code: None,
+            message: message.to_owned(),
+            request_id: None,
+        }
+    }
+
     fn unreachable(cause: &gloo_net::Error) -> Self {
         Self {
             code: None,

@@ -14,9 +14,10 @@ use crate::last_response::{self, use_polled_value};
 use crate::live::LiveState;
 use crate::live_context::{DiskReports, LiveContext, use_live};
 use crate::pages::{
-    AboutPage, DiskPage, KeysPage, LatencyPage, LeasesPage, LoginPage, MaintenancePage,
-    MembersPage, NotFoundPage, OverviewPage, SecurityPage, SettingsPage, SetupPage, UsersPage,
-    WatchesPage,
+    AboutPage, AuditPage, BackupsPage, ClientsPage, ConnectPage, DiskPage, KeysPage, LatencyPage,
+    LeasesPage, LoginPage, LogsPage, MaintenancePage, MembersPage, MetricsPage, NotFoundPage,
+    NotificationsPage, OverviewPage, RecoveryPage, SecurityPage, SettingsPage, SetupPage,
+    UsersPage, WatchesPage,
 };
 use crate::polling::poll_while_mounted;
 use crate::settings::Settings;
@@ -158,6 +159,14 @@ fn page(path: &str) -> AnyView {
         "/maintenance" => view! { <MaintenancePage/> }.into_any(),
         "/security" => view! { <SecurityPage/> }.into_any(),
         "/settings" => view! { <SettingsPage/> }.into_any(),
+        "/audit" => view! { <AuditPage/> }.into_any(),
+        "/backups" => view! { <BackupsPage/> }.into_any(),
+        "/clients" => view! { <ClientsPage/> }.into_any(),
+        "/connect" => view! { <ConnectPage/> }.into_any(),
+        "/logs" => view! { <LogsPage/> }.into_any(),
+        "/metrics" => view! { <MetricsPage/> }.into_any(),
+        "/notifications" => view! { <NotificationsPage/> }.into_any(),
+        "/recovery" => view! { <RecoveryPage/> }.into_any(),
         "/about" => view! { <AboutPage/> }.into_any(),
         _ => view! { <NotFoundPage/> }.into_any(),
     }

@@ -27,6 +27,15 @@ pub(crate) enum IconName {
     Book,
     Alert,
     Sliders,
+    Archive,
+    Bell,
+    Chart,
+    Clients,
+    Lines,
+    Clipboard,
+    Plug,
+    Lifebuoy,
+    Menu,
 }
 
 impl IconName {
@@ -77,6 +86,18 @@ impl IconName {
             }
             Self::Alert => "M10 3.2 17.6 16.4H2.4ZM10 8.2v3.9M10 14.1v.1",
             Self::Sliders => "M3 6h7.5M14.5 6H17M12.5 3.8v4.4M3 14h2.5M9.5 14H17M7.5 11.8v4.4",
+            Self::Archive => "M3 4h14v3.5H3ZM4.3 7.5V16h11.4V7.5M8.2 10.6h3.6",
+            Self::Bell => "M4 14h12l-1.5-2.2V8a4.5 4.5 0 0 0-9 0v3.8ZM8.5 16.8h3",
+            Self::Chart => "M3.5 3.5v13h13M7.2 13.5v-3M10.8 13.5v-8M14.4 13.5V8.5",
+            Self::Clients => "M4.5 5h11v8h-11ZM2.5 15.5h15",
+            Self::Lines => "M4 5h12M4 8.4h8M4 11.7h12M4 15h6",
+            Self::Clipboard => "M7.5 4.5H5V17h10V4.5h-2.5M7.5 3h5v3h-5ZM7.8 10h4.4M7.8 13h4.4",
+            Self::Plug => "M7.5 3v3.5M12.5 3v3.5M5.5 6.5h9V9a4.5 4.5 0 0 1-9 0ZM10 13.5V17",
+            Self::Lifebuoy => {
+                "M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14M10 13a3 3 0 1 0 0-6 3 3 0 0 0 0 6M5 5l2.9 2.9M15 5l-2.9 2.9\
+                 M5 15l2.9-2.9M15 15l-2.9-2.9"
+            }
+            Self::Menu => "M3.5 5.5h13M3.5 10h13M3.5 14.5h13",
             Self::Back => "M11.5 5l-5 5 5 5",
         }
     }

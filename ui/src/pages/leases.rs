@@ -11,9 +11,9 @@ use leptos_router::hooks::use_navigate;
 
 use crate::api::{self, ApiError};
 use crate::auth::use_auth;
+use crate::components::change_form::{ChangeForm, FieldKind, FormField};
 use crate::components::{
-    ChangeForm, ChangeFuture, ConfirmContext, ConfirmDialog, DataTables, FieldKind, FormField,
-    LinkTab, LinkTabs,
+    ChangeFuture, ConfirmContext, ConfirmDialog, DataTables, LinkTab, LinkTabs,
 };
 use crate::keys_url::escape;
 use crate::query::use_query;

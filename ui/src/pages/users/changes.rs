@@ -4,7 +4,8 @@ use kvorum_console_api::{ByteString, GrantedAccess, KeyPermission, KeyRange, Sec
 use leptos::prelude::*;
 
 use crate::api::{self, ApiError};
-use crate::components::{ChangeForm, ChangeFuture, FieldKind, FormField};
+use crate::components::ChangeFuture;
+use crate::components::change_form::{ChangeForm, FieldKind, FormField};
 use crate::text::bytes::{prefix_end, shell_word};
 
 /// Name of both the role with full access and the user that is required to enable authentication.

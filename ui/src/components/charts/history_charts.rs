@@ -4,10 +4,10 @@ use kvorum_console_api::explain;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
+use super::chart::ChartGroup;
 use crate::charts::chart_span::{self, ChartSpan, replace_parameters};
 use crate::charts::history::{HistoryContext, SpanHistory};
 use crate::charts::{plot, time_axis};
-use crate::components::chart::ChartGroup;
 use crate::components::{LinkTab, LinkTabs, MissingMembers, PolledView};
 use crate::last_response;
 use crate::leader_changes::LeaderChanges;

@@ -6,9 +6,12 @@ use std::pin::Pin;
 
 use leptos::prelude::*;
 
+use super::row_order::{Sort, visible_ids};
 use crate::api::ApiError;
 use crate::auth::use_auth;
-use crate::components::{CommandLine, ConfirmContext, Confirmation, PolledView, sentence};
+use crate::components::{
+    CommandLine, ConfirmContext, Confirmation, PolledView, Timestamp, sentence,
+};
 use crate::last_response::{self, use_polled_value};
 use crate::polling::poll_while_mounted;
 
@@ -21,6 +24,10 @@ pub(crate) enum Cell {
     Code(String),
     /// Warning badge, followed by a muted note.
     Warning(String, String),
+    /// Badge with a level (`good`, `warning`, `critical` or `neutral`) and a text, followed by a muted note.
+    Badge(&'static str, String, String),
+    /// Unix time in milliseconds, shown in the browser's time zone.
+    Time(u64),
     /// Command line to copy.
     Command(String),
     /// Link text and URL.
@@ -42,7 +49,7 @@ pub(crate) struct TableRow {
     /// Unique within the table and stable across refreshes.
     pub(crate) id: String,
     pub(crate) cells: Vec<Cell>,
-    /// Button label and confirmation for each action.
+    /// Button label and dialog for each action. A `Form` is converted with `into`.
     pub(crate) actions: Vec<(&'static str, Confirmation)>,
 }
 
@@ -61,7 +68,8 @@ pub(crate) struct DataTable {
 /// Pending request that resolves to a page's tables.
 pub(crate) type TablesFuture = Pin<Box<dyn Future<Output = Result<Vec<DataTable>, ApiError>>>>;
 
-/// Polls `fetch` with `params` and renders each resulting table as a card.
+/// Polls `fetch` with `params` and renders each resulting table as a card. A click on a column header sorts the
+/// rows; counts, sizes and durations are sorted by value.
 #[component]
 pub(crate) fn DataTables(
     params: Memo<String>,
@@ -69,6 +77,9 @@ pub(crate) fn DataTables(
     refresh_ms: u32,
     refresh: RwSignal<u32>,
     confirm: ConfirmContext,
+    /// Whether each table has a filter input.
+    #[prop(optional)]
+    filterable: bool,
 ) -> impl IntoView {
     poll_while_mounted(refresh, refresh_ms);
     let state = use_polled_value(params, refresh, fetch);
@@ -85,13 +96,13 @@ pub(crate) fn DataTables(
                     .and_then(|tables| tables.get(index).cloned())
             })
         });
-        card(table, confirm)
+        card(table, filterable, confirm)
     };
     let cards = move || (0..count.get()).map(card).collect_view();
     view! { <PolledView status refresh lines=5>{cards}</PolledView> }.into_any()
 }
 
-fn card(table: Signal<Option<DataTable>>, confirm: ConfirmContext) -> AnyView {
+fn card(table: Signal<Option<DataTable>>, filterable: bool, confirm: ConfirmContext) -> AnyView {
     let with = move |read: fn(&DataTable) -> String| {
         Memo::new(move |_| table.with(|table| table.as_ref().map(read).unwrap_or_default()))
     };
@@ -114,14 +125,32 @@ fn card(table: Signal<Option<DataTable>>, confirm: ConfirmContext) -> AnyView {
     let note = |text: String| view! { <p class="muted">{sentence(&text)}</p> };
 
     // Rows are keyed by ID, so that a refresh does not recreate a focused button.
+    let filter = RwSignal::new(String::new());
+    let sort = RwSignal::new(None);
     let ids = Memo::new(move |_| {
-        let ids = |table: &DataTable| table.rows.iter().map(|row| row.id.clone()).collect();
+        let ids = |table: &DataTable| visible_ids(&table.rows, &filter.get(), sort.get());
         table.with(|table| table.as_ref().map_or_else(Vec::new, ids))
     });
+
+    let header = Memo::new(move |_| {
+        let header = |table: &DataTable| (table.columns, table.rows.len() > 1);
+        table.with(|table| table.as_ref().map(header).unwrap_or_default())
+    });
     let columns = move || {
-        let columns = table.with(|table| table.as_ref().map_or(&[][..], |table| table.columns));
-        let head = |name: &&'static str| view! { <th scope="col">{*name}</th> };
-        columns.iter().map(head).collect_view()
+        let (columns, is_sortable) = header.get();
+        let head = |(index, name): (usize, &&'static str)| {
+            column_header(name, index, is_sortable.then_some(sort))
+        };
+        columns.iter().enumerate().map(head).collect_view()
+    };
+
+    let filter_input =
+        move || (filterable && empty.with(String::is_empty)).then(|| filter_input(title, filter));
+    let no_match = move || {
+        let is_filtered_out = ids.with(Vec::is_empty) && !filter.with(String::is_empty);
+        is_filtered_out.then(
+            || view! { <p class="muted no-match" role="status">"No rows match the filter."</p> },
+        )
     };
 
     let body = move || {
@@ -139,18 +168,57 @@ fn card(table: Signal<Option<DataTable>>, confirm: ConfirmContext) -> AnyView {
                     </tbody>
                 </table>
             </div>
+            {no_match}
         }
         .into_any()
     };
 
     view! {
-        <section class="card">
-            <h2>{title}</h2>
+        <section class="card table-card">
+            <header><h2>{title}</h2>{filter_input}</header>
             {move || notes.get().into_iter().map(note).collect_view()}
             {body}
         </section>
     }
     .into_any()
+}
+
+fn filter_input(title: Memo<String>, filter: RwSignal<String>) -> AnyView {
+    view! {
+        <input
+            class="table-filter"
+            type="search"
+            placeholder="Filter"
+            aria-label=move || format!("Filter {}", title.get())
+            autocomplete="off"
+            spellcheck="false"
+            prop:value=filter
+            on:input=move |event| filter.set(event_target_value(&event))
+        />
+    }
+    .into_any()
+}
+
+/// Renders a column header, as a button if the table can be sorted.
+fn column_header(
+    name: &'static str,
+    column: usize,
+    sort: Option<RwSignal<Option<Sort>>>,
+) -> AnyView {
+    let Some(sort) = sort.filter(|_| !name.is_empty()) else {
+        return view! { <th scope="col">{name}</th> }.into_any();
+    };
+
+    let direction = move || {
+        let sort = sort.get().filter(|sort| sort.column == column)?;
+        Some(if sort.is_descending {
+            "descending"
+        } else {
+            "ascending"
+        })
+    };
+    let toggle = move |_| sort.update(|sort| *sort = Sort::toggle(*sort, column));
+    view! { <th scope="col" aria-sort=direction><button class="sort" on:click=toggle>{name}</button></th> }.into_any()
 }
 
 fn row(table: Signal<Option<DataTable>>, id: String, confirm: ConfirmContext) -> AnyView {
@@ -226,12 +294,14 @@ fn cell(cell: Cell, column: &'static str) -> AnyView {
             .into_any()
         }
         Cell::Code(text) => view! { <td class="wrap" data-column=column><code>{text}</code></td> }.into_any(),
-        Cell::Warning(text, note) => view! {
+        Cell::Warning(text, note) => self::cell(Cell::Badge("warning", text, note), column),
+        Cell::Badge(level, text, note) => view! {
             <td data-column=column>
-                <b class="badge" data-level="warning">{text}</b>" "<span class="muted small">{note}</span>
+                <b class="badge" data-level=level>{text}</b>" "<span class="muted small">{note}</span>
             </td>
         }
         .into_any(),
+        Cell::Time(unix_ms) => view! { <td data-column=column><Timestamp unix_ms/></td> }.into_any(),
         Cell::Command(text) => view! { <td class="wrap"><CommandLine text/></td> }.into_any(),
         Cell::Link(text, href) => {
             view! { <td class="wrap" data-column=column><a href=href>{text}</a></td> }.into_any()

@@ -2,7 +2,7 @@
 
 use leptos::prelude::*;
 
-use super::{Logo, ThemeSwitch};
+use crate::components::{Logo, ThemeSwitch};
 
 #[component]
 pub(crate) fn SignedOutLayout(title: &'static str, children: Children) -> impl IntoView {

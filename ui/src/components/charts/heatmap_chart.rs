@@ -4,10 +4,10 @@ use kvorum_console_api::MemberReport;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
+use super::chart::{ChartFrame, ChartGroup};
 use crate::charts::chart_span::replace_parameters;
 use crate::charts::heatmap::Heatmap;
 use crate::charts::history::{HistoryContext, member_name};
-use crate::components::chart::{ChartFrame, ChartGroup};
 use crate::components::{LinkTab, LinkTabs};
 use crate::query::use_query;
 
