@@ -28,7 +28,7 @@ mod maintenance;
 mod member_report;
 pub mod members;
 mod overview;
-mod settings;
+pub mod settings;
 mod users;
 mod watches;
 

@@ -23,6 +23,7 @@ mod login;
 mod maintenance;
 mod members;
 mod metrics;
+mod settings;
 mod state;
 mod store;
 mod time;

@@ -29,4 +29,7 @@ pub enum ConsoleError {
     /// The setup link is for the first administrator, but one already exists.
     #[error("the link was for the first administrator, and there is one already")]
     LinkNotNeeded,
+    /// A record does not have the expected version.
+    #[error("the record was changed by another member")]
+    RecordChanged,
 }

@@ -29,12 +29,13 @@ const META_CLUSTER_VERSION: &str = "cluster_version";
 /// their digests differ. The first corruption check in the log resets the digests and removes the key.
 pub const META_IMPORTED: &str = "imported";
 
-/// Options of the state machine. Must be equal on all members.
+/// Options of the state machine.
 #[derive(Clone, Copy, Debug)]
 pub struct StateMachineOptions {
-    /// Logical size from which puts are rejected, in bytes; `i64::MAX` for no quota.
+    /// Logical size from which puts are rejected, in bytes; `i64::MAX` for no quota. May differ between members: it
+    /// affects only the response to a command, never the state.
     pub quota_bytes: i64,
-    /// Minimum lease TTL, in seconds. Shorter ones are raised to it.
+    /// Minimum lease TTL, in seconds. Shorter ones are raised to it. Must be equal on all members.
     pub lease_ttl_min_s: i64,
 }
 
@@ -189,6 +190,11 @@ impl StateMachine {
     #[must_use]
     pub fn quota_bytes(&self) -> i64 {
         self.options.quota_bytes
+    }
+
+    /// Changes the quota, in bytes.
+    pub fn set_quota_bytes(&mut self, quota_bytes: i64) {
+        self.options.quota_bytes = quota_bytes;
     }
 
     /// Applies one command from `feature_level::decode_batch`.

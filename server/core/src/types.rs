@@ -88,6 +88,8 @@ impl FeatureLevel {
     pub const UNATTENDED: Self = Self(3);
     /// A member can be an arbiter.
     pub const ARBITERS: Self = Self(4);
+    /// Settings and the records of background tasks are replicated.
+    pub const CLUSTER_SETTINGS: Self = Self(5);
 }
 
 impl fmt::Display for FeatureLevel {

@@ -30,7 +30,6 @@ mod sources;
 #[cfg(test)]
 mod tests;
 mod traces;
-mod units;
 mod url;
 
 pub(crate) use certificates::tls::{TlsFilePaths, check_leaf, names_in};
@@ -47,6 +46,8 @@ pub(crate) use settings::{ClientAddress, Config, EtcdSettings};
 use sources::MergedConfig;
 pub(crate) use traces::TraceConfig;
 pub(crate) use units::days;
+
+use kvorum_member::settings::values as units;
 pub(crate) use url::{ListenUrl, Scheme, UnixUrl};
 
 /// Names and raw values of the settings specified on the command line.

@@ -318,6 +318,7 @@ fn start_member(
         index_bytes_max: budgets.index_bytes_max,
         large_request_bytes: budgets.large_request_bytes,
         auth: settings.auth.clone(),
+        local_settings: settings.local_settings(),
         ..defaults
     };
 

@@ -237,7 +237,7 @@ impl MemberHandle {
             keys: store.key_count(),
             db_size: store.size().total(),
             db_size_in_use: store.size().in_use(),
-            quota: self.shared.options.quota_bytes(),
+            quota: self.shared.settings.quota_bytes(),
             alarms: view.alarms.clone(),
             capable: view.cluster_version.is_some(),
             cluster_version: view.cluster_version.clone(),

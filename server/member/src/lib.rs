@@ -27,6 +27,7 @@ mod net;
 mod options;
 pub mod peer;
 mod runtime;
+pub mod settings;
 mod snapshot;
 mod start_error;
 mod version;
@@ -79,6 +80,7 @@ pub use runtime::liveness::Liveness;
 pub use runtime::memory_budget::{
     MemoryBudget, MemoryBudgetUsage, MemoryReservation, REPLY_FREE_BYTES,
 };
+pub use settings::SettingsHandle;
 pub use snapshot::download::{SnapshotChunk, SnapshotError, SnapshotStream};
 pub use snapshot::status::SnapshotStatus;
 pub use snapshot::upload_check::{SnapshotUpload, SnapshotUploadError};

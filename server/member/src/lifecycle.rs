@@ -44,6 +44,7 @@ use crate::runtime::state::{
 };
 use crate::runtime::store_thread::StoreThread;
 use crate::runtime::{peer_bridge, store_recovery};
+use crate::settings::state::SettingsState;
 use crate::snapshot::download::SNAPSHOTS_MAX;
 use crate::start_error::StartError;
 use crate::version::CLUSTER_VERSION;
@@ -99,6 +100,7 @@ impl Member {
         let (recorder, history) = Recorder::open(&opened.dir.state_disk());
         let (inputs, received) = mpsc::unbounded_channel();
         let shared = Arc::new(MemberState {
+            settings: SettingsState::new(&options),
             options,
             identity: opened.identity,
             boot,

@@ -1,8 +1,10 @@
 //! Options of a member.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use kvorum_console_api::settings::LocalSetting;
 use kvorum_core::compactor::Retention;
 
 use crate::auth::tokens::AuthOptions;
@@ -80,6 +82,9 @@ pub struct MemberOptions {
     pub scrub_interval: Duration,
     /// User authentication.
     pub auth: AuthOptions,
+    /// Cluster settings that this member's own configuration overrides, by name. Unless they are listed here,
+    /// `quota_backend_bytes` and `compaction` are only defaults.
+    pub local_settings: BTreeMap<String, LocalSetting>,
 }
 
 /// Automatic compaction policy.
@@ -91,6 +96,17 @@ pub enum CompactionPolicy {
     Retain(Retention),
     /// Keep what the quota and the disk permit.
     BySize,
+}
+
+impl CompactionPolicy {
+    /// Returns the quota that the state machine checks, given the member's quota.
+    pub(crate) fn apply_quota_bytes(self, quota_bytes: i64) -> i64 {
+        match self {
+            // Writes that were admitted together may overshoot the quota. The next ones wait for a compaction.
+            Self::BySize => i64::MAX,
+            Self::Never | Self::Retain(_) => quota_bytes,
+        }
+    }
 }
 
 impl Default for MemberOptions {
@@ -121,6 +137,7 @@ impl Default for MemberOptions {
             log_segment_bytes: 32 << 20,
             scrub_interval: Duration::from_secs(3600),
             auth: AuthOptions::default(),
+            local_settings: BTreeMap::new(),
         }
     }
 }
@@ -129,20 +146,12 @@ impl Default for MemberOptions {
 const QUOTA_BYTES: i64 = 2 << 30;
 
 impl MemberOptions {
-    /// Returns the effective quota, in bytes.
+    /// Returns the configured quota, in bytes. A cluster setting may replace it.
     #[must_use]
     pub fn quota_bytes(&self) -> i64 {
         match self.quota_backend_bytes {
             0 => QUOTA_BYTES,
             n if n < 0 => i64::MAX,
-            n => n,
-        }
-    }
-
-    /// Returns the quota as etcd reports it: negative if there is none.
-    pub(crate) fn reported_quota_bytes(&self) -> i64 {
-        match self.quota_bytes() {
-            i64::MAX => -1,
             n => n,
         }
     }

@@ -47,6 +47,7 @@ fn api_error(error: ConsoleRequestError) -> ApiError {
             ConsoleError::NoPassword => (ErrorCode::LinkUnusable, "then create another link"),
             ConsoleError::PasswordChanged => (ErrorCode::WrongCredentials, "try again"),
             ConsoleError::Malformed => (ErrorCode::Unprocessable, "check the request"),
+            ConsoleError::RecordChanged => (ErrorCode::Conflict, "try again"),
         },
         ConsoleRequestError::Cluster(_) | ConsoleRequestError::NoRandom => {
             (ErrorCode::Unavailable, "try again in a moment")

@@ -9,6 +9,7 @@ use kvorum_console_api::{
 };
 use kvorum_core::MemberId;
 use kvorum_member::peer::PeerRequestError;
+use kvorum_member::settings::{CHECK_TIMEOUT, PreparedUpdate};
 use kvorum_member::{AuthInfo, Error, MemberHandle, RequiredPermission};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Shorter timeout for leader changes: they matter most while the old leader is stalled, and the other members know
 /// them too.
 const LEADERS_TIMEOUT: Duration = Duration::from_millis(500);
+/// Longer timeout for checking settings, which may connect to other servers.
+const CHECK_SETTINGS_TIMEOUT: Duration = CHECK_TIMEOUT.saturating_add(QUERY_TIMEOUT);
 
 /// Query to one member. Sent between members as JSON, so variant and field names must stay stable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -63,6 +66,13 @@ pub(crate) enum MemberQuery {
     Process,
     /// Effective settings, as a list of `SettingReport`.
     Settings,
+    /// Overridden and failed cluster settings, as a `MemberConfig`.
+    Config,
+    /// Checks whether the member can apply an update. The response is the reason if it cannot, otherwise `None`.
+    CheckConfig {
+        /// Result of `PreparedUpdate::encode`, in which secrets are sealed.
+        update: String,
+    },
     /// Backup status, as a list of at most one `BackupReport`.
     Backups,
     /// Failing health checks, as a list of `HealthSummary`.
@@ -171,6 +181,12 @@ async fn serve_locally(
             uptime_s: handle.status().uptime_s,
         }),
         MemberQuery::Settings => json(&process.settings.borrow()[..]),
+        MemberQuery::Config => json(handle.settings().member_config()),
+        MemberQuery::CheckConfig { update } => {
+            let update = PreparedUpdate::decode(&update).ok_or("invalid settings update")?;
+            let checked = handle.settings().check(&update).await;
+            json(checked.err().map(|error| error.to_string()))
+        }
         MemberQuery::Backups => json(process.backups.borrow().iter().collect::<Vec<_>>()),
         MemberQuery::Notices => json(handle.notices().list()),
         MemberQuery::Log(request) => json((process.read_log)(&request)),
@@ -255,6 +271,7 @@ impl ClusterQueries {
 
         let timeout = match query {
             MemberQuery::Leaders => LEADERS_TIMEOUT,
+            MemberQuery::CheckConfig { .. } => CHECK_SETTINGS_TIMEOUT,
             _ => QUERY_TIMEOUT,
         };
         let query = serde_json::to_vec(query).map_err(|error| error.to_string())?;

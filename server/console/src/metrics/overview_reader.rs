@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use kvorum_console_api::settings::CLUSTER_NAME;
 use kvorum_console_api::{
     Alarm, HistoryPoint, MemberIdentity, MemberRole, MemberStatus, MetricsSample, Overview,
     RaftStatus, StoreStatus,
@@ -34,7 +35,11 @@ impl OverviewReader {
     fn identity(&self) -> MemberIdentity {
         let identity = self.handle.identity();
         MemberIdentity {
-            cluster_name: self.cluster_name.clone(),
+            cluster_name: self
+                .handle
+                .settings()
+                .get(CLUSTER_NAME)
+                .unwrap_or_else(|| self.cluster_name.clone()),
             cluster_id: format!("{:x}", identity.cluster_id.0),
             member_id: format!("{:x}", identity.member_id.0),
             member_name: identity.name.clone(),

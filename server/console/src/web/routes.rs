@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::Method;
 use axum::response::Response;
 use axum::routing::{get, post};
+use kvorum_console_api::settings::{ClusterConfig, UpdateConfigRequest};
 use kvorum_console_api::{
     AccessResponse, Alarm, AuditPage, BackupReport, BulkChange, BulkChangeRequest, CaResponse,
     CancelWatchRequest, ChangeMemberRequest, ChangePasswordRequest, CompactRequest, CompactionPlan,
@@ -38,7 +39,7 @@ use crate::web::response::json_response;
 use crate::web::route_docs::{events, file, json};
 use crate::web::route_rule::{RouteAccess, RouteRule, changes, reads};
 use crate::web::{openapi, static_files};
-use crate::{ca, leases, users};
+use crate::{ca, leases, settings, users};
 use RouteAccess::{Public, Root, SignedIn, User};
 
 pub(crate) fn router(console: Arc<ConsoleState>) -> Router {
@@ -223,6 +224,21 @@ pub(crate) const RULES: &[RouteRule] = &[
         Root,
         || post(members::handlers::transfer_leadership),
         || json::<Empty>("Transfers leadership to a member").body::<ChangeMemberRequest>(),
+    ),
+    reads(
+        "/admin/v1/config",
+        Root,
+        || get(settings::handlers::list),
+        || json::<ClusterConfig>("Cluster settings, without the values of secrets"),
+    ),
+    changes(
+        "/admin/v1/config",
+        Root,
+        || post(settings::handlers::change),
+        || {
+            json::<Empty>("Changes cluster settings, if all reachable members can apply them")
+                .body::<UpdateConfigRequest>()
+        },
     ),
     reads(
         "/admin/v1/settings",

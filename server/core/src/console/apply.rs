@@ -39,6 +39,8 @@ impl ConsoleStore {
             Some(Op::LinkUse(redeem)) => return txn.redeem_link(redeem, auth),
             Some(Op::SessionKey(change)) => return txn.change_session_key(change),
             Some(Op::Password(change)) => return txn.check_password_change(change, auth),
+            Some(Op::Settings(update)) => txn.update_settings(update),
+            Some(Op::Record(put)) => return txn.swap_record(put),
             Some(Op::SessionEnd(end)) => txn.end_session(end),
             // Anyone can cause rejected attempts, so they only evict each other.
             Some(Op::Audit(event)) if !event.result.is_empty() && event.result != "ok" => {

@@ -1,5 +1,5 @@
-//! Replicated console tables, which let any member serve the console: audit log, setup links, failed logins and session
-//! state. Start reading at `ConsoleStore::apply` in `apply.rs`.
+//! Replicated console tables, which let any member serve the console: audit log, cluster settings, setup links, failed
+//! logins and session state. Start reading at `ConsoleStore::apply` in `apply.rs`.
 //!
 //! Users, roles and passwords come from [`crate::auth`]. Link codes are stored as SHA-256 digests. The session signing
 //! key is stored unencrypted, because anyone who can read the data directory can impersonate the member anyway.
@@ -8,6 +8,7 @@
 mod apply;
 mod login_throttle;
 mod persistence;
+mod settings;
 mod setup_links;
 #[cfg(test)]
 mod tests;
@@ -16,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_proto::kvorumpb::{AuditEvent, SessionEnd, SetupLink};
+use kvorum_proto::kvorumpb::{AuditEvent, ClusterSetting, SessionEnd, SetupLink, TaskRecord};
 
 pub use crate::console_error::ConsoleError;
 pub use login_throttle::{FailedLogins, LoginThrottle};
@@ -38,6 +39,12 @@ pub const SESSION_KEY_BYTES: usize = 32;
 const ENDED_MAX: usize = 1024;
 /// Maximum length of a text field of an event, in bytes.
 const TEXT_BYTES_MAX: usize = 256;
+
+/// Maximum size of a task record, in bytes.
+pub const RECORD_BYTES_MAX: usize = 64 * 1024;
+
+/// Replicated settings by name. The state machine stores the values without interpreting them.
+pub type SettingsTable = BTreeMap<String, ClusterSetting>;
 
 /// Kind of an audit event. Events only evict others of the same kind, so that a flood cannot erase more important ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +80,9 @@ pub struct ConsoleStore {
     /// Audit log by kind and sequence number. All kinds share one sequence.
     events: [BTreeMap<u64, Arc<AuditEvent>>; EventKind::ALL.len()],
     throttle: LoginThrottle,
+    settings: Arc<SettingsTable>,
+    /// State of background tasks, by name.
+    records: BTreeMap<String, TaskRecord>,
     /// Keys of rows left by versions in which the console had its own accounts.
     obsolete_rows: BTreeSet<String>,
 }
@@ -106,6 +116,18 @@ impl ConsoleStore {
     #[must_use]
     pub fn throttle(&self) -> &LoginThrottle {
         &self.throttle
+    }
+
+    /// Returns the cluster settings. The pointer changes only if a setting does.
+    #[must_use]
+    pub fn settings(&self) -> &Arc<SettingsTable> {
+        &self.settings
+    }
+
+    /// Returns the record of a background task.
+    #[must_use]
+    pub fn record(&self, name: &str) -> Option<&TaskRecord> {
+        self.records.get(name)
     }
 
     /// Returns the events with numbers below `before`, of all kinds, newest first.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use kvorum_proto::kvorumpb::{self, AuditEvent, SessionEnd, SetupLink};
+use kvorum_proto::kvorumpb::{self, AuditEvent, ClusterSetting, SessionEnd, SetupLink, TaskRecord};
 use prost::Message;
 
 use super::{ConsoleStore, ENDED_MAX, EventKind, FailedLogins, TEXT_BYTES_MAX};
@@ -18,6 +18,8 @@ const SESSION_KEY: &str = "key";
 const ENDED_SESSION: &str = "ended";
 const LINK: &str = "link";
 const THROTTLE: &str = "throttle";
+const SETTING: &str = "setting";
+const RECORD: &str = "record";
 
 /// Returns the name of the table for events of this kind.
 const fn table(kind: EventKind) -> &'static str {
@@ -95,6 +97,23 @@ impl ConsoleTxn<'_> {
         if self.console_store.links.remove(digest).is_some() {
             self.delete_row(LINK, &HEXLOWER.encode(digest));
         }
+    }
+
+    pub(super) fn put_setting(&mut self, setting: ClusterSetting) {
+        self.put_row(SETTING, &setting.name, &setting);
+        Arc::make_mut(&mut self.console_store.settings).insert(setting.name.clone(), setting);
+    }
+
+    pub(super) fn remove_setting(&mut self, name: &str) {
+        self.delete_row(SETTING, name);
+        Arc::make_mut(&mut self.console_store.settings).remove(name);
+    }
+
+    pub(super) fn put_record(&mut self, record: TaskRecord) {
+        self.put_row(RECORD, &record.name, &record);
+        self.console_store
+            .records
+            .insert(record.name.clone(), record);
     }
 
     /// Appends an event, classified by the user who caused it.
@@ -224,6 +243,12 @@ impl ConsoleStore {
                     last_unix_ms: row.last_unix_ms,
                 };
                 self.throttle.set(&row.subject, failed);
+            }),
+            SETTING => decode_row(value, |row: ClusterSetting| {
+                Arc::make_mut(&mut self.settings).insert(row.name.clone(), row);
+            }),
+            RECORD => decode_row(value, |row: TaskRecord| {
+                self.records.insert(row.name.clone(), row);
             }),
             _ if OBSOLETE.contains(&name) => drop(self.obsolete_rows.insert(key.to_owned())),
             name => {

@@ -10,7 +10,8 @@
 mod decode;
 
 use kvorum_proto::kvorumpb::{
-    Command, FeatureLevelUpdate, MemberChange, TokenRole, ca_op::Op as CaOp, command::Op, member_op,
+    Command, FeatureLevelUpdate, MemberChange, TokenRole, ca_op::Op as CaOp, command::Op,
+    console_op::Op as ConsoleOp, member_op,
 };
 use prost::Message as _;
 
@@ -36,7 +37,7 @@ impl SupportedLevels {
     /// Levels of this build.
     pub const THIS_BUILD: Self = Self {
         min: FeatureLevel::BASE,
-        max: FeatureLevel::ARBITERS,
+        max: FeatureLevel::CLUSTER_SETTINGS,
     };
 
     /// Converts the range that a peer has reported. Builds that predate feature levels report zeros.
@@ -196,6 +197,14 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
             }
             _ => FeatureLevel::BASE,
         },
+        Op::Console(change)
+            if matches!(
+                change.op,
+                Some(ConsoleOp::Settings(_) | ConsoleOp::Record(_))
+            ) =>
+        {
+            FeatureLevel::CLUSTER_SETTINGS
+        }
         Op::Console(change) if change.rules > crate::console::RULES => FeatureLevel::UNATTENDED,
         Op::Put(_)
         | Op::DeleteRange(_)

@@ -187,6 +187,11 @@ impl Replica {
         &self.state_machine
     }
 
+    /// Changes the quota of the state machine, in bytes.
+    pub fn set_quota_bytes(&mut self, quota_bytes: i64) {
+        self.state_machine.set_quota_bytes(quota_bytes);
+    }
+
     /// Returns the Raft node.
     #[must_use]
     pub fn node(&self) -> &RaftNode {

@@ -1,8 +1,10 @@
 //! Effective settings for the console: each setting's value and source.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use kvorum_console_api::SettingReport;
+use kvorum_console_api::settings::{self as catalog, LocalSetting};
 
 use super::logging::LogFormat;
 use super::options::{self, ConfigOption, OPTIONS};
@@ -15,6 +17,42 @@ impl Config {
     /// the paths are returned.
     pub(crate) fn effective(&self) -> Vec<SettingReport> {
         OPTIONS.iter().map(|option| self.report(option)).collect()
+    }
+
+    /// Returns the cluster settings that a flag, a variable or the configuration file overrides on this member.
+    pub(crate) fn local_settings(&self) -> BTreeMap<String, LocalSetting> {
+        let mut local = BTreeMap::new();
+        for (name, given) in &self.given {
+            let is_default = matches!(
+                given.source,
+                ConfigSource::Default | ConfigSource::EtcdDefault
+            );
+            if !is_default && catalog::find(name).is_some() {
+                let setting = LocalSetting {
+                    value: given.value.clone(),
+                    source: given.source.to_string(),
+                };
+                local.insert((*name).to_owned(), setting);
+            }
+        }
+
+        // The mode determines the unit of the retention, so both must come from the same place.
+        let pair = [
+            options::AUTO_COMPACTION_MODE,
+            options::AUTO_COMPACTION_RETENTION,
+        ];
+        if let Some(first) = pair.iter().find_map(|name| local.get(*name)).cloned() {
+            for option in pair.into_iter().filter_map(options::find) {
+                local
+                    .entry(option.name.to_owned())
+                    .or_insert_with(|| LocalSetting {
+                        value: self.report(option).value.unwrap_or_default(),
+                        source: first.source.clone(),
+                    });
+            }
+        }
+
+        local
     }
 
     fn report(&self, option: &ConfigOption) -> SettingReport {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kvorum_proto::DurationError;
+pub(crate) use kvorum_member::settings::values::InvalidValue;
 
 /// Quoted values are truncated to this many characters.
 const VALUE_CHARS_MAX: usize = 64;
@@ -39,35 +39,6 @@ impl ConfigError {
             origin: source.to_string(),
             reason: reason.to_owned(),
         }
-    }
-}
-
-/// Why a value failed to parse. The caller adds the setting and its source to form a [`ConfigError`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct InvalidValue(String);
-
-impl InvalidValue {
-    pub(crate) fn new(reason: impl fmt::Display) -> Self {
-        Self(reason.to_string())
-    }
-}
-
-impl From<String> for InvalidValue {
-    fn from(reason: String) -> Self {
-        Self(reason)
-    }
-}
-
-impl From<DurationError> for InvalidValue {
-    fn from(error: DurationError) -> Self {
-        Self::new(error)
-    }
-}
-
-impl From<&str> for InvalidValue {
-    fn from(reason: &str) -> Self {
-        Self::new(reason)
     }
 }
 

@@ -82,6 +82,15 @@ impl MemberHandle {
 impl Inspector {
     /// Replicates a change to the console's tables, stamped with the cluster time.
     pub async fn console_change(&self, op: Op) -> Result<(), ConsoleRequestError> {
+        self.console_change_as(&AuthInfo::internal(), op).await
+    }
+
+    /// Like `console_change`, on behalf of a user, who must have the root role when the change is applied.
+    pub(crate) async fn console_change_as(
+        &self,
+        caller: &AuthInfo,
+        op: Op,
+    ) -> Result<(), ConsoleRequestError> {
         let rules = if self.handle.feature_level().level >= FeatureLevel::UNATTENDED {
             RULES_WITHOUT_PURGE
         } else {
@@ -93,7 +102,7 @@ impl Inspector {
             op: Some(op),
         };
         let command = Command::Console(Box::new(change));
-        match self.handle.propose(&AuthInfo::internal(), command).await? {
+        match self.handle.propose(caller, command).await? {
             CommandResult::Console(result) => Ok(result?),
             // If the entry arrived in a snapshot, its result is unknown.
             _ => Err(Error::Timeout.into()),

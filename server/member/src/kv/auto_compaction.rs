@@ -26,12 +26,24 @@ const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Delay after a failed compaction at the quota.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Runs the automatic compaction until the member stops.
+/// Runs the automatic compaction until the member stops. Starts over when the policy changes.
 pub async fn run(handle: MemberHandle) {
-    let policy = handle.shared.options.compaction;
+    let settings = &handle.shared.settings;
+    let mut changes = settings.subscribe();
+    while !handle.shared.is_stopping() {
+        let policy = settings.compaction();
+        tokio::select! {
+            biased;
+            _ = changes.wait_for(|()| settings.compaction() != policy) => {}
+            () = run_policy(&handle, policy) => {}
+        }
+    }
+}
+
+async fn run_policy(handle: &MemberHandle, policy: CompactionPolicy) {
     let clock = &handle.shared.clock;
     let retention = match policy {
-        CompactionPolicy::Never => return,
+        CompactionPolicy::Never => return std::future::pending().await,
         CompactionPolicy::Retain(retention) => retention,
         CompactionPolicy::BySize => RECENT,
     };
@@ -60,7 +72,7 @@ pub async fn run(handle: MemberHandle) {
 
         let due = compactor.poll(clock.now_ms(), status.revision, is_needed);
         if let Some(at) = due.map(|at| at.min(revision_max))
-            && (at <= status.compact_revision || compact(&handle, at, false).await)
+            && (at <= status.compact_revision || compact(handle, at, false).await)
         {
             compactor.record_compaction(clock.now_ms(), at);
         }
@@ -94,7 +106,7 @@ impl MemberHandle {
     ) -> Result<bool, Error> {
         let deadline = Instant::now() + self.shared.options.request_timeout();
         let fits = || fits(&self.shared.store.read());
-        let may_compact = self.shared.options.compaction == CompactionPolicy::BySize;
+        let may_compact = self.shared.settings.compaction() == CompactionPolicy::BySize;
 
         while !fits() && may_compact && self.halve_history() {
             if Instant::now() >= deadline {
@@ -144,7 +156,7 @@ impl MemberHandle {
 
 /// Compacts at `revision`. Returns `true` if the history is now compacted to that revision.
 async fn compact(handle: &MemberHandle, revision: i64, physical: bool) -> bool {
-    let policy = handle.shared.options.compaction;
+    let policy = handle.shared.settings.compaction();
     tracing::info!(revision, ?policy, "starting auto compaction");
     let request = CompactionRequest { revision, physical };
     match handle.compact(&AuthInfo::internal(), request).await {

@@ -303,7 +303,8 @@ impl MemberHandle {
         let index_fits = |store: &MvccStore| store.index_bytes() < options.index_bytes_max;
         let has_space = {
             let store = self.shared.store.read();
-            store.size().total().saturating_add(cost) < options.quota_bytes() && index_fits(&store)
+            store.size().total().saturating_add(cost) < self.shared.settings.quota_bytes()
+                && index_fits(&store)
         };
         if cost == 0 || has_space {
             return Ok(());
@@ -322,7 +323,7 @@ impl MemberHandle {
             return Err(Error::NoSpace);
         }
 
-        let size_max = self.shared.options.quota_bytes() - cost;
+        let size_max = self.shared.settings.quota_bytes() - cost;
         if size_max > 0 && Box::pin(self.shrink_below(size_max)).await? {
             return Ok(());
         }
@@ -345,7 +346,7 @@ impl MemberHandle {
         }
 
         tracing::warn!(
-            quota_bytes = self.shared.options.quota_bytes(),
+            quota_bytes = self.shared.settings.quota_bytes(),
             "database quota exceeded; writes are rejected until keys are deleted or the history is compacted"
         );
 

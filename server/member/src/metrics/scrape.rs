@@ -32,7 +32,7 @@ impl MemberHandle {
             is_learner: self.is_learner(),
             auth_revision: self.auth().store().revision(),
             status,
-            quota_bytes: self.shared.options.reported_quota_bytes(),
+            quota_bytes: self.shared.settings.reported_quota_bytes(),
             pending: self.shared.channels.read().iter().map(pending).sum(),
             open_reads: self.shared.state.open_reads(),
             hubs,

@@ -202,7 +202,7 @@ impl QuotaWarning {
     /// Checks the size of the store and logs the warning.
     pub(crate) fn check(&mut self, shared: &MemberState) {
         let size = shared.store.read().size().total();
-        let quota = shared.options.quota_bytes();
+        let quota = shared.settings.quota_bytes();
         if self.crossed(size, quota) {
             tracing::warn!(
                 db_size_bytes = size,

@@ -18,11 +18,11 @@ impl MaintenanceHandle<'_> {
     /// Disarms `NOSPACE` alarms until the member stops. With size-based compaction, deleting keys is enough to clear an
     /// alarm.
     pub async fn recover_from_nospace(self) {
-        let size_max = self.handle.shared.options.quota_bytes() / 100 * SPACE_PERCENT;
         let mut checks = 0;
         while !self.handle.shared.is_stopping() {
             tokio::time::sleep(CHECK_INTERVAL).await;
 
+            let size_max = self.handle.shared.settings.quota_bytes() / 100 * SPACE_PERCENT;
             let alarmed = self.alarms_to_disarm();
             let has_space =
                 !alarmed.is_empty() && self.handle.shrink_below(size_max).await == Ok(true);

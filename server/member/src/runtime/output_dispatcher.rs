@@ -159,6 +159,7 @@ impl OutputDispatcher {
             .is_learner
             .store(is_learner, Ordering::SeqCst);
         *self.shared.view.write() = Arc::new(view);
+        self.shared.settings.publish(machine.console().settings());
 
         let ca_state = machine.ca();
         self.shared.ca_state.send_if_modified(|current| {

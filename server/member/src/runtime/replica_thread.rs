@@ -310,6 +310,12 @@ impl ReplicaThread {
         if std::mem::take(&mut self.out.view_changed) {
             self.dispatcher.publish_view(self.replica.state_machine());
             peer_bridge::set_members(&self.shared);
+
+            let settings = &self.shared.settings;
+            let quota_bytes = settings
+                .compaction()
+                .apply_quota_bytes(settings.quota_bytes());
+            self.replica.set_quota_bytes(quota_bytes);
         }
 
         self.dispatcher.deliver(&mut self.out);

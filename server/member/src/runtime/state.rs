@@ -41,6 +41,7 @@ use crate::runtime::ca_key_store::CaKeyStore;
 use crate::runtime::log_writer::LogWriter;
 use crate::runtime::memory_budget::MemoryBudget;
 use crate::runtime::replica_channel::{CHANNELS_MAX, ReplicaChannel, ReplicaRequest};
+use crate::settings::state::SettingsState;
 
 /// Input of the replica thread.
 #[derive(Debug)]
@@ -173,6 +174,8 @@ pub(crate) struct MemberState {
     pub(crate) log_retention: Mutex<LogRetention>,
     pub(crate) published: PublishedStatus,
     pub(crate) view: RwLock<Arc<ReplicatedView>>,
+    /// Effective cluster settings.
+    pub(crate) settings: SettingsState,
     /// Users and roles.
     pub(crate) auth: SharedAuthStore,
     /// CA state; receivers are notified of each change.

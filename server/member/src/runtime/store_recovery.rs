@@ -11,7 +11,7 @@ use kvorum_core::state_machine::{
 use kvorum_core::{StateMachine, StateMachineOptions};
 use kvorum_storage::{StateStore, StorageError};
 
-use crate::options::{CompactionPolicy, MemberOptions};
+use crate::options::MemberOptions;
 
 /// Builds the index from the records of the state store.
 pub fn store(
@@ -64,11 +64,7 @@ pub(crate) fn interrupted_compaction(restored: &RecoveredState) -> Option<i64> {
 /// Returns the options of the state machine of a member.
 pub(crate) fn state_machine_options(options: &MemberOptions) -> StateMachineOptions {
     StateMachineOptions {
-        quota_bytes: match options.compaction {
-            // Writes that were admitted together may overshoot the quota. The next ones wait for a compaction.
-            CompactionPolicy::BySize => i64::MAX,
-            _ => options.quota_bytes(),
-        },
+        quota_bytes: options.compaction.apply_quota_bytes(options.quota_bytes()),
         // The minimum is applied before the proposal, as members may have different election timeouts.
         lease_ttl_min_s: 1,
     }

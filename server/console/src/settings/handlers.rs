@@ -1,0 +1,41 @@
+//! Routes that list and change the cluster settings.
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use kvorum_console_api::Empty;
+use kvorum_console_api::settings::{ClusterConfig, UpdateConfigRequest, VALUE_BYTES_MAX};
+use kvorum_member::ConnectionInfo;
+use kvorum_member::settings::SettingsError;
+
+use crate::error::ApiError;
+use crate::login::{Caller, JsonBody};
+use crate::members::queries::MemberQuery;
+use crate::settings::update;
+use crate::state::ConsoleStateExt;
+use crate::web::response::json_response;
+
+/// Maximum size of a request body, in bytes.
+const BODY_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
+
+/// Returns the cluster settings and each member's deviations from them.
+pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
+    let members = console.members.query_all(MemberQuery::Config).await;
+    let settings = console.member.settings();
+    json_response(&ClusterConfig {
+        settings: settings.list(),
+        members,
+        read_only_reason: (!settings.is_enabled()).then(|| SettingsError::NotEnabled.to_string()),
+        can_store_secrets: settings.can_store_secrets(),
+    })
+}
+
+pub(crate) async fn change(
+    State(console): ConsoleStateExt,
+    Extension(peer): Extension<ConnectionInfo>,
+    Extension(caller): Extension<Caller>,
+    JsonBody(request): JsonBody<UpdateConfigRequest, BODY_BYTES_MAX>,
+) -> Result<Response, ApiError> {
+    update(&console, &caller, &peer, request.changes).await?;
+    Ok(json_response(&Empty {}))
+}

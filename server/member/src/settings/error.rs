@@ -1,0 +1,62 @@
+//! Errors of changes to cluster settings and task records.
+
+use kvorum_core::Error;
+use kvorum_core::console::{ConsoleError, RECORD_BYTES_MAX};
+use kvorum_core::feature_level::FeatureLevel;
+
+use crate::inspect::console_changes::ConsoleRequestError;
+
+/// Error of a change to cluster settings or task records. Never contains a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SettingsError {
+    /// The catalog has no such setting.
+    #[error("unknown cluster setting {0:?}; `kvorum config list` shows all of them")]
+    Unknown(String),
+    /// A value is invalid.
+    #[error("{name}: {reason}")]
+    Invalid {
+        /// Name of the setting.
+        name: &'static str,
+        /// What is wrong with the value.
+        reason: String,
+    },
+    /// This member cannot apply the values, for this reason.
+    #[error("{0}")]
+    CheckFailed(String),
+    /// The cluster has no seal key.
+    #[error(
+        "{0} is a secret, and this cluster has no key to seal it with: only clusters that use kvorum's own CA store \
+         credentials"
+    )]
+    NoSealKey(&'static str),
+    /// The cluster has not finished its upgrade.
+    #[error(
+        "cluster settings require feature level {}: upgrade all members, then run `kvorum upgrade --finalize`",
+        FeatureLevel::CLUSTER_SETTINGS
+    )]
+    NotEnabled,
+    /// A record does not have the expected version.
+    #[error("the record was changed by another member")]
+    RecordChanged,
+    /// A record exceeds the size limit.
+    #[error("the record is larger than {} KiB", RECORD_BYTES_MAX / 1024)]
+    RecordTooLarge,
+    /// The change could not be replicated, or the caller lacks the root role.
+    #[error(transparent)]
+    Request(ConsoleRequestError),
+}
+
+impl From<ConsoleRequestError> for SettingsError {
+    fn from(error: ConsoleRequestError) -> Self {
+        match error {
+            ConsoleRequestError::Rejected(ConsoleError::RecordChanged) => Self::RecordChanged,
+            error => Self::Request(error),
+        }
+    }
+}
+
+impl From<Error> for SettingsError {
+    fn from(error: Error) -> Self {
+        Self::Request(error.into())
+    }
+}

@@ -1,0 +1,336 @@
+//! API for cluster settings and the records of background tasks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use kvorum_console_api::format;
+use kvorum_console_api::settings::{
+    self as catalog, AUTO_COMPACTION_RETENTION, CATALOG, ClusterSetting, LocalSetting,
+    MemberConfig, QUOTA_BACKEND_BYTES, SettingChanges, SettingDefinition, SettingFailure,
+    SettingTopic,
+};
+use kvorum_core::auth::{AuthInfo, RequiredPermission};
+use kvorum_core::console::RECORD_BYTES_MAX;
+use kvorum_core::feature_level::FeatureLevel;
+use kvorum_proto::kvorumpb::{RecordPut, SettingsUpdate, cluster_setting::Value, console_op::Op};
+use tokio::sync::watch;
+
+use crate::handle::MemberHandle;
+use crate::settings::error::SettingsError;
+use crate::settings::state::SettingsState;
+use crate::settings::update::PreparedUpdate;
+use crate::settings::values::InvalidValue;
+use crate::settings::view::SettingsView;
+
+/// Time limit for all checks of one update on one member.
+pub const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
+
+const UNREADABLE_SECRET: &str = "failed to decrypt the secret: copy pki/seal.key from another member and restart this one, or set the secret again";
+
+/// Requester of a change.
+#[derive(Clone, Debug)]
+pub struct ChangeAuthor {
+    /// Identity for the permission check.
+    pub auth_info: AuthInfo,
+    /// Name in the audit log.
+    pub name: String,
+    /// Network address or other origin, for the audit log.
+    pub source: String,
+}
+
+/// API for cluster settings and the records of background tasks. Cheap to clone. Reads are local and need no quorum.
+#[derive(Clone, Debug)]
+pub struct SettingsHandle {
+    handle: MemberHandle,
+}
+
+impl MemberHandle {
+    /// Returns the API for cluster settings.
+    #[must_use]
+    pub fn settings(&self) -> SettingsHandle {
+        SettingsHandle {
+            handle: self.clone(),
+        }
+    }
+}
+
+impl SettingsHandle {
+    fn state(&self) -> &SettingsState {
+        &self.handle.shared.settings
+    }
+
+    /// Returns a consistent view of the effective settings, for reading several of them.
+    #[must_use]
+    pub fn view(&self) -> SettingsView {
+        let mut view = self.state().view.read().clone();
+        view.keys = self.handle.shared.ca_keys.get().cloned();
+        view
+    }
+
+    /// Returns the local value of a setting, or else the replicated one. Secrets are unsealed.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<String> {
+        self.view().get(name)
+    }
+
+    /// Returns a receiver that is notified when a setting changes. Records do not notify it.
+    #[must_use]
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.state().subscribe()
+    }
+
+    /// Replaces the local overrides after the member's configuration was reloaded.
+    pub fn set_local(&self, local: BTreeMap<String, LocalSetting>) {
+        self.state().set_local(local);
+    }
+
+    /// Returns `true` if the cluster's feature level permits changes of settings and records.
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        self.handle.feature_level().level >= FeatureLevel::CLUSTER_SETTINGS
+    }
+
+    /// Returns `true` if the cluster has a seal key.
+    #[must_use]
+    pub fn can_store_secrets(&self) -> bool {
+        self.handle.shared.ca_keys.get().is_some()
+    }
+
+    /// Returns all settings of the catalog with their replicated values, except those of secrets.
+    #[must_use]
+    pub fn list(&self) -> Vec<ClusterSetting> {
+        let table = self.view().table;
+        let describe = |definition: &SettingDefinition| {
+            let stored = table.get(definition.name);
+            ClusterSetting {
+                name: definition.name.to_owned(),
+                value: match stored.and_then(|stored| stored.value.as_ref()) {
+                    Some(Value::Text(text)) => Some(text.clone()),
+                    Some(Value::Sealed(_)) | None => None,
+                },
+                default: definition.default.map(str::to_owned),
+                is_set: stored.is_some(),
+                is_secret: definition.is_secret,
+                changed_by: stored.map(|stored| stored.changed_by.clone()),
+                changed_unix_ms: stored.map(|stored| stored.changed_unix_ms),
+            }
+        };
+        CATALOG.iter().map(describe).collect()
+    }
+
+    /// Returns the settings that this member overrides or failed to apply, without secrets.
+    #[must_use]
+    pub fn member_config(&self) -> MemberConfig {
+        let mut local = BTreeMap::clone(&self.view().local);
+        for (name, setting) in &mut local {
+            if catalog::find(name).is_none_or(|definition| definition.is_secret) {
+                setting.value.clear();
+            }
+        }
+
+        MemberConfig {
+            local,
+            failures: self.failures(),
+        }
+    }
+
+    /// Records that this member failed to apply a setting, or with `None` that it succeeded. The error must not contain
+    /// a secret.
+    pub fn report_failure(&self, name: &str, error: Option<String>) {
+        self.state().report_failure(name, error);
+    }
+
+    /// Returns the settings that this member failed to apply.
+    #[must_use]
+    pub fn failures(&self) -> Vec<SettingFailure> {
+        let mut failures = self.state().failures.lock().clone();
+        for name in self.view().unreadable() {
+            failures.insert(name.clone(), UNREADABLE_SECRET.to_owned());
+        }
+
+        let failures = failures.into_iter();
+        failures
+            .map(|(name, error)| SettingFailure { name, error })
+            .collect()
+    }
+
+    /// Registers a check that runs on this member before a setting of `topic` changes. It receives the settings as they
+    /// would be afterward. Its error rejects the update, and must not contain a secret.
+    pub fn add_check<F>(
+        &self,
+        topic: SettingTopic,
+        check: impl Fn(SettingsView) -> F + Send + Sync + 'static,
+    ) where
+        F: Future<Output = Result<(), String>> + Send + 'static,
+    {
+        let mut checks = self.state().checks.lock();
+        checks.push((topic, Arc::new(move |view| check(view).boxed())));
+    }
+
+    /// Validates the syntax of changes and seals their secrets.
+    ///
+    /// # Errors
+    /// Returns an error if a name or value is invalid, or the cluster cannot store the values.
+    pub fn prepare(&self, changes: &SettingChanges) -> Result<PreparedUpdate, SettingsError> {
+        if !self.is_enabled() {
+            return Err(SettingsError::NotEnabled);
+        }
+
+        let keys = self.handle.shared.ca_keys.get();
+        let update = PreparedUpdate::new(changes, keys.map(|keys| &keys.seal_key))?;
+
+        // Without overrides, because the mode and the retention must also fit together on members that join later.
+        let mut view = update.preview(self.view());
+        view.local = Arc::default();
+        if update.affects(SettingTopic::Storage) {
+            self.state()
+                .compaction_of(&view)
+                .map_err(invalid(AUTO_COMPACTION_RETENTION))?;
+        }
+
+        Ok(update)
+    }
+
+    /// Checks whether this member can apply an update.
+    ///
+    /// # Errors
+    /// Returns the reason why it cannot.
+    pub async fn check(&self, update: &PreparedUpdate) -> Result<(), SettingsError> {
+        let view = update.preview(self.view());
+        let is_updated = |name: &&String| {
+            update
+                .0
+                .settings
+                .iter()
+                .any(|setting| setting.name == **name)
+        };
+        if let Some(name) = view.unreadable().find(is_updated) {
+            return Err(SettingsError::CheckFailed(format!(
+                "{name}: {UNREADABLE_SECRET}"
+            )));
+        }
+        self.check_quota(&view)
+            .map_err(invalid(QUOTA_BACKEND_BYTES))?;
+
+        let mut checks = self.state().checks.lock().clone();
+        checks.retain(|(topic, _)| update.affects(*topic));
+        let checked = tokio::time::timeout(CHECK_TIMEOUT, async move {
+            for (_, check) in checks {
+                check(view.clone()).await?;
+            }
+            Ok(())
+        });
+        let timed_out = |_| {
+            Err(format!(
+                "the check did not finish within {} s",
+                CHECK_TIMEOUT.as_secs()
+            ))
+        };
+        checked
+            .await
+            .unwrap_or_else(timed_out)
+            .map_err(SettingsError::CheckFailed)
+    }
+
+    /// Rejects a reduction of the quota that would stop writes immediately.
+    fn check_quota(&self, view: &SettingsView) -> Result<(), InvalidValue> {
+        let quota = self.state().quota_of(view)?;
+        let size = self.handle.status().db_size;
+        if quota < self.state().quota_bytes() && quota <= size {
+            let size = format::bytes(size.unsigned_abs());
+            return Err(format!("the store already uses {size}; delete keys and compact first, or choose a larger quota").into());
+        }
+
+        Ok(())
+    }
+
+    /// Replicates an update atomically and records it in the audit log.
+    ///
+    /// # Errors
+    /// Returns an error if the author lacks the root role or the cluster is unavailable.
+    pub async fn commit(
+        &self,
+        by: &ChangeAuthor,
+        update: PreparedUpdate,
+    ) -> Result<(), SettingsError> {
+        let revision = self.handle.auth().store().revision();
+        let caller = by.auth_info.clone().at_revision(revision);
+        self.handle
+            .authorize(&caller, &[RequiredPermission::RootRole])?;
+
+        let op = Op::Settings(SettingsUpdate {
+            by: by.name.clone(),
+            source: by.source.clone(),
+            ..update.0
+        });
+        Ok(self
+            .handle
+            .inspector()
+            .console_change_as(&caller, op)
+            .await?)
+    }
+
+    /// Prepares an update, checks it on this member only, and commits it.
+    ///
+    /// # Errors
+    /// Returns the errors of these three steps.
+    pub async fn update(
+        &self,
+        by: &ChangeAuthor,
+        changes: &SettingChanges,
+    ) -> Result<(), SettingsError> {
+        let update = self.prepare(changes)?;
+        self.check(&update).await?;
+        self.commit(by, update).await
+    }
+
+    /// Returns the version and content of a background task's record. Versions start at 1.
+    #[must_use]
+    pub fn record(&self, name: &str) -> Option<(u64, Bytes)> {
+        let tables = self.handle.console();
+        tables
+            .record(name)
+            .map(|record| (record.version, record.value.clone()))
+    }
+
+    /// Replaces a record if it has `expected_version`, which is 0 for a new record. Returns the new version. Records
+    /// are neither sealed nor audited.
+    ///
+    /// # Errors
+    /// Returns `RecordChanged` if the version differs, and an error if the value exceeds 64 KiB or the cluster is
+    /// unavailable.
+    pub async fn put_record(
+        &self,
+        name: &str,
+        expected_version: u64,
+        value: Bytes,
+    ) -> Result<u64, SettingsError> {
+        if !self.is_enabled() {
+            return Err(SettingsError::NotEnabled);
+        }
+        if value.len() > RECORD_BYTES_MAX {
+            return Err(SettingsError::RecordTooLarge);
+        }
+
+        let put = RecordPut {
+            name: name.to_owned(),
+            expected_version,
+            value,
+        };
+        self.handle
+            .inspector()
+            .console_change(Op::Record(put))
+            .await?;
+        Ok(expected_version.saturating_add(1))
+    }
+}
+
+fn invalid(name: &'static str) -> impl Fn(InvalidValue) -> SettingsError {
+    move |error| SettingsError::Invalid {
+        name,
+        reason: error.to_string(),
+    }
+}

@@ -1,0 +1,154 @@
+//! Settings state that all threads of a member share.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use futures_util::future::BoxFuture;
+use kvorum_console_api::settings::{
+    AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, LocalSetting, QUOTA_BACKEND_BYTES,
+    SettingTopic,
+};
+use kvorum_core::console::SettingsTable;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::watch;
+
+use crate::options::{CompactionPolicy, MemberOptions};
+use crate::settings::values::{self, InvalidValue};
+use crate::settings::view::SettingsView;
+
+/// Checks whether this member can apply proposed settings. The error is shown to the administrator.
+pub(super) type Check =
+    Arc<dyn Fn(SettingsView) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+
+pub(crate) struct SettingsState {
+    /// Replicated and local values, without the seal key.
+    pub(super) view: RwLock<SettingsView>,
+    changed: watch::Sender<()>,
+    /// Errors by setting name.
+    pub(super) failures: Mutex<BTreeMap<String, String>>,
+    pub(super) checks: Mutex<Vec<(SettingTopic, Check)>>,
+    /// Values from the member's options, for settings that are unset or overridden.
+    own_quota_bytes: i64,
+    own_compaction: CompactionPolicy,
+    quota_bytes: AtomicI64,
+    compaction: Mutex<CompactionPolicy>,
+}
+
+impl SettingsState {
+    pub(crate) fn new(options: &MemberOptions) -> Self {
+        Self {
+            view: RwLock::new(SettingsView {
+                table: Arc::default(),
+                local: Arc::new(options.local_settings.clone()),
+                keys: None,
+            }),
+            changed: watch::Sender::new(()),
+            failures: Mutex::default(),
+            checks: Mutex::default(),
+            own_quota_bytes: options.quota_bytes(),
+            own_compaction: options.compaction,
+            quota_bytes: AtomicI64::new(options.quota_bytes()),
+            compaction: Mutex::new(options.compaction),
+        }
+    }
+
+    /// Returns the effective quota, in bytes.
+    pub(crate) fn quota_bytes(&self) -> i64 {
+        self.quota_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the quota as etcd reports it: negative if there is none.
+    pub(crate) fn reported_quota_bytes(&self) -> i64 {
+        match self.quota_bytes() {
+            i64::MAX => -1,
+            bytes => bytes,
+        }
+    }
+
+    /// Returns the effective compaction policy.
+    pub(crate) fn compaction(&self) -> CompactionPolicy {
+        *self.compaction.lock()
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+
+    /// Makes the replicated table effective, if it has changed.
+    pub(crate) fn publish(&self, table: &Arc<SettingsTable>) {
+        if Arc::ptr_eq(&self.view.read().table, table) {
+            return;
+        }
+
+        self.view.write().table = table.clone();
+        let view = self.view.read().clone();
+
+        let quota = self.quota_of(&view);
+        let quota = quota.map(|bytes| self.quota_bytes.store(bytes, Ordering::Relaxed));
+        self.report_failure(
+            QUOTA_BACKEND_BYTES,
+            quota.err().map(|error| error.to_string()),
+        );
+
+        let policy = self.compaction_of(&view);
+        let policy = policy.map(|policy| *self.compaction.lock() = policy);
+        self.report_failure(
+            AUTO_COMPACTION_RETENTION,
+            policy.err().map(|error| error.to_string()),
+        );
+
+        self.changed.send_replace(());
+    }
+
+    pub(super) fn set_local(&self, local: BTreeMap<String, LocalSetting>) {
+        if *self.view.read().local != local {
+            self.view.write().local = Arc::new(local);
+            self.changed.send_replace(());
+        }
+    }
+
+    pub(super) fn report_failure(&self, name: &str, error: Option<String>) {
+        let mut failures = self.failures.lock();
+        let Some(error) = error else {
+            failures.remove(name);
+            return;
+        };
+
+        if failures.get(name) != Some(&error) {
+            tracing::warn!(
+                setting = name,
+                error,
+                "failed to apply cluster setting; keeping the previous value"
+            );
+            failures.insert(name.to_owned(), error);
+        }
+    }
+
+    /// Returns the quota that these settings give this member, in bytes.
+    pub(super) fn quota_of(&self, view: &SettingsView) -> Result<i64, InvalidValue> {
+        let Some(text) = view.inherited(QUOTA_BACKEND_BYTES) else {
+            return Ok(self.own_quota_bytes);
+        };
+        Ok(i64::try_from(values::bytes(&text)?).unwrap_or(i64::MAX))
+    }
+
+    /// Returns the compaction policy that these settings give this member.
+    pub(super) fn compaction_of(
+        &self,
+        view: &SettingsView,
+    ) -> Result<CompactionPolicy, InvalidValue> {
+        let Some(retention) = view.inherited(AUTO_COMPACTION_RETENTION) else {
+            return Ok(self.own_compaction);
+        };
+        let is_periodic = view.get(AUTO_COMPACTION_MODE).as_deref() != Some("revision");
+        values::compaction_policy(&retention, is_periodic)
+    }
+}
+
+impl fmt::Debug for SettingsState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SettingsState").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,101 @@
+//! Validated and sealed changes of cluster settings.
+
+use std::sync::Arc;
+
+use kvorum_console_api::base64;
+use kvorum_console_api::settings::{
+    self as catalog, SettingChanges, SettingDefinition, SettingTopic,
+};
+use kvorum_pki::seal::{self, SealKey};
+use kvorum_proto::kvorumpb::cluster_setting::Value;
+use kvorum_proto::kvorumpb::{ClusterSetting, SettingsUpdate};
+use prost::Message as _;
+
+use crate::inspect::console_changes::ConsoleRequestError;
+use crate::settings::error::SettingsError;
+use crate::settings::values;
+use crate::settings::view::{SettingsView, seal_purpose};
+
+/// Changes whose syntax is valid and whose secrets are sealed.
+#[derive(Clone, Debug)]
+pub struct PreparedUpdate(pub(super) SettingsUpdate);
+
+impl PreparedUpdate {
+    pub(super) fn new(
+        changes: &SettingChanges,
+        key: Option<&SealKey>,
+    ) -> Result<Self, SettingsError> {
+        let mut update = SettingsUpdate::default();
+        for (name, text) in &changes.0 {
+            let definition = catalog::find(name)
+                .ok_or_else(|| SettingsError::Unknown(name.chars().take(64).collect()))?;
+            let value = text
+                .as_deref()
+                .map(|text| stored_value(definition, text, key));
+            update.settings.push(ClusterSetting {
+                name: name.clone(),
+                value: value.transpose()?,
+                ..ClusterSetting::default()
+            });
+        }
+
+        Ok(Self(update))
+    }
+
+    /// Encodes the update for another member.
+    #[must_use]
+    pub fn encode(&self) -> String {
+        base64::encode(&self.0.encode_to_vec())
+    }
+
+    /// Decodes the result of [`encode`](Self::encode).
+    #[must_use]
+    pub fn decode(text: &str) -> Option<Self> {
+        SettingsUpdate::decode(base64::decode(text)?.as_slice())
+            .ok()
+            .map(Self)
+    }
+
+    /// Returns `true` if the update includes a setting of this topic.
+    pub(super) fn affects(&self, topic: SettingTopic) -> bool {
+        let mut definitions = self
+            .0
+            .settings
+            .iter()
+            .filter_map(|setting| catalog::find(&setting.name));
+        definitions.any(|definition| definition.topic == topic)
+    }
+
+    /// Returns the settings as they would be after the update.
+    pub(super) fn preview(&self, mut view: SettingsView) -> SettingsView {
+        let table = Arc::make_mut(&mut view.table);
+        for setting in &self.0.settings {
+            match setting.value {
+                Some(_) => table.insert(setting.name.clone(), setting.clone()),
+                None => table.remove(&setting.name),
+            };
+        }
+
+        view
+    }
+}
+
+fn stored_value(
+    definition: &SettingDefinition,
+    text: &str,
+    key: Option<&SealKey>,
+) -> Result<Value, SettingsError> {
+    let name = definition.name;
+    values::validate(definition, text).map_err(|error| SettingsError::Invalid {
+        name,
+        reason: error.to_string(),
+    })?;
+    if !definition.is_secret {
+        return Ok(Value::Text(text.to_owned()));
+    }
+
+    let key = key.ok_or(SettingsError::NoSealKey(name))?;
+    let sealed = seal::seal(key, text.as_bytes(), &seal_purpose(name));
+    let sealed = sealed.map_err(|_| ConsoleRequestError::NoRandom)?;
+    Ok(Value::Sealed(sealed.into()))
+}

@@ -1,0 +1,84 @@
+//! Consistent view of the settings of one member.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use kvorum_console_api::settings::{self as catalog, LocalSetting};
+use kvorum_core::console::SettingsTable;
+use kvorum_pki::seal;
+use kvorum_proto::kvorumpb::cluster_setting::Value;
+
+use crate::runtime::ca_key_store::CaKeyStore;
+
+/// Immutable view of the effective settings of this member. Debug output shows no values.
+#[derive(Clone)]
+pub struct SettingsView {
+    pub(super) table: Arc<SettingsTable>,
+    pub(super) local: Arc<BTreeMap<String, LocalSetting>>,
+    pub(super) keys: Option<Arc<CaKeyStore>>,
+}
+
+impl SettingsView {
+    /// Returns the local value of a setting, or else the replicated one. Secrets are unsealed.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<String> {
+        let local = self.local.get(name).map(|local| local.value.clone());
+        local.or_else(|| self.replicated(name))
+    }
+
+    /// Like [`get`](Self::get), but falls back to the default in the catalog.
+    #[must_use]
+    pub fn get_or_default(&self, name: &str) -> Option<String> {
+        self.get(name)
+            .or_else(|| catalog::find(name)?.default.map(str::to_owned))
+    }
+
+    /// Returns the items of a setting that is a JSON array of strings; none if it is unset.
+    #[must_use]
+    pub fn list(&self, name: &str) -> Vec<String> {
+        let items = self
+            .get(name)
+            .and_then(|text| serde_json::from_str(&text).ok());
+        items.unwrap_or_default()
+    }
+
+    /// Returns `true` if this member's own configuration overrides a setting.
+    #[must_use]
+    pub fn is_local(&self, name: &str) -> bool {
+        self.local.contains_key(name)
+    }
+
+    /// Returns the replicated value of a setting, unless this member overrides it.
+    #[must_use]
+    pub fn inherited(&self, name: &str) -> Option<String> {
+        self.replicated(name).filter(|_| !self.is_local(name))
+    }
+
+    /// Returns the names of the secrets that this member's seal key does not open.
+    pub(super) fn unreadable(&self) -> impl Iterator<Item = &String> {
+        self.table.keys().filter(|name| self.get(name).is_none())
+    }
+
+    fn replicated(&self, name: &str) -> Option<String> {
+        match self.table.get(name)?.value.as_ref()? {
+            Value::Text(text) => Some(text.clone()),
+            Value::Sealed(sealed) => {
+                let key = &self.keys.as_ref()?.seal_key;
+                let opened = seal::open(key, sealed, &seal_purpose(name))?;
+                String::from_utf8(opened.to_vec()).ok()
+            }
+        }
+    }
+}
+
+impl fmt::Debug for SettingsView {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SettingsView").finish_non_exhaustive()
+    }
+}
+
+/// Returns the associated data of a sealed setting, which ties the secret to its name.
+pub(super) fn seal_purpose(name: &str) -> Vec<u8> {
+    format!("kvorum setting {name}").into_bytes()
+}
