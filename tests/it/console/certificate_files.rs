@@ -86,21 +86,27 @@ fn accepts_only_hosts_in_certificate() {
 }
 
 #[test]
-fn tls_console_ignores_plaintext() {
+fn tls_console_redirects_plaintext() {
     let dir = TestDir::new("console-plain");
     let files = Files::new(&dir, "own", &["localhost"]);
     let server = options(&dir, &files).start();
-    let mut socket = std::net::TcpStream::connect(address(&server)).expect("listens");
-    let request = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
-    std::io::Write::write_all(&mut socket, request).expect("the connection is open");
+    let host = address(&server);
+    let mut browser = super::Browser {
+        host: host.clone(),
+        cookie: String::new(),
+    };
 
-    let mut response = Vec::new();
-    let _ = std::io::Read::read_to_end(&mut socket, &mut response);
-    assert!(
-        !response.starts_with(b"HTTP"),
-        "{}",
-        String::from_utf8_lossy(&response)
-    );
+    for path in ["/keys?prefix=app/", "/admin/v1/session"] {
+        let response = browser.get(path);
+        assert_eq!((response.status, response.text.as_str()), (307, ""));
+        let location = format!("Location: https://{host}{path}");
+        assert!(
+            response.head.lines().any(|line| line == location),
+            "{}",
+            response.head
+        );
+    }
+    assert_eq!(browser.post("/admin/v1/login", &json!({})).status, 400);
 }
 
 #[test]

@@ -28,7 +28,7 @@ use crate::limits::unread_responses::UnreadResponses;
 use crate::listener::calls::CallExecutor;
 use crate::listener::connection_info::ConnectionInfo;
 use crate::listener::rejection_log::RejectionLog;
-use crate::listener::{http1, http2};
+use crate::listener::{http1, http2, https_redirect};
 use crate::options::{ListenerConfig, ListenerScope, ServerOptions};
 use crate::shutdown::ShutdownSignal;
 
@@ -176,6 +176,18 @@ async fn serve_socket(
         }
         _ if !is_tls && config.allow_plain => {
             serve_protocol(cx, config, client, socket, stop).await
+        }
+        Some(_) if config.scope == ListenerScope::Console => {
+            let router = https_redirect::router();
+            http1::serve_router(
+                router,
+                client.info(),
+                socket,
+                &cx.options,
+                &client.identity,
+                stop,
+            )
+            .await
         }
         _ => {
             // Resets the connection, so that the client fails immediately and not after a timeout.
