@@ -9,7 +9,7 @@ use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;
 
 use crate::auth::{AuthContext, use_auth};
-use crate::components::{CommandPalette, Nav, ShortcutDialog, TopBar};
+use crate::components::{CommandPalette, Nav, OtherConsoles, ShortcutDialog, TopBar};
 use crate::last_response::{self, use_polled_value};
 use crate::live::LiveState;
 use crate::live_context::{DiskReports, LiveContext, use_live};
@@ -126,6 +126,7 @@ fn Shell() -> impl IntoView {
             <Nav/>
             <TopBar help palette/>
             <main id="main" tabindex="-1">
+                <OtherConsoles/>
                 {page}
             </main>
         </div>

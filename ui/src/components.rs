@@ -38,7 +38,8 @@ pub(crate) use placeholders::{CommandLine, EmptyView, ErrorView, Skeleton};
 pub(crate) use polled_view::{MissingMembers, PolledView};
 pub(crate) use relative_time::RelativeTime;
 pub(crate) use shell::{
-    CommandPalette, Nav, ShortcutDialog, Shortcuts, SignedOutLayout, ThemeSwitch, TopBar,
+    CommandPalette, Nav, OtherConsoles, ShortcutDialog, Shortcuts, SignedOutLayout, ThemeSwitch,
+    TopBar,
 };
 pub(crate) use tables::{Cell, DataTable, DataTables, TableRow, TablesFuture};
 pub(crate) use timestamp::Timestamp;

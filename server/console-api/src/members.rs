@@ -14,6 +14,9 @@ pub struct MemberProcess {
     pub version: String,
     /// Time since its start, in seconds.
     pub uptime_s: u64,
+    /// URL of the member's console; `None` if it has none.
+    #[serde(default)]
+    pub console_url: Option<String>,
 }
 
 /// Request body of `POST /admin/v1/members/promote`, `/remove` and `/leader`.

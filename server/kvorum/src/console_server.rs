@@ -42,7 +42,6 @@ impl ConsoleServer {
         socket: Option<BoundSocket>,
         member: &Member,
         settings: &Config,
-        urls: &AdvertisedUrls,
         certificate: Option<ConsoleCertificate>,
         program: ProcessInfo,
     ) -> Result<Self, ProcessExit> {
@@ -54,7 +53,8 @@ impl ConsoleServer {
             .as_ref()
             .map(|certificate| certificate.names.clone());
         let names = names.unwrap_or_default();
-        let url = setup_link_url(settings, urls, &names);
+        let url = program.console_url.clone();
+        let url = url.filter(|_| settings.console_login == Login::Required);
 
         let public = PublicCertificate::start(settings, certificate.as_ref());
         let options = ConsoleOptions {
@@ -125,11 +125,12 @@ impl ConsoleServer {
     }
 }
 
-/// Returns the console URL for setup links; `None` without a login.
-fn setup_link_url(settings: &Config, urls: &AdvertisedUrls, names: &[String]) -> Option<String> {
-    if settings.console_login == Login::Off {
-        return None;
-    }
+/// Returns the URL under which browsers reach the console; `None` if it is disabled.
+pub(crate) fn console_url(
+    urls: &AdvertisedUrls,
+    certificate: Option<&ConsoleCertificate>,
+) -> Option<String> {
+    let names = certificate.map_or(&[][..], |certificate| &certificate.names);
     urls.console.as_ref().map(|url| browser_url(url, names))
 }
 

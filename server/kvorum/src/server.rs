@@ -128,17 +128,12 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         let program = ProcessInfo {
             settings: live.reports(),
             health: kvorum_console::HealthResults::default(),
+            console_url: console_server::console_url(&urls, console_certificate.as_ref()),
             read_log: logging::read_recent,
             backups: reports,
         };
-        let console = ConsoleServer::start(
-            console,
-            &member,
-            &settings,
-            &urls,
-            console_certificate,
-            program,
-        )?;
+        let console =
+            ConsoleServer::start(console, &member, &settings, console_certificate, program)?;
         report_to_systemd(&member)?;
         start_space_management(&member, &settings)?;
 

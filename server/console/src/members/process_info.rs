@@ -14,6 +14,8 @@ pub struct ProcessInfo {
     pub settings: watch::Receiver<Arc<[SettingReport]>>,
     /// Latest results of the health checks.
     pub health: HealthResults,
+    /// URL under which browsers reach this member's console; `None` if it has none.
+    pub console_url: Option<String>,
     /// Returns the latest lines of the log. Must not block.
     pub read_log: fn(&LogRequest) -> LogPage,
     /// Backup status; `None` while this member is not taking backups.

@@ -179,6 +179,7 @@ async fn serve_locally(
         MemberQuery::Process => json(MemberProcess {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_s: handle.status().uptime_s,
+            console_url: process.console_url.clone(),
         }),
         MemberQuery::Settings => json(&process.settings.borrow()[..]),
         MemberQuery::Config => json(handle.settings().member_config()),

@@ -77,6 +77,7 @@ fn process_info() -> ProcessInfo {
         ..LogPage::default()
     };
     ProcessInfo {
+        console_url: None,
         health: crate::HealthResults::default(),
         settings: watch::channel(Arc::from([SettingReport::default()])).1,
         read_log: echo,

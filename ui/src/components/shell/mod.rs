@@ -2,12 +2,14 @@
 
 mod command_palette;
 mod nav;
+mod other_consoles;
 mod shortcut_dialog;
 mod signed_out_layout;
 mod top_bar;
 
 pub(crate) use command_palette::CommandPalette;
 pub(crate) use nav::Nav;
+pub(crate) use other_consoles::OtherConsoles;
 pub(crate) use shortcut_dialog::{ShortcutDialog, Shortcuts};
 pub(crate) use signed_out_layout::SignedOutLayout;
 pub(crate) use top_bar::{ThemeSwitch, TopBar};

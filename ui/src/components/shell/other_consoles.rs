@@ -1,0 +1,89 @@
+//! Banner that links to the other members' consoles when this one stops responding.
+
+use kvorum_console_api::{MemberProcess, MemberReport};
+use leptos::prelude::*;
+use leptos_router::hooks::use_location;
+
+use crate::api;
+use crate::last_response::{self, use_polled_value};
+use crate::live_context::use_live;
+use crate::polling::poll_while_mounted;
+
+const REFRESH_MS: u32 = 60_000;
+
+/// The URLs are fetched in advance, because no server can be asked once they are needed.
+#[component]
+pub(crate) fn OtherConsoles() -> impl IntoView {
+    let context = use_live();
+    let online = Memo::new(move |_| {
+        context.live.with(|live| {
+            let members = live.overview.iter().flat_map(|overview| &overview.members);
+            members
+                .filter(|member| {
+                    member.unreachable_since_unix_ms.is_none() && !member.name.is_empty()
+                })
+                .count()
+        })
+    });
+    let refresh = RwSignal::new(0);
+    poll_while_mounted(refresh, REFRESH_MS);
+    let response = last_response::response(use_polled_value(online, refresh, |_| {
+        api::member_processes()
+    }));
+
+    let consoles = RwSignal::new(Vec::new());
+    Effect::new(move || {
+        if let Some(members) = response.get() {
+            let host = window().location().host().unwrap_or_default();
+            consoles.set(other_consoles(&members, &host));
+        }
+    });
+
+    let is_lost = Memo::new(move |_| {
+        let now_ms = context.clock_ms.get();
+        context
+            .live
+            .with(|live| live.overview.is_some() && live.is_outdated(now_ms))
+    });
+    let path = use_location().pathname;
+    let link = move |(name, url): (String, String)| {
+        view! { <a class="button" rel="external" href=move || format!("{url}{}", path.get())>"Open " {name}</a> }
+    };
+
+    move || {
+        (is_lost.get() && !consoles.with(Vec::is_empty)).then(|| {
+            view! {
+                <div class="other-consoles" role="alert">
+                    <p><strong>"This member is not responding."</strong> " Continue on another member's console."</p>
+                    {consoles.get().into_iter().map(link).collect_view()}
+                </div>
+            }
+        })
+    }
+}
+
+/// Returns name and console URL of the other members. A loopback URL is useful only if this page's `host` is one, too.
+fn other_consoles(members: &[MemberReport<MemberProcess>], host: &str) -> Vec<(String, String)> {
+    let is_loopback = |authority: &str| {
+        ["127.", "[::1]", "localhost:"]
+            .iter()
+            .any(|start| authority.starts_with(start))
+    };
+    let console = |member: &MemberReport<MemberProcess>| {
+        let url = member
+            .report()?
+            .console_url
+            .as_deref()?
+            .trim_end_matches('/');
+        let authority = url
+            .strip_prefix("https://")
+            .or_else(|| url.strip_prefix("http://"))?;
+        let is_usable = authority != host && (is_loopback(host) || !is_loopback(authority));
+        is_usable.then(|| (member.member_name.clone(), url.to_owned()))
+    };
+    members
+        .iter()
+        .filter(|member| !member.is_self)
+        .filter_map(console)
+        .collect()
+}
