@@ -14,6 +14,7 @@ mod maintenance;
 mod prefixes;
 mod random_calls;
 mod schemathesis;
+mod traffic;
 mod users;
 mod watches;
 

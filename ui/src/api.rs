@@ -32,7 +32,7 @@ pub(crate) use leases::{grant_lease, leases, locks, renew_lease, revoke_lease};
 pub(crate) use maintenance::{backups, check_snapshot, clear_alarm, compact, compactions};
 pub(crate) use members::{change_member, log, member_processes, settings};
 pub(crate) use metrics::{
-    disk_reports, leader_changes, metrics_history, prefix_usage, slow_requests,
+    disk_reports, leader_changes, metrics_history, prefix_usage, slow_requests, traffic,
 };
 pub(crate) use users::{change_users, user_access, users};
 pub(crate) use watches::{cancel_watch, stream_error, watches};

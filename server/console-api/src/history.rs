@@ -1,5 +1,9 @@
 //! Metrics history, leader changes, slow requests and disk usage.
 
+mod traffic;
+
+pub use traffic::{TrafficEntry, TrafficRates, TrafficReport};
+
 use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, LatencyQuantiles, MemberReport};

@@ -52,7 +52,7 @@ pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;
 pub use history::{
     ClientOrigin, CommitStages, DiskReport, HistoryPoint, HistoryResponse, LeaderChange,
-    LeaderChangeCause, PrefixUsage, SlowRequest,
+    LeaderChangeCause, PrefixUsage, SlowRequest, TrafficEntry, TrafficRates, TrafficReport,
 };
 pub use keys::{
     ChangeKind, CommonPrefix, DeleteKeyRequest, KeyChangeResponse, KeyDetail, KeyHistory,

@@ -54,6 +54,7 @@ pub use inspect::key_search;
 pub use inspect::notices::{NoticeKind, Notices};
 pub use inspect::prefix_listing;
 pub use inspect::slow_requests::{CompletedRequest, SLOW_REQUEST};
+pub use inspect::traffic::{TrafficRecorder, TrafficSample};
 pub use inspect::watch_list::{ClientWatch, WatchClient, WatchList, WatchRef, WatchRefError};
 pub use kv::auto_compaction;
 pub use kv::hash::StoreHash;

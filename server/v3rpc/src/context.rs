@@ -9,7 +9,7 @@ use std::{
 
 use http::HeaderMap;
 use kvorum_core::Error;
-use kvorum_member::{MemberHandle, MemoryBudget};
+use kvorum_member::{MemberHandle, MemoryBudget, TrafficRecorder};
 
 use crate::access::cert_connections::CertConnections;
 use crate::error::Status;
@@ -51,6 +51,7 @@ pub(crate) struct IoContext {
     pub(crate) routes: Routes,
     pub(crate) services: Services,
     pub(crate) bytes: Rc<ByteMetrics>,
+    pub(crate) traffic: TrafficRecorder,
     pub(crate) detached_tasks: DetachedTasks,
     pub(crate) cert_connections: Rc<CertConnections>,
     versions: ClientVersions,
@@ -80,6 +81,7 @@ impl IoContext {
             routes: Routes::new(&metrics),
             services: Services::new(&handle, &detached_tasks),
             bytes: Rc::new(ByteMetrics::new(&metrics)),
+            traffic: handle.new_traffic_recorder(),
             cert_connections: Rc::new(CertConnections::new(&handle, &options)),
             versions: ClientVersions::new(&metrics),
             started_at: Instant::now(),

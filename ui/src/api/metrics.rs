@@ -1,7 +1,8 @@
 //! Requests for recorded metrics: history, leader changes, slow requests and disk usage.
 
 use kvorum_console_api::{
-    DiskReport, HistoryResponse, LeaderChange, MemberReport, PrefixUsage, SlowRequest, base64,
+    DiskReport, HistoryResponse, LeaderChange, MemberReport, PrefixUsage, SlowRequest,
+    TrafficReport, base64,
 };
 
 use super::{ApiError, get};
@@ -25,6 +26,11 @@ pub(crate) async fn leader_changes() -> Result<Vec<LeaderChange>, ApiError> {
 /// Returns each member's recent slow requests, newest first.
 pub(crate) async fn slow_requests() -> Result<Vec<MemberReport<Vec<SlowRequest>>>, ApiError> {
     get("/admin/v1/slow").await
+}
+
+/// Returns the busiest clients and prefixes of the last `span_s` seconds.
+pub(crate) async fn traffic(span_s: &str) -> Result<TrafficReport, ApiError> {
+    get(&format!("/admin/v1/traffic?span_s={span_s}")).await
 }
 
 /// Returns each member's disk usage.

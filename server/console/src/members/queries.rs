@@ -44,6 +44,8 @@ pub(crate) enum MemberQuery {
     Disk,
     /// Recent slow requests.
     SlowRequests,
+    /// Busiest clients and prefixes of the last `span_s` seconds, as a `TrafficReport`.
+    Traffic { span_s: u64 },
     /// Storage usage under a prefix.
     PrefixUsage {
         /// The prefix as URL-safe base64.
@@ -157,6 +159,7 @@ async fn serve_locally(
         }
         MemberQuery::Leaders => json(inspector.leader_changes()),
         MemberQuery::SlowRequests => json(inspector.slow_requests()),
+        MemberQuery::Traffic { span_s } => json(inspector.traffic(span_s)),
         MemberQuery::Disk => {
             // Accesses the file system, which blocks on a stalled disk.
             let report = tokio::task::spawn_blocking(move || inspector.disk_report()).await;

@@ -6,3 +6,4 @@ pub(crate) mod history;
 pub(crate) mod overview;
 pub(crate) mod overview_reader;
 pub(crate) mod overview_stream;
+pub(crate) mod traffic;

@@ -17,8 +17,8 @@ use kvorum_console_api::{
     LoginRequest, MemberProcess, MemberReport, Overview, OverviewEvent, PrefixDeletion,
     PrefixUsage, PutKeyRequest, RevocationTarget, RevokeJoinTokenRequest, RotateCaRequest,
     SessionState, SettingReport, SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
-    SlowRequest, SnapshotSummary, StopBulkChangeRequest, TailMessage, UserChange, UsersResponse,
-    WatchReport,
+    SlowRequest, SnapshotSummary, StopBulkChangeRequest, TailMessage, TrafficReport, UserChange,
+    UsersResponse, WatchReport,
 };
 
 use crate::keys::{bulk, changes, deletions, export, import, reads, search};
@@ -30,6 +30,7 @@ use crate::members::process_reports::{self, LogQuery};
 use crate::members::{self};
 use crate::metrics::history::{self, HistoryQuery};
 use crate::metrics::overview;
+use crate::metrics::traffic::{self, TrafficQuery};
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::watches::{list, live_tail};
 use crate::web::query::{
@@ -194,6 +195,12 @@ pub(crate) const RULES: &[RouteRule] = &[
         SignedIn,
         || get(history::slow),
         || json::<Vec<MemberReport<Vec<SlowRequest>>>>("Slow requests of each member"),
+    ),
+    reads(
+        "/admin/v1/traffic",
+        SignedIn,
+        || get(traffic::traffic),
+        || json::<TrafficReport>("Busiest clients and key prefixes").query::<TrafficQuery>(),
     ),
     reads(
         "/admin/v1/disk",

@@ -1,5 +1,7 @@
 //! `kvorum top`: live metrics of each member, refreshed every second.
 
+mod clients;
+
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
@@ -38,6 +40,9 @@ Rates cover the last second. Commit latency is the time from receiving a write t
 pub(crate) struct TopArgs {
     #[command(flatten)]
     member: LocalMember,
+    /// Show the busiest clients and key prefixes of the last minute
+    #[arg(long)]
+    clients: bool,
     /// Exit after N updates
     #[arg(short = 'n', long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
@@ -57,7 +62,8 @@ impl TopArgs {
                 std::thread::sleep(INTERVAL);
             }
 
-            let output = format!("{clear}{}", table(&data_dir)?);
+            let render = if self.clients { clients::tables } else { table };
+            let output = format!("{clear}{}", render(&data_dir)?);
             // Stop when the reader closes the pipe.
             if io::stdout().write_all(output.as_bytes()).is_err() {
                 break;

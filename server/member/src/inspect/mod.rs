@@ -18,4 +18,5 @@ pub(crate) mod prefix_usage;
 pub(crate) mod recent_renewals;
 pub(crate) mod recent_watches;
 pub(crate) mod slow_requests;
+pub(crate) mod traffic;
 pub(crate) mod watch_list;

@@ -29,6 +29,7 @@ use crate::exit_reason::{ExitReason, can_rebuild_from_peers};
 use crate::inspect::console_query::ConsoleQuery;
 use crate::inspect::notices::Notices;
 use crate::inspect::recent_renewals::RecentRenewals;
+use crate::inspect::traffic::TrafficRecorder;
 use crate::kv::watch_service::WatchService;
 use crate::metrics::collector::MetricsCollector;
 use crate::metrics::commit_timeline::RecentCommits;
@@ -202,6 +203,8 @@ pub(crate) struct MemberState {
     pub(crate) recorder: Mutex<Recorder>,
     pub(crate) recent_commits: Mutex<RecentCommits>,
     pub(crate) slow_requests: Mutex<VecDeque<SlowRequest>>,
+    /// One recorder for each I/O thread.
+    pub(crate) traffic: Mutex<Vec<TrafficRecorder>>,
     pub(crate) lease_renewals: Mutex<RecentRenewals>,
     pub(crate) store_thread: BatchQueue<StoreInput>,
     /// Delivers queries from other members to this member's console.

@@ -14,4 +14,5 @@ pub(crate) mod response_stream;
 pub(crate) mod response_writer;
 pub(crate) mod server_streaming;
 pub(crate) mod slow_request;
+pub(crate) mod traffic;
 pub(crate) mod unary;

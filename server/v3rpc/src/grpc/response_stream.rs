@@ -9,6 +9,7 @@ use crate::error::Status;
 use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, decode_streamed, encode_message};
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_writer::{EncodedResponse, LargeCall};
+use crate::grpc::traffic::StreamTraffic;
 use crate::listener::connection_info::ConnectionInfo;
 use crate::metrics::ByteMetrics;
 use crate::route::Route;
@@ -19,6 +20,7 @@ pub(crate) struct ResponseStream {
     pub(crate) route: Rc<Route>,
     pub(crate) bytes: Rc<ByteMetrics>,
     pub(crate) info: Rc<ConnectionInfo>,
+    pub(crate) traffic: StreamTraffic,
 }
 
 impl ResponseStream {
@@ -59,6 +61,7 @@ impl ResponseStream {
     fn count_sent(&self, messages: usize, content_bytes: usize) {
         self.route.metrics.sent.increment(messages as u64);
         self.bytes.sent.increment(content_bytes as u64);
+        self.traffic.record(0, 0, content_bytes);
     }
 
     /// Receives the only request of the call.
@@ -81,5 +84,6 @@ impl ResponseStream {
     pub(crate) fn count_received(&self, message_bytes: usize) {
         self.route.metrics.received.increment(1);
         self.bytes.received.increment(message_bytes as u64);
+        self.traffic.record(1, message_bytes, 0);
     }
 }

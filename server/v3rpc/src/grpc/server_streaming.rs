@@ -25,6 +25,7 @@ use crate::grpc::framing::FrameBuf;
 use crate::grpc::message_stream::{MessageStream, RequestBody};
 use crate::grpc::metadata::Metadata;
 use crate::grpc::response_stream::ResponseStream;
+use crate::grpc::traffic::StreamTraffic;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 use crate::listener::calls::Watchdog;
 use crate::listener::connection_info::ConnectionInfo;
@@ -107,15 +108,24 @@ pub(crate) async fn start(
     let terminated = terminated(cx, info, termination);
     let next = Rc::default();
 
+    let origin = info.origin(&headers);
+    let traffic = StreamTraffic {
+        recorder: cx.traffic.clone(),
+        client: origin.clone(),
+        method: route.name,
+        key: None,
+    };
+
     let call = StreamCall {
         guard: guard.into_owned(&info.limiter),
-        origin: info.origin(&headers),
+        origin,
         messages: MessageStream::new(body, &cx.message_limits, &info.limiter, metadata.encoding),
         out: ResponseStream {
             next: Rc::clone(&next),
             route: Rc::clone(route),
             bytes: Rc::clone(&cx.bytes),
             info: Rc::clone(info),
+            traffic,
         },
         credentials,
     };

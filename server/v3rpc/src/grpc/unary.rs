@@ -26,7 +26,7 @@ use crate::grpc::compression::Encoding;
 use crate::grpc::message_stream::{MessageStream, RequestBody};
 use crate::grpc::response_writer::{self, EncodedResponse};
 use crate::grpc::slow_request::{self, CompletedCall};
-use crate::grpc::{call_trace, server_streaming};
+use crate::grpc::{call_trace, server_streaming, traffic};
 use crate::limits::client::{ClientLimiter, OpenStreamGuard, QueuedMessage};
 use crate::listener::connection_info::ConnectionInfo;
 use crate::metrics::CallRecord;
@@ -229,6 +229,8 @@ async fn handle_call<'a>(
         call_trace::record(route, &completed);
     }
 
+    let sent_bytes = result.as_ref().map_or(0, EncodedResponse::message_bytes);
+    traffic::record_call(cx, route, &completed, sent_bytes);
     slow_request::record(cx, route, completed);
     result.map(|response| (response, permit))
 }

@@ -33,6 +33,9 @@ pub(crate) async fn range_stream(
     let held: Rc<dyn Any> = Rc::new(Arc::clone(limiter.range_streams()).acquire_owned().await);
     let permit = limiter.acquire_step().await;
     let auth_info = credentials.auth_info(&cx.handle).await?;
+    out.traffic.set_user(&auth_info);
+    out.traffic.key = Some(request.key.clone());
+
     let chunk_bytes = cx.options.max_request_bytes;
     let chunks = cx.handle.range_stream(&auth_info, request, chunk_bytes);
     let mut chunks = chunks.await?;

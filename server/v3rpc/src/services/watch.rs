@@ -56,7 +56,10 @@ pub(crate) async fn watch(
                 // A stream may outlive its token, so each request is authenticated, as in etcd. A rejected watch
                 // does not end the stream.
                 match credentials.auth_info(&cx.handle).await {
-                    Ok(auth_info) => stream.request(&auth_info, request),
+                    Ok(auth_info) => {
+                        out.traffic.set_user(&auth_info);
+                        stream.request(&auth_info, request);
+                    }
                     Err(error) => stream.request_unauthenticated(error, request),
                 }
 

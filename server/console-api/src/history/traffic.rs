@@ -1,0 +1,120 @@
+//! Clients and key prefixes with the most requests and bytes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{ByteString, ClientOrigin};
+
+/// Response of `GET /admin/v1/traffic`: the busiest clients and prefixes of the cluster, most bytes first.
+///
+/// Members keep only their busiest entries, so the rates of small ones are lower bounds.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct TrafficReport {
+    /// Traffic of all clients, including those that are not listed.
+    pub total: TrafficRates,
+    /// Busiest clients. Connections with the same address, user and user agent count as one.
+    pub clients: Vec<TrafficEntry>,
+    /// Busiest prefixes. Watch events count for their client only.
+    pub prefixes: Vec<TrafficEntry>,
+    /// Names of the members that did not respond. Their traffic is missing.
+    pub missing_members: Vec<String>,
+}
+
+/// Traffic of one client or prefix.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct TrafficEntry {
+    /// The client. For a prefix, the client that sent its largest call.
+    pub client: ClientOrigin,
+    /// The first two segments of the key. For a client, those of its largest call; `None` if that had no key.
+    pub prefix: Option<ByteString>,
+    /// RPC method of the largest call, such as `Range`.
+    pub method: String,
+    /// Size of the largest call, request plus response, in bytes.
+    pub largest_bytes: u64,
+    /// Averages over the requested span.
+    pub rates: TrafficRates,
+}
+
+/// Averages per second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct TrafficRates {
+    /// Requests, including the messages that clients send on streams.
+    pub requests_per_s: f64,
+    /// Failed requests.
+    pub errors_per_s: f64,
+    /// Message bytes from clients.
+    pub received_bytes_per_s: f64,
+    /// Message bytes to clients.
+    pub sent_bytes_per_s: f64,
+}
+
+impl TrafficRates {
+    /// Returns the bytes per second in both directions.
+    #[must_use]
+    pub fn bytes_per_s(&self) -> f64 {
+        self.received_bytes_per_s + self.sent_bytes_per_s
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.requests_per_s += other.requests_per_s;
+        self.errors_per_s += other.errors_per_s;
+        self.received_bytes_per_s += other.received_bytes_per_s;
+        self.sent_bytes_per_s += other.sent_bytes_per_s;
+    }
+}
+
+impl TrafficReport {
+    /// Longest recorded span, in seconds.
+    pub const SPAN_MAX_S: u64 = 3600;
+    /// Number of entries that are listed for their bytes, and again for their requests.
+    const LISTED: usize = 20;
+
+    /// Adds up the reports of several threads or members, and keeps the busiest entries.
+    #[must_use]
+    pub fn sum(reports: impl IntoIterator<Item = Self>) -> Self {
+        let mut sum = Self::default();
+        for report in reports {
+            sum.total.add(&report.total);
+            sum.clients.extend(report.clients);
+            sum.prefixes.extend(report.prefixes);
+        }
+
+        Self {
+            clients: busiest(sum.clients, |entry| entry.client.clone()),
+            prefixes: busiest(sum.prefixes, |entry| {
+                entry.prefix.as_ref().map(ByteString::bytes)
+            }),
+            ..sum
+        }
+    }
+}
+
+/// Merges the entries with the same `subject`, and returns those with the most bytes or the most requests.
+fn busiest<K: Ord>(
+    mut entries: Vec<TrafficEntry>,
+    subject: fn(&TrafficEntry) -> K,
+) -> Vec<TrafficEntry> {
+    // The entry with the largest call comes first, and absorbs the others.
+    entries.sort_by_cached_key(|entry| (subject(entry), std::cmp::Reverse(entry.largest_bytes)));
+    entries.dedup_by(|next, first| {
+        let is_same = subject(next) == subject(first);
+        if is_same {
+            first.rates.add(&next.rates);
+        }
+        is_same
+    });
+
+    let by_bytes = |a: &TrafficEntry, b: &TrafficEntry| {
+        b.rates.bytes_per_s().total_cmp(&a.rates.bytes_per_s())
+    };
+    entries.sort_by(by_bytes);
+    if let Some(rest) = entries.get_mut(TrafficReport::LISTED..) {
+        rest.sort_by(|a, b| b.rates.requests_per_s.total_cmp(&a.rates.requests_per_s));
+    }
+
+    entries.truncate(2 * TrafficReport::LISTED);
+    entries.sort_by(by_bytes);
+    entries
+}

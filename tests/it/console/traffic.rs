@@ -1,0 +1,61 @@
+//! Top clients and prefixes, in the console and in `kvorum top --clients`.
+
+use std::process::Command;
+
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::process::{TestDir, kvorum_bin};
+use serde_json::json;
+
+use super::{Browser, PASSWORD, options, setup_code};
+use crate::support::compare::put;
+use crate::support::rpc::Rpc;
+
+#[tokio::test]
+async fn lists_client_with_large_ranges_first() {
+    let dir = TestDir::new("console-traffic");
+    let server = options(&dir).start();
+    let mut browser = Browser::new(&server);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
+    assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
+
+    let to = server.address().parse().expect("an address");
+    let connect = async |from: &str| {
+        let connected = Rpc::connect_from(from.parse().expect("an address"), to).await;
+        connected.expect("the server is listening")
+    };
+    let writer = connect("127.0.0.2:0").await;
+    for number in 0..20 {
+        let request = put(&format!("app/orders/{number}"), &"x".repeat(10_000));
+        writer.call(request).await.expect("the put succeeds");
+    }
+
+    let lister = connect("127.0.0.3:0").await;
+    for _ in 0..5 {
+        let request = pb::RangeRequest {
+            key: "app/".into(),
+            range_end: "app0".into(),
+            ..Default::default()
+        };
+        lister.call(request).await.expect("the range succeeds");
+    }
+
+    let report = browser.get("/admin/v1/traffic?span_s=300").body;
+    for (list, index, address, prefix, method) in [
+        ("clients", 0, "127.0.0.3", "app/", "Range"),
+        ("clients", 1, "127.0.0.2", "app/orders/", "Put"),
+        ("prefixes", 0, "127.0.0.3", "app/", "Range"),
+    ] {
+        let entry = &report[list][index];
+        assert_eq!(entry["client"]["address"], address, "{report}");
+        assert_eq!(entry["prefix"]["text"], prefix, "{report}");
+        assert_eq!(entry["method"], method, "{report}");
+    }
+
+    let mut top = Command::new(kvorum_bin());
+    top.args(["top", "--clients", "-n1", "--data-dir"])
+        .arg(dir.path());
+    let output = top.output().expect("kvorum starts");
+    let text = String::from_utf8_lossy(&output.stdout);
+    let first_row = text.lines().nth(1).unwrap_or_default();
+    assert!(first_row.starts_with("127.0.0.3"), "{output:?}");
+}
