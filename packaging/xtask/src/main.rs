@@ -7,6 +7,7 @@ mod console;
 mod dist;
 mod fuzz;
 mod install;
+mod kubernetes_schema;
 mod machines;
 mod run;
 mod test;
@@ -36,6 +37,8 @@ enum Task {
     Machines,
     /// Fuzz the parsers of untrusted input
     Fuzz(fuzz::Options),
+    /// Regenerate the table of Kubernetes field names; needs Go
+    KubernetesSchema(kubernetes_schema::Options),
     /// Simulate clusters with faults, in virtual time
     #[command(disable_help_flag = true)]
     Sim(Forwarded),
@@ -71,6 +74,7 @@ fn perform(task: Task) -> Result<()> {
         Task::Dist(options) => dist::run(&repo, &options),
         Task::Machines => machines::run(&repo),
         Task::Fuzz(options) => fuzz::run(&repo, &options),
+        Task::KubernetesSchema(options) => kubernetes_schema::run(&repo, &options),
         Task::Sim(Forwarded { arguments }) => exec(
             repo.cargo(&["run", "--profile=checked", "--bin=kvorum-sim", "--"])
                 .args(arguments),
