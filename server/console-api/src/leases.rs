@@ -129,6 +129,9 @@ pub struct LockEntry {
     pub key: ByteString,
     /// Start of the value, which is a candidate's proclamation.
     pub value: ByteString,
+    /// True if the value is withheld because the key is masked.
+    #[serde(default)]
+    pub is_masked: bool,
     /// Time since the key was created, in seconds; `None` if it is unknown.
     pub age_s: Option<u64>,
     /// Lease of the key, 16 hexadecimal digits.

@@ -54,9 +54,10 @@ pub use history::{
     ClientOrigin, CommitStages, DiskReport, HistoryPoint, HistoryResponse, LeaderChange,
     LeaderChangeCause, PrefixUsage, SlowRequest, TrafficEntry, TrafficRates, TrafficReport,
 };
+pub use keys::mask::{KUBERNETES_PREFIX, KeyMask};
 pub use keys::{
     ChangeKind, CommonPrefix, DeleteKeyRequest, KeyChangeResponse, KeyDetail, KeyHistory,
-    KeyListing, KeyOutline, KeySearchPage, KeySummary, KeyVersion, PutKeyRequest,
+    KeyListing, KeyOutline, KeySearchPage, KeySummary, KeyVersion, PutKeyRequest, RevisionTime,
 };
 pub use leases::{
     GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, LeaseSummary, LockEntry, LockReport,

@@ -108,6 +108,12 @@ pub struct TailEvent {
     pub value: Option<ValuePreview>,
     /// The previous value; `None` if the key did not exist.
     pub previous: Option<ValuePreview>,
+    /// True if both values are withheld because the key is masked.
+    #[serde(default)]
+    pub is_masked: bool,
+    /// For a Kubernetes object, the fields that changed, or its kind and name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decoded: Option<String>,
 }
 
 /// Start of a value.
@@ -118,4 +124,7 @@ pub struct ValuePreview {
     pub start: ByteString,
     /// Size of the full value, in bytes.
     pub bytes: u64,
+    /// The full value as YAML, if it is a Kubernetes object of moderate size.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub yaml: Option<String>,
 }

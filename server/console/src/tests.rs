@@ -13,6 +13,7 @@ mod login;
 mod maintenance;
 mod malformed_requests;
 mod manual;
+mod masking;
 mod members;
 mod process_reports;
 mod users;

@@ -20,6 +20,7 @@ mod member;
 pub(crate) mod output;
 mod recover;
 mod restore;
+mod revision_at;
 mod service;
 mod snapshot;
 mod status;
@@ -59,6 +60,8 @@ pub(crate) enum Command {
     Member(member::MemberCommand),
     /// Finalize a rolling upgrade
     Upgrade(upgrade::UpgradeArgs),
+    /// Print the revision that the store had at a time, for use with `get --rev`
+    RevisionAt(revision_at::RevisionAtArgs),
     /// Recover console access (run on a member's host as root or the service user)
     #[command(subcommand)]
     Admin(admin::AdminCommand),
@@ -99,6 +102,7 @@ impl Command {
             Self::Doctor(args) => exit_code(args.run()),
             Self::Member(command) => report(block_on(command.run())),
             Self::Upgrade(args) => report(block_on(args.run())),
+            Self::RevisionAt(args) => report(args.run()),
             Self::Admin(command) => report(command.run()),
             Self::Cert(command) => report(command.run()),
             Self::Ca(command) => report(command.run()),

@@ -5,12 +5,16 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::{ByteString, DeleteKeyRequest, KeyChangeResponse, PutKeyRequest, base64};
+use kvorum_console_api::{
+    ByteString, DeleteKeyRequest, KeyChangeResponse, PutKeyRequest, base64, lease_id_text,
+    parse_lease_id,
+};
 use kvorum_member::ConnectionInfo;
 
 use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
 use crate::keys::json_views::quote;
+use crate::keys::masking::key_mask;
 use crate::login::{Caller, JsonBody};
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::store::keys::KeyChange;
@@ -31,7 +35,17 @@ pub(crate) async fn put(
         value: Some(decode_bytes("value", &request.value)?),
         seen_revision: check_seen_revision(request.seen_revision, 0)?,
     };
-    apply(console, caller, peer, change).await
+    let lease = request.lease.as_deref().map(parse_lease).transpose()?;
+
+    let is_replacement = change.seen_revision != 0;
+    if is_replacement && !request.replace_masked && key_mask(&console.member).is_masked(&change.key)
+    {
+        return Err(ApiError::unprocessable(
+            "the stored value is masked; reveal it before you edit it, or set replace_masked in the request",
+        ));
+    }
+
+    apply(console, caller, peer, change, lease).await
 }
 
 pub(crate) async fn delete(
@@ -45,7 +59,7 @@ pub(crate) async fn delete(
         value: None,
         seen_revision: check_seen_revision(request.seen_revision, 1)?,
     };
-    apply(console, caller, peer, change).await
+    apply(console, caller, peer, change, None).await
 }
 
 /// Applies and audits a change.
@@ -54,6 +68,7 @@ async fn apply(
     caller: Caller,
     peer: ConnectionInfo,
     change: KeyChange,
+    lease: Option<i64>,
 ) -> Result<Response, ApiError> {
     let key = quote(&change.key);
     let operation = match (&change.value, change.seen_revision) {
@@ -63,10 +78,17 @@ async fn apply(
     };
 
     let revision = run_to_completion(async move {
-        let changed = console.store.change(caller.auth_info(), vec![change]).await;
-        let detail = match &changed {
-            Ok(revision) => format!("{key} at revision {revision}"),
-            Err(_) => key,
+        let changed = console
+            .store
+            .change_with_lease(caller.auth_info(), vec![change], lease)
+            .await;
+        let detail = match (&changed, lease) {
+            (Ok(revision), None) => format!("{key} at revision {revision}"),
+            (Ok(revision), Some(0)) => format!("{key} at revision {revision}, without a lease"),
+            (Ok(revision), Some(id)) => {
+                format!("{key} at revision {revision}, lease {}", lease_id_text(id))
+            }
+            (Err(_), _) => key,
         };
         let attempt = AuditRecord { operation, detail };
         record(&console.gate, &caller, &peer, attempt, &changed).await?;
@@ -79,6 +101,17 @@ async fn apply(
 pub(crate) fn decode_bytes(name: &str, encoded: &ByteString) -> Result<Vec<u8>, ApiError> {
     base64::decode(&encoded.base64)
         .ok_or_else(|| ApiError::invalid(format!("{name}.base64 is not base64")))
+}
+
+/// Returns the ID of a lease, or 0 for an empty text.
+fn parse_lease(text: &str) -> Result<i64, ApiError> {
+    match parse_lease_id(text) {
+        Some(id) => Ok(id),
+        None if text.is_empty() => Ok(0),
+        None => Err(ApiError::invalid(format!(
+            "invalid lease {text:?}: expected 1 to 16 hexadecimal digits, or an empty string for none"
+        ))),
+    }
 }
 
 fn check_seen_revision(revision: i64, min: i64) -> Result<i64, ApiError> {

@@ -1,4 +1,6 @@
 //! Export of all keys under a prefix as JSON lines, `{"key": …, "value": …}` with base64, at one revision.
+//!
+//! The file contains masked values too. The export is audited before the first of them is sent.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,6 +19,8 @@ use kvorum_member::ConnectionInfo;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
+use crate::keys::json_views::quote;
+use crate::keys::masking::{key_mask, record_disclosure};
 use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::store::error::StoreError;
@@ -55,6 +59,7 @@ struct Export {
     /// Keys that were listed but not yet sent.
     pending: VecDeque<ListedKey>,
     is_last_page: bool,
+    is_audited: bool,
 }
 
 pub(crate) async fn export(
@@ -71,6 +76,7 @@ pub(crate) async fn export(
         },
         pending: VecDeque::new(),
         is_last_page: false,
+        is_audited: false,
         console,
         caller,
         peer,
@@ -106,6 +112,29 @@ impl Export {
         self.pending = listed_keys(page.entries).collect();
         self.is_last_page = page.next.is_none();
         self.request.from = page.next.unwrap_or_default();
+        self.audit_masked_keys().await
+    }
+
+    /// Audits the export if the pending keys are the first that include a masked one.
+    async fn audit_masked_keys(&mut self) -> Result<(), StoreError> {
+        let mask = key_mask(&self.console.member);
+        if self.is_audited || !self.pending.iter().any(|kv| mask.is_masked(&kv.pair.key)) {
+            return Ok(());
+        }
+
+        let prefix = quote(&self.request.prefix);
+        let detail = format!("prefix {prefix} at revision {}", self.request.revision);
+        let gate = &self.console.gate;
+        record_disclosure(
+            gate,
+            &self.caller,
+            &self.peer,
+            "masked values exported",
+            detail,
+        )
+        .await
+        .map_err(|error| StoreError::Unavailable(error.message))?;
+        self.is_audited = true;
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
 use bytes::BytesMut;
-use kvorum_console_api::{BulkChange, BulkChangeKind, base64};
+use kvorum_console_api::{BulkChange, BulkChangeKind, KeyMask, base64};
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::ConnectionInfo;
 
@@ -19,6 +19,7 @@ use crate::error::ApiError;
 use crate::keys::bulk::{Batch, BulkPermit};
 use crate::keys::export::FileLine;
 use crate::keys::json_views::quote;
+use crate::keys::masking::key_mask;
 use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::store::error::StoreError;
@@ -71,6 +72,7 @@ async fn receive(
     seen: Option<i64>,
 ) -> Result<Option<BulkChange>, ApiError> {
     let store = &console.store;
+    let mask = key_mask(&console.member);
     let current = console.member.status().revision;
     let Some(seen) = seen else {
         let permit = BulkPermit::acquire(
@@ -82,7 +84,7 @@ async fn receive(
             current,
             size,
         )?;
-        let result = read_file(store, &permit, lines, None).await;
+        let result = read_file(store, &mask, &permit, lines, None).await;
         return Ok(permit.finish(&result));
     };
 
@@ -101,7 +103,7 @@ async fn receive(
         size,
     )?;
     permit.record("started".to_owned(), &Ok(())).await?;
-    let result = read_file(store, &permit, lines, Some(seen)).await;
+    let result = read_file(store, &mask, &permit, lines, Some(seen)).await;
     permit.finish_and_record(&result).await
 }
 
@@ -109,6 +111,7 @@ async fn receive(
 /// modified after that revision.
 async fn read_file(
     store: &KeyStore,
+    mask: &KeyMask,
     permit: &BulkPermit,
     lines: &mut Lines,
     seen: Option<i64>,
@@ -135,7 +138,8 @@ async fn read_file(
             .as_ref()
             .map_or(0, |existing| existing.mod_revision);
         match (existing, seen) {
-            (Some(existing), _) if existing.value == value => {
+            // A masked value always counts as different. Otherwise, a comparison would confirm a guess.
+            (Some(existing), _) if !mask.is_masked(&key) && existing.value == value => {
                 permit.update(|change| change.unchanged += 1)
             }
             (None, None) => permit.update(|change| change.created += 1),

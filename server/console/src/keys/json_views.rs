@@ -1,7 +1,7 @@
-//! Converts store results to API types. Large values are truncated.
+//! Converts store results to API types. Masked values are withheld, and large ones truncated.
 
 use kvorum_console_api::{
-    ByteString, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyOutline,
+    ByteString, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask, KeyOutline,
     KeySearchPage, KeySummary, KeyVersion, base64,
 };
 use kvorum_core::mvcc::listing_outline::ListingOutline;
@@ -17,7 +17,11 @@ const VALUE_BYTES: usize = 256 * 1024;
 /// Value size limit in a key's history, in bytes. Enough to compare two versions.
 const HISTORY_BYTES: usize = 1024;
 
-pub(crate) fn listing(prefix: &[u8], page: prefix_listing::KeyListing) -> KeyListing {
+pub(crate) fn listing(
+    prefix: &[u8],
+    page: prefix_listing::KeyListing,
+    mask: &KeyMask,
+) -> KeyListing {
     let mut listing = KeyListing {
         prefix: ByteString::new(prefix),
         revision: page.revision,
@@ -42,9 +46,7 @@ pub(crate) fn listing(prefix: &[u8], page: prefix_listing::KeyListing) -> KeyLis
                 });
             }
             KeyListingEntry::Key { pair, value_bytes } => {
-                listing
-                    .keys
-                    .push(summary(&pair, value_bytes, PREVIEW_BYTES))
+                listing.keys.push(summary(&pair, value_bytes, mask))
             }
         }
     }
@@ -52,49 +54,65 @@ pub(crate) fn listing(prefix: &[u8], page: prefix_listing::KeyListing) -> KeyLis
     listing
 }
 
-/// Returns the view of a key, or `None` if it does not exist at that revision.
-pub(crate) fn view(at: KeyAt) -> Option<KeyDetail> {
+/// Returns the view of a key, or `None` if it does not exist at that revision. Set `is_revealed` only after
+/// [`record_disclosure`](crate::keys::masking::record_disclosure).
+pub(crate) fn view(at: KeyAt, mask: &KeyMask, is_revealed: bool) -> Option<KeyDetail> {
     let kv = at.found?;
+    let is_masked = mask.is_masked(&kv.key) && !is_revealed;
+    let value: &[u8] = if is_masked { &[] } else { &kv.value };
+
     Some(KeyDetail {
         revision: at.revision,
         current_revision: at.current_revision,
-        row: summary(&kv, kv.value.len(), PREVIEW_BYTES),
-        value: ByteString::new(truncate_utf8(&kv.value, VALUE_BYTES)),
-        is_value_truncated: kv.value.len() > VALUE_BYTES,
-        yaml: value_text::to_yaml(&kv.value),
+        row: row(&kv, kv.value.len(), PREVIEW_BYTES, is_masked, || {
+            value_text::describe(value)
+        }),
+        value: ByteString::new(truncate_utf8(value, VALUE_BYTES)),
+        is_value_truncated: value.len() > VALUE_BYTES,
+        yaml: value_text::to_yaml(value),
+        is_revealed,
     })
 }
 
-pub(crate) fn history(key: &[u8], revisions: KeyRevisions) -> KeyHistory {
-    let version = |((revision, found), unix_s): ((i64, Option<KeyValue>), _)| KeyVersion {
-        revision,
-        unix_s,
-        change: match found {
-            Some(kv) => ChangeKind::Put {
-                row: summary(&kv, kv.value.len(), HISTORY_BYTES),
-            },
-            None => ChangeKind::Delete,
-        },
+/// Returns the history of a key. Decodes and compares Kubernetes objects, which can take long.
+pub(crate) fn history(key: &[u8], revisions: &KeyRevisions, mask: &KeyMask) -> KeyHistory {
+    let is_masked = mask.is_masked(key);
+    let change = |index: usize, kv: &KeyValue| {
+        let older = revisions.changes.get(index + 1);
+        let before = older.and_then(|(_, older)| Some(&*older.as_ref()?.value));
+        let row = row(kv, kv.value.len(), HISTORY_BYTES, is_masked, || {
+            value_text::describe_change(before, &kv.value)
+        });
+        ChangeKind::Put { row }
     };
+
+    let versions = revisions.changes.iter().zip(&revisions.times).enumerate();
+    let versions = versions.map(|(index, ((revision, found), unix_s))| KeyVersion {
+        revision: *revision,
+        unix_s: *unix_s,
+        change: found
+            .as_ref()
+            .map_or(ChangeKind::Delete, |kv| change(index, kv)),
+    });
     KeyHistory {
         key: ByteString::new(key),
-        versions: revisions
-            .changes
-            .into_iter()
-            .zip(revisions.times)
-            .map(version)
-            .collect(),
+        versions: versions.collect(),
         compact_revision: revisions.compact_revision,
         current_revision: revisions.current_revision,
         is_truncated: revisions.is_truncated,
     }
 }
 
-pub(crate) fn matches(page: KeySearchResult, total: Option<u64>) -> KeySearchPage {
-    let rows = page
-        .matches
-        .iter()
-        .map(|found| summary(&found.pair, found.value_bytes, PREVIEW_BYTES));
+pub(crate) fn matches(page: KeySearchResult, total: Option<u64>, mask: &KeyMask) -> KeySearchPage {
+    let rows = page.matches.iter().map(|found| {
+        row(
+            &found.pair,
+            found.value_bytes,
+            PREVIEW_BYTES,
+            mask.is_masked(&found.pair.key),
+            || value_text::describe(&found.head),
+        )
+    });
     KeySearchPage {
         revision: page.revision,
         matches: rows.collect(),
@@ -119,11 +137,35 @@ pub(crate) fn outline(outline: ListingOutline, has_kubernetes: bool) -> KeyOutli
     }
 }
 
-/// Summarizes a key. `value_bytes` is the full size of the value, which `kv` may hold only part of.
-fn summary(kv: &KeyValue, value_bytes: usize, preview_bytes: usize) -> KeySummary {
+/// Summarizes a key for a listing. `value_bytes` is the full size of the value, of which `kv` may hold only the start.
+pub(crate) fn summary(kv: &KeyValue, value_bytes: usize, mask: &KeyMask) -> KeySummary {
+    row(
+        kv,
+        value_bytes,
+        PREVIEW_BYTES,
+        mask.is_masked(&kv.key),
+        || value_text::describe(&kv.value),
+    )
+}
+
+fn row(
+    kv: &KeyValue,
+    value_bytes: usize,
+    preview_bytes: usize,
+    is_masked: bool,
+    decode: impl FnOnce() -> Option<String>,
+) -> KeySummary {
+    let (preview, decoded) = if is_masked {
+        (&[][..], None)
+    } else {
+        (truncate_utf8(&kv.value, preview_bytes), decode())
+    };
+
     KeySummary {
         key: ByteString::new(&kv.key),
-        preview: ByteString::new(truncate_utf8(&kv.value, preview_bytes)),
+        preview: ByteString::new(preview),
+        is_masked,
+        decoded,
         value_bytes: value_bytes as u64,
         create_revision: kv.create_revision,
         mod_revision: kv.mod_revision,

@@ -9,6 +9,8 @@ pub(crate) mod deletions;
 pub(crate) mod export;
 pub(crate) mod import;
 pub(crate) mod json_views;
+pub(crate) mod masking;
 pub(crate) mod reads;
+pub(crate) mod revisions;
 pub(crate) mod search;
 pub(crate) mod value_text;

@@ -6,12 +6,16 @@ use axum::extract::{Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use kvorum_console_api::ErrorCode;
+use kvorum_member::ConnectionInfo;
+use kvorum_proto::mvccpb::KeyValue;
 
 use crate::error::ApiError;
-use crate::keys::json_views;
+use crate::keys::json_views::{self, quote};
+use crate::keys::masking::{key_mask, record_disclosure};
 use crate::login::Caller;
-use crate::state::ConsoleStateExt;
-use crate::web::query::{KeyQuery, KeysQuery};
+use crate::state::{ConsoleState, ConsoleStateExt};
+use crate::store::keys::blocking;
+use crate::web::query::{KeyQuery, KeysQuery, ValueQuery};
 use crate::web::response::{json_response, parameters};
 
 /// Maximum number of changes in the history of a key.
@@ -27,36 +31,67 @@ pub(crate) async fn keys(
         .store
         .list(caller.auth_info(), request.clone())
         .await?;
-    Ok(json_response(&json_views::listing(&request.prefix, page)))
+    let listing = json_views::listing(&request.prefix, page, &key_mask(&console.member));
+    Ok(json_response(&listing))
 }
 
 pub(crate) async fn key(
     State(console): ConsoleStateExt,
+    Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    query: Result<Query<KeyQuery>, QueryRejection>,
+    query: Result<Query<ValueQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    let (key, revision) = parameters(query)?.parse()?;
+    let (key, revision, reveal) = parameters(query)?.parse()?;
     let at = console.store.get(caller.auth_info(), key, revision).await?;
-    Ok(json_response(&json_views::view(at)))
+
+    let mask = key_mask(&console.member);
+    let found = at.found.as_ref();
+    let revealed = found.filter(|kv| reveal && mask.is_masked(&kv.key));
+    let is_revealed = revealed.is_some();
+    if let Some(kv) = revealed {
+        record_reveal(&console, &caller, &peer, kv).await?;
+    }
+
+    Ok(json_response(&json_views::view(at, &mask, is_revealed)))
+}
+
+async fn record_reveal(
+    console: &ConsoleState,
+    caller: &Caller,
+    peer: &ConnectionInfo,
+    kv: &KeyValue,
+) -> Result<(), ApiError> {
+    let detail = format!("{} at revision {}", quote(&kv.key), kv.mod_revision);
+    record_disclosure(&console.gate, caller, peer, "value revealed", detail).await
 }
 
 /// Returns the full value of a key as a download. Browsers take the file name from the link.
 pub(crate) async fn value(
     State(console): ConsoleStateExt,
+    Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    query: Result<Query<KeyQuery>, QueryRejection>,
+    query: Result<Query<ValueQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    let (key, revision) = parameters(query)?.parse()?;
+    let (key, revision, reveal) = parameters(query)?.parse()?;
     let at = console.store.get(caller.auth_info(), key, revision).await?;
     let missing = || ApiError::new(ErrorCode::NotFound, "the key does not exist");
-    let value = at.found.ok_or_else(missing)?.value;
+    let kv = at.found.ok_or_else(missing)?;
+
+    if key_mask(&console.member).is_masked(&kv.key) {
+        if !reveal {
+            let message =
+                "the value is masked; add reveal=true, which is recorded in the audit log";
+            return Err(ApiError::new(ErrorCode::Forbidden, message));
+        }
+        record_reveal(&console, &caller, &peer, &kv).await?;
+    }
 
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream"),
         (header::CONTENT_DISPOSITION, "attachment"),
         (header::CACHE_CONTROL, "no-store"),
     ];
-    Ok((headers, value).into_response())
+    Ok((headers, kv.value).into_response())
 }
 
 pub(crate) async fn history(
@@ -69,5 +104,8 @@ pub(crate) async fn history(
         .store
         .history(caller.auth_info(), key.clone(), HISTORY_LIMIT)
         .await?;
-    Ok(json_response(&json_views::history(&key, revisions)))
+
+    let mask = key_mask(&console.member);
+    let history = blocking(move || Ok(json_views::history(&key, &revisions, &mask))).await?;
+    Ok(json_response(&history))
 }

@@ -5,19 +5,18 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
+use kvorum_console_api::KUBERNETES_PREFIX;
 use kvorum_core::auth::AuthInfo;
 
 use crate::error::ApiError;
 use crate::keys::json_views;
+use crate::keys::masking::key_mask;
 use crate::login::Caller;
 use crate::state::ConsoleStateExt;
 use crate::store::error::StoreError;
 use crate::store::keys::KeyStore;
 use crate::web::query::{KeysQuery, SearchQuery};
 use crate::web::response::{json_response, parameters};
-
-/// Prefix of the keys that kube-apiserver owns.
-const KUBERNETES: &[u8] = b"/registry/";
 
 pub(crate) async fn search(
     State(console): ConsoleStateExt,
@@ -26,7 +25,8 @@ pub(crate) async fn search(
 ) -> Result<Response, ApiError> {
     let store = &console.store;
     let auth_info = caller.auth_info();
-    let mut request = parameters(query)?.parse()?;
+    let mask = key_mask(&console.member);
+    let mut request = parameters(query)?.parse(mask.clone())?;
     let mut total = None;
     if request.from.is_empty() {
         let outline = store
@@ -37,7 +37,7 @@ pub(crate) async fn search(
     }
 
     let page = store.search(auth_info, request).await?;
-    Ok(json_response(&json_views::matches(page, total)))
+    Ok(json_response(&json_views::matches(page, total, &mask)))
 }
 
 pub(crate) async fn outline(
@@ -68,12 +68,12 @@ async fn has_kubernetes(
     prefix: &[u8],
     revision: i64,
 ) -> Result<bool, StoreError> {
-    if !prefix.starts_with(KUBERNETES) && !KUBERNETES.starts_with(prefix) {
+    if !prefix.starts_with(KUBERNETES_PREFIX) && !KUBERNETES_PREFIX.starts_with(prefix) {
         return Ok(false);
     }
 
     let outline = store
-        .outline(auth_info, prefix.max(KUBERNETES), b"/", revision)
+        .outline(auth_info, prefix.max(KUBERNETES_PREFIX), b"/", revision)
         .await?;
     Ok(outline.entries > 0)
 }

@@ -5,7 +5,11 @@
 
 mod json;
 mod kubernetes;
+mod schema;
+mod summary;
 mod yaml;
+
+pub(crate) use summary::{describe, describe_change, is_kubernetes_object};
 
 /// Maximum size of the output, in bytes.
 const TEXT_BYTES_MAX: usize = 256 * 1024;
@@ -34,6 +38,13 @@ struct Budget {
 }
 
 impl Budget {
+    const fn new() -> Self {
+        Self {
+            depth: 0,
+            nodes: NODES_MAX,
+        }
+    }
+
     /// Decodes a nested value, or returns `None` if the depth or node limit is reached.
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> T) -> Option<T> {
         if self.depth >= DEPTH_MAX || self.nodes == 0 {
@@ -49,10 +60,7 @@ impl Budget {
 
 /// Returns a value as YAML, or `None` if its format is not recognized.
 pub(crate) fn to_yaml(value: &[u8]) -> Option<String> {
-    let mut budget = Budget {
-        depth: 0,
-        nodes: NODES_MAX,
-    };
+    let mut budget = Budget::new();
     let node = match value.strip_prefix(kubernetes::MAGIC) {
         Some(object) => kubernetes::object(object, &mut budget),
         None => json::document(value, &mut budget)?,

@@ -10,8 +10,8 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
 use kvorum_console_api::{
-    Empty, ErrorCode, GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, MemberReport,
-    MemberResponse, lease_id_text, parse_lease_id,
+    ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport,
+    MemberReport, MemberResponse, lease_id_text, parse_lease_id,
 };
 use kvorum_core::MemberId;
 use kvorum_member::{AuthInfo, ClientOrigin, ConnectionInfo, Error};
@@ -21,6 +21,7 @@ use serde::Deserialize;
 use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
 use crate::keys::json_views::quote;
+use crate::keys::masking::key_mask;
 use crate::login::{Caller, JsonBody};
 use crate::members::queries::MemberQuery;
 use crate::state::{ConsoleState, ConsoleStateExt};
@@ -67,9 +68,14 @@ pub(crate) async fn locks(
     let queue = locks.locks.iter().flat_map(|lock| &lock.queue);
     let ids = queue.filter_map(|entry| parse_lease_id(&entry.lease_id));
     let leases = report(&console, &auth_info, Some(ids.collect())).await?;
+    let mask = key_mask(&console.member);
     for entry in locks.locks.iter_mut().flat_map(|lock| &mut lock.queue) {
         let mut found = leases.leases.iter();
         entry.lease = found.find(|lease| lease.id == entry.lease_id).cloned();
+        if mask.is_masked(&entry.key.bytes()) {
+            entry.value = ByteString::default();
+            entry.is_masked = true;
+        }
     }
 
     locks.unreachable_members = leases.unreachable_members;

@@ -43,6 +43,9 @@ impl From<Error> for StoreError {
             Error::RequestTooLarge | Error::TooManyOps => Self::TooLarge(error.to_string()),
             // The second change to a key is based on a version that the first one replaces.
             Error::DuplicateKey => Self::Conflict,
+            Error::LeaseNotFound => Self::Invalid(
+                "lease not found: it has expired or was revoked; choose another one".to_owned(),
+            ),
             Error::EmptyKey => Self::Invalid(error.to_string()),
             Error::Timeout => Self::Unavailable(
                 "request timed out and may still be applied: check that the cluster has a leader"

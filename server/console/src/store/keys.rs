@@ -21,6 +21,8 @@ use crate::store::key_range::KeyInterval;
 
 /// Value size limit in listings and search results, in bytes.
 pub(crate) const PREVIEW_BYTES: usize = 120;
+/// Number of leading bytes of a value that a listing reads. Enough to identify a Kubernetes object.
+pub(crate) const HEAD_BYTES: usize = 768;
 /// Number of times a write is retried after a concurrent change to users or roles.
 const RETRIES: usize = 5;
 
@@ -34,7 +36,7 @@ pub(crate) struct KeyChange {
     pub(crate) seen_revision: i64,
 }
 
-/// Key from a listing, with its value truncated to [`PREVIEW_BYTES`].
+/// Key from a listing, with its value truncated to [`HEAD_BYTES`].
 #[derive(Debug)]
 pub(crate) struct ListedKey {
     pub(crate) pair: KeyValue,
@@ -100,7 +102,7 @@ impl KeyStore {
         let auth_info = self.current(auth_info);
         let inspector = self.member.inspector();
         Ok(inspector
-            .list_prefix(&auth_info, request, PREVIEW_BYTES)
+            .list_prefix(&auth_info, request, HEAD_BYTES)
             .await?)
     }
 
@@ -222,10 +224,20 @@ impl KeyStore {
         auth_info: AuthInfo,
         changes: Vec<KeyChange>,
     ) -> Result<i64, StoreError> {
+        self.change_with_lease(auth_info, changes, None).await
+    }
+
+    /// Like [`Self::change`], but with `lease`, attaches the written keys to that lease, or to none if it is 0.
+    pub(crate) async fn change_with_lease(
+        &self,
+        auth_info: AuthInfo,
+        changes: Vec<KeyChange>,
+        lease: Option<i64>,
+    ) -> Result<i64, StoreError> {
         let only_creates = changes
             .iter()
             .all(|change| change.value.is_some() && change.seen_revision == 0);
-        let request = compare_and_swap(changes);
+        let request = compare_and_swap(changes, lease);
         let mut response = self
             .member
             .txn(&self.current(auth_info.clone()), request.clone())
@@ -296,7 +308,7 @@ pub(crate) fn listed_keys(entries: Vec<KeyListingEntry>) -> impl Iterator<Item =
 }
 
 /// Runs a read that may access the disk on the blocking pool.
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
     let result = tokio::task::spawn_blocking(read).await;
@@ -304,7 +316,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// Builds a transaction that applies the changes if every key still has its expected modification revision.
-fn compare_and_swap(changes: Vec<KeyChange>) -> pb::TxnRequest {
+fn compare_and_swap(changes: Vec<KeyChange>, lease: Option<i64>) -> pb::TxnRequest {
     let mut request = pb::TxnRequest::default();
     for change in changes {
         let key = Bytes::from(change.key);
@@ -320,7 +332,8 @@ fn compare_and_swap(changes: Vec<KeyChange>) -> pb::TxnRequest {
             Some(value) => Request::RequestPut(pb::PutRequest {
                 key,
                 value: value.into(),
-                ignore_lease: change.seen_revision != 0,
+                lease: lease.unwrap_or_default(),
+                ignore_lease: lease.is_none() && change.seen_revision != 0,
                 ..Default::default()
             }),
             None => Request::RequestDeleteRange(pb::DeleteRangeRequest {

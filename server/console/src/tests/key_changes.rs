@@ -61,6 +61,33 @@ async fn change_requires_current_revision() {
 }
 
 #[tokio::test]
+async fn put_attaches_keeps_and_detaches_a_lease() {
+    let console = TestConsole::before_setup().await;
+    let mut browser = console.sign_up_ada().await;
+    console.member.grant_lease(0xa, 600).await;
+
+    let mut seen = 0;
+    let attached = "000000000000000a";
+    for (lease, expected) in [(Some("a"), attached), (None, attached), (Some(""), "")] {
+        let mut body = change_body(b"k", Some(b"x"), seen);
+        body["lease"] = json!(lease);
+        seen = browser
+            .post(PUT, body)
+            .await
+            .json::<KeyChangeResponse>()
+            .revision;
+
+        let view: KeyDetail = browser.get("/admin/v1/key?key=k").await.json();
+        assert_eq!(view.row.lease, expected);
+    }
+
+    let mut body = change_body(b"k", Some(b"x"), seen);
+    body["lease"] = json!("b");
+    let unknown = browser.post(PUT, body).await;
+    assert_error(&unknown, ErrorCode::Unprocessable, "lease not found");
+}
+
+#[tokio::test]
 async fn rejects_malformed_change() {
     let console = TestConsole::with_ada().await;
     let mut browser = console.browser();

@@ -1,6 +1,8 @@
 //! Search, outlines and seeking in listings.
 
-use kvorum_console_api::{KeyListing, KeyOutline, KeySearchPage, base64};
+use kvorum_console_api::{ErrorCode, KeyListing, KeyOutline, KeySearchPage, RevisionTime, base64};
+use kvorum_member::AuthInfo;
+use kvorum_proto::etcdserverpb::CompactionRequest;
 
 use super::harness::TestConsole;
 use super::{console, fetch, get, get_error, names};
@@ -106,5 +108,41 @@ async fn outline_detects_kubernetes_keys() {
         let path = format!("/admin/v1/keys/outline?prefix={prefix}");
         let outline: KeyOutline = fetch(&console, &path, &[]).await.json();
         assert_eq!(outline.has_kubernetes, expected, "{prefix}");
+    }
+}
+
+#[tokio::test]
+async fn revision_lookup_explains_unreadable_revisions() {
+    let console = console().await;
+    let request = CompactionRequest {
+        revision: 5,
+        physical: true,
+    };
+    let compacted = console
+        .member
+        .handle
+        .compact(&AuthInfo::internal(), request)
+        .await;
+    compacted.expect("the revision exists");
+
+    let found: RevisionTime = get(&console, "/admin/v1/keys/revision?revision=5").await;
+    assert_eq!(found.revision, 5);
+    for (query, code, text) in [
+        (
+            "revision=4",
+            ErrorCode::Compacted,
+            "oldest available revision is 5",
+        ),
+        (
+            "revision=10",
+            ErrorCode::FutureRevision,
+            "latest revision is 9",
+        ),
+        ("unix_s=1000", ErrorCode::NotFound, "1970-01-01T00:16:40Z"),
+        ("", ErrorCode::Unprocessable, "either"),
+    ] {
+        let (_, body) = get_error(&console, &format!("/admin/v1/keys/revision?{query}")).await;
+        assert_eq!(body.code, code);
+        assert!(body.message.contains(text), "{}", body.message);
     }
 }

@@ -107,7 +107,7 @@ async fn canceling_requires_login() {
 }
 
 /// Opens a live tail.
-async fn tail(console: &TestConsole, query: &str) -> Result<BodyDataStream, StatusCode> {
+pub(super) async fn tail(console: &TestConsole, query: &str) -> Result<BodyDataStream, StatusCode> {
     let request = Request::get(format!("/admin/v1/watches/tail?{query}"))
         .header("host", "localhost")
         .body(Body::empty());
@@ -121,7 +121,7 @@ async fn tail(console: &TestConsole, query: &str) -> Result<BodyDataStream, Stat
 }
 
 /// Returns the next message that has events.
-async fn next(tail: &mut BodyDataStream) -> TailMessage {
+pub(super) async fn next(tail: &mut BodyDataStream) -> TailMessage {
     loop {
         let chunk = tail.next().await.expect("it is open").expect("in memory");
         let text = std::str::from_utf8(&chunk).expect("events are text");

@@ -7,8 +7,8 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{Response, sse};
 use futures_util::{Stream, StreamExt};
-use kvorum_console_api::{ByteString, ErrorCode, TailEvent, TailMessage, ValuePreview};
-use kvorum_member::{ClientOrigin, ConnectionInfo};
+use kvorum_console_api::{ByteString, ErrorCode, KeyMask, TailEvent, TailMessage, ValuePreview};
+use kvorum_member::{ClientOrigin, ConnectionInfo, MemberHandle};
 use kvorum_proto::mvccpb::{self, event::EventType};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
@@ -16,6 +16,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::error::ApiError;
 use crate::keys::json_views::truncate_utf8;
+use crate::keys::masking::key_mask;
+use crate::keys::value_text;
 use crate::login::Caller;
 use crate::state::{ConsoleStateExt, event_stream};
 use crate::web::query::TailQuery;
@@ -30,6 +32,8 @@ const IDLE_TICKS_MAX: u32 = 8;
 const EVENTS_MAX: usize = 50;
 /// Value size limit in an event, in bytes.
 const VALUE_BYTES_MAX: usize = 8 * 1024;
+/// Size of the largest Kubernetes object that is decoded, in bytes.
+const OBJECT_BYTES_MAX: usize = 32 * 1024;
 
 /// Streams the changes of a key or prefix, as long as the client's session is valid.
 pub(crate) async fn tail(
@@ -55,7 +59,7 @@ pub(crate) async fn tail(
     };
     let events = console.store.watch(caller.auth_info(), client, &range)?;
     let (sender, receiver) = mpsc::channel(1);
-    tokio::spawn(collect(events, sender));
+    tokio::spawn(collect(console.member.clone(), events, sender));
 
     let messages = ReceiverStream::new(receiver).map(move |message: TailMessage| {
         // The stream owns the permit, so it is released when the browser disconnects.
@@ -68,6 +72,7 @@ pub(crate) async fn tail(
 /// Collects events and sends them at a limited rate until the receiver is dropped. Events are read eagerly, so a slow
 /// browser misses some instead of making the member buffer them.
 async fn collect(
+    member: MemberHandle,
     events: impl Stream<Item = Vec<mvccpb::Event>>,
     sender: mpsc::Sender<TailMessage>,
 ) {
@@ -91,7 +96,7 @@ async fn collect(
                 idle_ticks += 1;
                 if !pending.events.is_empty() || idle_ticks > IDLE_TICKS_MAX {
                     idle_ticks = 0;
-                    slot.send(std::mem::take(&mut pending).into());
+                    slot.send(std::mem::take(&mut pending).into_message(&key_mask(&member)));
                 }
             }
         }
@@ -110,8 +115,15 @@ struct PendingEvents {
 struct PendingEvent {
     revision: i64,
     key: Vec<u8>,
-    value: Option<(Vec<u8>, u64)>,
-    previous: Option<(Vec<u8>, u64)>,
+    value: Option<PendingValue>,
+    previous: Option<PendingValue>,
+}
+
+#[derive(Debug)]
+struct PendingValue {
+    start: Vec<u8>,
+    /// Size of the full value.
+    bytes: usize,
 }
 
 impl PendingEvents {
@@ -123,41 +135,81 @@ impl PendingEvents {
         self.events.drain(..excess);
         self.skipped += (dropped + excess) as u64;
     }
+
+    fn into_message(self, mask: &KeyMask) -> TailMessage {
+        TailMessage {
+            events: self.events.iter().map(|event| event.view(mask)).collect(),
+            skipped: self.skipped,
+        }
+    }
 }
 
 impl PendingEvent {
     /// Copies the displayed parts, because an event shares its buffer with the whole watch response.
     fn new(event: mvccpb::Event) -> Option<Self> {
-        let value = |kv: &mvccpb::KeyValue| {
-            let start = truncate_utf8(&kv.value, VALUE_BYTES_MAX);
-            (start.to_vec(), kv.value.len() as u64)
-        };
         let is_put = event.r#type() == EventType::Put;
         let kv = event.kv?;
         Some(Self {
             revision: kv.mod_revision,
             key: kv.key.to_vec(),
-            value: is_put.then(|| value(&kv)),
-            previous: event.prev_kv.as_ref().map(value),
+            value: is_put.then(|| PendingValue::new(&kv.value)),
+            previous: event.prev_kv.map(|kv| PendingValue::new(&kv.value)),
         })
+    }
+
+    fn view(&self, mask: &KeyMask) -> TailEvent {
+        let is_masked = mask.is_masked(&self.key);
+        let shown = self.value.as_ref().filter(|_| !is_masked);
+        let decoded = shown.and_then(|value| {
+            let before = self.previous.as_ref().and_then(PendingValue::object);
+            value_text::describe_change(value.object().and(before), &value.start)
+        });
+
+        TailEvent {
+            revision: self.revision,
+            key: ByteString::new(&self.key),
+            value: self.value.as_ref().map(|value| value.view(is_masked)),
+            previous: self.previous.as_ref().map(|value| value.view(is_masked)),
+            is_masked,
+            decoded,
+        }
     }
 }
 
-impl From<PendingEvents> for TailMessage {
-    fn from(pending: PendingEvents) -> Self {
-        let value = |(start, bytes): (Vec<u8>, u64)| ValuePreview {
-            start: ByteString::new(&start),
-            bytes,
+impl PendingValue {
+    fn new(value: &[u8]) -> Self {
+        let is_decoded = value_text::is_kubernetes_object(value) && value.len() <= OBJECT_BYTES_MAX;
+        let start = if is_decoded {
+            value
+        } else {
+            truncate_utf8(value, VALUE_BYTES_MAX)
         };
-        let events = pending.events.into_iter().map(|event| TailEvent {
-            revision: event.revision,
-            key: ByteString::new(&event.key),
-            value: event.value.map(value),
-            previous: event.previous.map(value),
-        });
+
         Self {
-            events: events.collect(),
-            skipped: pending.skipped,
+            start: start.to_vec(),
+            bytes: value.len(),
+        }
+    }
+
+    /// Returns the value if it is a complete Kubernetes object.
+    fn object(&self) -> Option<&[u8]> {
+        let is_complete = self.start.len() == self.bytes;
+        (is_complete && value_text::is_kubernetes_object(&self.start)).then_some(&*self.start)
+    }
+
+    fn view(&self, is_masked: bool) -> ValuePreview {
+        let bytes = self.bytes as u64;
+        if is_masked {
+            return ValuePreview {
+                bytes,
+                ..ValuePreview::default()
+            };
+        }
+
+        ValuePreview {
+            start: ByteString::new(truncate_utf8(&self.start, VALUE_BYTES_MAX)),
+            bytes,
+            yaml: self.object().and_then(value_text::to_yaml),
         }
     }
 }

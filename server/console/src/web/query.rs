@@ -2,14 +2,14 @@
 
 use std::ops::RangeInclusive;
 
-use kvorum_console_api::base64;
+use kvorum_console_api::{KeyMask, base64};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::key_search::KeySearchRequest;
 use serde::Deserialize;
 
 use crate::error::ApiError;
 use crate::store::key_range::KeyInterval;
-use crate::store::keys::PREVIEW_BYTES;
+use crate::store::keys::{HEAD_BYTES, PREVIEW_BYTES};
 
 /// Maximum number of entries per page.
 pub(crate) const LIMIT_MAX: usize = 1000;
@@ -92,7 +92,7 @@ pub(crate) struct SearchQuery {
     /// Text to find. The case of ASCII letters is ignored.
     #[param(min_length = 1, max_length = 1024)]
     text: String,
-    /// Whether to search values as well.
+    /// Whether to search values as well, except masked ones.
     #[serde(default)]
     values: bool,
     /// Prefix of the searched keys.
@@ -123,7 +123,25 @@ pub(crate) struct ImportQuery {
     prefix64: Option<String>,
 }
 
-/// Parameters of `/admin/v1/key` and `/admin/v1/key/history`.
+/// Parameters of `/admin/v1/key` and `/admin/v1/key/value`.
+#[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ValueQuery {
+    /// The key.
+    key: Option<String>,
+    /// `key` as base64.
+    #[param(format = Byte)]
+    key64: Option<String>,
+    /// Revision to read at; 0 for the latest.
+    #[param(value_type = Option<i64>, minimum = 0)]
+    revision: Option<String>,
+    /// Whether to return the value even if it is masked. This is recorded in the audit log.
+    #[serde(default)]
+    reveal: bool,
+}
+
+/// Parameters of `/admin/v1/key/history`.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
@@ -172,6 +190,19 @@ impl KeyQuery {
     }
 }
 
+impl ValueQuery {
+    /// Returns the key, the revision, and whether to reveal a masked value.
+    pub(crate) fn parse(self) -> Result<(Vec<u8>, i64, bool), ApiError> {
+        let query = KeyQuery {
+            key: self.key,
+            key64: self.key64,
+            revision: self.revision,
+        };
+        let (key, revision) = query.parse()?;
+        Ok((key, revision, self.reveal))
+    }
+}
+
 impl TailQuery {
     pub(crate) fn parse(self) -> Result<KeyInterval, ApiError> {
         let key = text_or_base64("key", self.key, self.key64)?;
@@ -205,7 +236,7 @@ impl PrefixQuery {
 }
 
 impl SearchQuery {
-    pub(crate) fn parse(self) -> Result<KeySearchRequest, ApiError> {
+    pub(crate) fn parse(self, mask: KeyMask) -> Result<KeySearchRequest, ApiError> {
         let length = self.text.chars().count();
         if !(1..=TEXT_CHARS_MAX).contains(&length) {
             return Err(ApiError::invalid(format!(
@@ -221,6 +252,8 @@ impl SearchQuery {
             prefix,
             limit: MATCHES_MAX,
             value_bytes: PREVIEW_BYTES,
+            head_bytes: HEAD_BYTES,
+            mask,
             revision: revision(self.revision.as_deref())?,
         })
     }

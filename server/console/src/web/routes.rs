@@ -15,12 +15,13 @@ use kvorum_console_api::{
     GrantLeaseRequest, HistoryResponse, KeyChangeResponse, KeyDetail, KeyHistory, KeyListing,
     KeyOutline, KeySearchPage, LeaderChange, LeaseRef, LeaseReport, LockReport, LogPage,
     LoginRequest, MemberProcess, MemberReport, Overview, OverviewEvent, PrefixDeletion,
-    PrefixUsage, PutKeyRequest, RevocationTarget, RevokeJoinTokenRequest, RotateCaRequest,
-    SessionState, SettingReport, SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
-    SlowRequest, SnapshotSummary, StopBulkChangeRequest, TailMessage, TrafficReport, UserChange,
-    UsersResponse, WatchReport,
+    PrefixUsage, PutKeyRequest, RevisionTime, RevocationTarget, RevokeJoinTokenRequest,
+    RotateCaRequest, SessionState, SettingReport, SetupLinkCheckRequest, SetupLinkCheckResponse,
+    SetupRequest, SlowRequest, SnapshotSummary, StopBulkChangeRequest, TailMessage, TrafficReport,
+    UserChange, UsersResponse, WatchReport,
 };
 
+use crate::keys::revisions::{self, RevisionQuery};
 use crate::keys::{bulk, changes, deletions, export, import, reads, search};
 use crate::leases::handlers::LeasesQuery;
 use crate::login::{self, AuditQuery, Caller};
@@ -34,7 +35,7 @@ use crate::metrics::traffic::{self, TrafficQuery};
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::watches::{list, live_tail};
 use crate::web::query::{
-    AccessQuery, ImportQuery, KeyQuery, KeysQuery, PrefixQuery, SearchQuery, TailQuery,
+    AccessQuery, ImportQuery, KeyQuery, KeysQuery, PrefixQuery, SearchQuery, TailQuery, ValueQuery,
 };
 use crate::web::response::json_response;
 use crate::web::route_docs::{events, file, json};
@@ -325,12 +326,21 @@ pub(crate) const RULES: &[RouteRule] = &[
         },
     ),
     reads(
+        "/admin/v1/keys/revision",
+        SignedIn,
+        || get(revisions::revision),
+        || {
+            json::<RevisionTime>("Revision at a time, or time of a revision")
+                .query::<RevisionQuery>()
+        },
+    ),
+    reads(
         "/admin/v1/keys/export",
         SignedIn,
         || get(export::export),
         || {
             file(
-                "Keys and values under a prefix, as JSON Lines",
+                "Keys and values under a prefix, as JSON Lines. Audited if it includes masked values",
                 "application/x-ndjson",
             )
             .query::<KeysQuery>()
@@ -385,7 +395,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         || get(reads::key),
         || {
             json::<Option<KeyDetail>>("One key with its value, or null if it does not exist")
-                .query::<KeyQuery>()
+                .query::<ValueQuery>()
         },
     ),
     changes(
@@ -410,7 +420,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/key/value",
         SignedIn,
         || get(reads::value),
-        || file("Full value of a key", "application/octet-stream").query::<KeyQuery>(),
+        || file("Full value of a key", "application/octet-stream").query::<ValueQuery>(),
     ),
     reads(
         "/admin/v1/key/history",

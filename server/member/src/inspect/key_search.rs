@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use kvorum_console_api::KeyMask;
 use kvorum_core::auth::{AuthInfo, required_permissions};
 use kvorum_core::mvcc::key_scan::{KeyScan, ScanStep};
 use kvorum_core::mvcc::listing_outline::{ListingOutline, OutlineScan};
@@ -35,6 +37,10 @@ pub struct KeySearchRequest {
     pub revision: i64,
     /// Value size limit per match, in bytes.
     pub value_bytes: usize,
+    /// Size limit of [`KeyMatch::head`], in bytes.
+    pub head_bytes: usize,
+    /// Keys whose values are not searched, because a match would disclose them.
+    pub mask: KeyMask,
 }
 
 /// Search match in a key or its value.
@@ -42,6 +48,8 @@ pub struct KeySearchRequest {
 pub struct KeyMatch {
     /// Key-value pair with an excerpt of its value: the start, or the part around the match.
     pub pair: KeyValue,
+    /// Start of the value.
+    pub head: Bytes,
     /// Size of the full value, in bytes.
     pub value_bytes: usize,
 }
@@ -148,7 +156,7 @@ impl Inspector {
         let pairs = self.pairs_at(result.revision, &revisions)?;
         for ((searched, key, _), pair) in candidates.iter().zip(pairs) {
             let pair = self.decode_pair(pair)?;
-            let in_value = if request.in_values {
+            let in_value = if request.in_values && !request.mask.is_masked(key) {
                 finder.find(&pair.value)
             } else {
                 None
@@ -164,8 +172,13 @@ impl Inspector {
 
             let start = in_value.map_or(0, |at| excerpt_start(&pair.value, at));
             let value_bytes = pair.value.len();
+            let head = Bytes::copy_from_slice(&pair.value[..value_bytes.min(request.head_bytes)]);
             let pair = truncate_pair(pair, start, request.value_bytes);
-            result.matches.push(KeyMatch { pair, value_bytes });
+            result.matches.push(KeyMatch {
+                pair,
+                head,
+                value_bytes,
+            });
         }
 
         Ok(())

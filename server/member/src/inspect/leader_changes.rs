@@ -108,4 +108,17 @@ impl Inspector {
         let recorder = self.handle.shared.recorder.lock();
         recorder.revision_times(now_unix_s, revisions)
     }
+
+    /// Returns the revision of the store at a time, rounded down to the resolution of [`Self::revision_times`], or
+    /// `None` if unknown.
+    #[must_use]
+    pub fn revision_at_time(&self, unix_s: u64) -> Option<i64> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = (
+            now.unwrap_or_default().as_secs(),
+            self.handle.status().revision,
+        );
+        let recorder = self.handle.shared.recorder.lock();
+        recorder.revision_at_time(now, unix_s)
+    }
 }

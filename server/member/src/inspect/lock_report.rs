@@ -140,6 +140,7 @@ impl Inspector {
         let entries = entries.map(|((entry, value), created)| LockEntry {
             key: ByteString::new(&entry.key),
             value: ByteString::new(&value),
+            is_masked: false,
             age_s: created.map(|unix_s| now_unix_s.saturating_sub(unix_s)),
             lease_id: lease_id_text(entry.lease),
             lease: None,

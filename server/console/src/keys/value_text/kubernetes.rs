@@ -3,43 +3,17 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::LazyLock;
 
 use kvorum_console_api::{base64, format};
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-use super::{Budget, Node};
+use super::schema::{Field, Message, Shape};
+use super::{Budget, Node, json};
 
 /// Prefix of every stored object.
 pub(super) const MAGIC: &[u8] = b"k8s\0";
 /// Number of bytes shown for an unknown field.
 const BYTES_SHOWN: usize = 64;
-
-/// Schema table. Its header explains the notation.
-const TABLE: &str = include_str!("kubernetes_fields.txt");
-
-/// Fields of a message by number.
-type Fields = BTreeMap<u32, Field>;
-
-/// Field of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Field {
-    name: &'static str,
-    shape: Shape,
-    /// Name of a message or scalar type; empty for strings.
-    type_name: &'static str,
-}
-
-/// How a field's values are laid out in the output.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Shape {
-    Single,
-    List,
-    /// Map with string keys.
-    Map,
-    /// The nested message's fields are inlined into the parent.
-    Embedded,
-}
 
 /// Value in protobuf wire format.
 #[derive(Clone, Copy, Debug)]
@@ -48,77 +22,76 @@ enum Wire<'a> {
     Bytes(&'a [u8]),
 }
 
-static MESSAGES: LazyLock<BTreeMap<&'static str, Fields>> = LazyLock::new(|| {
-    let lines = TABLE.lines().filter(|line| !line.starts_with('#'));
-    let message = |line: &'static str| {
-        let mut words = line.split_whitespace();
-        let name = words.next()?;
-        let mut fields = Fields::new();
-        while let (Some(number), Some(field)) = (words.next(), words.next()) {
-            fields.insert(number.parse().ok()?, Field::parse(field));
-        }
-        Some((name, fields))
-    };
-    lines.filter_map(message).collect()
-});
-
-impl Field {
-    fn parse(text: &'static str) -> Self {
-        let (text, type_name) = text.split_once(':').unwrap_or((text, ""));
-        let suffixes = [
-            ("*", Shape::List),
-            ("{}", Shape::Map),
-            ("^", Shape::Embedded),
-        ];
-        let matched = suffixes.iter().find_map(|(suffix, shape)| {
-            let name = text.strip_suffix(suffix)?;
-            Some((name, *shape))
-        });
-        let (name, shape) = matched.unwrap_or((text, Shape::Single));
-        Self {
-            name,
-            shape,
-            type_name,
-        }
-    }
-}
-
 /// Decodes the envelope that follows [`MAGIC`], and the object inside it.
 pub(super) fn object(bytes: &[u8], budget: &mut Budget) -> Node {
     let (envelope, undecoded) = split(bytes, budget);
-    let part = |number| match envelope.get(&number).map(Vec::as_slice) {
-        Some([Wire::Bytes(bytes), ..]) => *bytes,
-        _ => &[],
-    };
-    let type_meta = part(1);
-    let content = part(2);
-    let mut members = message(type_meta, "TypeMeta", budget);
-    let kind = members.iter().find_map(|(name, value)| match value {
-        Node::Text(kind) if name == "kind" => Some(kind.clone()),
-        _ => None,
-    });
-    members.extend(message(content, &kind.unwrap_or_default(), budget));
+    let (api_version, kind) = type_meta(bytes);
+    let schema = Message::of_object(&api_version, &kind);
+
+    let mut members = vec![
+        ("apiVersion".to_owned(), Node::Text(api_version)),
+        ("kind".to_owned(), Node::Text(kind)),
+    ];
+    members.extend(message(content(&envelope, 2), schema, budget));
     members.extend(undecoded.map(corrupt_entry));
     Node::Map(members)
 }
 
-/// Decodes the fields of message type `name`, which need not be in the table.
-fn message(bytes: &[u8], name: &str, budget: &mut Budget) -> Vec<(String, Node)> {
-    let known = MESSAGES.get(name);
-    let (fields, undecoded) = split(bytes, budget);
-    let mut members = Vec::new();
-    for (number, values) in fields {
-        match known.and_then(|fields| fields.get(&number)) {
-            Some(field) => add_known(field, &values, budget, &mut members),
-            None => {
-                let mut nodes = values.iter().map(|value| guess(*value, budget));
-                let node = match values.len() {
-                    1 => nodes.next(),
-                    _ => Some(Node::List(nodes.collect())),
-                };
-                members.extend(node.map(|node| (format!("field {number}"), node)));
-            }
+/// Returns the kind, name and API version of an object, of which `head` may be only the start.
+pub(super) fn title(head: &[u8]) -> Option<String> {
+    let (api_version, kind) = type_meta(head);
+    let metadata = leading_field(leading_field(head, 2), 1);
+    let text = |number| String::from_utf8_lossy(leading_field(metadata, number));
+
+    let name = match (text(3), text(1)) {
+        (_, name) if name.is_empty() => String::new(),
+        (namespace, name) if namespace.is_empty() => format!(" {name}"),
+        (namespace, name) => format!(" {namespace}/{name}"),
+    };
+    (!kind.is_empty()).then(|| format!("{kind}{name} ({api_version})"))
+}
+
+/// Returns the API version and the kind in an envelope.
+fn type_meta(envelope: &[u8]) -> (String, String) {
+    let type_meta = leading_field(envelope, 1);
+    let text = |number| String::from_utf8_lossy(leading_field(type_meta, number)).into_owned();
+    (text(1), text(2))
+}
+
+/// Returns as much of a length-delimited field as a truncated message contains.
+fn leading_field(mut bytes: &[u8], number: u32) -> &[u8] {
+    loop {
+        let mut content = bytes;
+        if decode_key(&mut content).is_ok_and(|key| key == (number, WireType::LengthDelimited)) {
+            let len = decode_varint(&mut content).unwrap_or_default();
+            let len = usize::try_from(len).unwrap_or(usize::MAX);
+            return content.get(..len).unwrap_or(content);
         }
+
+        match next_field(bytes) {
+            Some((_, _, rest)) => bytes = rest,
+            None => return &[],
+        }
+    }
+}
+
+/// Decodes the fields of a message: the known ones in the order of their declaration, then the others.
+fn message(bytes: &[u8], schema: Message, budget: &mut Budget) -> Vec<(String, Node)> {
+    let (mut fields, undecoded) = split(bytes, budget);
+    let mut members = Vec::new();
+    for (number, field) in schema.fields() {
+        if let Some(values) = fields.remove(&number) {
+            add_known(field, &values, budget, &mut members);
+        }
+    }
+
+    for (number, values) in fields {
+        let mut nodes = values.iter().map(|value| guess(*value, budget));
+        let node = match values.len() {
+            1 => nodes.next(),
+            _ => Some(Node::List(nodes.collect())),
+        };
+        members.extend(node.map(|node| (format!("field {number}"), node)));
     }
 
     members.extend(undecoded.map(corrupt_entry));
@@ -166,90 +139,109 @@ fn next_field(mut bytes: &[u8]) -> Option<(u32, Wire<'_>, &[u8])> {
 }
 
 fn add_known(
-    field: &Field,
+    field: Field,
     values: &[Wire<'_>],
     budget: &mut Budget,
     members: &mut Vec<(String, Node)>,
 ) {
-    let node = match field.shape {
-        Shape::List => {
-            let items = values
-                .iter()
-                .map(|value| typed(*value, field.type_name, budget));
+    // Of a field that is not repeated, the last occurrence wins.
+    let node = match (field.shape, values.last()) {
+        (Shape::List | Shape::BareList, _) => {
+            let items = values.iter().map(|value| typed(*value, field, budget));
             Node::List(items.collect())
         }
-        Shape::Map => Node::Map(
-            values
-                .iter()
-                .map(|value| entry(*value, field.type_name, budget))
-                .collect(),
-        ),
-        // In protobuf, the last occurrence wins.
-        Shape::Embedded => {
-            if let Some(Wire::Bytes(bytes)) = values.last() {
-                let inner = budget.nested(|budget| message(bytes, field.type_name, budget));
-                members.extend(inner.unwrap_or_default());
-            }
+        (Shape::Map, _) => {
+            let entries = values.iter().map(|value| entry(*value, field, budget));
+            Node::Map(entries.collect())
+        }
+        (Shape::Embedded, Some(Wire::Bytes(bytes))) => {
+            let schema = field.message().unwrap_or(Message::UNKNOWN);
+            let inner = budget.nested(|budget| message(bytes, schema, budget));
+            members.extend(inner.unwrap_or_default());
             return;
         }
-        // Kubernetes encodes unset strings as empty ones.
-        Shape::Single => match values.last() {
-            Some(Wire::Bytes([])) | None => return,
-            Some(value) => typed(*value, field.type_name, budget),
-        },
+        // Kubernetes encodes unset fields as zero values.
+        (Shape::OmitZero, Some(Wire::Bytes([]) | Wire::Number(0))) | (_, None) => return,
+        (_, Some(value)) => typed(*value, field, budget),
     };
     members.push((field.name.to_owned(), node));
 }
 
 /// Decodes a map entry, which is a message with a key and a value field.
-fn entry(value: Wire<'_>, type_name: &str, budget: &mut Budget) -> (String, Node) {
+fn entry(value: Wire<'_>, field: Field, budget: &mut Budget) -> (String, Node) {
     let Wire::Bytes(bytes) = value else {
         return (String::new(), guess(value, budget));
     };
 
     let (fields, _) = split(bytes, budget);
-    let part = |number| {
-        fields
-            .get(&number)
-            .and_then(|values| values.last().copied())
-    };
-    let key = match part(1) {
-        Some(Wire::Bytes(key)) => String::from_utf8_lossy(key).into_owned(),
-        _ => String::new(),
-    };
-    let value = part(2).unwrap_or(Wire::Bytes(&[]));
-    (key, typed(value, type_name, budget))
+    let key = String::from_utf8_lossy(content(&fields, 1)).into_owned();
+    let value = fields.get(&2).and_then(|values| values.last().copied());
+    (key, typed(value.unwrap_or(Wire::Bytes(&[])), field, budget))
 }
 
 /// Decodes a value of a known type. On a wire type mismatch, the type is guessed instead.
-fn typed(value: Wire<'_>, type_name: &str, budget: &mut Budget) -> Node {
-    let literal = |text: String| Node::Literal(text);
-    match (type_name, value) {
-        ("int", Wire::Number(number)) => literal(number.cast_signed().to_string()),
-        ("bool", Wire::Number(number)) => literal((number != 0).to_string()),
-        ("bytes", Wire::Bytes(bytes)) => Node::Text(base64::encode(bytes)),
-        ("time", Wire::Bytes(bytes)) => {
-            let (fields, _) = split(bytes, budget);
-            let seconds = number(&fields, 1).saturating_mul(1000);
-            Node::Text(format::moment(seconds))
+fn typed(value: Wire<'_>, field: Field, budget: &mut Budget) -> Node {
+    let bytes = match (field.type_name, value) {
+        ("bool", Wire::Number(number)) => return Node::Literal((number != 0).to_string()),
+        (_, Wire::Number(_)) => return guess(value, budget),
+        (_, Wire::Bytes(bytes)) => bytes,
+    };
+
+    match field.type_name {
+        "" => string(bytes),
+        "bytes" => Node::Text(base64::encode(bytes)),
+        "size" => Node::Text(format::bytes(bytes.len() as u64)),
+        "time" | "micro_time" if bytes.is_empty() => Node::Literal("null".to_owned()),
+        name => match field.message() {
+            Some(schema) => budget.nested(|budget| nested_message(bytes, schema, budget)),
+            None => scalar_message(name, &split(bytes, budget).0, budget),
         }
-        ("int_or_string", Wire::Bytes(bytes)) => {
-            let (fields, _) = split(bytes, budget);
-            match (number(&fields, 1), fields.get(&3).map(Vec::as_slice)) {
-                (1, Some([text, ..])) => typed(*text, "", budget),
-                _ => literal(number(&fields, 2).to_string()),
-            }
+        .unwrap_or_else(|| hex_preview(bytes)),
+    }
+}
+
+fn nested_message(bytes: &[u8], schema: Message, budget: &mut Budget) -> Node {
+    let mut members = message(bytes, schema, budget);
+    let first = schema.fields().next();
+    if members.len() <= 1 && first.is_some_and(|(_, field)| field.shape == Shape::BareList) {
+        return members
+            .pop()
+            .map_or(Node::List(Vec::new()), |(_, list)| list);
+    }
+    Node::Map(members)
+}
+
+/// Decodes a message that has its own JSON form. Returns `None` for other types.
+fn scalar_message(type_name: &str, fields: &Values<'_>, budget: &mut Budget) -> Option<Node> {
+    let moment = || format::moment(number(fields, 1).saturating_mul(1000));
+    Some(match type_name {
+        "time" => Node::Text(moment()),
+        "micro_time" => {
+            let micros = number(fields, 2) / 1000;
+            Node::Text(format!("{}.{micros:06}Z", moment().trim_end_matches('Z')))
         }
-        ("wrapped", Wire::Bytes(bytes)) => {
-            let (fields, _) = split(bytes, budget);
-            let inner = fields.get(&1).and_then(|values| values.last().copied());
-            typed(inner.unwrap_or(Wire::Bytes(&[])), "", budget)
-        }
-        ("size", Wire::Bytes(bytes)) => Node::Text(format::bytes(bytes.len() as u64)),
-        (name, Wire::Bytes(bytes)) if MESSAGES.contains_key(name) => budget
-            .nested(|budget| Node::Map(message(bytes, name, budget)))
-            .unwrap_or_else(|| hex_preview(bytes)),
-        _ => guess(value, budget),
+        "duration" => Node::Text(format!("{}s", number(fields, 1) as f64 / 1e9)),
+        "int_or_string" if number(fields, 1) == 1 => string(content(fields, 3)),
+        "int_or_string" => Node::Literal(number(fields, 2).to_string()),
+        "quantity" => string(content(fields, 1)),
+        "json" => match content(fields, 1) {
+            [] => Node::Literal("null".to_owned()),
+            raw => json::document(raw, budget).unwrap_or_else(|| string(raw)),
+        },
+        _ => return None,
+    })
+}
+
+fn string(bytes: &[u8]) -> Node {
+    let text = std::str::from_utf8(bytes);
+    text.map_or_else(|_| hex_preview(bytes), |text| Node::Text(text.to_owned()))
+}
+
+/// Returns a length-delimited field; empty if it is missing.
+fn content<'a>(fields: &Values<'a>, number: u32) -> &'a [u8] {
+    match fields.get(&number).and_then(|values| values.last()) {
+        Some(Wire::Bytes(bytes)) => bytes,
+        _ => &[],
     }
 }
 
@@ -276,7 +268,7 @@ fn guess(value: Wire<'_>, budget: &mut Budget) -> Node {
 
     let (_, undecoded) = split(bytes, budget);
     let inner = match undecoded {
-        None => budget.nested(|budget| Node::Map(message(bytes, "", budget))),
+        None => budget.nested(|budget| Node::Map(message(bytes, Message::UNKNOWN, budget))),
         Some(_) => text.map(|text| Node::Text(text.to_owned())),
     };
     inner.unwrap_or_else(|| hex_preview(bytes))
@@ -297,39 +289,4 @@ fn hex_preview(bytes: &[u8]) -> Node {
 fn corrupt_entry(bytes: usize) -> (String, Node) {
     let text = format!("failed to decode the last {bytes} bytes of this message");
     ("corrupt".to_owned(), Node::Text(text))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn table_references_only_known_types() {
-        let scalars = [
-            "",
-            "int",
-            "bool",
-            "bytes",
-            "time",
-            "int_or_string",
-            "size",
-            "wrapped",
-        ];
-
-        let lines = TABLE
-            .lines()
-            .filter(|line| !line.is_empty() && !line.starts_with('#'));
-        assert_eq!(MESSAGES.len(), lines.clone().count());
-
-        for line in lines {
-            let name = line.split(' ').next().expect("a name");
-            let fields = &MESSAGES[name];
-            assert_eq!(2 * fields.len() + 1, line.split(' ').count(), "{line}");
-            for field in fields.values() {
-                let is_known =
-                    scalars.contains(&field.type_name) || MESSAGES.contains_key(field.type_name);
-                assert!(is_known, "{name}: {field:?}");
-            }
-        }
-    }
 }

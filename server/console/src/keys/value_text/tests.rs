@@ -1,6 +1,6 @@
 //! Rendering of valid, corrupt and hostile values.
 
-use super::{TEXT_BYTES_MAX, to_yaml};
+use super::{TEXT_BYTES_MAX, describe, describe_change, to_yaml};
 
 /// Encodes a length-delimited field.
 fn field(number: u8, content: impl AsRef<[u8]>) -> Vec<u8> {
@@ -71,11 +71,13 @@ fn pod() -> Vec<u8> {
     ];
 
     let volume = [field(1, "tmp"), field(2, field(2, field(1, "")))].concat();
-    let affinity = field(1, field(7, "zone"));
+    let term = [field(1, ""), field(3, "zone"), field(77, field(1, "new"))];
+    let affinity = field(2, field(1, term.concat()));
     let spec = [
         field(1, volume),
         field(2, container.concat()),
         int(4, -30),
+        int(11, 0),
         field(18, affinity),
         field(99, "later\x01"),
     ];
@@ -116,8 +118,12 @@ spec:
         port: http
   terminationGracePeriodSeconds: -30
   affinity:
-    field 1:
-      field 7: zone
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+      - labelSelector: {}
+        topologyKey: zone
+        field 77:
+          field 1: new
   field 99: 0x6c6174657201
 "#;
 
@@ -126,8 +132,46 @@ fn renders_kubernetes_object_like_kubectl() {
     assert_eq!(to_yaml(&stored("v1", "Pod", pod())).as_deref(), Some(POD));
     let unknown = to_yaml(&stored("example.org/v1", "Shop", pod())).expect("has a structure");
     assert!(
-        unknown.starts_with("apiVersion: example.org/v1\nkind: Shop\nfield 1:\n  field 1: web-0\n"),
+        unknown.starts_with("apiVersion: example.org/v1\nkind: Shop\nmetadata:\n  name: web-0\n"),
         "{unknown}"
+    );
+}
+
+#[test]
+fn finds_schema_by_group_and_version() {
+    let rule = field(2, [field(1, "get"), field(3, "pods")].concat());
+    let role = |api_version| to_yaml(&stored(api_version, "Role", rule.clone())).expect("YAML");
+
+    let known = role("rbac.authorization.k8s.io/v1");
+    assert!(
+        known.ends_with("rules:\n- verbs:\n  - get\n  resources:\n  - pods\n"),
+        "{known}"
+    );
+    assert!(role("rbac.example.org/v1").contains("field 2:"));
+}
+
+#[test]
+fn describes_objects_and_their_changes() {
+    let object = stored("v1", "Pod", pod());
+    for head in [&object[..], &object[..45]] {
+        assert_eq!(describe(head).as_deref(), Some("Pod shop/web-0 (v1)"));
+    }
+    assert_eq!(describe(b"text"), None);
+
+    let deployment = |generation, spec: &[Vec<u8>]| {
+        let metadata = [field(1, "web"), int(7, generation)].concat();
+        let object = [field(1, metadata), field(2, spec.concat())].concat();
+        stored("apps/v1", "Deployment", object)
+    };
+    let before = deployment(1, &[int(1, 2), int(7, 1)]);
+    let after = deployment(2, &[int(1, 0), int(7, 0)]);
+    assert_eq!(
+        describe_change(Some(&before), &after).as_deref(),
+        Some("spec.replicas: 0, spec.paused removed")
+    );
+    assert_eq!(
+        describe_change(None, &after).as_deref(),
+        Some("Deployment web (apps/v1)")
     );
 }
 
@@ -145,6 +189,7 @@ fn renders_corrupt_objects_partially() {
             let mut flipped = intact.clone();
             flipped[offset] ^= 1 << bit;
             assert!(to_yaml(&flipped).is_some());
+            describe_change(Some(&intact), &flipped);
         }
     }
 }

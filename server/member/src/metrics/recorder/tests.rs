@@ -103,6 +103,27 @@ fn records_interval_interrupted_by_restart() {
 }
 
 #[test]
+fn revision_at_time_rounds_down_and_skips_gaps() {
+    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
+    let (mut recorder, _) = Recorder::open(&disk);
+    let end = START + 7 * 3600;
+    record(&mut recorder, START + 1..end + 1);
+
+    let revision = |unix_s: u64| i64::try_from(unix_s - START).expect("small") * 10;
+    let now = (end, revision(end));
+    for (ago_s, step_s) in [(0, 1), (5, 1), (1003, 10), (6 * 3600 + 1807, 60)] {
+        let expected = revision((end - ago_s) / step_s * step_s);
+        assert_eq!(recorder.revision_at_time(now, end - ago_s), Some(expected));
+    }
+    assert_eq!(recorder.revision_at_time(now, end + 1), None, "future");
+    assert_eq!(recorder.revision_at_time(now, START - 1), None, "too old");
+
+    let during_downtime = |latest| recorder.revision_at_time((end + 7200, latest), end + 3600);
+    assert_eq!(during_downtime(revision(end)), Some(revision(end)));
+    assert_eq!(during_downtime(revision(end) + 1), None);
+}
+
+#[test]
 fn revision_time_is_known_unless_member_was_down() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let (mut recorder, _) = Recorder::open(&disk);

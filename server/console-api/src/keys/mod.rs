@@ -1,5 +1,7 @@
 //! Responses of the key browser: listings, single keys and their history.
 
+pub(crate) mod mask;
+
 use serde::{Deserialize, Serialize};
 
 use crate::ByteString;
@@ -44,8 +46,14 @@ pub struct CommonPrefix {
 pub struct KeySummary {
     /// The key.
     pub key: ByteString,
-    /// Start of the value.
+    /// Start of the value; empty if it is masked.
     pub preview: ByteString,
+    /// True if the value is withheld because the key is masked.
+    #[serde(default)]
+    pub is_masked: bool,
+    /// Kind and name of a Kubernetes object. In a history, the fields that changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decoded: Option<String>,
     /// Size of the value, in bytes.
     pub value_bytes: u64,
     /// Revision at which the key was created.
@@ -68,7 +76,7 @@ pub struct KeyDetail {
     pub current_revision: i64,
     /// Metadata and the start of the value.
     pub row: KeySummary,
-    /// The value, or its start if `is_value_truncated` is true.
+    /// The value, or its start if `is_value_truncated` is true. Empty if `row.is_masked` is true.
     pub value: ByteString,
     /// True if the value was truncated.
     #[serde(rename = "value_cut")]
@@ -76,6 +84,9 @@ pub struct KeyDetail {
     /// The value as YAML, if it is JSON or an object that Kubernetes has stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub yaml: Option<String>,
+    /// True if the key is masked, and its value was revealed on request.
+    #[serde(default)]
+    pub is_revealed: bool,
 }
 
 /// One page of search results. All pages are read at the same revision.
@@ -116,7 +127,7 @@ pub struct KeyOutline {
     pub has_kubernetes: bool,
 }
 
-/// Request to put a key. Rejected if the key was modified since it was read. The key keeps its lease.
+/// Request to put a key. Rejected if the key was modified since it was read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -128,6 +139,16 @@ pub struct PutKeyRequest {
     /// Expected modification revision; 0 if the key must not exist yet.
     #[cfg_attr(feature = "openapi", schema(minimum = 0))]
     pub seen_revision: i64,
+    /// ID of the lease to attach, in hexadecimal, or empty for none. By default, the key keeps its lease.
+    #[cfg_attr(
+        feature = "openapi",
+        schema(pattern = "^(0*[1-9a-fA-F][0-9a-fA-F]{0,15})?$")
+    )]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease: Option<String>,
+    /// Must be true to replace a masked value, so that a client cannot write back the empty value that it has read.
+    #[serde(default)]
+    pub replace_masked: bool,
 }
 
 /// Request to delete a key. Rejected if the key was modified since it was read.
@@ -148,6 +169,17 @@ pub struct DeleteKeyRequest {
 pub struct KeyChangeResponse {
     /// Revision of the change.
     pub revision: i64,
+}
+
+/// Revision with the time of its write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RevisionTime {
+    /// The revision.
+    pub revision: i64,
+    /// Approximate time of the write in Unix seconds, or `None` if unknown. The resolution is 1 s for the last ten
+    /// minutes, 10 s for six hours, and 60 s for two weeks.
+    pub unix_s: Option<u64>,
 }
 
 /// Retained changes of one key.

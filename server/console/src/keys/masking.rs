@@ -1,0 +1,55 @@
+//! Masking of secret values. Handlers pass every value through a [`KeyMask`]; the only way around it is
+//! [`record_disclosure`], which fails unless the audit event is committed.
+//!
+//! Masking prevents accidental and unnoticed disclosure in the console. It is not access control: a user who may read
+//! a key can also read it through the etcd API.
+
+use kvorum_console_api::settings::MASKED_PREFIXES;
+use kvorum_console_api::{ErrorCode, KeyMask};
+use kvorum_member::{ConnectionInfo, MemberHandle};
+use kvorum_proto::kvorumpb::AuditEvent;
+
+use crate::error::ApiError;
+use crate::login::{Caller, Gate};
+
+/// Actor of an audit event if the console has no login.
+const ANONYMOUS: &str = "anonymous";
+
+/// Returns the mask that is effective on this member.
+pub(crate) fn key_mask(member: &MemberHandle) -> KeyMask {
+    let Some(setting) = member.settings().get(MASKED_PREFIXES) else {
+        return KeyMask::default();
+    };
+
+    // The setting is validated when it is changed. If it is invalid nevertheless, mask every key.
+    KeyMask::new(serde_json::from_str(&setting).unwrap_or_else(|_| vec![String::new()]))
+}
+
+/// Records that masked values are about to be sent to `caller`.
+///
+/// # Errors
+/// Returns an error if the audit event was not committed. The values must not be sent then.
+pub(crate) async fn record_disclosure(
+    gate: &Gate,
+    caller: &Caller,
+    peer: &ConnectionInfo,
+    operation: &'static str,
+    detail: String,
+) -> Result<(), ApiError> {
+    let event = AuditEvent {
+        actor: caller.user().unwrap_or(ANONYMOUS).to_owned(),
+        from: peer.rate_limit_key(),
+        operation: operation.to_owned(),
+        detail,
+        result: "ok".to_owned(),
+        ..AuditEvent::default()
+    };
+
+    gate.audit(event).await.map_err(|error| {
+        let message = format!(
+            "failed to write the audit event that masked values require: {error}; try again when the cluster has a \
+             leader"
+        );
+        ApiError::new(ErrorCode::Unavailable, message)
+    })
+}

@@ -1,0 +1,157 @@
+//! Masking of secret values, and the audit of their disclosure.
+
+use axum::http::StatusCode;
+use kvorum_console_api::{
+    AuditPage, BulkChange, ByteString, ErrorCode, KeyDetail, KeySearchPage, base64,
+};
+use serde_json::json;
+
+use super::console;
+use super::harness::{DegradedCluster, TestConsole};
+use super::login::{Browser, assert_error};
+use super::watches::{next, tail};
+
+const SECRET: &str = "/registry/secrets/shop/db";
+/// Named like a candidate of an election with lease 1.
+const CANDIDATE: &str = "vault/1";
+const VALUE: &[u8] = b"hunter2-hunter2";
+
+/// Signs in, masks `vault/`, and writes the secret value to both masked keys.
+async fn with_secrets(console: &TestConsole) -> Browser<'_> {
+    let mut browser = console.sign_up_ada().await;
+    let changes = json!({"changes": {"masked-prefixes": r#"["vault/"]"#}});
+    let response = browser.post("/admin/v1/config", changes).await;
+    assert_eq!(response.status, StatusCode::OK);
+
+    console.member.grant_lease(1, 600).await;
+    console.member.put(SECRET, VALUE).await;
+    console.member.put_with_lease(CANDIDATE, VALUE, 1).await;
+    browser
+}
+
+fn discloses(body: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(body);
+    text.contains("hunter2") || text.contains(&base64::encode(VALUE))
+}
+
+/// Returns the operations and details of the audited disclosures, oldest first.
+async fn disclosures(browser: &Browser<'_>) -> Vec<String> {
+    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+    let events = log.events.iter().rev();
+    let events = events.filter(|event| event.operation.contains("value"));
+    events
+        .map(|event| format!("{} {}: {}", event.actor, event.operation, event.detail))
+        .collect()
+}
+
+#[tokio::test]
+async fn masked_values_are_disclosed_only_with_an_audit_event() {
+    let console = TestConsole::before_setup().await;
+    let browser = with_secrets(&console).await;
+
+    let mut paths = vec![
+        "keys".to_owned(),
+        "keys/search?text=/&values=true".to_owned(),
+        "locks".to_owned(),
+    ];
+    for key in [SECRET, CANDIDATE] {
+        paths.extend([format!("key?key={key}"), format!("key/history?key={key}")]);
+        let download = browser.get(&format!("/admin/v1/key/value?key={key}")).await;
+        assert_error(&download, ErrorCode::Forbidden, "reveal=true");
+    }
+
+    for path in paths {
+        let body = browser.get(&format!("/admin/v1/{path}")).await.body;
+        let text = String::from_utf8_lossy(&body);
+        assert!(text.contains(r#""is_masked":true"#), "{path}: {text}");
+        assert!(!discloses(&body), "{path}: {text}");
+    }
+
+    for unmasked in ["key?key=motd&reveal=true", "keys/export?prefix=app/"] {
+        let response = browser.get(&format!("/admin/v1/{unmasked}")).await;
+        assert_eq!(response.status, StatusCode::OK);
+    }
+    assert_eq!(disclosures(&browser).await, [""; 0]);
+
+    for path in [
+        format!("key?key={SECRET}&reveal=true"),
+        format!("key/value?key={CANDIDATE}&reveal=true"),
+        "keys/export".to_owned(),
+    ] {
+        let response = browser.get(&format!("/admin/v1/{path}")).await;
+        assert!(discloses(&response.body), "{path}");
+    }
+    assert_eq!(
+        disclosures(&browser).await,
+        [
+            r#"ada value revealed: "/registry/secrets/shop/db" at revision 10"#,
+            r#"ada value revealed: "vault/1" at revision 11"#,
+            r#"ada masked values exported: prefix "" at revision 11"#,
+        ]
+    );
+}
+
+#[tokio::test]
+async fn masked_values_cannot_be_guessed_or_written_back() {
+    let console = TestConsole::before_setup().await;
+    let mut browser = with_secrets(&console).await;
+
+    let search = "/admin/v1/keys/search?text=hunter2&values=true";
+    let found: KeySearchPage = browser.get(search).await.json();
+    assert_eq!(found.matches, []);
+
+    let guess = json!({"key": base64::encode(SECRET.as_bytes()), "value": base64::encode(VALUE)});
+    let compared: BulkChange = browser.post("/admin/v1/keys/import", guess).await.json();
+    assert_eq!((compared.unchanged, compared.replaced), (0, 1));
+
+    let read: KeyDetail = browser
+        .get(&format!("/admin/v1/key?key={SECRET}"))
+        .await
+        .json();
+    let mut put =
+        json!({"key": read.row.key, "value": read.value, "seen_revision": read.row.mod_revision});
+    let rejected = browser.post("/admin/v1/key", put.clone()).await;
+    assert_error(&rejected, ErrorCode::Unprocessable, "masked");
+
+    put["replace_masked"] = true.into();
+    assert_eq!(
+        browser.post("/admin/v1/key", put).await.status,
+        StatusCode::OK
+    );
+}
+
+#[tokio::test]
+async fn tail_masks_both_values() {
+    let console = console().await;
+    console.member.put(SECRET, VALUE).await;
+    let mut tail = tail(&console, "prefix=/registry/").await.expect("opens");
+    console.member.put(SECRET, VALUE).await;
+
+    let message = next(&mut tail).await;
+    assert!(message.events[0].is_masked && message.events[0].previous.is_some());
+    assert!(!discloses(&serde_json::to_vec(&message).expect("JSON")));
+
+    let revealed = format!("/admin/v1/key?key={SECRET}&reveal=true");
+    let browser = console.browser();
+    let without_login: KeyDetail = browser.get(&revealed).await.json();
+    assert_eq!(without_login.value, ByteString::new(VALUE));
+}
+
+#[tokio::test]
+async fn nothing_is_revealed_without_a_quorum() {
+    let DegradedCluster { a, c, .. } = DegradedCluster::start().await;
+    let console = TestConsole::with_login(a);
+    let browser = console.sign_up_ada().await;
+    console.member.put(SECRET, VALUE).await;
+    drop(c);
+
+    let paths = [
+        format!("/admin/v1/key?key={SECRET}&reveal=true"),
+        format!("/admin/v1/key/value?key={SECRET}&reveal=true"),
+        "/admin/v1/keys/export".to_owned(),
+    ];
+    let requests = paths.iter().map(|path| browser.get(path));
+    for response in futures_util::future::join_all(requests).await {
+        assert_error(&response, ErrorCode::Unavailable, "audit event");
+    }
+}
