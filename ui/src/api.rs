@@ -93,21 +93,25 @@ pub(crate) async fn keys(page: &KeysUrl) -> Result<KeyListing, ApiError> {
     get(&url).await
 }
 
-/// Returns one key; `None` if it does not exist.
-pub(crate) async fn key(key: &[u8], revision: Option<i64>) -> Result<Option<KeyDetail>, ApiError> {
+/// Returns one key; `None` if it does not exist. With `reveal`, a masked value is included, and the server audits that.
+pub(crate) async fn key(
+    key: &[u8],
+    revision: Option<i64>,
+    reveal: bool,
+) -> Result<Option<KeyDetail>, ApiError> {
     let revision = revision.unwrap_or_default();
     get(&format!(
-        "/admin/v1/key?key64={}&revision={revision}",
+        "/admin/v1/key?key64={}&revision={revision}&reveal={reveal}",
         base64::encode_url(key)
     ))
     .await
 }
 
 /// Returns the download URL for a key's value.
-pub(crate) fn value_href(key: &[u8], revision: Option<i64>) -> String {
+pub(crate) fn value_href(key: &[u8], revision: Option<i64>, reveal: bool) -> String {
     let key = base64::encode_url(key);
     let revision = revision.unwrap_or_default();
-    format!("/admin/v1/key/value?key64={key}&revision={revision}")
+    format!("/admin/v1/key/value?key64={key}&revision={revision}&reveal={reveal}")
 }
 
 /// Returns the retained versions of a key.
@@ -119,18 +123,9 @@ pub(crate) async fn history(key: &[u8]) -> Result<KeyHistory, ApiError> {
     .await
 }
 
-/// Writes a key if its mod revision is still `seen`. Pass 0 to create a new key.
-pub(crate) async fn put(
-    key: &[u8],
-    value: &[u8],
-    seen: i64,
-) -> Result<KeyChangeResponse, ApiError> {
-    let request = PutKeyRequest {
-        key: ByteString::new(key),
-        value: ByteString::new(value),
-        seen_revision: seen,
-    };
-    post("/admin/v1/key", &request).await
+/// Writes a key unless it was modified since it was read.
+pub(crate) async fn put(request: &PutKeyRequest) -> Result<KeyChangeResponse, ApiError> {
+    post("/admin/v1/key", request).await
 }
 
 /// Deletes a key if its mod revision is still `seen`.

@@ -1,11 +1,14 @@
 //! Keys page: browses folders and keys under a prefix, with a side panel for a key, the editor or bulk actions.
 
 mod bulk;
+mod code;
 mod draft;
 mod editor;
 mod history;
 mod jump_controls;
+mod lease_field;
 mod listing;
+mod masking;
 mod panel;
 mod prefix_panel;
 mod requests;
@@ -29,9 +32,10 @@ use crate::query::use_query;
 use crate::shortcuts::{self, EscapeTarget};
 use editor::KeyEditor;
 use listing::Listing;
+use masking::MaskedPrefixesButton;
 use panel::KeyPanel;
 use prefix_panel::PrefixPanel;
-use revision::RevisionBadge;
+use revision::{PastBanner, RevisionBadge, ViewAsOfButton};
 use search::SearchResults;
 use toolbar::Toolbar;
 
@@ -42,6 +46,16 @@ struct KeysContext {
     listing: RwSignal<AsyncValue<KeyListing>>,
     /// Incremented to repeat the request.
     refresh: RwSignal<u32>,
+    /// Masked key that the user has revealed. It is not in the URL, so that opening a link reveals nothing.
+    revealed: RwSignal<Option<Vec<u8>>>,
+}
+
+impl KeysContext {
+    /// Returns `true` if the user has revealed the selected key.
+    fn is_revealed(self) -> bool {
+        let revealed = self.revealed.get();
+        revealed.is_some() && self.url.with(|url| url.key == revealed)
+    }
 }
 
 #[component]
@@ -55,11 +69,21 @@ pub(crate) fn KeysPage() -> impl IntoView {
         auth.check_read(&url.prefix)?;
         api::keys(&url).await
     });
+    let revealed = RwSignal::new(None);
     provide_context(KeysContext {
         url,
         listing,
         refresh,
+        revealed,
     });
+
+    // Mask the value again when another key is selected.
+    let selected = Memo::new(move |_| url.with(|url| url.key.clone()));
+    Effect::new(move || {
+        selected.track();
+        revealed.set(None);
+    });
+
     close_on_esc(url);
     if query.with_untracked(|query| query.get("focus").is_some()) {
         request_animation_frame(|| {
@@ -81,7 +105,9 @@ pub(crate) fn KeysPage() -> impl IntoView {
             <header class="head">
                 <h1 tabindex="-1">"Keys"</h1>
                 <RevisionBadge/>
+                <div class="head-buttons"><ViewAsOfButton/><MaskedPrefixesButton/></div>
             </header>
+            <PastBanner/>
             <div class="columns">
                 <section class="browser" aria-label="Key browser">
                     <Toolbar/>

@@ -2,6 +2,9 @@
 
 use std::fmt::Write;
 
+/// Shown instead of a masked value.
+pub(crate) const MASKED: &str = "•••••• masked";
+
 /// Bytes per line of a hex dump.
 const HEX_LINE_BYTES: usize = 16;
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod bytes;
 pub(crate) mod client_name;
+pub(crate) mod highlight;
 pub(crate) mod member_summary;
 pub(crate) mod value_format;
 pub(crate) mod value_text;

@@ -69,13 +69,13 @@ impl ValueFormat {
     }
 }
 
-fn is_json(value: &[u8]) -> bool {
+pub(crate) fn is_json(value: &[u8]) -> bool {
     serde_json::from_slice::<IgnoredAny>(value).is_ok()
 }
 
-/// Kind of a JSON token, which determines its color.
+/// Kind of a JSON or YAML token, which determines its color.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum JsonTokenKind {
+pub(crate) enum TokenKind {
     Key,
     Text,
     Number,
@@ -83,7 +83,7 @@ pub(crate) enum JsonTokenKind {
     Punctuation,
 }
 
-impl JsonTokenKind {
+impl TokenKind {
     pub(crate) fn class(self) -> &'static str {
         match self {
             Self::Key => "json-key",
@@ -104,7 +104,7 @@ pub(crate) fn hex(value: &[u8]) -> (String, bool) {
 }
 
 /// Pretty-prints valid JSON, preserving number notation, key order and escapes.
-pub(crate) fn format_json(json: &str) -> Vec<(JsonTokenKind, String)> {
+pub(crate) fn format_json(json: &str) -> Vec<(TokenKind, String)> {
     let mut printer = PrettyPrinter::default();
     let mut rest = json.trim();
     while let Some(first) = rest.chars().next() {
@@ -116,9 +116,21 @@ pub(crate) fn format_json(json: &str) -> Vec<(JsonTokenKind, String)> {
     printer.pieces
 }
 
+/// Removes the whitespace between the tokens of valid JSON.
+pub(crate) fn compact_json(json: &str) -> String {
+    let mut compact = String::with_capacity(json.len());
+    let mut rest = json.trim_start();
+    while let Some(first) = rest.chars().next() {
+        let (token, tail) = rest.split_at(token_len(rest, first));
+        compact.push_str(token);
+        rest = tail.trim_start();
+    }
+    compact
+}
+
 #[derive(Default)]
 struct PrettyPrinter {
-    pieces: Vec<(JsonTokenKind, String)>,
+    pieces: Vec<(TokenKind, String)>,
     depth: usize,
 }
 
@@ -137,25 +149,23 @@ impl PrettyPrinter {
             }
             ',' => self.punctuation(format!(",{}", self.newline())),
             ':' => self.punctuation(": ".to_owned()),
-            '"' if rest.starts_with(':') => {
-                self.pieces.push((JsonTokenKind::Key, token.to_owned()))
-            }
-            '"' => self.pieces.push((JsonTokenKind::Text, token.to_owned())),
-            '-' | '0'..='9' => self.pieces.push((JsonTokenKind::Number, token.to_owned())),
-            _ => self.pieces.push((JsonTokenKind::Literal, token.to_owned())),
+            '"' if rest.starts_with(':') => self.pieces.push((TokenKind::Key, token.to_owned())),
+            '"' => self.pieces.push((TokenKind::Text, token.to_owned())),
+            '-' | '0'..='9' => self.pieces.push((TokenKind::Number, token.to_owned())),
+            _ => self.pieces.push((TokenKind::Literal, token.to_owned())),
         }
     }
 
     fn punctuation(&mut self, text: String) {
         match self.pieces.last_mut() {
-            Some((JsonTokenKind::Punctuation, last)) => last.push_str(&text),
-            _ => self.pieces.push((JsonTokenKind::Punctuation, text)),
+            Some((TokenKind::Punctuation, last)) => last.push_str(&text),
+            _ => self.pieces.push((TokenKind::Punctuation, text)),
         }
     }
 
     /// Returns `true` between the brackets of an empty object or array, where no line break follows.
     fn just_opened(&self) -> bool {
-        matches!(self.pieces.last(), Some((JsonTokenKind::Punctuation, last)) if last.ends_with(['{', '[']))
+        matches!(self.pieces.last(), Some((TokenKind::Punctuation, last)) if last.ends_with(['{', '[']))
     }
 
     fn newline(&self) -> String {
@@ -163,7 +173,8 @@ impl PrettyPrinter {
     }
 }
 
-fn token_len(rest: &str, first: char) -> usize {
+/// Returns the length of the JSON token that starts with `first`.
+pub(crate) fn token_len(rest: &str, first: char) -> usize {
     match first {
         '"' => string_len(rest),
         '{' | '}' | '[' | ']' | ',' | ':' => 1,
@@ -217,8 +228,8 @@ mod tests {
     #[test]
     fn distinguishes_keys_from_values() {
         let pieces = format_json(r#"{"k":"v"}"#);
-        assert!(pieces.contains(&(JsonTokenKind::Key, "\"k\"".into())));
-        assert!(pieces.contains(&(JsonTokenKind::Text, "\"v\"".into())));
+        assert!(pieces.contains(&(TokenKind::Key, "\"k\"".into())));
+        assert!(pieces.contains(&(TokenKind::Text, "\"v\"".into())));
     }
 
     #[test]

@@ -1,31 +1,15 @@
 //! Unsaved edit of a key. It is kept in session storage until the user signs out, so that it survives a reload or a
-//! session expiry.
+//! session expiry. The draft of a revealed value is never stored.
 
-use kvorum_console_api::{KeyDetail, base64};
+use kvorum_console_api::base64;
 use serde::{Deserialize, Serialize};
 
-use super::version_diff::version;
+use super::lease_field::LeaseChoice;
+use super::version_diff::{Version, version};
 use crate::api::ApiError;
 use crate::keys_url::KeysUrl;
 use crate::tab_storage;
 use crate::text::value_text::Notation;
-
-/// Version of the key that an edit replaces.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct BaseVersion {
-    pub(super) value: Vec<u8>,
-    /// Modification revision; 0 if the key does not exist.
-    pub(super) revision: i64,
-}
-
-impl From<Option<KeyDetail>> for BaseVersion {
-    fn from(detail: Option<KeyDetail>) -> Self {
-        detail.map_or_else(Self::default, |detail| Self {
-            value: detail.value.bytes(),
-            revision: detail.row.mod_revision,
-        })
-    }
-}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Draft {
@@ -34,43 +18,57 @@ pub(super) struct Draft {
     /// Content of the text field.
     pub(super) text: String,
     pub(super) notation: Notation,
-    pub(super) base: BaseVersion,
+    /// Version that the edit replaces.
+    pub(super) base: Version,
+    /// Version from which the text was derived.
+    pub(super) start: Version,
+    pub(super) lease: LeaseChoice,
     /// Whether the draft was restored from session storage.
     #[serde(skip)]
     pub(super) is_kept: bool,
 }
 
 impl Draft {
-    /// Returns the saved draft for this URL, or starts a new one from the displayed version.
+    /// Returns the saved draft for this URL, or starts a new one from the displayed version. Returns `None` if
+    /// the value is masked and `reveal` is not set.
     ///
     /// # Errors
     /// Returns an error if the key cannot be read, or is too large for a text field.
-    pub(super) async fn open(url: &KeysUrl) -> Result<Self, ApiError> {
-        if let Some(saved) = Self::load(url) {
-            return Ok(Self {
+    pub(super) async fn open(url: &KeysUrl, reveal: bool) -> Result<Option<Self>, ApiError> {
+        if !reveal && let Some(saved) = Self::load(url) {
+            return Ok(Some(Self {
                 is_kept: true,
                 ..saved
-            });
+            }));
         }
         let Some(key) = &url.key else {
-            return Ok(Self {
+            return Ok(Some(Self {
                 new_key: String::from_utf8(url.prefix.clone()).unwrap_or_default(),
                 ..Self::default()
-            });
+            }));
         };
 
-        let base = BaseVersion::from(version(key, None).await?);
+        let base = version(key, None, reveal).await?;
         let start = match url.at {
-            Some(at) => BaseVersion::from(version(key, Some(at)).await?).value,
-            None => base.value.clone(),
+            Some(at) => version(key, Some(at), reveal).await?,
+            None => base.clone(),
         };
-        let notation = Notation::of(&start);
-        Ok(Self {
-            text: notation.write(&start),
-            notation,
-            base,
-            ..Self::default()
-        })
+
+        Ok(base.zip(start).map(|(base, start)| {
+            let notation = Notation::for_editing(&start.value);
+            Self {
+                text: notation.write(&start.value),
+                notation,
+                base,
+                start,
+                ..Self::default()
+            }
+        }))
+    }
+
+    /// Returns `true` if the draft contains a masked value.
+    pub(super) fn is_revealed(&self) -> bool {
+        self.base.is_revealed || self.start.is_revealed
     }
 
     fn load(url: &KeysUrl) -> Option<Self> {
@@ -79,7 +77,9 @@ impl Draft {
 
     /// Saves the draft. If storage is unavailable, as in private browsing, it lasts only until the page is closed.
     pub(super) fn save(&self, url: &KeysUrl) {
-        if let Ok(text) = serde_json::to_string(self) {
+        if !self.is_revealed()
+            && let Ok(text) = serde_json::to_string(self)
+        {
             tab_storage::save(&storage_key(url), &text);
         }
     }

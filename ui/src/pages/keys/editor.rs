@@ -1,6 +1,6 @@
 //! Key editor. It shows a diff before saving, and both sides of a write conflict.
 
-use kvorum_console_api::{ErrorCode, format};
+use kvorum_console_api::{ByteString, ErrorCode, KUBERNETES_PREFIX, PutKeyRequest, format};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -10,8 +10,11 @@ use wasm_bindgen::JsCast as _;
 use web_sys::HtmlElement;
 
 use super::KeysContext;
-use super::draft::{self, BaseVersion, Draft};
-use super::version_diff::{ValueDiff, version};
+use super::code::CodeEditor;
+use super::draft::{self, Draft};
+use super::lease_field::{LeaseChoice, LeaseField};
+use super::masking::MaskedValue;
+use super::version_diff::{ValueDiff, Version, version};
 use crate::api::{self, ApiError};
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
@@ -20,7 +23,7 @@ use crate::components::{
 };
 use crate::keys_url::KeysUrl;
 use crate::text::bytes;
-use crate::text::value_text::{self, Notation};
+use crate::text::value_text::{self, InvalidHex, Notation};
 
 #[derive(Clone, Debug, PartialEq)]
 enum EditorStep {
@@ -29,7 +32,7 @@ enum EditorStep {
     /// Reviewing the diff of the value to save.
     Review(Vec<u8>),
     /// The key was modified concurrently. Holds their version and our value.
-    Conflict(BaseVersion, Vec<u8>),
+    Conflict(Version, Vec<u8>),
 }
 
 #[derive(Clone, Copy)]
@@ -37,14 +40,22 @@ struct EditorState {
     url: StoredValue<KeysUrl>,
     new_key: RwSignal<String>,
     text: RwSignal<String>,
-    notation: Notation,
+    notation: RwSignal<Notation>,
+    lease: RwSignal<LeaseChoice>,
+    /// Version from which the text was derived.
+    start: StoredValue<Version>,
     is_kept: bool,
-    base: RwSignal<BaseVersion>,
+    base: RwSignal<Version>,
     /// Key that `base` is a version of.
     base_key: RwSignal<Vec<u8>>,
     step: RwSignal<EditorStep>,
     busy: RwSignal<bool>,
     failure: RwSignal<Option<ApiError>>,
+}
+
+/// Returns `true` if a key is under the default prefix of kube-apiserver.
+pub(super) fn is_kubernetes_key(key: &[u8]) -> bool {
+    key.starts_with(KUBERNETES_PREFIX)
 }
 
 /// Editor for the selected key or a new key.
@@ -62,8 +73,9 @@ pub(super) fn KeyEditor() -> impl IntoView {
 
     // Use a separate signal, so that refreshing the listing does not reset the editor.
     let refresh = RwSignal::new(0);
-    let opened = use_async_value(params, refresh, |url| async move {
-        let draft = Draft::open(&url).await?;
+    let request = Memo::new(move |_| (params.get(), context.is_revealed()));
+    let opened = use_async_value(request, refresh, |(url, reveal)| async move {
+        let draft = Draft::open(&url, reveal).await?;
         Ok((url, draft))
     });
     let title = move || {
@@ -84,7 +96,8 @@ pub(super) fn KeyEditor() -> impl IntoView {
                 </a>
             </header>
             {move || opened.with(|opened| match (&opened.value, &opened.failure) {
-                (Some((url, draft)), _) => {
+                (Some((_, None)), _) => view! { <MaskedValue/> }.into_any(),
+                (Some((url, Some(draft))), _) => {
                     view! { <Form url=url.clone() draft=draft.clone()/> }.into_any()
                 }
                 (None, Some(failure)) => {
@@ -100,15 +113,15 @@ pub(super) fn KeyEditor() -> impl IntoView {
 #[component]
 fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
     // When restoring an old version, skip straight to the review step.
-    let restored = (url.at.is_some() && !draft.is_kept)
-        .then(|| draft.notation.read(&draft.text).ok())
-        .flatten();
+    let restored = (url.at.is_some() && !draft.is_kept).then(|| draft.start.value.clone());
     let state = EditorState {
         base_key: RwSignal::new(url.key.clone().unwrap_or_default()),
         url: StoredValue::new(url),
         new_key: RwSignal::new(draft.new_key),
         text: RwSignal::new(draft.text),
-        notation: draft.notation,
+        notation: RwSignal::new(draft.notation),
+        lease: RwSignal::new(draft.lease),
+        start: StoredValue::new(draft.start),
         is_kept: draft.is_kept,
         base: RwSignal::new(draft.base),
         step: RwSignal::new(restored.map_or(EditorStep::Write, EditorStep::Review)),
@@ -155,7 +168,9 @@ impl EditorState {
         Draft {
             new_key: self.new_key.get(),
             text: self.text.get(),
-            notation: self.notation,
+            notation: self.notation.get(),
+            lease: self.lease.get(),
+            start: self.start.get_value(),
             base: self.base.get(),
             is_kept: self.is_kept,
         }
@@ -164,6 +179,44 @@ impl EditorState {
     fn key(self) -> Vec<u8> {
         let opened = self.url.with_value(|url| url.key.clone());
         opened.unwrap_or_else(|| self.new_key.get_untracked().into_bytes())
+    }
+
+    /// Returns the value that the text represents.
+    fn value(self) -> Result<Vec<u8>, InvalidHex> {
+        let (notation, text) = (self.notation.get(), self.text.get());
+        self.start
+            .with_value(|start| notation.read(&text, &start.value))
+    }
+
+    /// Returns an edited value for a diff. Its decoded form is known only if it equals the starting version.
+    fn edited(self, value: Vec<u8>) -> Version {
+        let start = self.start.get_value();
+        if start.value == value {
+            start
+        } else {
+            Version {
+                value,
+                ..Version::default()
+            }
+        }
+    }
+
+    /// Renders a warning if Kubernetes owns the key.
+    fn kubernetes_warning(self) -> AnyView {
+        let is_object = self.start.with_value(|start| start.yaml.is_some());
+        let is_owned = Memo::new(move |_| {
+            self.new_key.track();
+            is_object || is_kubernetes_key(&self.key())
+        });
+
+        let text = "This key is managed by Kubernetes. A write here skips validation and admission control, and an \
+                    invalid value can break the API server. Use kubectl instead.";
+        (move || {
+            is_owned
+                .get()
+                .then(|| view! { <p class="callout">{text}</p> })
+        })
+        .into_any()
     }
 
     fn is_new(self) -> bool {
@@ -195,16 +248,19 @@ impl EditorState {
             self.busy.set(true);
             self.failure.set(None);
             let key = self.key();
-            let expected_revision = self.expected_revision();
+            let is_revealed = untrack(|| self.draft().is_revealed());
+            let lease = self.lease.get_untracked();
+            let request = PutKeyRequest {
+                key: ByteString::new(&key),
+                value: ByteString::new(&value),
+                seen_revision: self.expected_revision(),
+                lease: None,
+                replace_masked: is_revealed,
+            };
             let url = self.url.get_value();
 
             spawn_local(async move {
-                let result = match api::put(&key, &value, expected_revision).await {
-                    Err(error) if error.code == Some(ErrorCode::Conflict) => {
-                        version(&key, None).await.map(Some)
-                    }
-                    other => other.map(|_| None),
-                };
+                let result = put(request, lease).await;
                 if matches!(result, Ok(None)) {
                     draft::discard(&url);
                     let _ = context.refresh.try_update(|count| *count += 1);
@@ -225,7 +281,7 @@ impl EditorState {
                         });
                     }
                     Ok(Some(theirs)) => {
-                        self.step.set(EditorStep::Conflict(theirs.into(), value));
+                        self.step.set(EditorStep::Conflict(theirs, value));
                     }
                     Err(error) => self.failure.set(Some(error)),
                 }
@@ -234,13 +290,67 @@ impl EditorState {
     }
 }
 
+/// Writes a key. Returns the stored version if there is a conflict.
+async fn put(mut request: PutKeyRequest, lease: LeaseChoice) -> Result<Option<Version>, ApiError> {
+    request.lease = lease.resolve().await?;
+    let conflict = match api::put(&request).await {
+        Err(error) if error.code == Some(ErrorCode::Conflict) => error,
+        other => return other.map(|_| None),
+    };
+
+    let theirs = version(&request.key.bytes(), None, request.replace_masked).await?;
+    theirs.map(Some).ok_or(ApiError {
+        message:
+            "this key already exists and its value is masked; open the key and reveal it to edit it"
+                .to_owned(),
+        ..conflict
+    })
+}
+
+/// Renders a note on how the text represents the value, or the switch for indenting compact JSON.
+fn notation_hint(state: EditorState) -> AnyView {
+    let notation = state
+        .start
+        .with_value(|start| Notation::for_editing(&start.value));
+    let toggle = move |event| {
+        let is_checked = event_target_checked(&event);
+        let notation = if is_checked {
+            Notation::CompactJson
+        } else {
+            Notation::Text
+        };
+        if let Ok(value) = untrack(|| state.value()) {
+            state.notation.set(notation);
+            state.text.set(notation.write(&value));
+        }
+    };
+
+    let hint = match notation {
+        Notation::Text => return ().into_any(),
+        Notation::DosText => "Lines are saved with CRLF endings, as before.",
+        Notation::MixedText => "Each line keeps its line ending.",
+        Notation::Hex => "Binary value, edited as hex.",
+        Notation::CompactJson => {
+            let is_checked = state.notation.get_untracked() == notation;
+            return view! {
+                <label class="check">
+                    <input type="checkbox" checked=is_checked on:change=toggle/>
+                    "Indent while editing, and save as compact JSON"
+                </label>
+            }
+            .into_any();
+        }
+    };
+    view! { <p class="muted small">{hint}</p> }.into_any()
+}
+
 /// Edit step: the value, and the name of a new key.
 #[component]
 fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         state.failure.set(None);
-        match state.notation.read(&state.text.get_untracked()) {
+        match untrack(|| state.value()) {
             Err(error) => state.set_error(ErrorCode::InvalidArgument, error.to_string()),
             // A new key has nothing to diff against.
             Ok(value) if state.expected_revision() == 0 && state.is_new() => save.run(value),
@@ -251,8 +361,7 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
     let name = state.is_new().then(|| {
         view! { <Field id="new-key" label="Key" value=state.new_key autocomplete="off" focus=true/> }
     });
-    let hint = (state.notation == Notation::Hex)
-        .then(|| view! { <p class="muted small">"Binary value, edited as hex."</p> });
+    let current_lease = state.base.with_untracked(|base| base.lease.clone());
     let draft_notice = state.is_kept.then(|| {
         view! { <p class="callout">"Unsaved draft restored. Discard it to see the stored value."</p> }
     });
@@ -270,11 +379,13 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
     let label = if state.is_new() { "Create" } else { "Review" };
     let command = move || {
         let key = state.new_key.with(|key| key.clone().into_bytes());
-        let value = state.notation.read(&state.text.get()).ok()?;
-        (state.is_new() && !key.is_empty()).then(|| {
-            let text = value_text::put_command(&key, &value, false);
-            view! { <p class="muted small">"Equivalent command:"</p> <CommandLine text/> }
-        })
+        if !state.is_new() || key.is_empty() {
+            return None;
+        }
+
+        let text =
+            value_text::put_command(&key, &state.value().ok()?, &state.lease.get().flag(false));
+        Some(view! { <p class="muted small">"Equivalent command:"</p> <CommandLine text/> })
     };
 
     view! {
@@ -283,19 +394,13 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
                 {draft_notice}
                 {name}
                 {overwrite_warning}
+                {state.kubernetes_warning()}
                 <div class="field">
                     <label for="new-value">"Value"</label>
-                    <textarea
-                        id="new-value"
-                        data-first=""
-                        rows="14"
-                        spellcheck="false"
-                        autocapitalize="none"
-                        prop:value=move || state.text.get()
-                        on:input=move |event| state.text.set(event_target_value(&event))
-                    ></textarea>
-                    {hint}
+                    <CodeEditor id="new-value" text=state.text/>
+                    {notation_hint(state)}
                 </div>
+                <LeaseField choice=state.lease current=current_lease/>
                 <FormError failure=state.failure/>
                 <div class="form-buttons">
                     <Discard state/>
@@ -332,10 +437,13 @@ fn Review(state: EditorState, save: Callback<Vec<u8>>, value: Vec<u8>) -> impl I
     let warning = value_text::json_warning(&base.value, &value)
         .map(|warning| view! { <p class="callout">{warning}</p> });
     let exists = state.expected_revision() != 0;
-    let command = value_text::put_command(&state.key(), &value, exists);
-    let is_same = base.value == value && exists;
-    let before = base.value;
-    let after = value.clone();
+    let lease = state.lease.get_untracked();
+    let command = value_text::put_command(&state.key(), &value, &lease.flag(exists));
+    let is_same = base.value == value && exists && lease == LeaseChoice::Keep;
+    let lease_note = lease
+        .describe()
+        .map(|note| view! { <p class="callout">{note}</p> });
+    let after = state.edited(value.clone());
 
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
@@ -345,8 +453,10 @@ fn Review(state: EditorState, save: Callback<Vec<u8>>, value: Vec<u8>) -> impl I
         <form class="edit" on:submit=submit>
             <fieldset class="form" disabled=state.busy>
                 <h3 tabindex="-1" data-first="">"Your change"</h3>
-                <ValueDiff before after label="Your change"/>
+                <ValueDiff before=base after label="Your change"/>
                 {warning}
+                {lease_note}
+                {state.kubernetes_warning()}
                 <FormError failure=state.failure/>
                 <div class="form-buttons">
                     <button type="button" on:click=move |_| state.step.set(EditorStep::Write)>"Back"</button>
@@ -361,7 +471,7 @@ fn Review(state: EditorState, save: Callback<Vec<u8>>, value: Vec<u8>) -> impl I
 
 /// Conflict step: their change and ours, each diffed against the common base.
 #[component]
-fn Conflict(state: EditorState, theirs: BaseVersion, ours: Vec<u8>) -> impl IntoView {
+fn Conflict(state: EditorState, theirs: Version, ours: Vec<u8>) -> impl IntoView {
     let base = state.base.get_untracked();
     let message = match theirs.revision {
         revision if base.revision == 0 && state.is_new() => format!(
@@ -375,7 +485,7 @@ fn Conflict(state: EditorState, theirs: BaseVersion, ours: Vec<u8>) -> impl Into
         ),
     };
 
-    let before = base.value.clone();
+    let before = base.clone();
     let original = Notation::of(&base.value).write(&base.value);
     let new_base = theirs.clone();
 
@@ -390,9 +500,9 @@ fn Conflict(state: EditorState, theirs: BaseVersion, ours: Vec<u8>) -> impl Into
         <div class="form edit">
             <p class="callout" role="alert" tabindex="-1" data-first="">{message}</p>
             <h3>"Their change"</h3>
-            <ValueDiff before after=theirs.value label="Their change"/>
+            <ValueDiff before after=theirs label="Their change"/>
             <h3>"Your change"</h3>
-            <ValueDiff before=base.value after=ours label="Your change"/>
+            <ValueDiff before=base after=state.edited(ours) label="Your change"/>
             <details><summary>"Original value"</summary><pre tabindex="0">{original}</pre></details>
             <div class="form-buttons">
                 <Discard state/>

@@ -120,8 +120,15 @@ pub(super) fn key_row(url: Memo<KeysUrl>, parent: &[u8], row: &KeySummary) -> An
     .into_any()
 }
 
-/// Formats the start of a value on one line.
+/// Formats the start of a value, or its decoded form, on one line.
 pub(super) fn preview(row: &KeySummary) -> String {
+    if row.is_masked {
+        return bytes::MASKED.to_owned();
+    }
+    if let Some(decoded) = &row.decoded {
+        return bytes::one_line(decoded);
+    }
+
     let start = row.preview.bytes();
     let ellipsis = if row.value_bytes > start.len() as u64 {
         "…"

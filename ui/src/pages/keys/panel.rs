@@ -1,11 +1,12 @@
 //! Side panel for the selected key: metadata, value and history.
 
-use kvorum_console_api::KeyDetail;
-use kvorum_console_api::format;
+use kvorum_console_api::{KeyDetail, KeySummary, format};
 use leptos::prelude::*;
 
 use super::KeysContext;
+use super::editor::is_kubernetes_key;
 use super::history::HistorySection;
+use super::masking::MaskedValue;
 use super::value::ValueSection;
 use super::version_diff::VersionDiff;
 use crate::api;
@@ -28,10 +29,15 @@ pub(super) fn KeyPanel() -> impl IntoView {
         url.with(|url| (url.key.clone().unwrap_or_default(), url.key_revision()))
     });
     let auth = use_auth();
-    let view = use_async_value(params, context.refresh, move |(key, revision)| async move {
-        auth.check_read(&key)?;
-        api::key(&key, revision).await
-    });
+    let request = Memo::new(move |_| (params.get(), context.is_revealed()));
+    let view = use_async_value(
+        request,
+        context.refresh,
+        move |((key, revision), reveal)| async move {
+            auth.check_read(&key)?;
+            api::key(&key, revision, reveal).await
+        },
+    );
     let name = Memo::new(move |_| params.with(|(key, _)| bytes::escaped(key)));
     let close = move || url.with(|url| url.closed().href());
 
@@ -51,7 +57,7 @@ pub(super) fn KeyPanel() -> impl IntoView {
             </header>
             <OldVersion view/>
             {move || body(view, context)}
-            <VersionDiff params/>
+            <VersionDiff params=request/>
             <HistorySection params/>
         </article>
     }
@@ -79,7 +85,7 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
 
     let delete = move |_| {
         if let Some(row) = latest.get_untracked() {
-            confirm.open(confirm_delete(&row.key.bytes(), row.mod_revision));
+            confirm.open(confirm_delete(&row));
         }
     };
 
@@ -91,19 +97,28 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
     }
 }
 
-/// Returns `true` if the value is not truncated, which editing and restoring require.
+/// Returns `true` if the value is neither truncated nor masked, which editing and restoring require.
 fn has_full_value(view: &FetchedKey) -> bool {
-    matches!(&view.value, Some(Some(view)) if !view.is_value_truncated)
+    matches!(&view.value, Some(Some(view)) if !view.is_value_truncated && !view.row.is_masked)
 }
 
-fn confirm_delete(key: &[u8], seen: i64) -> Confirmation {
-    let name = bytes::escaped(key);
-    let command = bytes::shell_key(key);
-    let key = key.to_vec();
+fn confirm_delete(row: &KeySummary) -> Confirmation {
+    let key = row.key.bytes();
+    let seen = row.mod_revision;
+    let name = bytes::escaped(&key);
+    let command = bytes::shell_key(&key);
+
+    let mut text = "Watchers are notified immediately. The value can be restored from the key's history until \
+                    compaction."
+        .to_owned();
+    if is_kubernetes_key(&key) || row.decoded.is_some() {
+        text += " This key is managed by Kubernetes: deleting it here skips finalizers and admission control. Use \
+                 kubectl delete instead.";
+    }
+
     Confirmation::new(
         format!("Delete {name}?"),
-        "Watchers are notified immediately. The value can be restored from the key's history until compaction."
-            .to_owned(),
+        text,
         "Delete",
         format!("etcdctl del {command}"),
         move || {
@@ -117,6 +132,9 @@ fn confirm_delete(key: &[u8], seen: i64) -> Confirmation {
 fn body(view: RwSignal<FetchedKey>, context: KeysContext) -> AnyView {
     let latest = || context.url.with(|url| url.latest_version().href());
     view.with(|view| match (&view.value, &view.failure) {
+        (Some(Some(view)), _) if view.row.is_masked => {
+            view! { <Metadata view=view.clone()/> <MaskedValue/> }.into_any()
+        }
         (Some(Some(view)), _) => {
             view! { <Metadata view=view.clone()/> <ValueSection view=view.clone()/> }.into_any()
         }

@@ -136,6 +136,9 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
                     </label>
                 </Show>
             </div>
+            {(!is_empty).then(|| view! {
+                <p class="muted small">"An export includes masked values. If there are any, it is audited."</p>
+            })}
         </section>
     }
     .into_any()

@@ -2,7 +2,7 @@
 
 use kvorum_console_api::{
     BulkChange, BulkChangeRequest, ByteString, KeyOutline, KeySearchPage, PrefixDeletion,
-    StopBulkChangeRequest, base64,
+    RevisionTime, StopBulkChangeRequest, base64,
 };
 use web_sys::File;
 
@@ -38,6 +38,11 @@ pub(super) async fn outline(page: &KeysUrl) -> Result<KeyOutline, ApiError> {
         page.revision.unwrap_or_default()
     ))
     .await
+}
+
+/// Returns a readable revision and its time, given `revision=N` or `unix_s=N`.
+pub(super) async fn revision(query: &str) -> Result<RevisionTime, ApiError> {
+    api::get(&format!("/admin/v1/keys/revision?{query}")).await
 }
 
 /// Returns the download URL for exporting all keys under a prefix.

@@ -1,65 +1,199 @@
-//! Badge with the listing's revision and how far it is behind the latest revision.
+//! The listing's revision: a badge, the "View as of" dialog, and the banner of a past revision.
 
-use kvorum_console_api::format;
+use kvorum_console_api::{ErrorCode, format};
 use leptos::prelude::*;
+use leptos_router::NavigateOptions;
+use leptos_router::hooks::use_navigate;
 
-use super::KeysContext;
+use super::{KeysContext, requests};
+use crate::api::ApiError;
+use crate::async_value::use_async_value;
+use crate::components::{ConfirmContext, Form, FormField, FormOutcome, FormValues, Timestamp};
+use crate::keys_url::KeysUrl;
 use crate::live_context::use_live;
+
+/// Returns the oldest readable and the latest revision of the store, once they are known.
+fn use_revision_range() -> Memo<Option<(i64, i64)>> {
+    let live = use_live().live;
+    Memo::new(move |_| {
+        live.with(|live| {
+            let store = &live.overview.as_ref()?.now.store;
+            Some((store.compact_revision.max(1), store.revision))
+        })
+    })
+}
 
 #[component]
 pub(super) fn RevisionBadge() -> impl IntoView {
     let context: KeysContext = expect_context();
-    let live = use_live().live;
-    let latest = Memo::new(move |_| {
-        live.with(|live| {
-            live.overview
-                .as_ref()
-                .map(|overview| overview.now.store.revision)
-        })
-    });
+    let range = use_revision_range();
+    let latest = move || range.get().map(|(_, latest)| latest);
+    let pinned = Memo::new(move |_| context.url.with(|url| url.revision));
     let read_at = Memo::new(move |_| {
         let listed = context
             .listing
             .with(|listing| listing.value.as_ref().map(|page| page.revision));
-        let pinned = context.url.with(|url| url.revision);
-        listed.or(pinned).or(latest.get())
+        listed.or(pinned.get()).or(latest())
     });
 
     let newer = Memo::new(move |_| {
-        latest
-            .get()
+        latest()
             .zip(read_at.get())
-            .map_or(0, |(new, old)| (new - old).max(0))
+            .map_or(0, |(new, old)| new - old)
     });
+    let has_newer = Memo::new(move |_| newer.get() > 0);
+    let refresh = move |_| context.refresh.update(|count| *count += 1);
+    let can_refresh = move || has_newer.get() && pinned.get().is_none();
 
-    let pinned = Memo::new(move |_| context.url.with(|url| url.revision.is_some()));
     view! {
         <p class="pin" role="status">
             <span>
-                {move || if pinned.get() { "Pinned to revision " } else { "Revision " }}
+                {move || if pinned.get().is_some() { "Pinned to revision " } else { "Revision " }}
                 <b>{move || read_at.get().map(format::signed)}</b>
             </span>
-            {move || (newer.get() > 0).then(|| view! { <Newer newer pinned/> })}
+            {move || has_newer.get().then(|| view! { <span class="muted">{format::signed(newer.get())}" newer"</span> })}
+            {move || can_refresh().then(|| view! { <button on:click=refresh>"Refresh"</button> })}
         </p>
     }
 }
 
+/// Button that opens the dialog for choosing a revision or a time.
 #[component]
-fn Newer(newer: Memo<i64>, pinned: Memo<bool>) -> impl IntoView {
+pub(super) fn ViewAsOfButton() -> impl IntoView {
     let context: KeysContext = expect_context();
-    let text = move || format!("{} newer", format::signed(newer.get()));
-    let on_refresh = move |_| context.refresh.update(|count| *count += 1);
-    let to_latest = move || {
-        if pinned.get() {
-            let href = context.url.with(|url| url.latest().href());
-            view! { <a href=href class="button">"Go to latest"</a> }.into_any()
-        } else {
-            view! { <button on:click=on_refresh>"Refresh"</button> }.into_any()
+    let confirm: ConfirmContext = expect_context();
+    let range = use_revision_range();
+    let navigate = StoredValue::new_local(use_navigate());
+    let submit = move |values: FormValues| async move {
+        let query = match values.get("by") {
+            "time" => format!("unix_s={}", parse_time(values.get("time"))?),
+            _ => format!("revision={}", values.get("revision")),
+        };
+        let revision = Some(requests::revision(&query).await?.revision);
+
+        let pinned = |url: &KeysUrl| KeysUrl {
+            revision,
+            edit: false,
+            ..url.latest_version()
+        };
+        if let Some(url) = context.url.try_with_untracked(pinned) {
+            navigate.with_value(|navigate| navigate(&url.href(), NavigateOptions::default()));
         }
+        Ok::<_, ApiError>(FormOutcome::Close)
     };
 
-    view! {
-        <span class="muted">{text}</span>
-        {to_latest}
+    let open = move |_| {
+        let form = Form::new("View as of", "View", fields(range.get_untracked()), submit);
+        confirm.open(form.text("Browse the keys as they were earlier. Nothing is changed."));
+    };
+    view! { <button on:click=open>"View as of…"</button> }.into_any()
+}
+
+fn fields(range: Option<(i64, i64)>) -> Vec<FormField> {
+    let available = range.map_or_else(String::new, |(oldest, latest)| {
+        let (oldest, latest) = (format::signed(oldest), format::signed(latest));
+        format!("Revisions {oldest} to {latest} are available.")
+    });
+    let now = js_sys::Date::new_0();
+    let now = format!(
+        "{}-{:02}-{:02} {:02}:{:02}:{:02}",
+        now.get_full_year(),
+        now.get_month() + 1,
+        now.get_date(),
+        now.get_hours(),
+        now.get_minutes(),
+        now.get_seconds()
+    );
+
+    vec![
+        FormField::select("by", "Go back to", &[("time", "A time"), ("revision", "A revision")]),
+        FormField::text("time", "Time")
+            .value(&now)
+            .hint(
+                "Local time; append Z for UTC. Rounded down to 1 s within the last 10 minutes, to 10 s within 6 \
+                 hours, and to 1 minute within 2 weeks.",
+            )
+            .shown_if("by", &["time"]),
+        FormField::input("revision", "Revision", "number")
+            .hint(&available)
+            .shown_if("by", &["revision"]),
+    ]
+}
+
+/// Returns a time in Unix seconds.
+fn parse_time(text: &str) -> Result<u32, ApiError> {
+    // Browsers interpret a date without a time as UTC, so a time is required.
+    let unix_s = js_sys::Date::parse(&text.trim().replacen(' ', "T", 1)) / 1000.0;
+    if unix_s >= 0.0 && text.contains(':') {
+        return Ok(unix_s as u32);
+    }
+
+    Err(ApiError {
+        code: Some(ErrorCode::InvalidArgument),
+        message: "invalid time: expected a date and a time, such as 2026-12-01 14:05".to_owned(),
+        request_id: None,
+    })
+}
+
+/// Banner shown while the page is pinned to a revision.
+#[component]
+pub(super) fn PastBanner() -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let range = use_revision_range();
+    // The revision, and the oldest readable one if it has been compacted.
+    let state = Memo::new(move |_| {
+        let (revision, is_paging) = context.url.with(|url| (url.revision, url.cursor.is_some()));
+        let (revision, (oldest, latest)) = revision.zip(range.get())?;
+
+        // Paging pins the revision too, which needs no banner until there is a newer one.
+        let is_past = revision < latest || (revision == latest && !is_paging);
+        is_past.then_some((revision, (revision < oldest).then_some(oldest)))
+    });
+
+    let href = move |revision| {
+        context.url.with(|url| {
+            KeysUrl {
+                revision,
+                ..url.latest()
+            }
+            .href()
+        })
+    };
+    move || {
+        let (revision, oldest) = state.get()?;
+        let content = match oldest {
+            Some(oldest) => view! {
+                <span>
+                    "Revision "<b>{format::signed(revision)}</b>" has been compacted. The oldest available revision is "
+                    <b>{format::signed(oldest)}</b>". Older data exists only in backups."
+                </span>
+                <a href=move || href(Some(oldest)) class="button">"View oldest"</a>
+            }
+            .into_any(),
+            None => view! {
+                <span>
+                    "Viewing keys as of revision "<b>{format::signed(revision)}</b><WriteTime revision/>
+                    ". This view is read-only."
+                </span>
+                <a href=move || href(None) class="button">"Go to latest"</a>
+            }
+            .into_any(),
+        };
+        Some(view! { <p class="banner past" role="status">{content}</p> })
+    }
+}
+
+/// Approximate time of a revision. Empty if it is unknown.
+#[component]
+fn WriteTime(revision: i64) -> impl IntoView {
+    let found = use_async_value(
+        Memo::new(move |_| revision),
+        RwSignal::new(0),
+        |revision| async move { requests::revision(&format!("revision={revision}")).await },
+    );
+
+    move || {
+        let unix_s = found.with(|found| found.value?.unix_s)?;
+        Some(view! { ", written at about "<Timestamp unix_ms=unix_s * 1000/> })
     }
 }

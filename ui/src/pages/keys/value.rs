@@ -5,6 +5,7 @@ use kvorum_console_api::format;
 use leptos::prelude::*;
 
 use super::KeysContext;
+use super::code::highlighted;
 use crate::api;
 use crate::components::{CopyButton, LinkTab, LinkTabs};
 use crate::keys_url::{DELIMITER, KeysUrl};
@@ -26,6 +27,9 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
         })
     });
 
+    let is_revealed = view.is_revealed;
+    let hide = is_revealed
+        .then(|| view! { <button on:click=move |_| context.revealed.set(None)>"Hide"</button> });
     let is_truncated = view.is_value_truncated;
     let copied = Signal::derive(move || match format.get() {
         _ if is_truncated => None,
@@ -48,11 +52,11 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
     // Offer a download for values that cannot be copied in full.
     let is_file = is_truncated || value.with_value(|value| bytes::readable(value).is_none());
     let download = is_file.then(|| {
-        let at = context.url.with_untracked(|url| url.at);
+        let at = context.url.with_untracked(KeysUrl::key_revision);
         let name = bytes::escaped(key.rsplit(|byte| *byte == DELIMITER).next().unwrap_or(&key));
         view! {
             <p class="small">
-                <a href=api::value_href(&key, at) class="button" download=name rel="external">"Download value"</a>
+                <a href=api::value_href(&key, at, is_revealed) class="button" download=name rel="external">"Download value"</a>
             </p>
         }
     });
@@ -63,6 +67,7 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
                 <h3>"Value"</h3>
                 {copy}
                 <span class="spacer"></span>
+                {hide}
                 <LinkTabs label="Format" choices=choices(context.url, format, value, has_yaml)/>
             </header>
             {move || value.with_value(|value| yaml.with_value(|yaml| body(value, yaml, format.get())))}
@@ -83,10 +88,10 @@ fn body(value: &[u8], yaml: &str, format: ValueFormat) -> AnyView {
     });
     match format {
         ValueFormat::Text | ValueFormat::Yaml => {
-            view! { <pre tabindex="0">{text}</pre> }.into_any()
+            view! { <pre tabindex="0">{highlighted(&text)}</pre> }.into_any()
         }
         ValueFormat::Json => {
-            let piece = |(token, text): (value_format::JsonTokenKind, String)| {
+            let piece = |(token, text): (value_format::TokenKind, String)| {
                 view! { <span class=token.class()>{text}</span> }
             };
             let pieces = value_format::format_json(&text)

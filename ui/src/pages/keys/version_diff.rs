@@ -1,25 +1,61 @@
 //! Diff between the displayed version of a key and another version.
 
-use kvorum_console_api::format;
-use kvorum_console_api::{ErrorCode, KeyDetail};
+use kvorum_console_api::{ErrorCode, KeyDetail, format};
 use leptos::prelude::*;
+use serde::{Deserialize, Serialize};
 
 use super::KeysContext;
+use super::editor::is_kubernetes_key;
 use crate::api::{self, ApiError};
 use crate::async_value::use_async_value;
 use crate::components::{Diff, ErrorView, Skeleton};
 use crate::keys_url::KeysUrl;
+use crate::text::bytes;
 use crate::text::value_text::Notation;
 
-/// Fetches a version of a key. Returns `None` if the key did not exist at that revision.
+/// Key and revision of the displayed version, and whether the user has revealed it.
+type ValueRequest = ((Vec<u8>, Option<i64>), bool);
+
+/// Version of a key with its complete value. The default is a key that does not exist.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Version {
+    pub(super) value: Vec<u8>,
+    /// Decoded form of a Kubernetes object.
+    pub(super) yaml: Option<String>,
+    /// Modification revision; 0 if the key does not exist.
+    pub(super) revision: i64,
+    /// ID of the attached lease, or empty.
+    pub(super) lease: String,
+    /// Whether the key is masked, and this value was revealed.
+    pub(super) is_revealed: bool,
+}
+
+impl From<KeyDetail> for Version {
+    fn from(detail: KeyDetail) -> Self {
+        let value = detail.value.bytes();
+        let is_object =
+            bytes::readable(&value).is_none() || is_kubernetes_key(&detail.row.key.bytes());
+        Self {
+            value,
+            yaml: detail.yaml.filter(|_| is_object),
+            revision: detail.row.mod_revision,
+            lease: detail.row.lease,
+            is_revealed: detail.is_revealed,
+        }
+    }
+}
+
+/// Fetches a version of a key. Returns `None` if its value is masked and `reveal` is not set.
 ///
 /// # Errors
 /// Returns an error if the revision is compacted, or the value is too large for the console.
 pub(super) async fn version(
     key: &[u8],
     revision: Option<i64>,
-) -> Result<Option<KeyDetail>, ApiError> {
-    match api::key(key, revision).await? {
+    reveal: bool,
+) -> Result<Option<Version>, ApiError> {
+    match api::key(key, revision, reveal).await? {
+        Some(detail) if detail.row.is_masked => Ok(None),
         Some(detail) if detail.is_value_truncated => Err(ApiError {
             code: Some(ErrorCode::TooLarge),
             message: format!(
@@ -28,13 +64,13 @@ pub(super) async fn version(
             ),
             request_id: None,
         }),
-        detail => Ok(detail),
+        detail => Ok(Some(detail.map(Version::from).unwrap_or_default())),
     }
 }
 
 /// Shows the diff against the revision in the URL, if any.
 #[component]
-pub(super) fn VersionDiff(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoView {
+pub(super) fn VersionDiff(params: Memo<ValueRequest>) -> impl IntoView {
     let context: KeysContext = expect_context();
     let compared = Memo::new(move |_| context.url.with(|url| url.compared));
     let close = move || {
@@ -64,20 +100,35 @@ pub(super) fn VersionDiff(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoView
 }
 
 #[component]
-fn DiffBody(params: Memo<(Vec<u8>, Option<i64>)>, revision: i64) -> impl IntoView {
+fn DiffBody(params: Memo<ValueRequest>, revision: i64) -> impl IntoView {
     let context: KeysContext = expect_context();
-    let values = use_async_value(params, context.refresh, move |(key, at)| async move {
-        let value = |detail: Option<KeyDetail>| detail.map(|detail| detail.value.bytes());
-        let before = value(version(&key, Some(revision)).await?);
-        let after = value(version(&key, at).await?);
-        Ok((before.unwrap_or_default(), after.unwrap_or_default()))
-    });
+    let values = use_async_value(
+        params,
+        context.refresh,
+        move |((key, at), reveal)| async move {
+            let before = version(&key, Some(revision), reveal).await?;
+            Ok(before.zip(version(&key, at, reveal).await?))
+        },
+    );
+    let reveal = move |_| {
+        context
+            .revealed
+            .set(context.url.with_untracked(|url| url.key.clone()))
+    };
+
     move || {
         values.with(|values| match (&values.value, &values.failure) {
-            (Some((before, after)), _) => {
+            (Some(Some((before, after))), _) => {
                 view! { <ValueDiff before=before.clone() after=after.clone() label="Diff"/> }
                     .into_any()
             }
+            (Some(None), _) => view! {
+                <div class="masked-value">
+                    <p class="muted">"These versions are masked."</p>
+                    <button on:click=reveal>"Reveal changes"</button>
+                </div>
+            }
+            .into_any(),
             (None, Some(failure)) => {
                 view! { <ErrorView failure=failure.clone() refresh=context.refresh latest=String::new()/> }
                     .into_any()
@@ -87,14 +138,27 @@ fn DiffBody(params: Memo<(Vec<u8>, Option<i64>)>, revision: i64) -> impl IntoVie
     }
 }
 
-/// Diffs two values as text, or as hex if either is binary.
+/// Diffs two values in their decoded form, as text, or as hex if either is binary.
 #[component]
-pub(super) fn ValueDiff(before: Vec<u8>, after: Vec<u8>, label: &'static str) -> impl IntoView {
-    let notations = [Notation::of(&before), Notation::of(&after)];
-    let notation = if notations.contains(&Notation::Hex) {
-        Notation::Hex
-    } else {
-        Notation::Text
+pub(super) fn ValueDiff(before: Version, after: Version, label: &'static str) -> impl IntoView {
+    let decoded = |side: &Version| {
+        side.yaml
+            .clone()
+            .or(side.value.is_empty().then(String::new))
     };
-    view! { <Diff before=notation.write(&before) after=notation.write(&after) label/> }
+    // Different bytes can have the same decoded form.
+    let decoded = decoded(&before).zip(decoded(&after));
+    let (before, after) = decoded
+        .filter(|(before, after)| before != after)
+        .unwrap_or_else(|| {
+            let notations = [Notation::of(&before.value), Notation::of(&after.value)];
+            let notation = if notations.contains(&Notation::Hex) {
+                Notation::Hex
+            } else {
+                Notation::Text
+            };
+            (notation.write(&before.value), notation.write(&after.value))
+        });
+
+    view! { <Diff before after label/> }
 }

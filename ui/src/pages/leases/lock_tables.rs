@@ -63,7 +63,10 @@ fn rows(lock: &LockSummary) -> Vec<TableRow> {
                 Cell::Link(entry.lease_id.clone(), lease_href(&entry.lease_id)),
             ];
             if lock.is_election {
-                cells.push(Cell::Code(bytes::escaped(&entry.value.bytes())));
+                let masked = entry.is_masked.then(|| bytes::MASKED.to_owned());
+                cells.push(Cell::Code(
+                    masked.unwrap_or_else(|| bytes::escaped(&entry.value.bytes())),
+                ));
             }
 
             TableRow {

@@ -337,7 +337,7 @@ fn event_diff(event: &TailEvent) -> AnyView {
     let key = KeysUrl::default().open(&event.key.bytes()).href();
     view! {
         <div class="change">
-            <Diff before after label="Diff"/>
+            {(!event.is_masked).then(|| view! { <Diff before after label="Diff"/> })}
             <p class="muted small">{truncation_note(event)}" "<a href=key>"View key"</a></p>
         </div>
     }

@@ -90,10 +90,12 @@ impl TailLines {
 fn contains(event: &TailEvent, filter: &str) -> bool {
     let value = event.value.as_ref().map(|value| &value.start);
     let texts = [Some(&event.key), value];
-    let mut texts = texts
+    let texts = texts
         .into_iter()
         .flatten()
         .filter_map(|bytes| bytes.text.as_ref());
+    let yaml = event.value.as_ref().and_then(|value| value.yaml.as_ref());
+    let mut texts = texts.chain(yaml);
     filter.is_empty() || texts.any(|text| text.contains(filter))
 }
 
@@ -108,15 +110,20 @@ pub(super) fn summarize(event: &TailEvent) -> (&'static str, String) {
         None => "created",
     };
     let start = value.start.bytes();
-    let text = match bytes::readable(&start) {
+    let text = match event.decoded.as_deref().or(bytes::readable(&start)) {
+        _ if event.is_masked => bytes::MASKED.to_owned(),
         Some(text) => bytes::one_line(text),
         None => bytes::escaped(&start),
     };
     (kind, text)
 }
 
-/// Returns the values before and after an event as text, or as hex if either is binary.
+/// Returns the values before and after an event decoded, as text, or as hex if either is binary.
 pub(super) fn both_values(event: &TailEvent) -> (String, String) {
+    if let Some((before, after)) = both_decoded(event) {
+        return (before.to_owned(), after.to_owned());
+    }
+
     let value = |value: &Option<ValuePreview>| {
         let value = value.as_ref();
         value.map_or_else(Vec::new, |value| value.start.bytes())
@@ -132,8 +139,22 @@ pub(super) fn both_values(event: &TailEvent) -> (String, String) {
     (notation.write(&before), notation.write(&after))
 }
 
-/// Returns a note if either value is truncated.
+/// Returns the YAML before and after an event, unless one of the values has none.
+fn both_decoded(event: &TailEvent) -> Option<(&str, &str)> {
+    let values = [&event.previous, &event.value].map(Option::as_ref);
+    let [before, after] = values.map(|value| value.map_or(Some(""), |value| value.yaml.as_deref()));
+    before.zip(after)
+}
+
+/// Returns a note if either value is masked or truncated.
 pub(super) fn truncation_note(event: &TailEvent) -> Option<String> {
+    if event.is_masked {
+        return Some("The value is masked. Open the key to reveal it.".to_owned());
+    }
+    if both_decoded(event).is_some() {
+        return None;
+    }
+
     let values = [&event.previous, &event.value].into_iter().flatten();
     let truncated = values.filter(|value| value.bytes > value.start.bytes().len() as u64);
     let largest = truncated.map(|value| value.bytes).max()?;
@@ -149,7 +170,11 @@ mod tests {
 
     fn value(text: &str, bytes: u64) -> Option<ValuePreview> {
         let start = ByteString::new(text.as_bytes());
-        Some(ValuePreview { start, bytes })
+        Some(ValuePreview {
+            start,
+            bytes,
+            yaml: None,
+        })
     }
 
     fn event(key: &str, text: &str) -> TailEvent {
@@ -157,7 +182,7 @@ mod tests {
             revision: 7,
             key: ByteString::new(key.as_bytes()),
             value: value(text, text.len() as u64),
-            previous: None,
+            ..TailEvent::default()
         }
     }
 

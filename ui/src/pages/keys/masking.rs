@@ -1,0 +1,109 @@
+//! Masked values: the placeholder with its Reveal button, and the dialog for the masked prefixes.
+
+use kvorum_console_api::settings::{
+    ClusterConfig, MASKED_PREFIXES, SettingChanges, UpdateConfigRequest,
+};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use serde::de::IgnoredAny;
+
+use super::KeysContext;
+use crate::api;
+use crate::auth::use_auth;
+use crate::components::{
+    ConfirmContext, Form, FormField, FormOutcome, FormValues, Icon, IconName, sentence,
+};
+use crate::text::bytes;
+
+const CONFIG: &str = "/admin/v1/config";
+const TITLE: &str = "Masked prefixes";
+
+/// Shown instead of the selected key's value while it is masked.
+#[component]
+pub(super) fn MaskedValue() -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let reveal = move |_| {
+        context
+            .revealed
+            .set(context.url.with_untracked(|url| url.key.clone()))
+    };
+
+    view! {
+        <section class="value" aria-label="Value">
+            <div class="masked-value">
+                <p>
+                    <b>"This value is masked."</b>
+                    <span class="muted small">"Revealing it is recorded in the audit log."</span>
+                </p>
+                <button on:click=reveal><Icon shape=IconName::Eye/>"Reveal"</button>
+            </div>
+        </section>
+    }
+    .into_any()
+}
+
+/// Button that opens the dialog, shown to root.
+#[component]
+pub(super) fn MaskedPrefixesButton() -> impl IntoView {
+    let confirm: ConfirmContext = expect_context();
+    let is_root = use_auth().is_root();
+    let failure = RwSignal::new(None);
+    let open = move |_| {
+        spawn_local(async move {
+            let config = api::get::<ClusterConfig>(CONFIG).await;
+            let message = config.as_ref().err().map(|error| sentence(&error.message));
+            // `try_set` returns the value if the page has been left in the meantime.
+            if let (None, Ok(config)) = (failure.try_set(message), config) {
+                confirm.open(form(&config));
+            }
+        });
+    };
+
+    view! {
+        {move || is_root.get().then(|| view! { <button on:click=open>{TITLE}</button> })}
+        {move || failure.get().map(|message| view! { <span class="form-error" role="alert">{message}</span> })}
+    }
+    .into_any()
+}
+
+fn form(config: &ClusterConfig) -> Form {
+    let value = config
+        .setting(MASKED_PREFIXES)
+        .and_then(|setting| setting.value.as_deref());
+    let prefixes: Vec<String> = serde_json::from_str(value.unwrap_or("[]")).unwrap_or_default();
+
+    let field = FormField::multiline("prefixes", "Prefixes")
+        .value(&prefixes.join("\n"))
+        .placeholder("app/credentials/")
+        .hint("One per line. Kubernetes Secrets are always masked.")
+        .optional();
+    let mut fields = vec![field];
+    fields.extend(
+        config
+            .read_only_reason
+            .iter()
+            .map(|reason| FormField::note(&sentence(reason))),
+    );
+
+    let save = |values: FormValues| async move {
+        let changes = SettingChanges::default().set(MASKED_PREFIXES, setting(&values));
+        api::post::<IgnoredAny>(CONFIG, &UpdateConfigRequest { changes }).await?;
+        Ok(FormOutcome::Close)
+    };
+    Form::new(TITLE, "Save", fields, save)
+        .text(
+            "The console hides the values under these prefixes until a user reveals them, which is audited. Clients \
+             of the etcd API are not affected.",
+        )
+        .command(|values| {
+            let value = bytes::shell_word(setting(values).as_bytes());
+            format!("kvorum config set {MASKED_PREFIXES} {value}")
+        })
+}
+
+/// Returns the entered prefixes as a JSON array.
+fn setting(values: &FormValues) -> String {
+    let lines = values.get("prefixes").lines().map(str::trim);
+    let prefixes: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
+    serde_json::to_string(&prefixes).unwrap_or_default()
+}
