@@ -1,6 +1,6 @@
 //! The listing's revision: a badge, the "View as of" dialog, and the banner of a past revision.
 
-use kvorum_console_api::{ErrorCode, format};
+use kvorum_console_api::format;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
@@ -128,11 +128,8 @@ fn parse_time(text: &str) -> Result<u32, ApiError> {
         return Ok(unix_s as u32);
     }
 
-    Err(ApiError {
-        code: Some(ErrorCode::InvalidArgument),
-        message: "invalid time: expected a date and a time, such as 2026-12-01 14:05".to_owned(),
-        request_id: None,
-    })
+    let message = "invalid time: expected a date and a time, such as 2026-12-01 14:05";
+    Err(ApiError::invalid_input(message))
 }
 
 /// Banner shown while the page is pinned to a revision.
