@@ -14,11 +14,12 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 7] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 8] = [
     "contributing.md",
     "differences-from-etcd.md",
     "guarantees.md",
     "index.md",
+    "keys.md",
     "performance.md",
     "small-hardware.md",
     "unattended-operation.md",
