@@ -16,8 +16,24 @@ pub struct HistoryResponse {
     pub end_unix_s: u64,
     /// Seconds from one point to the next.
     pub step_s: u32,
-    /// Points of each member, oldest first. A gap means that the member was not running.
+    /// Points of each member, oldest first. A gap means that the member was not running. The points of an unreachable
+    /// or removed member come from the copies that the other members keep.
     pub members: Vec<MemberReport<Vec<HistoryPoint>>>,
+    /// Members that did not respond.
+    #[serde(default)]
+    pub unreachable: Vec<UnreachableMember>,
+}
+
+/// Member that did not respond to a history query.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct UnreachableMember {
+    /// Member ID, in hexadecimal.
+    pub member_id: String,
+    /// Why it did not respond.
+    pub reason: String,
+    /// Time of the last point that any other member received from it, in Unix seconds.
+    pub last_unix_s: Option<u64>,
 }
 
 /// Metrics of one member for one interval.
@@ -26,11 +42,14 @@ pub struct HistoryResponse {
 pub struct HistoryPoint {
     /// End of the interval, in Unix seconds.
     pub unix_s: u64,
+    /// Seconds that the values were averaged over. Exceeds the step where only coarser points are retained.
+    #[serde(default)]
+    pub resolution_s: u32,
     /// True if the member was the leader at the end of the interval.
     pub is_leader: bool,
-    /// Applied writes per second.
+    /// Puts applied per second, including those in transactions. Every member applies all of them.
     pub puts_per_s: f64,
-    /// Range requests served per second.
+    /// Successful reads of the store per second.
     pub gets_per_s: f64,
     /// Watchers on this member.
     pub watchers: u32,
@@ -55,6 +74,184 @@ pub struct HistoryPoint {
     pub disk_free: u64,
     /// Resident memory of the process, in bytes.
     pub memory: u64,
+    /// Successful client requests per second; `None` if an older version recorded the point.
+    #[serde(default)]
+    pub requests: Option<RequestRates>,
+    /// Failed client requests per second.
+    #[serde(default)]
+    pub errors_per_s: f64,
+    /// Most frequent status codes of the failed requests, most frequent first.
+    #[serde(default)]
+    pub errors: Vec<ErrorRate>,
+    /// Latency of successful reads from arrival to response, excluding the network.
+    #[serde(default)]
+    pub read: Option<LatencyQuantiles>,
+    /// CPU usage of the process, in percent of one core; `None` if an older version recorded the point.
+    #[serde(default)]
+    pub cpu_percent: Option<f64>,
+    /// Network throughput; `None` if an older version recorded the point.
+    #[serde(default)]
+    pub network: Option<NetworkRates>,
+    /// Round-trip times to the connected peers, slowest first.
+    #[serde(default)]
+    pub round_trips: Vec<RoundTrip>,
+}
+
+/// Successful requests per second by type, over gRPC and the JSON gateway.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RequestRates {
+    /// `Range` and `RangeStream`.
+    pub range: f64,
+    /// `Put`.
+    pub put: f64,
+    /// `DeleteRange`.
+    pub delete: f64,
+    /// `Txn`.
+    pub txn: f64,
+    /// Lease requests, including each keep-alive.
+    pub lease: f64,
+    /// Requests on watch streams, such as the creation of a watcher.
+    pub watch: f64,
+    /// All other requests.
+    pub other: f64,
+}
+
+impl RequestRates {
+    /// Names of the types, in the order of [`Self::to_array`].
+    pub const NAMES: [&str; 7] = ["range", "put", "delete", "txn", "lease", "watch", "other"];
+
+    /// Creates the rates from values in the order of the fields.
+    #[must_use]
+    pub const fn from_array([range, put, delete, txn, lease, watch, other]: [f64; 7]) -> Self {
+        Self {
+            range,
+            put,
+            delete,
+            txn,
+            lease,
+            watch,
+            other,
+        }
+    }
+
+    /// Returns the rates in the order of the fields.
+    #[must_use]
+    pub const fn to_array(self) -> [f64; 7] {
+        [
+            self.range,
+            self.put,
+            self.delete,
+            self.txn,
+            self.lease,
+            self.watch,
+            self.other,
+        ]
+    }
+
+    /// Returns the rate of all types together.
+    #[must_use]
+    pub fn total(self) -> f64 {
+        self.to_array().iter().sum()
+    }
+}
+
+/// Names of the gRPC status codes, by number, as in etcd's metrics.
+pub const STATUS_CODE_NAMES: [&str; 17] = [
+    "OK",
+    "Canceled",
+    "Unknown",
+    "InvalidArgument",
+    "DeadlineExceeded",
+    "NotFound",
+    "AlreadyExists",
+    "PermissionDenied",
+    "ResourceExhausted",
+    "FailedPrecondition",
+    "Aborted",
+    "OutOfRange",
+    "Unimplemented",
+    "Internal",
+    "Unavailable",
+    "DataLoss",
+    "Unauthenticated",
+];
+
+/// Requests that failed with one status code.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ErrorRate {
+    /// Number of the gRPC status code.
+    pub code: u8,
+    /// Requests per second.
+    pub per_s: f64,
+}
+
+impl ErrorRate {
+    /// Returns the name of the status code, such as `PermissionDenied`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        let name = STATUS_CODE_NAMES.get(usize::from(self.code));
+        name.copied().unwrap_or("Unknown")
+    }
+}
+
+/// Message bytes per second, without the overhead of TCP and TLS.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct NetworkRates {
+    /// Received from clients.
+    pub client_received: f64,
+    /// Sent to clients.
+    pub client_sent: f64,
+    /// Received from other members.
+    pub peer_received: f64,
+    /// Sent to other members.
+    pub peer_sent: f64,
+}
+
+impl NetworkRates {
+    /// Creates the rates from values in the order of the fields.
+    #[must_use]
+    pub const fn from_array(
+        [client_received, client_sent, peer_received, peer_sent]: [f64; 4],
+    ) -> Self {
+        Self {
+            client_received,
+            client_sent,
+            peer_received,
+            peer_sent,
+        }
+    }
+
+    /// Returns the rates in the order of the fields.
+    #[must_use]
+    pub const fn to_array(self) -> [f64; 4] {
+        [
+            self.client_received,
+            self.client_sent,
+            self.peer_received,
+            self.peer_sent,
+        ]
+    }
+}
+
+/// Round-trip time to one peer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RoundTrip {
+    /// Lowest 16 bits of the peer's member ID.
+    pub peer: u16,
+    /// Round-trip time, in milliseconds.
+    pub ms: f64,
+}
+
+impl RoundTrip {
+    /// Returns `true` if the peer is the member with this hexadecimal ID.
+    #[must_use]
+    pub fn is_to(self, member_id: &str) -> bool {
+        u64::from_str_radix(member_id, 16).is_ok_and(|id| id & 0xffff == u64::from(self.peer))
+    }
 }
 
 /// Stages of a write, in order.

@@ -51,8 +51,9 @@ pub use ca::{
 pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;
 pub use history::{
-    ClientOrigin, CommitStages, DiskReport, HistoryPoint, HistoryResponse, LeaderChange,
-    LeaderChangeCause, PrefixUsage, SlowRequest, TrafficEntry, TrafficRates, TrafficReport,
+    ClientOrigin, CommitStages, DiskReport, ErrorRate, HistoryPoint, HistoryResponse, LeaderChange,
+    LeaderChangeCause, NetworkRates, PrefixUsage, RequestRates, RoundTrip, STATUS_CODE_NAMES,
+    SlowRequest, TrafficEntry, TrafficRates, TrafficReport, UnreachableMember,
 };
 pub use keys::mask::{KUBERNETES_PREFIX, KeyMask};
 pub use keys::{

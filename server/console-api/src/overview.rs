@@ -154,7 +154,7 @@ pub struct MetricsSample {
     pub applied: u64,
     /// Puts applied per second.
     pub puts_per_s: f64,
-    /// Range requests served per second.
+    /// Successful reads of the store per second on this member.
     pub gets_per_s: f64,
     /// Number of watchers.
     pub watchers: u64,

@@ -71,6 +71,7 @@ impl IoContext {
             stop,
         } = shared;
         let detached_tasks = DetachedTasks::new(stop.clone());
+        let history = handle.new_request_counters();
 
         Self {
             message_limits: MessageLimits {
@@ -78,9 +79,9 @@ impl IoContext {
                 body_timeout: options.body_timeout,
                 budget: Arc::clone(handle.receive_budget()),
             },
-            routes: Routes::new(&metrics),
+            routes: Routes::new(&metrics, &history),
             services: Services::new(&handle, &detached_tasks),
-            bytes: Rc::new(ByteMetrics::new(&metrics)),
+            bytes: Rc::new(ByteMetrics::new(&metrics, history)),
             traffic: handle.new_traffic_recorder(),
             cert_connections: Rc::new(CertConnections::new(&handle, &options)),
             versions: ClientVersions::new(&metrics),

@@ -11,10 +11,12 @@ use std::{
     borrow::Cow,
     cell::{OnceCell, RefCell},
     rc::Rc,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use kvorum_member::metric_families::{counter, counters, gauge, gauges, histograms};
+use kvorum_member::{RequestCounters, RequestType};
 use kvorum_proto::Method;
 use prometheus::{
     GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry,
@@ -139,7 +141,7 @@ const METHOD_LABELS: [&str; 3] = ["grpc_method", "grpc_service", "grpc_type"];
 /// Metrics of one RPC on one I/O thread.
 pub(crate) struct MethodMetrics {
     started: LazyCounter,
-    pub(crate) received: LazyCounter,
+    received: LazyCounter,
     pub(crate) sent: LazyCounter,
     handled: [LazyCounter; CODE_NAMES.len()],
     handling_seconds: Option<HistogramVec>,
@@ -149,13 +151,25 @@ pub(crate) struct MethodMetrics {
     pub(crate) read_only_duration: RequestDuration,
     /// Values of [`METHOD_LABELS`].
     labels: [&'static str; 3],
+    /// Counters of the metrics history.
+    pub(crate) history: Arc<RequestCounters>,
+    history_type: RequestType,
+    /// True if each message from the client is a request, as on watch and keep-alive streams.
+    has_request_stream: bool,
+    /// True if clients normally end the call by canceling it.
+    is_open_ended: bool,
 }
 
 impl MethodMetrics {
     /// Creates the counters of one RPC, with those series that etcd creates at the start.
-    pub(crate) fn new(server: &ServerMetrics, method: &Method) -> Self {
+    pub(crate) fn new(
+        server: &ServerMetrics,
+        method: &Method,
+        history: &Arc<RequestCounters>,
+    ) -> Self {
         let labels = [method.name, method.service, kind(method)];
         let [name, service, kind] = labels;
+        let is_concurrency = matches!(service, "v3lockpb.Lock" | "v3electionpb.Election");
         let metrics = Self {
             started: server.started.counter(labels),
             received: server.received.counter(labels),
@@ -165,8 +179,12 @@ impl MethodMetrics {
             duration: request_type(method).map(|name| RequestDuration::new(server, name)),
             read_only_duration: RequestDuration::new(server, "ReadonlyTxn".to_owned()),
             labels,
+            history: Arc::clone(history),
+            history_type: history_type(method),
+            has_request_stream: method.client_streaming,
+            is_open_ended: is_concurrency || method.client_streaming || method.server_streaming,
         };
-        if !matches!(service, "v3lockpb.Lock" | "v3electionpb.Election") {
+        if !is_concurrency {
             let call_counters = [&metrics.started, &metrics.received, &metrics.sent];
             for counter in call_counters.into_iter().chain(&metrics.handled) {
                 counter.increment(0);
@@ -177,6 +195,27 @@ impl MethodMetrics {
         }
 
         metrics
+    }
+
+    /// Counts a message from the client.
+    pub(crate) fn count_received(&self) {
+        self.received.increment(1);
+        if self.has_request_stream {
+            self.history.count_success(self.history_type);
+        }
+    }
+}
+
+/// Returns the type under which the metrics history counts a method.
+fn history_type(method: &Method) -> RequestType {
+    match (method.service, method.name) {
+        ("etcdserverpb.KV", "Range" | "RangeStream") => RequestType::Range,
+        ("etcdserverpb.KV", "Put") => RequestType::Put,
+        ("etcdserverpb.KV", "DeleteRange") => RequestType::Delete,
+        ("etcdserverpb.KV", "Txn") => RequestType::Txn,
+        ("etcdserverpb.Lease", _) => RequestType::Lease,
+        ("etcdserverpb.Watch", _) => RequestType::Watch,
+        _ => RequestType::Other,
     }
 }
 
@@ -249,6 +288,14 @@ impl Drop for CallRecord {
         if let Some(counter) = metrics.handled.get(self.code as usize) {
             counter.increment(1);
         }
+
+        match self.code {
+            Code::Ok if metrics.has_request_stream => {}
+            Code::Ok => metrics.history.count_success(metrics.history_type),
+            Code::Cancelled if metrics.is_open_ended => {}
+            code => metrics.history.count_failure(code as usize),
+        }
+
         if let (Some(histograms), Some(started_at)) = (&metrics.handling_seconds, self.started_at) {
             let histogram = histograms.with_label_values(&metrics.labels);
             histogram.observe(started_at.elapsed().as_secs_f64());
@@ -267,18 +314,33 @@ const fn kind(method: &Method) -> &'static str {
 
 /// Message bytes, over all methods.
 pub(crate) struct ByteMetrics {
-    pub(crate) received: LazyCounter,
-    pub(crate) sent: LazyCounter,
+    received: LazyCounter,
+    sent: LazyCounter,
+    history: Arc<RequestCounters>,
 }
 
 impl ByteMetrics {
-    pub(crate) fn new(server: &ServerMetrics) -> Self {
+    pub(crate) fn new(server: &ServerMetrics, history: Arc<RequestCounters>) -> Self {
         let [received, sent] = [&server.received_bytes, &server.sent_bytes].map(|family| {
             let counter = family.counter([""; 0]);
             counter.increment(0);
             counter
         });
-        Self { received, sent }
+        Self {
+            received,
+            sent,
+            history,
+        }
+    }
+
+    pub(crate) fn count_received(&self, bytes: usize) {
+        self.received.increment(bytes as u64);
+        self.history.count_received(bytes as u64);
+    }
+
+    pub(crate) fn count_sent(&self, bytes: usize) {
+        self.sent.increment(bytes as u64);
+        self.history.count_sent(bytes as u64);
     }
 }
 
@@ -445,10 +507,14 @@ mod tests {
     fn series_match_etcd() {
         let registry = Registry::new();
         let server = ServerMetrics::new(&registry, true);
-        let watch = MethodMetrics::new(&server, method("etcdserverpb.Watch", "Watch"));
+        let watch = MethodMetrics::new(
+            &server,
+            method("etcdserverpb.Watch", "Watch"),
+            &Arc::default(),
+        );
         watch.started.increment(1);
         drop(CallRecord::new(&Rc::new(watch)));
-        ByteMetrics::new(&server).sent.increment(7);
+        ByteMetrics::new(&server, Arc::default()).count_sent(7);
 
         let text = text(&registry);
         let labels =
@@ -471,7 +537,7 @@ mod tests {
     fn lock_series_are_created_on_first_call() {
         let registry = Registry::new();
         let server = ServerMetrics::new(&registry, false);
-        let lock = MethodMetrics::new(&server, method("v3lockpb.Lock", "Lock"));
+        let lock = MethodMetrics::new(&server, method("v3lockpb.Lock", "Lock"), &Arc::default());
         let text = || text(&registry);
         assert!(!text().contains("v3lockpb"), "{}", text());
         CallRecord::new(&Rc::new(lock)).code = Code::Ok;

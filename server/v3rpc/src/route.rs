@@ -4,10 +4,11 @@
 
 mod table;
 
-use std::{collections::HashMap, rc::Rc};
+use std::{collections::HashMap, rc::Rc, sync::Arc};
 
 use http::Uri;
 use kvorum_core::Error;
+use kvorum_member::RequestCounters;
 use kvorum_proto::{METHODS, Method};
 
 use crate::access::rule::AccessRule;
@@ -95,8 +96,10 @@ pub(crate) struct Routes(HashMap<String, Rc<Route>>);
 
 impl Routes {
     /// Resolves the table, with the counters of each RPC.
-    pub(crate) fn new(metrics: &ServerMetrics) -> Self {
-        let routes = METHODS.iter().filter_map(|method| route(metrics, method));
+    pub(crate) fn new(metrics: &ServerMetrics, history: &Arc<RequestCounters>) -> Self {
+        let routes = METHODS
+            .iter()
+            .filter_map(|method| route(metrics, history, method));
         Self(routes.collect())
     }
 
@@ -114,7 +117,11 @@ pub(crate) fn find_by_json_path(path: &str) -> Option<&'static Method> {
     METHODS.iter().find(|method| entry.is_for(method))
 }
 
-fn route(metrics: &ServerMetrics, method: &Method) -> Option<(String, Rc<Route>)> {
+fn route(
+    metrics: &ServerMetrics,
+    history: &Arc<RequestCounters>,
+    method: &Method,
+) -> Option<(String, Rc<Route>)> {
     let entry = RPCS.iter().find(|entry| entry.is_for(method))?;
     let route = Route {
         rpc: entry.rpc,
@@ -122,7 +129,7 @@ fn route(metrics: &ServerMetrics, method: &Method) -> Option<(String, Rc<Route>)
         service: method.service,
         name: method.name,
         uri: method.path().try_into().ok()?,
-        metrics: Rc::new(MethodMetrics::new(metrics, method)),
+        metrics: Rc::new(MethodMetrics::new(metrics, method, history)),
     };
     Some((method.path(), Rc::new(route)))
 }
@@ -148,7 +155,7 @@ mod tests {
 
     fn routes() -> Routes {
         let metrics = crate::metrics::ServerMetrics::new(&prometheus::Registry::new(), false);
-        Routes::new(&metrics)
+        Routes::new(&metrics, &Arc::default())
     }
 
     #[test]

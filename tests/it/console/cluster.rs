@@ -8,6 +8,8 @@ use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
 use super::{Browser, PASSWORD, admin_socket_request, code_of};
+use crate::support::compare::{delete, get, put};
+use crate::support::rpc::Rpc;
 
 struct Member {
     server: Server,
@@ -140,6 +142,95 @@ fn session_survives_member_crash() {
     });
     for member in &members[1..] {
         member.wait_for_status(&cookie, 401);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn survivors_keep_the_requests_and_errors_of_a_dead_member() {
+    let dir = TestDir::new("console-dead-history");
+    let mut members = start(&dir, [""; 3]);
+    let cookie = members[0].sign_up().cookie;
+    let url = members[2].server.url();
+    let rpc = Rpc::connect(&url).await.expect("the member is listening");
+    rpc.call(put("a", "1")).await.expect("written");
+    rpc.call(delete("a")).await.expect("deleted");
+    let mut future = get("a");
+    future.revision = 1000;
+    rpc.call(future).await.expect_err("a future revision");
+
+    let mut gateway = Browser {
+        host: url.trim_start_matches("http://").to_owned(),
+        cookie: String::new(),
+    };
+    assert_eq!(
+        gateway.post("/v3/kv/range", &json!({"key": "YQ=="})).status,
+        200
+    );
+
+    // A second that was sampled late covers several, so the rates are weighted by the time since the previous point.
+    let total = |history: &Value, pointer: &str| {
+        let points = history["members"][2]["report"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
+        let counts = points.windows(2).filter_map(|pair| {
+            let seconds = pair[1]["unix_s"].as_f64()? - pair[0]["unix_s"].as_f64()?;
+            Some(pair[1].pointer(pointer)?.as_f64()? * seconds)
+        });
+        let first = points
+            .first()
+            .and_then(|point| point.pointer(pointer)?.as_f64());
+        counts.chain(first).sum::<f64>().round() as u64
+    };
+    let wait_history = |member: &Member, is_complete: &dyn Fn(&Value) -> bool| {
+        until(|| {
+            let history = member
+                .browser(&cookie)
+                .get("/admin/v1/history?span_s=300")
+                .body;
+            if is_complete(&history) {
+                Ok(history)
+            } else {
+                Err(history)
+            }
+        })
+    };
+
+    // Two more points give the last request time to reach the peers.
+    let count = |history: &Value| {
+        history["members"][2]["report"]
+            .as_array()
+            .map_or(0, Vec::len)
+    };
+    let alive = wait_history(&members[2], &|history| {
+        total(history, "/requests/range") > 0
+    });
+    wait_history(&members[2], &|history| count(history) >= count(&alive) + 2);
+    members[2].server.kill();
+
+    for survivor in &members[..2] {
+        let history = wait_history(survivor, &|history| {
+            history["unreachable"][0]["last_unix_s"].is_u64()
+        });
+        for pointer in [
+            "/requests/put",
+            "/requests/delete",
+            "/requests/range",
+            "/puts_per_s",
+            "/errors_per_s",
+        ] {
+            assert_eq!(total(&history, pointer), 1, "{pointer} in {history}");
+        }
+
+        let mut points = history["members"][2]["report"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        assert!(
+            points.any(|point| point["errors"][0]["code"] == tonic::Code::OutOfRange as u8),
+            "{history}"
+        );
+        assert!(total(&history, "/network/peer_sent") > 0, "{history}");
     }
 }
 

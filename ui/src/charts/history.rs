@@ -323,6 +323,7 @@ mod tests {
             end_unix_s: 100,
             step_s: 2,
             members,
+            unreachable: Vec::new(),
         }
     }
 

@@ -38,6 +38,14 @@ pub(crate) enum MemberQuery {
         /// Earlier points are omitted. In Unix seconds.
         since_unix_s: u64,
     },
+    /// Copies of other members' metrics, as a list of `PeerHistory`. The span is that of `History`.
+    PeerHistories {
+        end_unix_s: u64,
+        span_s: u64,
+        since_unix_s: u64,
+        /// IDs of the members that have reported their own history.
+        reachable: Vec<u64>,
+    },
     /// Leader changes that the member has recorded.
     Leaders,
     /// Disk usage.
@@ -157,6 +165,12 @@ async fn serve_locally(
             points.retain(|point| point.unix_s >= since_unix_s);
             json((step_s, points))
         }
+        MemberQuery::PeerHistories {
+            end_unix_s,
+            span_s,
+            since_unix_s,
+            reachable,
+        } => json(inspector.peer_histories(end_unix_s, span_s, since_unix_s, &reachable)),
         MemberQuery::Leaders => json(inspector.leader_changes()),
         MemberQuery::SlowRequests => json(inspector.slow_requests()),
         MemberQuery::Traffic { span_s } => json(inspector.traffic(span_s)),

@@ -15,6 +15,7 @@ use serde::Deserialize;
 use crate::error::ApiError;
 use crate::login::Caller;
 use crate::members::queries::{ClusterQueries, MemberQuery};
+use crate::metrics::peer_copies;
 use crate::state::ConsoleStateExt;
 use crate::time::unix_ms;
 use crate::web::query::PrefixQuery;
@@ -30,7 +31,9 @@ const LATEST_SPAN_S: u64 = 3;
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HistoryQuery {
-    /// Length of the span that ends now, in seconds.
+    /// End of the span, in Unix seconds. The default is now.
+    end_unix_s: Option<u64>,
+    /// Length of the span, in seconds.
     #[param(minimum = 1, maximum = 1_209_600)]
     span_s: u64,
     /// Omits earlier points, which the client already has. In Unix seconds.
@@ -43,6 +46,7 @@ pub(crate) async fn history(
     query: Result<Query<HistoryQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let HistoryQuery {
+        end_unix_s,
         span_s,
         since_unix_s,
     } = parameters(query)?;
@@ -52,7 +56,11 @@ pub(crate) async fn history(
         )));
     }
 
-    let end_unix_s = unix_ms() / 1000;
+    let now_unix_s = unix_ms() / 1000;
+    let requested_end = end_unix_s.unwrap_or(now_unix_s);
+    let end_unix_s = requested_end.min(now_unix_s);
+    // The part of the span that lies in the future has no points.
+    let span_s = span_s.saturating_sub(requested_end - end_unix_s).max(1);
     let query = MemberQuery::History {
         end_unix_s,
         span_s,
@@ -62,14 +70,19 @@ pub(crate) async fn history(
         console.members.query_all(query).await;
     let steps = reports.iter().filter_map(|report| Some(report.report()?.0));
 
-    Ok(json_response(&HistoryResponse {
+    let mut response = HistoryResponse {
         end_unix_s,
         step_s: steps.max().unwrap_or(1),
         members: reports
             .into_iter()
             .map(|report| report.map(|(_, points)| points))
             .collect(),
-    }))
+        unreachable: Vec::new(),
+    };
+
+    let copies = peer_copies::fetch(&console.members, &response, span_s, since_unix_s).await;
+    peer_copies::merge(&mut response, copies);
+    Ok(json_response(&response))
 }
 
 /// Returns each member's latest one-second metrics.

@@ -8,7 +8,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ElectionCause;
 
 use crate::inspect::inspector::Inspector;
-use crate::metrics::recorder::RecordedElection;
+use crate::metrics::recorder::{PeerHistory, RecordedElection};
 use crate::runtime::state::MemberState;
 
 /// Records an election with the members' current names.
@@ -91,6 +91,22 @@ impl Inspector {
             .recorder
             .lock()
             .history(end_unix_s, span_s)
+    }
+
+    /// Returns this member's copies of its peers' points in the same span as [`Self::history`], without those before
+    /// `since_unix_s`. Of the peers in `reachable`, returns only the minutes before their earlier failures.
+    #[must_use]
+    pub fn peer_histories(
+        &self,
+        end_unix_s: u64,
+        span_s: u64,
+        since_unix_s: u64,
+        reachable: &[u64],
+    ) -> Vec<PeerHistory> {
+        let recorder = self.handle.shared.recorder.lock();
+        recorder
+            .peers
+            .histories(end_unix_s, span_s, since_unix_s, reachable)
     }
 
     /// Returns the metrics of the last full second.

@@ -3,24 +3,28 @@
 //! Recording a measurement is a few relaxed atomic additions and never blocks. Values that are part of the member's
 //! state are not stored here but read at scrape time; see [`super::collector`].
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kvorum_core::mvcc::OpCounts;
 use kvorum_storage::{AppendStats, FlushStats};
+use parking_lot::Mutex;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntGauge, Registry};
 
 use crate::metrics::apply::ApplyMetrics;
 use crate::metrics::commit_timeline::CommitMetrics;
 use crate::metrics::families::{ExponentialBuckets, counter, gauge, histogram, histograms};
 use crate::metrics::latency::LatencyHistogram;
+use crate::metrics::requests::RequestCounters;
 
 /// Counters and latencies of a member.
 pub(crate) struct MemberMetrics {
     pub(crate) registry: Registry,
     pub(crate) writes: AtomicU64,
     pub(crate) reads: AtomicU64,
+    /// Client requests of each I/O thread.
+    pub(crate) requests: Mutex<Vec<Arc<RequestCounters>>>,
     pub(crate) sync: LatencyHistogram,
     pub(crate) commits: CommitMetrics,
     pub(crate) apply: ApplyMetrics,
@@ -52,6 +56,7 @@ impl MemberMetrics {
         Self {
             writes: AtomicU64::new(0),
             reads: AtomicU64::new(0),
+            requests: Mutex::default(),
             sync: LatencyHistogram::default(),
             commits: CommitMetrics::default(),
             apply: ApplyMetrics::new(registry),
@@ -125,7 +130,7 @@ impl MemberMetrics {
     /// Records a range request.
     pub(crate) fn record_range(&self, elapsed: Duration, ok: bool) {
         self.range_seconds.record(elapsed, ok);
-        self.reads.fetch_add(1, Ordering::Relaxed);
+        self.reads.fetch_add(ok.into(), Ordering::Relaxed);
         self.ops.ranges.inc();
     }
 
@@ -172,7 +177,7 @@ impl RangeMetrics {
 /// Operations on the store.
 pub(crate) struct OpMetrics {
     ranges: IntCounter,
-    puts: IntCounter,
+    pub(crate) puts: IntCounter,
     deletes: IntCounter,
     txns: IntCounter,
     put_bytes: IntGauge,

@@ -26,7 +26,8 @@ impl Default for LatencyHistogram {
     }
 }
 
-fn bucket(ns: u64) -> usize {
+/// Returns the bucket of a latency in nanoseconds.
+pub(crate) fn bucket(ns: u64) -> usize {
     let ns = ns.max(1 << FINE_BITS);
     let exponent = ns.ilog2();
     let fine = (ns >> (exponent - FINE_BITS)) & ((1 << FINE_BITS) - 1);
@@ -34,7 +35,7 @@ fn bucket(ns: u64) -> usize {
 }
 
 /// Returns the upper bound of a bucket in nanoseconds.
-fn upper(bucket: usize) -> f64 {
+pub(crate) fn upper(bucket: usize) -> f64 {
     let exponent = (bucket >> FINE_BITS) as f64;
     let fine = (bucket & ((1 << FINE_BITS) - 1)) as f64;
     (8.0 + fine + 1.0) * exponent.exp2()

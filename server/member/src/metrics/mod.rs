@@ -9,5 +9,6 @@ pub mod families;
 pub(crate) mod instruments;
 pub(crate) mod latency;
 pub(crate) mod recorder;
+pub(crate) mod requests;
 pub(crate) mod sampler;
 pub(crate) mod scrape;

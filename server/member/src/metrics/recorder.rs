@@ -1,73 +1,41 @@
 //! Metrics history for the console: one point per second for ten minutes, per ten seconds for six hours, and per minute
-//! for two weeks, plus the recent leader changes.
+//! for two weeks, plus the recent leader changes and copies of the peers' recent points.
 //!
 //! The history is kept in memory and in a fixed-size file, so a restart leaves only a gap for the downtime. Errors in
 //! that file never prevent the member from starting.
 
 mod election_slot;
 mod interval;
+mod legacy_slot;
+mod peer_copies;
 mod point_slot;
 mod process_usage;
+mod tiers;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kvorum_console_api::HistoryPoint;
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_storage::{Disk, SLOT_DATA_BYTES, SlotData, SlotFile};
 
-use interval::{IntervalTotals, merge};
+use interval::IntervalTotals;
+use peer_copies::PeerCopies;
+use tiers::{Selection, TIERS, Tier};
 
 pub(crate) use election_slot::RecordedElection;
 pub(crate) use interval::{Gauges, SecondTotals};
+pub use peer_copies::PeerHistory;
 pub use process_usage::resident_bytes;
-pub(crate) use process_usage::written_bytes;
+pub(crate) use process_usage::{cpu_time_us, written_bytes};
 
-/// Seconds per point, and number of points. Each number is a multiple of the slots in a disk page.
-const TIERS: [Tier; 3] = [
-    Tier {
-        step_s: 1,
-        first: 0,
-        points: 640,
-    },
-    Tier {
-        step_s: 10,
-        first: 640,
-        points: 2176,
-    },
-    Tier {
-        step_s: 60,
-        first: 2816,
-        points: 20_160,
-    },
-];
 /// Election slots follow the point slots and are indexed by term.
-const FIRST_ELECTION: usize = 22_976;
+const FIRST_ELECTION: usize = TIERS[2].end();
 const ELECTIONS: usize = 512;
 const SLOTS: usize = FIRST_ELECTION + ELECTIONS;
 
 const FILE: &str = "history";
 const MAGIC: [u8; 8] = *b"KVHIST\0\x01";
-/// Maximum number of points in a response. Above it, adjacent points are merged.
-const POINTS_MAX: u64 = 360;
-
-#[derive(Clone, Copy)]
-struct Tier {
-    step_s: u32,
-    first: usize,
-    points: usize,
-}
-
-impl Tier {
-    /// Returns the slot for the interval that ends at this time.
-    fn slot(self, unix_s: u64) -> usize {
-        let number = unix_s / u64::from(self.step_s);
-        self.first + usize::try_from(number % self.points as u64).unwrap_or(0)
-    }
-
-    fn span_s(self) -> u64 {
-        self.points as u64 * u64::from(self.step_s)
-    }
-}
 
 /// Recorded metrics and elections.
 #[derive(Debug)]
@@ -80,6 +48,7 @@ pub(crate) struct Recorder {
     latest: HistoryPoint,
     /// Time of the last call of `push`, 0 before the first.
     pushed_unix_s: u64,
+    pub(crate) peers: PeerCopies,
 }
 
 impl Recorder {
@@ -114,6 +83,7 @@ impl Recorder {
             open: Default::default(),
             latest: HistoryPoint::default(),
             pushed_unix_s: 0,
+            peers: PeerCopies::default(),
         };
         recorder.close_intervals();
         (recorder, file)
@@ -122,9 +92,9 @@ impl Recorder {
     /// Records the partial intervals that the previous run left unfinished.
     fn close_intervals(&mut self) {
         for (finer, tier) in TIERS.into_iter().zip(TIERS.into_iter().skip(1)) {
-            let slots = self.slots.iter().skip(finer.first).take(finer.points);
+            let slots = finer.of(&self.slots).iter();
             let latest = slots.map(point_slot::unix_s).max().unwrap_or_default();
-            let end = latest.next_multiple_of(tier.step_s.into());
+            let end = latest.next_multiple_of(tier.step_s);
             if latest > 0 && !self.is_recorded(tier, end) {
                 self.merge_finer(finer, tier, end);
             }
@@ -138,10 +108,8 @@ impl Recorder {
 
     /// Records an interval as the sum of its points in a finer tier.
     fn merge_finer(&mut self, finer: Tier, tier: Tier, end_unix_s: u64) {
-        let step_s = u64::from(tier.step_s);
-        let mut points = self.points(finer, end_unix_s.saturating_sub(step_s) + 1..=end_unix_s);
-        points.sort_by_key(|point| point.unix_s);
-        self.record(tier.slot(end_unix_s), &merge(&points, step_s));
+        let point = finer.merged(&self.slots, end_unix_s, tier.step_s);
+        self.record(tier.slot(end_unix_s), &point);
     }
 
     fn record(&mut self, slot: usize, point: &HistoryPoint) {
@@ -161,7 +129,7 @@ impl Recorder {
         let mut finer = None;
         for (number, tier) in TIERS.into_iter().enumerate() {
             let finer = finer.replace(tier);
-            let step_s = u64::from(tier.step_s);
+            let step_s = tier.step_s;
             let Some(open) = self.open.get_mut(number) else {
                 continue;
             };
@@ -183,6 +151,8 @@ impl Recorder {
                 self.latest = point;
             }
         }
+
+        self.peers.preserve_failures(&self.slots, unix_s);
     }
 
     /// Records a leader election. Returns `false` if it is already recorded.
@@ -211,45 +181,27 @@ impl Recorder {
         &self.latest
     }
 
-    /// Returns the step in seconds and the points of the `span_s` seconds before `end_unix_s`, oldest first.
-    pub(crate) fn history(&self, end_unix_s: u64, span_s: u64) -> (u32, Vec<HistoryPoint>) {
-        let [seconds, tens, minutes] = TIERS;
-        let tier = match span_s {
-            span if span <= seconds.span_s() => seconds,
-            span if span <= tens.span_s() => tens,
-            _ => minutes,
-        };
-        let count = span_s.div_ceil(u64::from(tier.step_s) * POINTS_MAX).max(1);
-        let step_s = count * u64::from(tier.step_s);
-        let mut points = self.points(tier, end_unix_s.saturating_sub(span_s)..=end_unix_s);
-        points.sort_by_key(|point| point.unix_s);
-
-        // Aligned to the clock, so that the points of all members line up.
-        let merged = points
-            .chunk_by(|a, b| a.unix_s.div_ceil(step_s) == b.unix_s.div_ceil(step_s))
-            .map(|group| merge(group, step_s));
-        (u32::try_from(step_s).unwrap_or(u32::MAX), merged.collect())
+    /// Returns the last full second in the form that peers receive.
+    pub(crate) fn latest_slot(&self) -> SlotData {
+        point_slot::encode(&self.latest)
     }
 
-    fn points(&self, tier: Tier, span: std::ops::RangeInclusive<u64>) -> Vec<HistoryPoint> {
-        let slots = self.slots.get(tier.first..tier.first + tier.points);
-        let slots = slots.unwrap_or_default().iter();
-        slots
-            .filter(|slot| span.contains(&point_slot::unix_s(slot)))
-            .filter_map(point_slot::decode)
-            .collect()
+    /// Returns the step in seconds and the points of the `span_s` seconds before `end_unix_s`, oldest first.
+    pub(crate) fn history(&self, end_unix_s: u64, span_s: u64) -> (u32, Vec<HistoryPoint>) {
+        let mut selection = Selection::new(end_unix_s, span_s, 0);
+        selection.add_tiers(TIERS, &self.slots, self.pushed_unix_s);
+        self.peers.select_own(&mut selection);
+        selection.finish()
     }
 
     /// Returns the step of each tier, and the times and revisions of its points followed by `now`, oldest first.
     fn revision_samples(&self, now: (u64, i64)) -> [(u64, Vec<(u64, i64)>); TIERS.len()] {
         TIERS.map(|tier| {
-            let slots = self.slots.get(tier.first..tier.first + tier.points);
-            let slots = slots.unwrap_or_default().iter();
-            let known = slots.filter_map(point_slot::revision);
+            let known = tier.of(&self.slots).iter().filter_map(point_slot::revision);
             let mut known: Vec<_> = known.filter(|(at, _)| *at < now.0).collect();
             known.push(now);
             known.sort_unstable();
-            (u64::from(tier.step_s), known)
+            (tier.step_s, known)
         })
     }
 
@@ -286,16 +238,21 @@ impl Recorder {
         revisions.iter().map(|revision| time(*revision)).collect()
     }
 
-    /// Takes the unwritten slots as runs of consecutive slots, each with the index of its first slot.
-    pub(crate) fn take_unwritten(&mut self) -> Vec<(usize, Vec<SlotData>)> {
+    /// Takes the unwritten slots as runs of consecutive slots, each with the index of its first slot. Until the
+    /// feature level rules out a rollback, points are converted to the encoding that older versions read.
+    pub(crate) fn take_unwritten(&mut self, level: FeatureLevel) -> Vec<(usize, Vec<SlotData>)> {
         let mut series: Vec<(usize, Vec<SlotData>)> = Vec::new();
         for number in std::mem::take(&mut self.unwritten) {
             let Some(slot) = self.slots.get(number) else {
                 continue;
             };
+
+            let is_legacy = level < FeatureLevel::CLUSTER_SETTINGS && number < FIRST_ELECTION;
+            let point = is_legacy.then(|| point_slot::decode(slot)).flatten();
+            let slot = point.as_ref().map_or(*slot, legacy_slot::encode);
             match series.last_mut() {
-                Some((first, slots)) if *first + slots.len() == number => slots.push(*slot),
-                _ => series.push((number, vec![*slot])),
+                Some((first, slots)) if *first + slots.len() == number => slots.push(slot),
+                _ => series.push((number, vec![slot])),
             }
         }
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use kvorum_console_api::CommitStages;
+use kvorum_console_api::{CommitStages, RoundTrip};
 use kvorum_storage::{DataDir, SlotFile};
 
-use crate::metrics::recorder::{Gauges, SecondTotals, resident_bytes, written_bytes};
+use crate::metrics::recorder::{Gauges, SecondTotals, cpu_time_us, resident_bytes, written_bytes};
 use crate::runtime::state::MemberState;
 
 /// Interval between writes to the file on an idle member. Each rewrites seven or eight disk pages: 850 KB in an hour.
@@ -21,9 +21,7 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(10);
 /// Samples the metrics every second until the member stops. Runs on its own thread, because the other threads may be
 /// blocked on the disk just when the metrics matter most.
 pub(crate) fn run(shared: &Arc<MemberState>) {
-    let mut written = written_bytes();
-    let mut puts = 0;
-    let mut gets = 0;
+    let mut counters = Counters::read(shared);
     let mut last_leader = 0;
     let mut leader_since = Instant::now();
 
@@ -39,26 +37,8 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
             continue;
         }
 
-        let metrics = &shared.metrics;
-        let before = (written, puts, gets);
-        written = written_bytes();
-        puts = metrics.writes.load(Ordering::Relaxed);
-        gets = metrics.reads.load(Ordering::Relaxed);
-
-        let commits = &metrics.commits;
-        let second = SecondTotals {
-            written_bytes: written.saturating_sub(before.0),
-            puts: puts - before.1,
-            gets: gets - before.2,
-            commit: commits.total.take(),
-            stages: CommitStages {
-                waiting: commits.stages.waiting.take(),
-                log_sync: commits.stages.log_sync.take(),
-                replication: commits.stages.replication.take(),
-                apply: commits.stages.apply.take(),
-            },
-            sync: metrics.sync.take(),
-        };
+        let before = std::mem::replace(&mut counters, Counters::read(shared));
+        let second = sample(shared, before, counters);
 
         let leader = shared.published.leader.load(Ordering::Relaxed);
         if leader != last_leader {
@@ -73,6 +53,90 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
         }
 
         shared.recorder.lock().push(end, &second, &gauges);
+        exchange_with_peers(shared, end);
+    }
+}
+
+/// Totals since the start of the process.
+#[derive(Clone, Copy)]
+struct Counters {
+    written_bytes: u64,
+    puts: u64,
+    gets: u64,
+    cpu_us: u64,
+    /// Bytes received and sent.
+    peer_bytes: [u64; 2],
+}
+
+impl Counters {
+    fn read(shared: &MemberState) -> Self {
+        Self {
+            written_bytes: written_bytes(),
+            puts: shared.metrics.ops.puts.get(),
+            gets: shared.metrics.reads.load(Ordering::Relaxed),
+            cpu_us: cpu_time_us(),
+            peer_bytes: shared.peers.transferred_bytes(),
+        }
+    }
+}
+
+/// Returns what has happened since the previous sample.
+fn sample(shared: &MemberState, before: Counters, now: Counters) -> SecondTotals {
+    let peers = shared.peers.statuses().into_iter();
+    let round_trips = peers.filter(|peer| peer.is_connected).filter_map(|peer| {
+        Some(RoundTrip {
+            peer: (peer.id.0 & 0xffff) as u16,
+            ms: peer.round_trip?.as_secs_f64() * 1000.0,
+        })
+    });
+
+    let commits = &shared.metrics.commits;
+    let ([received, sent], [received_before, sent_before]) = (now.peer_bytes, before.peer_bytes);
+    let mut second = SecondTotals {
+        written_bytes: now.written_bytes.saturating_sub(before.written_bytes),
+        puts: now.puts.saturating_sub(before.puts),
+        gets: now.gets.saturating_sub(before.gets),
+        cpu_us: now.cpu_us.saturating_sub(before.cpu_us),
+        peer_bytes: [
+            received.saturating_sub(received_before),
+            sent.saturating_sub(sent_before),
+        ],
+        commit: commits.total.take(),
+        stages: CommitStages {
+            waiting: commits.stages.waiting.take(),
+            log_sync: commits.stages.log_sync.take(),
+            replication: commits.stages.replication.take(),
+            apply: commits.stages.apply.take(),
+        },
+        sync: shared.metrics.sync.take(),
+        round_trips: round_trips.collect(),
+        ..SecondTotals::default()
+    };
+    for counters in shared.metrics.requests.lock().iter() {
+        counters.drain_into(&mut second);
+    }
+
+    second
+}
+
+/// Offers the latest point to the peers, and stores the points that they have sent.
+fn exchange_with_peers(shared: &MemberState, now_unix_s: u64) {
+    let feed = shared.peers.history_feed();
+    let statuses = shared.peers.statuses();
+    let view = Arc::clone(&shared.view.read());
+    let mut recorder = shared.recorder.lock();
+    feed.publish(recorder.latest_slot());
+
+    for (peer, slot) in feed.take_received() {
+        recorder.peers.push(peer, &slot);
+    }
+
+    for status in statuses {
+        if let Some(member) = view.members.iter().find(|member| member.id == status.id.0) {
+            recorder
+                .peers
+                .set_status(status.id, &member.name, status.is_connected, now_unix_s);
+        }
     }
 }
 
@@ -130,13 +194,14 @@ impl HistoryWriter {
             BUSY_INTERVAL
         };
 
+        let level = shared.view.read().feature_level.level;
         let mut recorder = shared.recorder.lock();
         let is_due = shared.is_stopping() || recorder.has_new_election();
         if !is_due && self.written.elapsed() < interval {
             return;
         }
 
-        let series = recorder.take_unwritten();
+        let series = recorder.take_unwritten(level);
         drop(recorder);
         self.written = Instant::now();
         self.puts = puts;

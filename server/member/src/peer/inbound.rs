@@ -36,6 +36,7 @@ use super::connection::{BoxedPeerIo, MESSAGE_BYTES_MAX};
 use super::error::{TransportError, describe};
 use super::generated::peer_transport_server::{PeerTransport, PeerTransportServer};
 use super::handshake::{self, CallKind, SERVER_VERSION};
+use super::history_feed::FeedPosition;
 use super::metrics::label;
 use super::outbound::{PINGS, ping_ticks};
 use super::tls::{Caller, PeerTls, PresentedCertificate, wait_revoked};
@@ -400,10 +401,15 @@ impl PeerService {
     fn receive(&self, request: Request<Streaming<PeerMessage>>, kind: CallKind) -> Pongs {
         let from = self.check(request.metadata(), kind)?.unwrap_or_default();
         let ticks = ping_ticks(self.state.idle_timeout());
-        let receiver = (self.state.clone(), request.into_inner(), ticks);
+        let position = matches!(kind, CallKind::Control).then(FeedPosition::default);
+        let receiver = (self.state.clone(), request.into_inner(), ticks, position);
         let pongs = stream::unfold(receiver, move |mut receiver| async move {
-            let (state, messages, ticks) = &mut receiver;
-            let pong = next_pong(state, from, messages, ticks).await?;
+            let (state, messages, ticks, position) = &mut receiver;
+            let mut pong = next_pong(state, from, messages, ticks).await?;
+            if let (Ok(pong), Some(position)) = (&mut pong, position) {
+                pong.history = state.history.encode_new(position);
+            }
+
             Some((pong, receiver))
         });
         Ok(Response::new(pongs.boxed()))
@@ -429,6 +435,7 @@ async fn next_pong(
         feature_level_max: SupportedLevels::THIS_BUILD.max.0,
         unix_ms: Some(system_unix_ms()),
         boot: state.identity().unwrap_or_default().boot,
+        history: Vec::new(),
     };
     loop {
         let received = tokio::select! {

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use kvorum_core::MemberId;
+use prometheus::core::Collector as _;
 use prometheus::{GaugeVec, HistogramVec, IntCounterVec, Registry};
 
 use crate::metrics::families::{ExponentialBuckets, counters, gauges, histograms};
@@ -71,6 +72,17 @@ impl PeerMetrics {
             sent_snapshots: SnapshotMetrics::new(registry, "send", "To"),
             received_snapshots: SnapshotMetrics::new(registry, "receive", "From"),
         }
+    }
+
+    /// Returns the bytes received from and sent to all peers.
+    pub(crate) fn transferred_bytes(&self) -> [u64; 2] {
+        [&self.received_bytes, &self.sent_bytes].map(|counters| {
+            let families = counters.collect();
+            let series = families.iter().flat_map(|family| family.get_metric());
+            series
+                .map(|series| series.get_counter().get_value() as u64)
+                .sum()
+        })
     }
 }
 

@@ -20,6 +20,7 @@ mod codec;
 mod connection;
 mod error;
 mod handshake;
+mod history_feed;
 mod inbound;
 mod metrics;
 mod outbound;
@@ -68,6 +69,7 @@ pub(crate) use addresses::{is_placeholder, placeholder_url};
 pub use connection::send_join_request;
 pub use error::TransportError;
 pub use handshake::{PeerIdentity, own_build};
+use history_feed::HistoryFeed;
 pub use kvorum_pki::tls::{CertificateFileError, CertificateFiles};
 pub(crate) use rpc::IncomingJoin;
 pub use rpc::{IncomingRequest, PeerRequestError};
@@ -199,6 +201,15 @@ impl Peers {
     #[must_use]
     pub fn registry(&self) -> Registry {
         self.state.options.registry.clone()
+    }
+
+    pub(crate) fn history_feed(&self) -> &HistoryFeed {
+        &self.state.history
+    }
+
+    /// Returns the bytes received from and sent to all peers.
+    pub(crate) fn transferred_bytes(&self) -> [u64; 2] {
+        self.state.metrics.transferred_bytes()
     }
 
     pub(crate) fn clock(&self) -> &WallClock {

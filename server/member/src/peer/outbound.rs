@@ -14,6 +14,7 @@ use tonic::Streaming;
 use super::PeerEvent;
 use super::connection::{Call, PeerClient, call_peer, rejection};
 use super::error::{TransportError, describe};
+use super::history_feed::FeedPosition;
 use super::metrics::label;
 use super::send_queue::{QueueInput, QueuedMessages};
 use super::tls::{wait_changed, wait_revoked};
@@ -137,6 +138,7 @@ async fn send(
     // Send time of the outstanding ping, and the commit index at that time.
     let mut ping: Option<(Instant, u64)> = None;
     let mut round_trips = [None; 3];
+    let mut position = FeedPosition::default();
     while idle_ticks <= PINGS {
         tokio::select! {
             pong = call.response.message() => {
@@ -147,6 +149,7 @@ async fn send(
                 idle_ticks = 0;
                 if channel == PeerChannel::Control {
                     state.options.clock.set_peer(peer.id, pong.unix_ms);
+                    state.history.receive(peer.id, &mut position, &pong.history);
                 }
                 if let Some(input) = input.take() {
                     queue.set_input(Some(input));

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::addresses::PeerAddresses;
 use super::handshake::{PROTOCOL, PROTOCOL_MIN, PeerIdentity, SERVER_VERSION};
+use super::history_feed::HistoryFeed;
 use super::inbound::InboundConnections;
 use super::metrics::{PeerMetrics, label};
 use super::send_queue::SendQueue;
@@ -117,6 +118,7 @@ pub(crate) struct TransportState {
     pub(crate) options: PeerOptions,
     pub(crate) tls: PeerTls,
     pub(crate) metrics: PeerMetrics,
+    pub(crate) history: HistoryFeed,
     pub(crate) runtime: Handle,
     pub(crate) inbound: Mutex<InboundConnections>,
     pub(crate) sending: Semaphore,
@@ -146,6 +148,7 @@ impl TransportState {
             announces_urls: AtomicBool::new(options.announces_urls),
             options,
             runtime,
+            history: HistoryFeed::default(),
             inbound: Mutex::default(),
             sending: Semaphore::new(SENDING_MAX),
             transfers: AtomicU64::default(),

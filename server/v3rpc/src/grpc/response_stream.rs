@@ -60,7 +60,7 @@ impl ResponseStream {
 
     fn count_sent(&self, messages: usize, content_bytes: usize) {
         self.route.metrics.sent.increment(messages as u64);
-        self.bytes.sent.increment(content_bytes as u64);
+        self.bytes.count_sent(content_bytes);
         self.traffic.record(0, 0, content_bytes);
     }
 
@@ -82,8 +82,8 @@ impl ResponseStream {
 
     /// Counts a received message.
     pub(crate) fn count_received(&self, message_bytes: usize) {
-        self.route.metrics.received.increment(1);
-        self.bytes.received.increment(message_bytes as u64);
+        self.route.metrics.count_received();
+        self.bytes.count_received(message_bytes);
         self.traffic.record(1, message_bytes, 0);
     }
 }

@@ -71,7 +71,7 @@ pub(crate) async fn handle<'a>(
         Ok((response, _)) => {
             record.code = Code::Ok;
             route.metrics.sent.increment(1);
-            cx.bytes.sent.increment(response.message_bytes() as u64);
+            cx.bytes.count_sent(response.message_bytes());
         }
     }
 
@@ -161,8 +161,8 @@ async fn handle_call<'a>(
     };
 
     let arrived = Instant::now();
-    route.metrics.received.increment(1);
-    cx.bytes.received.increment(message.len() as u64);
+    route.metrics.count_received();
+    cx.bytes.count_received(message.len());
     if cx.handle.is_learner() && !learner::allows_unary(rpc, &message)? {
         return Err(Error::NotForLearner.into());
     }
@@ -212,6 +212,13 @@ async fn handle_call<'a>(
     };
     if let Some(duration) = duration {
         duration.observe(result.is_ok(), now.duration_since(arrived));
+    }
+
+    if result.is_ok() && (rpc == Unary::Range || is_read_only_txn.get()) {
+        route
+            .metrics
+            .history
+            .record_read(now.duration_since(arrived));
     }
 
     call_head.completed.set(Some(now));

@@ -1,7 +1,11 @@
 //! Aggregates per-second samples into the metrics of an interval.
 
-use kvorum_console_api::{CommitStages, HistoryPoint, LatencyQuantiles};
+use kvorum_console_api::{
+    CommitStages, ErrorRate, HistoryPoint, LatencyQuantiles, NetworkRates, RequestRates, RoundTrip,
+    STATUS_CODE_NAMES,
+};
 
+use super::point_slot::{ERROR_CODES, ROUND_TRIPS};
 use crate::metrics::latency::LatencyCounts;
 
 /// Counters and latencies of one second.
@@ -13,6 +17,16 @@ pub(crate) struct SecondTotals {
     pub(crate) commit: LatencyCounts,
     pub(crate) stages: CommitStages<LatencyCounts>,
     pub(crate) sync: LatencyCounts,
+    /// Successful requests by type.
+    pub(crate) requests: [u64; RequestRates::NAMES.len()],
+    /// Failed requests by status code.
+    pub(crate) errors: [u64; STATUS_CODE_NAMES.len()],
+    pub(crate) read: LatencyCounts,
+    pub(crate) cpu_us: u64,
+    /// Bytes received and sent.
+    pub(crate) client_bytes: [u64; 2],
+    pub(crate) peer_bytes: [u64; 2],
+    pub(crate) round_trips: Vec<RoundTrip>,
 }
 
 /// State at the end of an interval.
@@ -42,9 +56,16 @@ impl IntervalTotals {
         sum.puts += second.puts;
         sum.gets += second.gets;
         sum.written_bytes += second.written_bytes;
+        sum.cpu_us += second.cpu_us;
+        add_each(&mut sum.requests, &second.requests);
+        add_each(&mut sum.errors, &second.errors);
+        add_each(&mut sum.client_bytes, &second.client_bytes);
+        add_each(&mut sum.peer_bytes, &second.peer_bytes);
+        sum.round_trips = slowest(sum.round_trips.iter().chain(&second.round_trips));
 
         for (sum, counts) in [
             (&mut sum.commit, &second.commit),
+            (&mut sum.read, &second.read),
             (&mut sum.sync, &second.sync),
             (&mut sum.stages.waiting, &second.stages.waiting),
             (&mut sum.stages.log_sync, &second.stages.log_sync),
@@ -59,8 +80,12 @@ impl IntervalTotals {
         let sum = self.sum;
         let per_second = |total: u64| total as f64 / self.seconds.max(1) as f64;
         let commit = sum.commit.quantiles();
+        let [client_received, client_sent] = sum.client_bytes.map(per_second);
+        let [peer_received, peer_sent] = sum.peer_bytes.map(per_second);
+
         HistoryPoint {
             unix_s,
+            resolution_s: u32::try_from(self.seconds).unwrap_or(u32::MAX),
             is_leader: gauges.is_leader,
             puts_per_s: per_second(sum.puts),
             gets_per_s: per_second(sum.gets),
@@ -83,8 +108,71 @@ impl IntervalTotals {
             db_size_in_use: gauges.db_size_in_use,
             disk_free: gauges.disk_free,
             memory: gauges.memory,
+            requests: Some(RequestRates::from_array(sum.requests.map(per_second))),
+            errors_per_s: per_second(sum.errors.iter().sum()),
+            errors: most_frequent(sum.errors.map(per_second)),
+            read: sum.read.quantiles(),
+            cpu_percent: Some(per_second(sum.cpu_us) / 1e4),
+            network: Some(NetworkRates {
+                client_received,
+                client_sent,
+                peer_received,
+                peer_sent,
+            }),
+            round_trips: sum.round_trips,
         }
     }
+}
+
+fn add_each(sums: &mut [u64], counts: &[u64]) {
+    for (sum, count) in sums.iter_mut().zip(counts) {
+        *sum += count;
+    }
+}
+
+/// Returns the highest of the rates by status code.
+fn most_frequent(rates: [f64; STATUS_CODE_NAMES.len()]) -> Vec<ErrorRate> {
+    let errors = (0..)
+        .zip(rates)
+        .map(|(code, per_s)| ErrorRate { code, per_s });
+    let mut errors: Vec<_> = errors.filter(|error| error.per_s > 0.0).collect();
+    errors.sort_by(|a, b| b.per_s.total_cmp(&a.per_s));
+    errors.truncate(ERROR_CODES);
+    errors
+}
+
+/// Returns the longest round trip to each peer, slowest first.
+fn slowest<'a>(round_trips: impl Iterator<Item = &'a RoundTrip>) -> Vec<RoundTrip> {
+    let mut all: Vec<RoundTrip> = round_trips.copied().collect();
+    all.sort_by(|a, b| a.peer.cmp(&b.peer).then(b.ms.total_cmp(&a.ms)));
+    all.dedup_by_key(|round_trip| round_trip.peer);
+    all.sort_by(|a, b| b.ms.total_cmp(&a.ms));
+    all.truncate(ROUND_TRIPS);
+    all
+}
+
+/// Returns the mean of each column; `None` if there are no rows.
+fn means<const N: usize>(rows: impl Iterator<Item = [f64; N]>) -> Option<[f64; N]> {
+    let mut sums = [0.0; N];
+    let mut count = 0.0;
+    for row in rows {
+        count += 1.0;
+        for (sum, value) in sums.iter_mut().zip(row) {
+            *sum += value;
+        }
+    }
+
+    (count > 0.0).then(|| sums.map(|sum| round(sum / count)))
+}
+
+fn error_rates(point: &HistoryPoint) -> [f64; STATUS_CODE_NAMES.len()] {
+    std::array::from_fn(|code| {
+        let error = point
+            .errors
+            .iter()
+            .find(|error| usize::from(error.code) == code);
+        error.map_or(0.0, |error| error.per_s)
+    })
 }
 
 /// Rounds to three decimals to keep the JSON short.
@@ -124,8 +212,27 @@ pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
         }
     }
 
+    let requests = points
+        .iter()
+        .filter_map(|point| Some(point.requests?.to_array()));
+    let network = points
+        .iter()
+        .filter_map(|point| Some(point.network?.to_array()));
+    let cpu = points.iter().filter_map(|point| Some([point.cpu_percent?]));
+    let resolutions = points.iter().map(|point| point.resolution_s);
+
     HistoryPoint {
         unix_s: last.unix_s.next_multiple_of(step_s),
+        resolution_s: resolutions.fold(u32::try_from(step_s).unwrap_or(u32::MAX), u32::max),
+        requests: means(requests).map(RequestRates::from_array),
+        errors_per_s: mean(|point| point.errors_per_s),
+        errors: means(points.iter().map(error_rates))
+            .map(most_frequent)
+            .unwrap_or_default(),
+        read: latency(|point| point.read),
+        cpu_percent: means(cpu).map(|[percent]| percent),
+        network: means(network).map(NetworkRates::from_array),
+        round_trips: slowest(points.iter().flat_map(|point| &point.round_trips)),
         puts_per_s: mean(|point| point.puts_per_s),
         gets_per_s: mean(|point| point.gets_per_s),
         written_bytes_per_s: mean(|point| point.written_bytes_per_s),

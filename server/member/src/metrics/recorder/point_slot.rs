@@ -1,21 +1,52 @@
-//! On-disk encoding of a history point. Little-endian, in the order of `encode`; add new fields at the end.
+//! Encoding of a history point in memory, on disk and between members. Little-endian, in the order of `encode`.
+//!
+//! The slot is full, and a larger one would increase the memory and disk writes of every idle member. Time, flags and
+//! revision are at the same positions as in [`legacy_slot`].
 
 use bytes::{Buf, BufMut};
-use kvorum_console_api::{CommitStages, HistoryPoint, LatencyQuantiles};
+use kvorum_console_api::{
+    CommitStages, ErrorRate, HistoryPoint, LatencyQuantiles, NetworkRates, RequestRates, RoundTrip,
+};
 use kvorum_storage::{SLOT_DATA_BYTES, SlotData};
 
-use crate::metrics::latency::DOUBLINGS;
+use super::legacy_slot::{self, decode_count, encode_count};
+use crate::metrics::latency::{self, DOUBLINGS};
 
-/// Position of the revision, after time, role, two rates and watchers.
-const REVISION: usize = 4 + 1 + 4 + 4 + 4;
+/// Number of status codes and of peers that a point has space for.
+pub(super) const ERROR_CODES: usize = 3;
+pub(super) const ROUND_TRIPS: usize = 5;
+
+/// Positions of the flags and the revision.
+const FLAGS: usize = 4;
+const REVISION: usize = 17;
+const IS_LEADER: u8 = 1;
+/// Distinguishes this encoding from the legacy one.
+const IS_COMPACT: u8 = 2;
+
+/// Latency bucket that is encoded as 0, which stands for "no samples". It ends at 288 ns.
+const FIRST_BUCKET: usize = 40;
+const MANTISSA_BITS: u32 = 12;
+const MANTISSA_MAX: u16 = (1 << MANTISSA_BITS) - 1;
 
 pub(super) fn encode(point: &HistoryPoint) -> SlotData {
+    // Keeps the newer metrics absent instead of turning them into zeros.
+    let Some(requests) = point.requests else {
+        return legacy_slot::encode(point);
+    };
+
     let mut slot = [0; SLOT_DATA_BYTES];
     let mut out = &mut slot[..];
     out.put_u32_le(u32::try_from(point.unix_s).unwrap_or(u32::MAX));
-    out.put_u8(u8::from(point.is_leader));
-    out.put_f32_le(point.puts_per_s as f32);
-    out.put_f32_le(point.gets_per_s as f32);
+    out.put_u8(IS_COMPACT | u8::from(point.is_leader));
+    for value in [
+        point.puts_per_s,
+        point.gets_per_s,
+        point.written_bytes_per_s,
+    ] {
+        out.put_u16_le(encode_decimal(value));
+    }
+
+    out.put_u16_le(encode_decimal(point.cpu_percent.unwrap_or_default()));
     out.put_u32_le(point.watchers);
     out.put_i64_le(point.revision);
 
@@ -27,17 +58,16 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
         stages.replication,
         stages.apply,
         point.sync,
+        point.read,
     ] {
-        // 0 means "no samples"; a real latency is never 0.
-        out.put_f32_le(latency.map_or(0.0, |latency| latency.p50_ms as f32));
-        out.put_f32_le(latency.map_or(0.0, |latency| latency.p99_ms as f32));
+        out.put_u8(latency.map_or(0, |latency| encode_latency(latency.p50_ms)));
+        out.put_u8(latency.map_or(0, |latency| encode_latency(latency.p99_ms)));
     }
 
     for bucket in 0..DOUBLINGS {
         out.put_u8(encode_count(point.commit_counts.get(bucket).copied()));
     }
 
-    out.put_f32_le(point.written_bytes_per_s as f32);
     // Sizes in KiB: up to 4 TiB.
     for bytes in [
         point.db_size,
@@ -46,6 +76,23 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
         point.memory,
     ] {
         out.put_u32_le(u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX));
+    }
+
+    let rates = requests.to_array().into_iter();
+    let rates = rates.chain(point.network.unwrap_or_default().to_array());
+    for rate in rates.chain([point.errors_per_s]) {
+        out.put_u16_le(encode_decimal(rate));
+    }
+
+    for index in 0..ERROR_CODES {
+        let error = point.errors.get(index).copied().unwrap_or_default();
+        out.put_u8(error.code);
+        out.put_u16_le(encode_decimal(error.per_s));
+    }
+
+    for round_trip in point.round_trips.iter().take(ROUND_TRIPS) {
+        out.put_u16_le(round_trip.peer);
+        out.put_u16_le(encode_decimal(round_trip.ms).max(1));
     }
 
     slot
@@ -62,70 +109,102 @@ pub(super) fn revision(slot: &SlotData) -> Option<(u64, i64)> {
     Some((unix_s(slot), revision)).filter(|(_, revision)| *revision != 0)
 }
 
-/// Returns the point in a slot; `None` if it is empty.
+/// Returns the point in a slot of either encoding; `None` if it is empty.
 pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
-    let mut rest = &slot[..];
-    let unix_s = rest.get_u32_le().into();
-    if unix_s == 0 {
-        return None;
+    if slot[FLAGS] & IS_COMPACT == 0 {
+        return legacy_slot::decode(slot);
     }
 
-    let is_leader = rest.get_u8() != 0;
-    let rest = &mut rest;
-    let puts_per_s = rest.get_f32_le().into();
-    let gets_per_s = rest.get_f32_le().into();
+    let rest = &mut &slot[..];
+    let unix_s = rest.get_u32_le().into();
+    let is_leader = rest.get_u8() & IS_LEADER != 0;
+    let [puts_per_s, gets_per_s, written_bytes_per_s, cpu_percent] = decimals(rest);
     let watchers = rest.get_u32_le();
     let revision = rest.get_i64_le();
-    let commit = latency(rest);
 
-    let stages = CommitStages {
-        waiting: latency(rest),
-        log_sync: latency(rest),
-        replication: latency(rest),
-        apply: latency(rest),
-    };
+    let [commit, waiting, log_sync, replication, apply, sync, read] =
+        std::array::from_fn(|_| quantiles(rest));
+    let counts: [u32; DOUBLINGS] = std::array::from_fn(|_| decode_count(rest.get_u8()));
+    let [db_size, db_size_in_use, disk_free, memory] =
+        std::array::from_fn(|_| u64::from(rest.get_u32_le()) * 1024);
 
-    let sync = latency(rest);
-    let counts: Vec<u32> = (0..DOUBLINGS)
-        .map(|_| decode_count(rest.get_u8()))
-        .collect();
-    let written_bytes_per_s = rest.get_f32_le().into();
-    let mut bytes = || u64::from(rest.get_u32_le()) * 1024;
+    let requests = RequestRates::from_array(decimals(rest));
+    let network = NetworkRates::from_array(decimals(rest));
+    let [errors_per_s] = decimals(rest);
+    let errors = (0..ERROR_CODES).map(|_| ErrorRate {
+        code: rest.get_u8(),
+        per_s: decode_decimal(rest.get_u16_le()),
+    });
+    let errors = errors.filter(|error| error.per_s > 0.0).collect();
+    let round_trips = (0..ROUND_TRIPS).map(|_| RoundTrip {
+        peer: rest.get_u16_le(),
+        ms: decode_decimal(rest.get_u16_le()),
+    });
 
     Some(HistoryPoint {
         unix_s,
+        resolution_s: 0,
         is_leader,
         puts_per_s,
         gets_per_s,
         watchers,
         revision,
         commit,
-        stages,
-        commit_counts: if commit.is_some() { counts } else { Vec::new() },
+        stages: CommitStages {
+            waiting,
+            log_sync,
+            replication,
+            apply,
+        },
+        commit_counts: commit.map(|_| counts.into()).unwrap_or_default(),
         sync,
         written_bytes_per_s,
-        db_size: bytes(),
-        db_size_in_use: bytes(),
-        disk_free: bytes(),
-        memory: bytes(),
+        db_size,
+        db_size_in_use,
+        disk_free,
+        memory,
+        requests: Some(requests),
+        errors_per_s,
+        errors,
+        read,
+        cpu_percent: Some(cpu_percent),
+        network: Some(network),
+        round_trips: round_trips
+            .filter(|round_trip| round_trip.ms > 0.0)
+            .collect(),
     })
 }
 
-fn latency(rest: &mut &[u8]) -> Option<LatencyQuantiles> {
-    let p50 = rest.get_f32_le();
-    let p99 = rest.get_f32_le();
-    (p99 > 0.0).then_some(LatencyQuantiles {
-        p50_ms: p50.into(),
-        p99_ms: p99.into(),
+fn quantiles(rest: &mut &[u8]) -> Option<LatencyQuantiles> {
+    let [p50, p99] = [rest.get_u8(), rest.get_u8()];
+    let millis = |code: u8| latency::upper(FIRST_BUCKET + usize::from(code)) / 1e6;
+    (p99 != 0).then(|| LatencyQuantiles {
+        p50_ms: millis(p50),
+        p99_ms: millis(p99),
     })
 }
 
-/// Encodes a count logarithmically, with eight steps per doubling, so that it fits in one byte.
-fn encode_count(count: Option<u32>) -> u8 {
-    let count = f64::from(count.unwrap_or_default());
-    ((1.0 + count).log2() * 8.0).round() as u8
+/// Encodes a latency as its histogram bucket. A measured quantile is the upper bound of one, so it loses nothing.
+fn encode_latency(ms: f64) -> u8 {
+    // The bound itself belongs to the next bucket, and may have been rounded up.
+    let bucket = latency::bucket((ms * 0.97e6) as u64);
+    u8::try_from(bucket.saturating_sub(FIRST_BUCKET).max(1)).unwrap_or(u8::MAX)
 }
 
-fn decode_count(code: u8) -> u32 {
-    ((f64::from(code) / 8.0).exp2() - 1.0).round() as u32
+fn decimals<const N: usize>(rest: &mut &[u8]) -> [f64; N] {
+    std::array::from_fn(|_| decode_decimal(rest.get_u16_le()))
+}
+
+/// Encodes a value as mantissa × 10^(exponent − 3), which is exact for integers up to 4,095 and otherwise accurate to
+/// 0.13 %.
+fn encode_decimal(value: f64) -> u16 {
+    let encoded = (0..16u16).find_map(|exponent| {
+        let mantissa = (value * 1000.0 / 10f64.powi(exponent.into())).round();
+        (mantissa <= f64::from(MANTISSA_MAX)).then_some(exponent << MANTISSA_BITS | mantissa as u16)
+    });
+    encoded.unwrap_or(u16::MAX)
+}
+
+fn decode_decimal(code: u16) -> f64 {
+    f64::from(code & MANTISSA_MAX) * 10f64.powi((code >> MANTISSA_BITS).into()) / 1000.0
 }

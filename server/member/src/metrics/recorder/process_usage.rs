@@ -1,8 +1,15 @@
-//! Memory and disk writes of this process, from the operating system.
+//! Memory, CPU time and disk writes of this process, from the operating system.
 
 use std::fs;
 
 use rustix::param::page_size;
+use rustix::time::{ClockId, clock_gettime};
+
+/// Returns the user and system CPU time of this process, in microseconds.
+pub(crate) fn cpu_time_us() -> u64 {
+    let time = clock_gettime(ClockId::ProcessCPUTime);
+    u64::try_from(time.tv_sec * 1_000_000 + time.tv_nsec / 1000).unwrap_or_default()
+}
 
 /// Returns the resident memory of this process, in bytes; `None` if it is unknown.
 #[must_use]

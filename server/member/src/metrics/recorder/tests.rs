@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use kvorum_console_api::LeaderChangeCause;
+use kvorum_console_api::{LeaderChangeCause, RoundTrip};
+use kvorum_core::MemberId;
 use kvorum_storage::MemDisk;
 
 use super::*;
@@ -38,7 +39,7 @@ fn record(recorder: &mut Recorder, seconds: std::ops::Range<u64>) {
 }
 
 fn write(recorder: &mut Recorder, file: &SlotFile) {
-    for (first, slots) in recorder.take_unwritten() {
+    for (first, slots) in recorder.take_unwritten(FeatureLevel::CLUSTER_SETTINGS) {
         file.write(first, &slots).expect("the disk works");
     }
 }
@@ -186,4 +187,109 @@ fn elections_survive_restart() {
 
     write(&mut recorder, &file.expect("the disk works"));
     assert_eq!(Recorder::open(&disk).0.elections(), elections);
+}
+
+/// Returns a sample in which every newer metric is set.
+fn busy_second() -> SecondTotals {
+    let latency = LatencyHistogram::default();
+    latency.record(Duration::from_micros(250));
+    let mut errors = [0; 17];
+    (errors[3], errors[7], errors[11], errors[14]) = (1, 45, 2, 3);
+    let round_trip = |peer: u16| RoundTrip {
+        peer,
+        ms: f64::from(peer) / 4.0,
+    };
+
+    SecondTotals {
+        requests: [1, 2, 3, 4, 5, 6, 70_000],
+        errors,
+        read: latency.take(),
+        cpu_us: 1_250_000,
+        client_bytes: [10, 20],
+        peer_bytes: [30, 4_000_000_000],
+        round_trips: (1..=6).map(round_trip).collect(),
+        ..second(START + 7)
+    }
+}
+
+#[test]
+fn slot_holds_every_metric() {
+    let mut totals = IntervalTotals::default();
+    totals.add(&busy_second(), 1);
+    let point = totals.finish(START + 7, &gauges(START + 7));
+    let slot = point_slot::encode(&point);
+
+    let expected = HistoryPoint {
+        resolution_s: 0,
+        ..point.clone()
+    };
+    assert_eq!(point_slot::decode(&slot), Some(expected));
+    assert_eq!(point_slot::revision(&slot), Some((START + 7, 70)));
+
+    let codes: Vec<_> = point.errors.iter().map(|error| error.name()).collect();
+    assert_eq!(codes, ["PermissionDenied", "Unavailable", "OutOfRange"]);
+    assert_eq!((point.errors_per_s, point.cpu_percent), (51.0, Some(125.0)));
+    assert_eq!(point.round_trips[0].peer, 6);
+}
+
+#[test]
+fn file_stays_readable_by_older_versions_until_the_level_rises() {
+    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
+    let (mut recorder, file) = Recorder::open(&disk);
+    let file = file.expect("the disk works");
+    recorder.push(START + 1, &busy_second(), &gauges(START + 1));
+    for (first, slots) in recorder.take_unwritten(FeatureLevel::ARBITERS) {
+        let old = legacy_slot::decode(&slots[0]).expect("a point");
+        assert_eq!(
+            (old.puts_per_s, old.is_leader, old.db_size),
+            (7.0, false, 1 << 30)
+        );
+        file.write(first, &slots).expect("the disk works");
+    }
+
+    recorder.push(START + 2, &busy_second(), &gauges(START + 2));
+    write(&mut recorder, &file);
+
+    let (_, points) = Recorder::open(&disk).0.history(START + 2, 60);
+    let read = points
+        .iter()
+        .map(|point| (point.puts_per_s, point.cpu_percent));
+    assert_eq!(read.collect::<Vec<_>>(), [(7.0, None), (7.0, Some(125.0))]);
+}
+
+#[test]
+fn minutes_before_a_failure_outlive_the_rings_and_a_crash_loop() {
+    let open = || Recorder::open(&(Arc::new(MemDisk::new()) as Arc<dyn Disk>)).0;
+    let (mut recorder, mut peer) = (open(), open());
+    let (failed, end) = (START + 1003, START + 2400);
+    for now in START + 1..=end {
+        let is_up = now <= failed || now > failed + 400 || (now - failed) % 30 > 20;
+        if is_up {
+            record(&mut peer, now..now + 1);
+            recorder.peers.push(MemberId(2), &peer.latest_slot());
+        }
+
+        recorder.peers.set_status(MemberId(2), "b", is_up, now);
+        record(&mut recorder, now..now + 1);
+    }
+
+    let rates = |points: &[HistoryPoint]| -> Vec<_> {
+        points
+            .iter()
+            .map(|point| (point.puts_per_s as u64, point.resolution_s))
+            .collect()
+    };
+    let exact: Vec<_> = (failed - 60..=failed).map(|at| (at % 100, 1)).collect();
+    let copies = recorder.peers.histories(failed, 60, 0, &[2]);
+    assert_eq!(
+        (&*copies[0].name, rates(&copies[0].points)),
+        ("b", exact.clone())
+    );
+    assert_eq!(rates(&recorder.history(failed, 60).1), exact);
+
+    // Earlier times have only the coarser points, at the same step.
+    let copies = recorder.peers.histories(START + 220, 19, 0, &[]);
+    let coarse = [[(5, 10); 10], [(15, 10); 10]].concat();
+    assert_eq!(rates(&copies[0].points), coarse);
+    assert_eq!(rates(&recorder.history(START + 220, 19).1), coarse);
 }

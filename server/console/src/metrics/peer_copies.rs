@@ -1,0 +1,100 @@
+//! Completes the metrics history with the copies that members keep of each other's points.
+
+use std::collections::BTreeMap;
+
+use kvorum_console_api::{
+    HistoryPoint, HistoryResponse, MemberReport, MemberResponse, UnreachableMember, parse_hex_id,
+};
+use kvorum_member::PeerHistory;
+
+use crate::members::queries::{ClusterQueries, MemberQuery};
+
+/// Fetches the copies for the span of `response`. Members of older versions have none.
+pub(super) async fn fetch(
+    members: &ClusterQueries,
+    response: &HistoryResponse,
+    span_s: u64,
+    since_unix_s: u64,
+) -> Vec<PeerHistory> {
+    let reports = response
+        .members
+        .iter()
+        .filter(|member| member.report().is_some());
+    let reachable: Vec<u64> = reports
+        .filter_map(|member| parse_hex_id(&member.member_id))
+        .collect();
+    // Copies add only to the past of a reachable member, so an incremental update needs none.
+    if since_unix_s > 0 && reachable.len() == response.members.len() {
+        return Vec::new();
+    }
+
+    let query = MemberQuery::PeerHistories {
+        end_unix_s: response.end_unix_s,
+        span_s,
+        since_unix_s,
+        reachable: reachable.clone(),
+    };
+    let reports: Vec<MemberReport<Vec<PeerHistory>>> = members
+        .query_each(|id| reachable.contains(&id.0).then(|| query.clone()))
+        .await;
+    let copies = reports
+        .into_iter()
+        .flat_map(|report| match report.response {
+            MemberResponse::Report(copies) => copies,
+            MemberResponse::Missing(_) => Vec::new(),
+        });
+    copies.collect()
+}
+
+/// Lists the unreachable members, and adds the copied points that are missing or have a finer resolution. Removed
+/// members are appended for as long as the span includes their points.
+pub(super) fn merge(response: &mut HistoryResponse, mut copies: Vec<PeerHistory>) {
+    for member in &response.members {
+        if let MemberResponse::Missing(reason) = &member.response {
+            let own = copies.iter().filter(|copy| is_copy_of(copy, member));
+            response.unreachable.push(UnreachableMember {
+                member_id: member.member_id.clone(),
+                reason: reason.clone(),
+                last_unix_s: own.map(|copy| copy.last_unix_s).max(),
+            });
+        }
+    }
+
+    // The most recent copy has the most complete last interval.
+    copies.sort_by_key(|copy| (copy.id, std::cmp::Reverse(copy.last_unix_s)));
+    for copy in copies.into_iter().filter(|copy| !copy.points.is_empty()) {
+        match response
+            .members
+            .iter_mut()
+            .find(|member| is_copy_of(&copy, member))
+        {
+            Some(member) => {
+                let known = member.report().cloned().unwrap_or_default();
+                member.response = MemberResponse::Report(finest(known, copy.points));
+            }
+            None => response.members.push(MemberReport {
+                member_id: format!("{:x}", copy.id),
+                member_name: format!("{} (removed)", copy.name),
+                is_self: false,
+                response: MemberResponse::Report(copy.points),
+            }),
+        }
+    }
+}
+
+fn is_copy_of(copy: &PeerHistory, member: &MemberReport<Vec<HistoryPoint>>) -> bool {
+    parse_hex_id(&member.member_id) == Some(copy.id)
+}
+
+/// Returns the finest point for each time, preferring `known`.
+fn finest(known: Vec<HistoryPoint>, copied: Vec<HistoryPoint>) -> Vec<HistoryPoint> {
+    let mut points: BTreeMap<u64, HistoryPoint> = BTreeMap::new();
+    for point in known.into_iter().chain(copied) {
+        let other = points.get(&point.unix_s);
+        if other.is_none_or(|other| other.resolution_s > point.resolution_s) {
+            points.insert(point.unix_s, point);
+        }
+    }
+
+    points.into_values().collect()
+}
