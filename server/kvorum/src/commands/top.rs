@@ -10,7 +10,7 @@ use anyhow::Result;
 use clap::{Args, value_parser};
 use kvorum_console::admin_socket::{self, AdminSocketError};
 use kvorum_console_api::health::member_label;
-use kvorum_console_api::{HistoryPoint, MemberStatus, format};
+use kvorum_console_api::{HistoryPoint, MemberStatus, RequestRates, format};
 
 use super::endpoint::LocalMember;
 use super::status::{columns, role};
@@ -20,20 +20,28 @@ use crate::exit::ProcessExit;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// ANSI sequence that moves the cursor home and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[2J";
-const HEADER: [&str; 9] = [
+const HEADER: [&str; COLUMNS] = [
     "NAME",
     "ROLE",
-    "WRITES/S",
-    "READS/S",
-    "COMMIT P50",
-    "P99",
-    "DATABASE",
+    "RANGE/S",
+    "PUT/S",
+    "DELETE/S",
+    "TXN/S",
+    "OTHER/S",
+    "ERRORS/S",
+    "READ P99",
+    "WRITE P99",
+    "CPU",
     "MEMORY",
+    "DATABASE",
     "WATCHERS",
 ];
+const COLUMNS: usize = 14;
 
 const AFTER_HELP: &str = "\
-Rates cover the last second. Commit latency is the time from receiving a write to responding to it.";
+Rates are the successful requests that each member served in the last second; OTHER includes leases and watches.
+Failed requests count only as errors, and their status codes are listed below the table.
+Latency is the time from receiving a request to responding to it. CPU is in percent of one core.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
@@ -77,38 +85,53 @@ impl TopArgs {
 fn table(data_dir: &Path) -> Result<String, AdminSocketError> {
     let members = admin_socket::status(data_dir)?.overview.members;
     let metrics = admin_socket::metrics(data_dir)?;
-    let rows = members.iter().map(|member| {
+    let mut rows = vec![HEADER.map(str::to_owned)];
+    let mut errors = String::new();
+    for member in &members {
         let is_same = |id: &str| id.trim_start_matches('0') == member.id.trim_start_matches('0');
         let report = metrics.iter().find(|report| is_same(&report.member_id));
-        row(member, report.and_then(|report| report.report()))
-    });
-    let rows: Vec<_> = [HEADER.map(str::to_owned)]
-        .into_iter()
-        .chain(rows)
-        .collect();
-    Ok(columns(&rows))
+        let point = report.and_then(|report| report.report());
+        rows.push(row(member, point));
+        errors.extend(point.and_then(|point| error_line(member, point)));
+    }
+
+    Ok(columns(&rows) + &errors)
 }
 
-/// Returns a member's table row, with dashes if its metrics are unavailable.
-fn row(member: &MemberStatus, metrics: Option<&HistoryPoint>) -> [String; 9] {
-    let cell =
-        |format: &dyn Fn(&HistoryPoint) -> String| metrics.map_or_else(|| "-".to_owned(), format);
-    let commit = |quantile: fn(&kvorum_console_api::LatencyQuantiles) -> f64| {
-        let commit = metrics.and_then(|metrics| metrics.commit.as_ref());
-        commit.map_or_else(|| "-".to_owned(), |commit| format::millis(quantile(commit)))
+/// Returns a member's table row, with dashes for unavailable metrics.
+fn row(member: &MemberStatus, metrics: Option<&HistoryPoint>) -> [String; COLUMNS] {
+    let cell = |format: &dyn Fn(&HistoryPoint) -> Option<String>| {
+        metrics.and_then(format).unwrap_or_else(|| "-".to_owned())
     };
+    let rate =
+        |rate: fn(RequestRates) -> f64| cell(&|point| point.requests.map(rate).map(format::rate));
 
     [
         escape_for_terminal(&member_label(member)),
         role(member).to_owned(),
-        cell(&|point| format::rate(point.puts_per_s)),
-        cell(&|point| format::rate(point.gets_per_s)),
-        commit(|commit| commit.p50_ms),
-        commit(|commit| commit.p99_ms),
-        cell(&|point| format::bytes(point.db_size)),
-        cell(&|point| format::bytes(point.memory)),
-        cell(&|point| format::count(u64::from(point.watchers))),
+        rate(|requests| requests.range),
+        rate(|requests| requests.put),
+        rate(|requests| requests.delete),
+        rate(|requests| requests.txn),
+        rate(|requests| requests.lease + requests.watch + requests.other),
+        cell(&|point| point.requests.map(|_| format::rate(point.errors_per_s))),
+        cell(&|point| Some(format::millis(point.read?.p99_ms))),
+        cell(&|point| Some(format::millis(point.commit?.p99_ms))),
+        cell(&|point| Some(format::percent(point.cpu_percent? / 100.0))),
+        cell(&|point| Some(format::bytes(point.memory))),
+        cell(&|point| Some(format::bytes(point.db_size))),
+        cell(&|point| Some(format::count(u64::from(point.watchers)))),
     ]
+}
+
+/// Returns a line with the status codes of a member's failed requests, if there are any.
+fn error_line(member: &MemberStatus, point: &HistoryPoint) -> Option<String> {
+    let codes = point.errors.iter();
+    let codes: Vec<_> = codes
+        .map(|error| format!("{} {}/s", error.name(), format::rate(error.per_s)))
+        .collect();
+    let name = escape_for_terminal(&member_label(member));
+    (!codes.is_empty()).then(|| format!("Errors on {name}: {}\n", codes.join(", ")))
 }
 
 #[cfg(test)]
@@ -122,6 +145,7 @@ mod tests {
             ..MemberStatus::default()
         };
         let row = row(&member, None);
-        assert_eq!(row, ["b", "follower", "-", "-", "-", "-", "-", "-", "-"]);
+        assert_eq!(row[..2], ["b", "follower"]);
+        assert_eq!(row[2..], ["-"; COLUMNS - 2]);
     }
 }
