@@ -1,16 +1,19 @@
-//! Reloads certificate files and the log level without a restart, on SIGHUP or when a certificate file changes.
+//! Reloads certificate files and the log level without a restart, on SIGHUP or when a certificate file changes, and
+//! combines the member's own configuration with the cluster settings.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use kvorum_console_api::SettingReport;
+use kvorum_console_api::settings::{self as catalog, LOG_LEVEL};
+use kvorum_member::SettingsHandle;
 use kvorum_member::ca::CertificateManager;
 use kvorum_pki::{CertificateChain, ReloadableTls, Validity};
 use kvorum_v3rpc::ListenerTls;
 use sd_notify::NotifyState;
 use tokio::sync::watch;
-use tracing::{error, info, warn};
+use tracing::{Level, error, info, warn};
 
 use crate::config::{Config, ConfigError};
 use crate::console_server::ConsoleCertificate;
@@ -24,6 +27,8 @@ pub(crate) type ReadSettings<'a> = &'a dyn Fn() -> Result<Config, Vec<ConfigErro
 pub(crate) struct LiveSettings<'a> {
     read: ReadSettings<'a>,
     current: Config,
+    /// Effective log level, which may come from a cluster setting.
+    log_level: Level,
     /// TLS configuration of the client listeners, if they use certificate files.
     clients: Option<ReloadableTls>,
     /// TLS configuration of the console, if it uses certificate files.
@@ -41,6 +46,7 @@ impl<'a> LiveSettings<'a> {
         Self {
             read,
             current: settings.clone(),
+            log_level: settings.logging.level,
             clients: files.map(|files| ReloadableTls::new(files.clone())),
             console: None,
             reports: watch::Sender::new(settings.effective().into()),
@@ -73,18 +79,48 @@ impl<'a> LiveSettings<'a> {
         self.reports.subscribe()
     }
 
+    /// Applies the log level and publishes the effective settings. Call it after a reload, and when a cluster setting
+    /// has changed.
+    pub(crate) fn merge_cluster_settings(&mut self, cluster: &SettingsHandle) {
+        cluster.set_local(self.current.local_settings());
+        let view = cluster.view();
+
+        let level = view
+            .inherited(LOG_LEVEL)
+            .map_or(Ok(self.current.logging.level), |text| text.parse());
+        cluster.report_failure(LOG_LEVEL, level.as_ref().err().map(ToString::to_string));
+        if let Ok(level) = level
+            && level != self.log_level
+        {
+            self.log_level = level;
+            logging::set_level(level);
+            info!(log_level = %level, "changed log level");
+        }
+
+        let mut reports = self.current.effective();
+        for report in &mut reports {
+            let definition = catalog::find(&report.name).filter(|definition| !definition.is_secret);
+            if let Some(value) = definition.and_then(|definition| view.inherited(definition.name)) {
+                report.value = Some(value);
+                report.source = "cluster setting".to_owned();
+                report.is_set = true;
+            }
+        }
+        self.reports.send_replace(reports.into());
+    }
+
     /// Reloads if a certificate file has changed. Tools that renew certificates usually send no signal.
-    pub(crate) fn reload_changed_files(&mut self) {
+    pub(crate) fn reload_changed_files(&mut self, cluster: &SettingsHandle) {
         let files = certificate_files(&self.current);
         if files != self.files {
             self.files = files;
             info!("certificate file changed");
-            self.reload();
+            self.reload(cluster);
         }
     }
 
     /// Reloads the settings. If any of them is invalid, nothing changes.
-    pub(crate) fn reload(&mut self) {
+    pub(crate) fn reload(&mut self, cluster: &SettingsHandle) {
         // systemd 253 and newer need the time as well.
         match NotifyState::monotonic_usec_now() {
             Ok(now) => systemd::notify(&[NotifyState::Reloading, now]),
@@ -92,7 +128,7 @@ impl<'a> LiveSettings<'a> {
         }
 
         match (self.read)() {
-            Ok(new) => self.apply(new),
+            Ok(new) => self.apply(new, cluster),
             Err(problems) => {
                 for problem in problems {
                     error!(%problem, "failed to reload the configuration; keeping the previous one");
@@ -103,7 +139,7 @@ impl<'a> LiveSettings<'a> {
         systemd::notify(&[NotifyState::Ready]);
     }
 
-    fn apply(&mut self, new: Config) {
+    fn apply(&mut self, new: Config, cluster: &SettingsHandle) {
         let pending = self.current.needs_restart(&new);
         if let (Some(clients), Some(files)) = (&self.clients, &new.tls) {
             clients.send_replace(files.clone());
@@ -120,14 +156,13 @@ impl<'a> LiveSettings<'a> {
             peers.replace(files);
         }
 
-        logging::set_level(new.logging.level);
+        self.current.apply_reloaded(&new);
+        self.merge_cluster_settings(cluster);
+
         info!("reloaded certificate files and log level");
         if !pending.is_empty() {
             warn!(settings = ?pending, "some changed settings require a restart");
         }
-
-        self.current.apply_reloaded(&new);
-        self.reports.send_replace(self.current.effective().into());
     }
 }
 

@@ -517,13 +517,21 @@ impl RunningServer<'_> {
             .spawn_handle()
             .map_err(|error| system_error("start a thread", &error))?;
 
+        let cluster_settings = handle.settings();
+        let mut settings_changes = cluster_settings.subscribe();
+        settings_changes.mark_changed();
+
         let signal = loop {
             let event = tokio::select! {
                 () = self.member.ready(), if !announced => ServerEvent::Ready,
                 name = self.signals.next() => ServerEvent::Signal(name),
                 _ = self.hangup.recv() => ServerEvent::Reload,
+                Ok(()) = settings_changes.changed() => {
+                    self.live.merge_cluster_settings(&cluster_settings);
+                    continue;
+                }
                 _ = files.tick() => {
-                    self.live.reload_changed_files();
+                    self.live.reload_changed_files(&cluster_settings);
                     if let Some(validity) = self.live.server_certificate() {
                         handle.ca().set_server_certificate(validity);
                     }
@@ -544,7 +552,7 @@ impl RunningServer<'_> {
                 }
                 ServerEvent::Signal(name) => break name,
                 ServerEvent::Reload => {
-                    self.live.reload();
+                    self.live.reload(&cluster_settings);
                     continue;
                 }
                 ServerEvent::Ended(reason) => return Ok(report_exit(reason, settings)),

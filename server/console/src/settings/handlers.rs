@@ -4,7 +4,9 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use kvorum_console_api::Empty;
-use kvorum_console_api::settings::{ClusterConfig, UpdateConfigRequest, VALUE_BYTES_MAX};
+use kvorum_console_api::settings::{
+    ClusterConfig, SettingReport, UpdateConfigRequest, VALUE_BYTES_MAX,
+};
 use kvorum_member::ConnectionInfo;
 use kvorum_member::settings::SettingsError;
 
@@ -22,8 +24,26 @@ const BODY_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
 pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
     let members = console.members.query_all(MemberQuery::Config).await;
     let settings = console.member.settings();
+
+    // A default may depend on how the member was started, for example in etcd mode.
+    let own = console.member.identity().member_id;
+    let effective = console
+        .members
+        .query_one::<Vec<SettingReport>>(own, MemberQuery::Settings)
+        .await;
+    let view = settings.view();
+    let mut list = settings.list();
+    for report in effective.unwrap_or_default() {
+        let setting = list.iter_mut().find(|setting| setting.name == report.name);
+        if let Some(setting) =
+            setting.filter(|setting| !setting.is_set && !view.is_local(&setting.name))
+        {
+            setting.default = report.value;
+        }
+    }
+
     json_response(&ClusterConfig {
-        settings: settings.list(),
+        settings: list,
         members,
         read_only_reason: (!settings.is_enabled()).then(|| SettingsError::NotEnabled.to_string()),
         can_store_secrets: settings.can_store_secrets(),

@@ -86,6 +86,7 @@ impl Config {
         let clients = self.listen.clients.iter().copied();
         let value = match name {
             options::NAME => self.name.clone(),
+            options::CLUSTER_NAME => self.cluster.token.clone(),
             options::LISTEN_CLIENT_URLS => list(clients.flat_map(ClientAddress::urls)),
             options::ADVERTISE_CLIENT_URLS => list(&self.advertise_client_urls),
             options::LISTEN_PEER_URLS => list(&self.listen.peers),

@@ -186,6 +186,8 @@ options! {
         INITIAL_CLUSTER_STATE "initial-cluster-state" "STATE"
             "`new` to bootstrap a cluster, or `existing` to join a running one"
             .default("new").per_member();
+        CLUSTER_NAME "cluster-name" "NAME" "Name of the cluster in the console and in notifications"
+            .defaults_to("the cluster token").example("production").reload(Reload::Always);
         INITIAL_CLUSTER_TOKEN "initial-cluster-token" "TOKEN"
             "Token from which unique cluster and member IDs are derived at bootstrap"
             .default("etcd-cluster");

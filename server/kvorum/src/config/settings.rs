@@ -220,6 +220,11 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         tls_policy::check_for_cluster_ca(parser, &tls_policy);
     }
 
+    // Only validated here: the member reads it as an override of the cluster setting.
+    if parser.is_set(options::CLUSTER_NAME) {
+        parser.name(options::CLUSTER_NAME);
+    }
+
     let limits = limits(parser);
     let auto_compaction = compaction::read(parser);
     let backup = backup::read(parser, data_dir.as_deref());

@@ -208,7 +208,7 @@ impl QuotaWarning {
                 db_size_bytes = size,
                 quota_bytes = quota,
                 "database size has reached {WARNING_PERCENT}% of its quota; at 100%, writes are rejected unless history can be \
-                 compacted; delete keys, compact, or raise --quota-backend-bytes"
+                 compacted; delete keys, compact, or raise quota-backend-bytes"
             );
         }
 
