@@ -7,6 +7,7 @@ mod admin;
 mod backup_key;
 mod ca;
 mod cert;
+mod cluster_config;
 mod convert;
 pub(crate) mod ctl;
 mod doctor;
@@ -58,6 +59,9 @@ pub(crate) enum Command {
     /// Manage cluster membership
     #[command(subcommand)]
     Member(member::MemberCommand),
+    /// Show and change the settings that all members share
+    #[command(subcommand)]
+    Config(cluster_config::ConfigCommand),
     /// Finalize a rolling upgrade
     Upgrade(upgrade::UpgradeArgs),
     /// Print the revision that the store had at a time, for use with `get --rev`
@@ -101,6 +105,7 @@ impl Command {
             Self::Top(args) => exit_code(args.run()),
             Self::Doctor(args) => exit_code(args.run()),
             Self::Member(command) => report(block_on(command.run())),
+            Self::Config(command) => report(command.run()),
             Self::Upgrade(args) => report(block_on(args.run())),
             Self::RevisionAt(args) => report(args.run()),
             Self::Admin(command) => report(command.run()),
