@@ -15,6 +15,7 @@ mod prefixes;
 mod random_calls;
 mod schemathesis;
 mod traffic;
+mod settings;
 mod users;
 mod watches;
 

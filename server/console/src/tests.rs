@@ -16,6 +16,7 @@ mod manual;
 mod masking;
 mod members;
 mod process_reports;
+mod settings;
 mod users;
 mod watches;
 

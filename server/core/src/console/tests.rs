@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    AuditEvent, AuthOp, ConsoleOp, LoginFailed, SessionEnd, SessionKey, SetupLinkCreate,
-    SetupLinkRedeem, UserAdd, auth_op, console_op::Op,
+    AuditEvent, AuthOp, ClusterSetting, ConsoleOp, LoginFailed, RecordPut, SessionEnd, SessionKey,
+    SettingsUpdate, SetupLinkCreate, SetupLinkRedeem, UserAdd, auth_op, cluster_setting::Value,
+    console_op::Op,
 };
 
 use super::login_throttle::SUBJECTS_MAX;
@@ -329,5 +330,66 @@ fn deletes_obsolete_rows_under_new_rules() {
     assert_eq!(fixture.run(event()), Ok(()));
     assert!(!old.iter().any(|key| fixture.rows.contains_key(*key)));
     assert!(fixture.rows.contains_key(later));
+    fixture.assert_restorable();
+}
+
+#[test]
+fn settings_are_stored_and_audited_without_secrets() {
+    let mut fixture = Fixture::default();
+    let mut update = |settings: &[(&str, Option<Value>)]| {
+        let setting = |(name, value): &(&str, Option<Value>)| ClusterSetting {
+            name: (*name).into(),
+            value: value.clone(),
+            ..Default::default()
+        };
+        let update = SettingsUpdate {
+            settings: settings.iter().map(setting).collect(),
+            by: "ada".into(),
+            ..Default::default()
+        };
+        assert_eq!(fixture.run(Op::Settings(update)), Ok(()));
+        fixture.assert_restorable();
+    };
+
+    let text = Some(Value::Text("1".into()));
+    update(&[
+        ("a", text.clone()),
+        ("b", Some(Value::Sealed("canary".into()))),
+    ]);
+    update(&[("a", text), ("b", None), ("c", None)]);
+
+    let names: Vec<_> = fixture.console.settings().keys().collect();
+    assert_eq!(names, ["a"]);
+    let events = fixture.console.events(u64::MAX);
+    let details: Vec<_> = events.map(|event| event.detail.as_str()).collect();
+    assert_eq!(
+        details,
+        ["b", "b (secret)", "a = 1"],
+        "only changes are audited"
+    );
+}
+
+#[test]
+fn records_are_swapped_by_version() {
+    let mut fixture = Fixture::default();
+    let too_large = RECORD_BYTES_MAX + 1;
+    for (expected_version, length, result) in [
+        (1, 1, Err(ConsoleError::RecordChanged)),
+        (0, 2, Ok(())),
+        (0, 3, Err(ConsoleError::RecordChanged)),
+        (1, 4, Ok(())),
+        (2, too_large, Err(ConsoleError::Malformed)),
+    ] {
+        let put = RecordPut {
+            name: "task".into(),
+            expected_version,
+            value: vec![0; length].into(),
+        };
+        assert_eq!(fixture.run(Op::Record(put)), result, "length {length}");
+    }
+
+    let record = fixture.console.record("task").expect("it was stored");
+    assert_eq!((record.version, record.value.len()), (2, 4));
+    assert_eq!(fixture.console.events(u64::MAX).count(), 0);
     fixture.assert_restorable();
 }

@@ -1,0 +1,126 @@
+//! `kvorum config` on a cluster with its own CA: overrides, secrets, new members, restarts and recovery.
+
+use std::fs;
+use std::path::Path;
+
+use kvorum_tests::process::TestDir;
+use kvorum_tests::until::until;
+use serde_json::{Value, json};
+
+use super::admin_socket_request;
+use crate::ca::{Member, MemberFlags, join, run_cli, text, token_of};
+
+const SECRET: &str = "canary-8f3a";
+
+fn config(member: &Member) -> Value {
+    serde_json::from_str(&member.run_ok(&["config", "list", "--json"])).expect("JSON")
+}
+
+/// Returns the quota that a member enforces.
+fn quota(member: &Member) -> Option<u64> {
+    let response = admin_socket_request(&member.data_dir, &json!({"do": "status"}));
+    response["status"]["overview"]["store"]["quota"].as_u64()
+}
+
+fn assert_no_secret(dir: &Path) {
+    for entry in fs::read_dir(dir).expect("a directory") {
+        let path = entry.expect("a directory entry").path();
+        if path.is_dir() {
+            assert_no_secret(&path);
+        } else if path.is_file() {
+            let content = fs::read(&path).expect("a readable file");
+            let is_leaked = String::from_utf8_lossy(&content).contains(SECRET);
+            assert!(!is_leaked, "{} contains the secret", path.display());
+        }
+    }
+}
+
+#[test]
+fn settings_reach_new_members_and_survive_recovery() {
+    let dir = TestDir::new("cluster-settings");
+    let a_flags = MemberFlags::new(&dir, "a");
+    let mut a = a_flags.start();
+    a.wait_for_ca();
+
+    let file = dir.path().join("secret.json");
+    fs::write(
+        &file,
+        format!("{{\"unused\": {{\"url\": \"https://{SECRET}.invalid\"}}}}\n"),
+    )
+    .expect("the directory is writable");
+    let from_file = format!("notification-secrets={}", file.display());
+    a.run_ok(&[
+        "config",
+        "set",
+        "quota-backend-bytes=64MiB",
+        "log-level",
+        "debug",
+        "--from-file",
+        &from_file,
+    ]);
+    a.server
+        .wait_log(|line| line.contains("changed log level") && line.contains("DEBUG"));
+    assert_eq!(quota(&a), Some(64 << 20));
+    assert!(
+        !a.run_cli(&["config", "get", "notification-secrets"])
+            .status
+            .success()
+    );
+
+    // The new member inherits the log level, keeps its own quota, and can unseal the secret.
+    let mut b_flags = MemberFlags::new(&dir, "b");
+    b_flags
+        .extra_flags
+        .push("--quota-backend-bytes=32MiB".to_owned());
+    let joined = join(token_of(&a.run_ok(&["token", "create"])), &b_flags);
+    assert!(joined.status.success(), "{}", text(&joined));
+    let mut b = b_flags.start();
+    b.server.wait_log(|line| line.contains("changed log level"));
+    until(|| {
+        let list = a.run_ok(&["member", "list"]);
+        let voters = list.lines().filter(|line| line.ends_with("false"));
+        (voters.count() == 2).then_some(()).ok_or(list)
+    });
+
+    let output = text(&b.run_cli(&["config", "set", "quota-backend-bytes=128MiB"]));
+    let warning = "quota-backend-bytes is locked to \"32MiB\" on b by flag --quota-backend-bytes";
+    assert!(output.contains(warning), "{output}");
+    until(|| {
+        (quota(&a) == Some(128 << 20))
+            .then_some(())
+            .ok_or("the old quota")
+    });
+    assert_eq!(quota(&b), Some(32 << 20));
+
+    let listed = config(&b);
+    for member in listed["members"].as_array().expect("a list") {
+        assert_eq!(
+            member["report"]["failures"].as_array().map(Vec::len),
+            Some(0),
+            "{member}"
+        );
+    }
+
+    b.server.kill();
+    a.server.kill();
+    for output in [listed.to_string(), a.server.log(), b.server.log()] {
+        assert!(!output.contains(SECRET), "{output}");
+    }
+    assert_no_secret(&a.data_dir);
+
+    let recovered = run_cli(
+        &a.data_dir,
+        &["recover", "--force-single", "--sole-survivor"],
+    );
+    assert!(recovered.status.success(), "{}", text(&recovered));
+    let a = a_flags.start();
+    assert_eq!(quota(&a), Some(128 << 20));
+    assert!(a.run_ok(&["config", "list"]).contains("(secret)"));
+
+    a.run_ok(&["config", "unset", "quota-backend-bytes"]);
+    assert_eq!(quota(&a), Some(2 << 30));
+    assert_eq!(
+        a.run_ok(&["config", "get", "quota-backend-bytes"]),
+        "2GiB\n"
+    );
+}
