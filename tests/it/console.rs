@@ -14,8 +14,8 @@ mod maintenance;
 mod prefixes;
 mod random_calls;
 mod schemathesis;
-mod traffic;
 mod settings;
+mod traffic;
 mod users;
 mod watches;
 
