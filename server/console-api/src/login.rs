@@ -139,3 +139,59 @@ pub struct AuditEvent {
     /// Further details.
     pub detail: String,
 }
+
+/// Display texts. The stored values never change, because API clients match them.
+impl AuditEvent {
+    /// Returns the user's name, or a dash for an event without a user.
+    #[must_use]
+    pub fn user_label(&self) -> &str {
+        match self.actor.as_str() {
+            "" => "–",
+            // Unknown user names are stored as digests, because they may be passwords typed into the wrong field.
+            name if name.starts_with('?') => "unknown user",
+            name => name,
+        }
+    }
+
+    /// Returns the client's address, or `local`.
+    #[must_use]
+    pub fn source_label(&self) -> &str {
+        if self.from.is_empty() {
+            "local"
+        } else {
+            &self.from
+        }
+    }
+
+    /// Returns the name of the action. Actions that are not listed here are shown as stored.
+    #[must_use]
+    pub fn operation_label(&self) -> &str {
+        match self.operation.as_str() {
+            "authentication switched on" | "authentication turned on" => "authentication enabled",
+            "authentication switched off" | "authentication turned off" => {
+                "authentication disabled"
+            }
+            "certificate issued by a token" => "certificate enrolled",
+            "change of the root begun" => "root CA rotation started",
+            "change of the root forced on" => "root CA rotation forced",
+            "join token made" => "join token created",
+            "join token used a second time" => "join token reused",
+            "leadership handed over" => "leadership transferred",
+            "member let in by a token" => "member joined",
+            "password of a user changed" | "user's password changed" => "user password changed",
+            "revocation taken back" => "revocation removed",
+            "role's permission granted" => "permission granted",
+            "role's permission revoked" => "permission revoked",
+            other => other,
+        }
+    }
+
+    /// Returns `ok`, `rejected` or the error message.
+    #[must_use]
+    pub fn result_label(&self) -> &str {
+        match self.result.as_str() {
+            "refused" => "rejected",
+            other => other,
+        }
+    }
+}

@@ -1,22 +1,19 @@
-//! Login and audit log routes.
+//! Login routes.
 
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 use kvorum_console_api::{
-    AuditEvent, AuditPage, ByteString, ChangePasswordRequest, Empty, ErrorCode, LoginRequest,
-    SessionState, SetupLinkCheckRequest, SetupRequest,
+    ByteString, ChangePasswordRequest, Empty, ErrorCode, LoginRequest, SessionState,
+    SetupLinkCheckRequest, SetupRequest,
 };
 use kvorum_core::auth::AuthStore;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::authpb::{Permission, User, permission::Type};
-use kvorum_proto::kvorumpb;
 use kvorum_proto::prefix_range_end;
-use serde::Deserialize;
 
 use super::json_body::JsonBody;
 use super::session::Session;
@@ -24,9 +21,6 @@ use super::{Caller, Gate};
 use crate::error::ApiError;
 use crate::state::ConsoleStateExt;
 use crate::web::response::json_response;
-
-/// Events per page.
-const EVENTS_PAGE: usize = 100;
 
 type PeerExt = Extension<ConnectionInfo>;
 type CallerExt = Extension<Caller>;
@@ -183,38 +177,4 @@ pub(crate) async fn change_password(
         .ok_or_else(|| ApiError::invalid("this console has no login"))?;
     let session = gate.change_password(body, user, &headers, &peer).await?;
     session_response(&gate, session, &peer)
-}
-
-/// Parameters of `/admin/v1/audit`.
-#[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct AuditQuery {
-    /// `next` from the previous page.
-    before: Option<i64>,
-}
-
-pub(crate) async fn audit(
-    State(console): ConsoleStateExt,
-    query: Result<Query<AuditQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
-    let query = query.map_err(|rejection| ApiError::invalid(rejection.body_text()))?;
-    let tables = console.member.console();
-    let before = query.before.unwrap_or(i64::MAX).max(0).unsigned_abs();
-    let mut older = tables.events(before);
-    let events: Vec<AuditEvent> = older.by_ref().take(EVENTS_PAGE).map(event).collect();
-    let next = older.next().and(events.last()).map(|event| event.number);
-    Ok(json_response(&AuditPage { events, next }))
-}
-
-fn event(event: &kvorumpb::AuditEvent) -> AuditEvent {
-    AuditEvent {
-        number: event.number,
-        unix_ms: event.unix_ms,
-        actor: event.actor.clone(),
-        from: event.from.clone(),
-        operation: event.operation.clone(),
-        result: event.result.clone(),
-        detail: event.detail.clone(),
-    }
 }

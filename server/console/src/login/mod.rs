@@ -1,7 +1,8 @@
-//! Login: request authentication, sessions, setup links and passwords.
+//! Login: request authentication, sessions, setup links, passwords and the audit log.
 //!
 //! Start reading at [`Gate`].
 
+pub(crate) mod audit_log;
 mod cookie;
 mod flows;
 mod gate;
@@ -13,8 +14,7 @@ mod session;
 pub use gate::Login;
 pub(crate) use gate::{Caller, Gate, LOCAL_USER};
 pub(crate) use handlers::{
-    AuditQuery, audit, change_password, session, set_up, set_up_check, sign_in,
-    sign_in_by_certificate, sign_out,
+    change_password, session, set_up, set_up_check, sign_in, sign_in_by_certificate, sign_out,
 };
 pub(crate) use json_body::{JsonBody, is_json};
 pub(crate) use password::{Password, check as check_password};

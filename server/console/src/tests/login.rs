@@ -397,6 +397,45 @@ async fn paginates_audit_log() {
 }
 
 #[tokio::test]
+async fn filter_and_export_cover_whole_audit_log() {
+    let console = TestConsole::with_ada().await;
+    let mut browser = console.browser();
+    browser.sign_in("ada", PASSWORD).await;
+    let oldest = ("join token made", "=cmd|\"x\"", "refused");
+    for (operation, detail, result) in [oldest].into_iter().chain([("filler", "", "ok"); 150]) {
+        let event = kvorum_proto::kvorumpb::AuditEvent {
+            operation: operation.to_owned(),
+            detail: detail.to_owned(),
+            result: result.to_owned(),
+            ..Default::default()
+        };
+        assert_eq!(console.member.handle.audit(event).await, Ok(()));
+    }
+
+    for (filter, expected) in [
+        ("text=CREATED+token", 1),
+        ("result=failed", 1),
+        ("text=token&result=ok", 0),
+    ] {
+        let page: AuditPage = browser
+            .get(&format!("/admin/v1/audit?{filter}"))
+            .await
+            .json();
+        assert_eq!((page.events.len(), page.next), (expected, None), "{filter}");
+    }
+    let invalid = browser.get("/admin/v1/audit?result=maybe").await;
+    assert_eq!(invalid.status, StatusCode::BAD_REQUEST);
+
+    let export = browser.get("/admin/v1/audit/export").await;
+    let csv = String::from_utf8_lossy(&export.body);
+    assert_eq!(csv.matches("filler").count(), 150);
+    assert!(
+        csv.contains(r#""join token created","'=cmd|""x""","rejected""#),
+        "{csv}"
+    );
+}
+
+#[tokio::test]
 async fn stream_ends_with_session() {
     let console = TestConsole::with_ada().await;
     let mut browser = console.browser();

@@ -24,7 +24,8 @@ use kvorum_console_api::{
 use crate::keys::revisions::{self, RevisionQuery};
 use crate::keys::{bulk, changes, deletions, export, import, reads, search};
 use crate::leases::handlers::LeasesQuery;
-use crate::login::{self, AuditQuery, Caller};
+use crate::login::audit_log::{self, AuditQuery};
+use crate::login::{self, Caller};
 use crate::maintenance::handlers::PlansQuery;
 use crate::maintenance::{self, snapshots};
 use crate::members::process_reports::{self, LogQuery};
@@ -119,8 +120,14 @@ pub(crate) const RULES: &[RouteRule] = &[
     reads(
         "/admin/v1/audit",
         Root,
-        || get(login::audit),
+        || get(audit_log::list),
         || json::<AuditPage>("One page of the audit log, newest event first").query::<AuditQuery>(),
+    ),
+    reads(
+        "/admin/v1/audit/export",
+        Root,
+        || get(audit_log::export),
+        || file("All matching events of the audit log, as CSV", "text/csv").query::<AuditQuery>(),
     ),
     reads(
         "/admin/v1/authority",
