@@ -17,6 +17,7 @@ pub(crate) mod etcdutl;
 mod import;
 mod init;
 mod join;
+mod logs;
 mod member;
 pub(crate) mod output;
 mod recover;
@@ -56,6 +57,10 @@ pub(crate) enum Command {
     Top(top::TopArgs),
     /// Diagnose problems with this host and its member
     Doctor(doctor::DoctorArgs),
+    /// Show the recent log lines of all members
+    Logs(logs::LogsArgs),
+    /// Show the audit log of sign-ins and administrative changes
+    Audit(logs::AuditArgs),
     /// Manage cluster membership
     #[command(subcommand)]
     Member(member::MemberCommand),
@@ -104,6 +109,8 @@ impl Command {
             Self::Status(args) => exit_code(args.run()),
             Self::Top(args) => exit_code(args.run()),
             Self::Doctor(args) => exit_code(args.run()),
+            Self::Logs(args) => exit_code(args.run()),
+            Self::Audit(args) => report(args.run()),
             Self::Member(command) => report(block_on(command.run())),
             Self::Config(command) => report(command.run()),
             Self::Upgrade(args) => report(block_on(args.run())),

@@ -338,3 +338,44 @@ fn shows_settings_and_logs_of_all_members() {
     let hidden = browser.get("/admin/v1/log?text=setup%23").body;
     assert_eq!(hidden[0]["report"]["lines"], json!([]));
 }
+
+#[test]
+fn commands_print_logs_and_audit_log() {
+    let dir = TestDir::new("console-log-commands");
+    let members = start(&dir, ["", "", ""]);
+    members[0].sign_up();
+    let prints = |args: &[&str], expected: &[&str], line_count: usize| {
+        until(|| {
+            let mut command = Command::new(kvorum_bin());
+            command
+                .args(args)
+                .arg("--data-dir")
+                .arg(&members[1].data_dir);
+            let output = command.output().expect("the binary starts");
+
+            let text = String::from_utf8_lossy(&output.stdout);
+            let is_expected = expected.iter().all(|part| text.contains(part))
+                && text.lines().count() == line_count;
+            (output.status.success() && is_expected)
+                .then_some(())
+                .ok_or(format!("{args:?}: {output:?}"))
+        });
+    };
+
+    prints(
+        &["logs", "--filter", "ready to serve client"],
+        &[" m0 ", " m1 ", " m2 "],
+        3,
+    );
+    prints(
+        &["audit", "--since", "1h", "--filter", "link used"],
+        &["root", "setup link used"],
+        1,
+    );
+    prints(
+        &["audit", "--json", "--filter", "link used"],
+        &[r#""what":"setup link used""#],
+        1,
+    );
+    prints(&["audit", "--failed"], &[], 0);
+}

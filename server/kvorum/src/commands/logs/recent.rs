@@ -1,0 +1,120 @@
+//! `kvorum logs`: prints the recent log lines of all members, merged by time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write as _};
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use kvorum_console::admin_socket;
+use kvorum_console_api::{LogPage, MemberReport, MemberResponse};
+
+use super::encode;
+use crate::commands::endpoint::LocalMember;
+use crate::commands::output::escape::escape_for_terminal;
+use crate::exit::ProcessExit;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub(crate) struct LogsArgs {
+    /// Minimum level
+    #[arg(long, default_value = "debug", value_parser = ["debug", "info", "warn", "error"])]
+    level: String,
+    /// Show only lines that contain this text
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
+    filter: String,
+    /// Keep printing new lines
+    #[arg(long, short)]
+    follow: bool,
+    #[command(flatten)]
+    member: LocalMember,
+}
+
+impl LogsArgs {
+    pub(crate) fn run(self) -> Result<ProcessExit> {
+        let data_dir = self.member.data_dir();
+        let path = format!(
+            "/admin/v1/log?level={}&text={}",
+            self.level,
+            encode(&self.filter)
+        );
+        let mut reader = Reader::default();
+        loop {
+            let reports =
+                admin_socket::get(&data_dir, &format!("{path}&after={}", reader.after()))?;
+
+            // A write fails when the reading end of a pipe has been closed.
+            let written = io::stdout().write_all(reader.merge(reports).as_bytes());
+            if !self.follow || written.is_err() {
+                return Ok(ProcessExit::Success);
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+/// Position in each member's log.
+#[derive(Debug, Default)]
+struct Reader {
+    /// Number of the last line read, by member ID.
+    positions: BTreeMap<String, u64>,
+    /// IDs of the members whose failure to respond has been reported.
+    missing: BTreeSet<String>,
+}
+
+impl Reader {
+    fn after(&self) -> String {
+        let positions = self
+            .positions
+            .iter()
+            .map(|(id, last)| format!("{id}:{last}"));
+        positions.collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the new lines, oldest first. Gaps are reported on standard error.
+    fn merge(&mut self, reports: Vec<MemberReport<LogPage>>) -> String {
+        let mut lines = Vec::new();
+        for report in reports {
+            let name = escape_for_terminal(&report.member_name);
+            let page = match report.response {
+                MemberResponse::Report(page) => page,
+                MemberResponse::Missing(reason) => {
+                    if self.missing.insert(report.member_id) {
+                        eprintln!(
+                            "kvorum: no log lines from {name}: {}",
+                            escape_for_terminal(&reason)
+                        );
+                    }
+                    continue;
+                }
+            };
+
+            self.missing.remove(&report.member_id);
+            if self.positions.insert(report.member_id, page.last).is_some() && page.is_truncated {
+                eprintln!(
+                    "kvorum: lines from {name} may be missing: it restarted or its log buffer overflowed"
+                );
+            }
+            lines.extend(page.lines.into_iter().map(|line| {
+                let text = format!(
+                    "{:<5} {name} {}: {}",
+                    line.level.name(),
+                    line.component,
+                    line.text
+                );
+                (line.time, text)
+            }));
+        }
+
+        // The sort is stable, so lines with equal timestamps keep their order.
+        lines.sort_by(|a, b| a.0.cmp(&b.0));
+        let format = |(time, text)| escape_for_terminal(&format!("{time} {text}")) + "\n";
+        lines.into_iter().map(format).collect()
+    }
+}
