@@ -1,4 +1,4 @@
-//! List of pages, which drives the navigation, window titles, keyboard shortcuts and the command palette.
+//! List of pages, which drives the navigation, window titles, keyboard shortcuts and the pages in the command palette.
 
 use Section::{Access, Cluster, Data, Footer, Monitoring, Top, Unlisted};
 
@@ -133,17 +133,6 @@ pub(crate) const PAGES: [PageInfo; 20] = [
         is_member_local: true,
         ..page(Footer, "/about", "About", IconName::About, "a")
     },
-];
-
-/// Label and URL of each command palette action.
-pub(crate) const ACTIONS: [(&str, &str); 7] = [
-    ("Create key", "/keys?edit=1"),
-    ("Open live tail", "/watches?tail="),
-    ("Release lock", "/leases?view=locks"),
-    ("Add member", "/members?add=1"),
-    ("Download snapshot", "/maintenance"),
-    ("View logs", "/settings?tab=log"),
-    ("Change password", "/security"),
 ];
 
 pub(crate) fn find(path: &str) -> Option<&'static PageInfo> {

@@ -5,36 +5,8 @@ use leptos::html::{Dialog, Input};
 use leptos::prelude::*;
 use leptos_router::hooks::use_navigate;
 
+use super::commands;
 use crate::auth::use_auth;
-use crate::keys_url::KeysUrl;
-use crate::page_list::{self, ACTIONS, PAGES};
-
-const CHOICES_MAX: usize = 9;
-
-/// Returns the label and URL of each match for the input. The last entry treats the input as a key prefix.
-fn choices(text: &str, is_root: bool) -> Vec<(String, String)> {
-    let text = text.trim();
-    let lower = text.to_ascii_lowercase();
-    let pages = PAGES.iter();
-    let pages = pages.filter(|page| is_root || !page.requires_root);
-    let pages = pages.map(|page| (page.name, page.path));
-    let can_open = |href: &str| {
-        let path = href.split('?').next().unwrap_or_default();
-        is_root || page_list::find(path).is_none_or(|page| !page.requires_root)
-    };
-    let known = pages.chain(ACTIONS.into_iter().filter(|(_, href)| can_open(href)));
-    let matching = known.filter(|(name, _)| name.to_ascii_lowercase().contains(&lower));
-    let mut choices: Vec<_> = matching
-        .map(|(name, href)| (name.to_owned(), href.to_owned()))
-        .take(CHOICES_MAX)
-        .collect();
-    if !text.is_empty() {
-        let keys = KeysUrl::default().under(text.as_bytes());
-        choices.push((format!("Keys with prefix {text}"), keys.href()));
-    }
-
-    choices
-}
 
 #[component]
 pub(crate) fn CommandPalette(open: RwSignal<bool>) -> impl IntoView {
@@ -43,7 +15,7 @@ pub(crate) fn CommandPalette(open: RwSignal<bool>) -> impl IntoView {
     let text = RwSignal::new(String::new());
     let selected = RwSignal::new(0);
     let is_root = use_auth().is_root();
-    let found = Memo::new(move |_| text.with(|text| choices(text, is_root.get())));
+    let found = Memo::new(move |_| text.with(|text| commands::find(text, is_root.get())));
     Effect::new(move || {
         let Some(dialog) = dialog.get() else { return };
         if open.get() && !dialog.open() {
@@ -120,22 +92,4 @@ fn move_selection(event: &KeyboardEvent, selected: RwSignal<usize>, choices: usi
         _ => return,
     }
     event.prevent_default();
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn matches_pages_actions_and_prefixes() {
-        let names = |text: &str, is_root| {
-            let found = choices(text, is_root).into_iter();
-            found.map(|(name, _)| name).collect::<Vec<_>>()
-        };
-        let found = names("MEMB", true);
-        assert_eq!(found, ["Members", "Add member", "Keys with prefix MEMB"]);
-        assert!(names("users", true).contains(&"Users".to_owned()));
-        assert!(!names("users", false).contains(&"Users".to_owned()));
-        assert_eq!(names("", true).len(), CHOICES_MAX);
-    }
 }

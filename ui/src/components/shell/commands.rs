@@ -1,0 +1,227 @@
+//! What the command palette can find: pages and actions, by name or by synonym.
+
+use crate::keys_url::KeysUrl;
+use crate::page_list::{self, PAGES};
+
+const MATCHES_MAX: usize = 9;
+
+/// Synonyms of each page, by path.
+const PAGE_KEYWORDS: &[(&str, &str)] = &[
+    ("/", "home dashboard health status attention warning alert"),
+    (
+        "/keys",
+        "browse data value edit delete import export secret kubernetes history",
+    ),
+    ("/watches", "watcher stream lag"),
+    ("/leases", "ttl keepalive expire election mutex"),
+    (
+        "/metrics",
+        "chart graph cpu memory network errors requests monitoring",
+    ),
+    ("/clients", "top load traffic hot prefix noisy"),
+    ("/latency", "slow p99 fsync performance"),
+    ("/disk", "storage space size usage quota full"),
+    ("/logs", "debug errors messages"),
+    ("/notifications", "alert webhook slack ntfy email smtp"),
+    (
+        "/members",
+        "node server leader learner promote remove replace quorum",
+    ),
+    ("/backups", "restore snapshot s3 download"),
+    ("/maintenance", "alarm nospace defragment quota"),
+    ("/settings", "configuration options flags"),
+    ("/users", "account permission rbac acl"),
+    ("/security", "certificate tls ssl pki"),
+    ("/audit", "events history sign-in login export"),
+    (
+        "/connect",
+        "client certificate credentials snippet etcdctl go python java kubernetes",
+    ),
+    ("/recovery", "recover restore quorum lost disaster outage"),
+    ("/about", "version license theme dark"),
+];
+
+/// Label, URL and synonyms of an action.
+type Action = (&'static str, &'static str, &'static str);
+
+/// Actions for all users.
+const ACTIONS: &[Action] = &[
+    ("Create key", "/keys?edit=1", "new add put"),
+    ("Open live tail", "/watches?tail=", "watch follow changes"),
+    ("Grant lease", "/leases?add=1", "new add create ttl"),
+    (
+        "Release lock",
+        "/leases?view=locks",
+        "unlock election mutex",
+    ),
+    (
+        "Change password",
+        "/security?view=account&password=1",
+        "my account",
+    ),
+];
+
+/// Actions that require the root role.
+const ROOT_ACTIONS: &[Action] = &[
+    ("Add member", "/members?add=1", "new join node server scale"),
+    (
+        "Set up backups",
+        "/backups?setup=1",
+        "configure s3 bucket directory target",
+    ),
+    (
+        "Restore keys from a backup",
+        "/backups",
+        "undelete recover prefix",
+    ),
+    (
+        "Download snapshot",
+        "/maintenance?view=snapshots",
+        "backup save verify restore",
+    ),
+    (
+        "Add notification channel",
+        "/notifications?add=1",
+        "new alert webhook slack ntfy email smtp",
+    ),
+    (
+        "Change storage quota",
+        "/settings",
+        "increase raise limit size",
+    ),
+    ("Rename cluster", "/settings", "change name"),
+    ("Change log level", "/settings", "debug verbose"),
+    (
+        "Compact history",
+        "/maintenance?compact=1",
+        "compaction free space quota revisions",
+    ),
+    ("Clear alarm", "/maintenance", "disarm nospace"),
+    ("Add user", "/users?add=1", "new create account"),
+    (
+        "Add role",
+        "/users?view=roles&add=1",
+        "new create grant permission rbac",
+    ),
+    (
+        "Check access",
+        "/users?view=access",
+        "permission denied role",
+    ),
+    ("Enable or disable authentication", "/users", "rbac"),
+    (
+        "Create join token",
+        "/security?view=tokens&add=1",
+        "new add issue enroll certificate",
+    ),
+    ("Revoke certificate", "/security", "tls expire"),
+    (
+        "Rotate root CA",
+        "/security?view=ca",
+        "certificate authority tls acme",
+    ),
+];
+
+/// Returns the label and URL of each match for the input. Matches by name come before matches by synonym, and the last
+/// entry treats the input as a key prefix.
+pub(super) fn find(text: &str, is_root: bool) -> Vec<(String, String)> {
+    let text = text.trim();
+    let lower = text.to_ascii_lowercase();
+
+    let pages = PAGES.iter().filter(|page| is_root || !page.requires_root);
+    let root_actions = ROOT_ACTIONS.iter().filter(|_| is_root);
+    let known = pages
+        .map(page_entry)
+        .chain(ACTIONS.iter().chain(root_actions).copied());
+
+    let mut matches = Vec::new();
+    let mut by_synonym = Vec::new();
+    for (name, href, keywords) in known {
+        let found = (name.to_owned(), href.to_owned());
+        if has_words(name, &lower) {
+            matches.push(found);
+        } else if has_words(&format!("{name} {keywords}"), &lower) {
+            by_synonym.push(found);
+        }
+    }
+
+    matches.append(&mut by_synonym);
+    matches.truncate(MATCHES_MAX);
+    if !text.is_empty() {
+        let keys = KeysUrl::default().under(text.as_bytes());
+        matches.push((format!("Keys with prefix {text}"), keys.href()));
+    }
+    matches
+}
+
+fn page_entry(page: &page_list::PageInfo) -> Action {
+    let keywords = PAGE_KEYWORDS.iter().find(|(path, _)| *path == page.path);
+    (
+        page.name,
+        page.path,
+        keywords.map_or("", |(_, keywords)| keywords),
+    )
+}
+
+/// Returns `true` if each word of `input`, in singular or plural, starts a word of `text`.
+fn has_words(text: &str, input: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    input.split_whitespace().all(|word| {
+        let stem = word
+            .strip_suffix('s')
+            .filter(|stem| stem.len() > 2)
+            .unwrap_or(word);
+        text.split(' ').any(|candidate| candidate.starts_with(stem))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(text: &str, is_root: bool) -> Vec<String> {
+        find(text, is_root)
+            .into_iter()
+            .map(|(name, _)| name)
+            .collect()
+    }
+
+    #[test]
+    fn matches_pages_actions_and_prefixes() {
+        assert_eq!(
+            names("MEMB", true),
+            ["Members", "Add member", "Keys with prefix MEMB"]
+        );
+        assert_eq!(names("users", false), ["Keys with prefix users"]);
+        assert_eq!(names("", true).len(), MATCHES_MAX);
+    }
+
+    #[test]
+    fn matches_synonyms() {
+        for (text, expected) in [
+            ("certs", "Connect an application"),
+            ("backup", "Set up backups"),
+            ("restore", "Recovery"),
+            ("raise quota", "Change storage quota"),
+            ("webhook", "Add notification channel"),
+            ("alert", "Notifications"),
+        ] {
+            assert!(
+                names(text, true).iter().any(|name| name == expected),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn entries_lead_to_permitted_pages() {
+        let page = |href: &str| page_list::find(href.split('?').next().unwrap_or_default());
+        assert!(
+            ACTIONS
+                .iter()
+                .all(|(_, href, _)| page(href).is_some_and(|page| !page.requires_root))
+        );
+        assert!(ROOT_ACTIONS.iter().all(|(_, href, _)| page(href).is_some()));
+        assert!(PAGE_KEYWORDS.iter().all(|(path, _)| page(path).is_some()));
+    }
+}
