@@ -224,10 +224,9 @@ pub(crate) async fn change_password(current: &str, new: &str) -> Result<SessionS
     post("/admin/v1/password", &change).await
 }
 
-/// Returns a page of the audit log.
-pub(crate) async fn audit(before: Option<u64>) -> Result<AuditPage, ApiError> {
-    let query = before.map_or(String::new(), |before| format!("?before={before}"));
-    get(&format!("/admin/v1/audit{query}")).await
+/// Returns a page of the audit log. `query` holds the filter and the position.
+pub(crate) async fn audit(query: String) -> Result<AuditPage, ApiError> {
+    get(&format!("/admin/v1/audit?{query}")).await
 }
 
 thread_local! {

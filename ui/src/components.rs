@@ -3,7 +3,6 @@
 //! Start reading at `tables` and `dialogs`, on which most administration pages are built.
 
 mod breadcrumbs;
-pub(crate) mod change_form;
 mod charts;
 mod copy_button;
 mod dialogs;
@@ -32,7 +31,7 @@ pub(crate) use diff::Diff;
 pub(crate) use filter_box::FilterBox;
 pub(crate) use form::{Field, FormError, SubmitButton, sentence};
 pub(crate) use icon::{Icon, IconName, Logo};
-pub(crate) use link_tabs::{LinkTab, LinkTabs};
+pub(crate) use link_tabs::{LinkTab, LinkTabs, QueryTabs, ViewTabs, fixed_options};
 pub(crate) use page_header::{PageHeader, PrimaryLink};
 pub(crate) use placeholders::{CommandLine, EmptyView, ErrorView, Skeleton};
 pub(crate) use polled_view::{MissingMembers, PolledView};
@@ -41,6 +40,6 @@ pub(crate) use shell::{
     CommandPalette, Nav, OtherConsoles, ShortcutDialog, Shortcuts, SignedOutLayout, ThemeSwitch,
     TopBar,
 };
-pub(crate) use tables::{Cell, DataTable, DataTables, TableRow, TablesFuture};
+pub(crate) use tables::{Cell, DataTable, DataTables, TableRow, TablesFuture, table_card};
 pub(crate) use timestamp::Timestamp;
 pub(crate) use usage_bar::UsageBar;

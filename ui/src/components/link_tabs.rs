@@ -1,6 +1,10 @@
 //! Tabs implemented as links, so that the selection is stored in the URL.
 
 use leptos::prelude::*;
+use leptos_router::hooks::use_location;
+
+use crate::charts::chart_span::replace_parameters;
+use crate::query::use_query;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LinkTab<L = &'static str> {
@@ -32,4 +36,50 @@ where
             {move || choices.get().into_iter().map(link).collect_view()}
         </div>
     }
+}
+
+/// Returns a constant list of values and labels for `QueryTabs`.
+pub(crate) fn fixed_options(options: &[(&str, &str)]) -> Signal<Vec<(String, String)>> {
+    let owned = |(value, label): &(&str, &str)| ((*value).to_owned(), (*label).to_owned());
+    Signal::stored(options.iter().map(owned).collect())
+}
+
+/// Tabs that set one query parameter and keep the others. An empty value removes the parameter.
+#[component]
+pub(crate) fn QueryTabs(
+    label: &'static str,
+    parameter: &'static str,
+    options: Signal<Vec<(String, String)>>,
+) -> impl IntoView {
+    let location = use_location();
+    let query = use_query();
+    let choices = Memo::new(move |_| {
+        let selected = query.with(|query| query.get(parameter)).unwrap_or_default();
+        let link = |(value, label): (String, String)| {
+            let set = Some(&*value).filter(|value| !value.is_empty());
+            LinkTab {
+                label,
+                href: replace_parameters(
+                    &location.pathname.get(),
+                    &location.search.get(),
+                    &[(parameter, set)],
+                ),
+                selected: value == selected,
+            }
+        };
+        options.get().into_iter().map(link).collect()
+    });
+    view! { <LinkTabs label choices/> }.into_any()
+}
+
+/// Tabs for the views of a page, given as labels and URLs. `selected` is the URL of the current view.
+#[component]
+pub(crate) fn ViewTabs(
+    views: &'static [(&'static str, &'static str)],
+    selected: Memo<&'static str>,
+) -> impl IntoView {
+    let link = move |&(label, href): &(&'static str, &'static str)| {
+        view! { <a href=href data-noscroll="" aria-current=move || (selected.get() == href).then_some("true")>{label}</a> }
+    };
+    view! { <div class="view-tabs" role="group" aria-label="View">{views.iter().map(link).collect_view()}</div> }.into_any()
 }

@@ -10,10 +10,9 @@ use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
 use crate::api::{self, ApiError};
-use crate::auth::use_auth;
-use crate::components::change_form::{ChangeForm, FieldKind, FormField};
 use crate::components::{
-    ChangeFuture, ConfirmContext, ConfirmDialog, DataTables, LinkTab, LinkTabs,
+    ConfirmContext, ConfirmDialog, DataTables, Form, FormField, FormOutcome, FormValues,
+    PageHeader, PrimaryLink, ViewTabs,
 };
 use crate::keys_url::escape;
 use crate::query::use_query;
@@ -24,6 +23,7 @@ const LEASES_REFRESH_MS: u32 = 2000;
 const LOCKS_REFRESH_MS: u32 = 5000;
 const HREF: &str = "/leases";
 const LOCKS_HREF: &str = "/leases?view=locks";
+const VIEWS: &[(&str, &str)] = &[("Leases", HREF), ("Locks", LOCKS_HREF)];
 
 /// Returns the page URL for a single lease, or for all leases if `id` is empty.
 fn lease_href(id: &str) -> String {
@@ -37,52 +37,45 @@ fn lease_href(id: &str) -> String {
 pub(crate) fn LeasesPage() -> impl IntoView {
     let query = use_query();
     let parameter = move |name: &str| query.with(|query| query.get(name).unwrap_or_default());
-    let is_locks = Memo::new(move |_| parameter("view") == "locks");
+    let selected = Memo::new(move |_| {
+        if parameter("view") == "locks" {
+            LOCKS_HREF
+        } else {
+            HREF
+        }
+    });
     let id = Memo::new(move |_| parameter("id"));
     let refresh = RwSignal::new(0);
     let confirm = ConfirmContext::provide();
+    confirm.open_on_query("add", || Some(grant_form().into()));
+
     let body = move || {
-        if is_locks.get() {
+        if selected.get() == LOCKS_HREF {
             let params = Memo::new(|_| String::new());
-            view! { <DataTables params fetch=lock_tables::fetch refresh_ms=LOCKS_REFRESH_MS refresh confirm/> }
-                .into_any()
+            view! {
+                <DataTables params fetch=lock_tables::fetch refresh_ms=LOCKS_REFRESH_MS refresh confirm filterable=true/>
+            }
+            .into_any()
         } else {
             view! {
                 <div class="toolbar"><IdBox id/></div>
-                <DataTables params=id fetch=lease_table::fetch refresh_ms=LEASES_REFRESH_MS refresh confirm/>
-                <GrantForm refresh/>
+                <DataTables params=id fetch=lease_table::fetch refresh_ms=LEASES_REFRESH_MS refresh confirm filterable=true/>
             }
             .into_any()
         }
     };
 
     view! {
-        <div class="page leases">
-            <header class="head">
-                <h1 tabindex="-1">"Leases and locks"</h1>
-                <span class="muted small">"Cluster-wide"</span>
-                <span class="spacer"></span>
-                <LinkTabs label="View" choices=choices(is_locks)/>
-            </header>
+        <div class="page">
+            <PageHeader title="Leases and locks" help="Keys that expire unless their client renews them, and the locks built on them.">
+                <PrimaryLink label="Grant lease" href="/leases?add=1"/>
+            </PageHeader>
+            <ViewTabs views=VIEWS selected/>
             {body}
             <ConfirmDialog confirm refresh/>
         </div>
     }
     .into_any()
-}
-
-fn choices(is_locks: Memo<bool>) -> Memo<Vec<LinkTab>> {
-    Memo::new(move |_| {
-        let choice = |label, href: &str, shows_locks| LinkTab {
-            label,
-            href: href.to_owned(),
-            selected: is_locks.get() == shows_locks,
-        };
-        vec![
-            choice("Leases", HREF, false),
-            choice("Locks", LOCKS_HREF, true),
-        ]
-    })
 }
 
 /// Input for looking up a lease by ID.
@@ -114,70 +107,35 @@ fn IdBox(id: Memo<String>) -> impl IntoView {
     .into_any()
 }
 
-/// Form for granting a lease, shown to signed-in users.
-#[component]
-fn GrantForm(refresh: RwSignal<u32>) -> impl IntoView {
-    let current_user = use_auth().current_user();
-    let can_grant = Memo::new(move |_| current_user.with(Option::is_some));
-    let field = |id, label, hint, kind| FormField {
-        id,
-        label,
-        hint,
-        kind,
+fn grant_form() -> Form {
+    let fields = vec![
+        FormField::text("ttl", "TTL (seconds)")
+            .hint("The lease expires after this time unless it is renewed."),
+        FormField::text("id", "ID")
+            .hint("Up to 16 hex digits. Leave empty to generate one.")
+            .optional(),
+    ];
+    let grant = |values: FormValues| async move {
+        let ttl_s = values.get("ttl").trim().parse();
+        let ttl_s = ttl_s
+            .map_err(|_| ApiError::invalid_input("the TTL must be a whole number of seconds"))?;
+        api::grant_lease(ttl_s, values.get("id").to_owned()).await?;
+        Ok(FormOutcome::Close)
     };
-
-    move || {
-        let fields = vec![
-            field(
-                "lease-ttl",
-                "TTL (seconds)",
-                "The lease expires after this time unless it is renewed.",
-                FieldKind::Text,
-            ),
-            field(
-                "lease-id",
-                "ID",
-                "Up to 16 hex digits. Leave empty to generate one.",
-                FieldKind::Optional,
-            ),
-        ];
-        can_grant.get().then(|| {
-            view! {
-                <section class="card" aria-label="New lease">
-                    <ChangeForm
-                        summary="Grant lease"
-                        fields
-                        submit_label="Grant"
-                        command=grant_command
-                        run=grant
-                        refresh
-                    />
-                </section>
-            }
-        })
-    }
+    Form::new("Grant lease", "Grant", fields, grant)
+        .command(grant_command)
+        .keep_draft()
 }
 
 /// Returns the equivalent etcdctl command. There is none for a custom ID, which etcdctl does not support.
-fn grant_command(values: &[String]) -> String {
-    match values {
-        [ttl, id] if id.trim().is_empty() && ttl.trim().parse::<u32>().is_ok() => {
-            format!("etcdctl lease grant {}", ttl.trim())
-        }
+fn grant_command(values: &FormValues) -> String {
+    match (
+        values.get("ttl").trim().parse::<u32>(),
+        values.get("id").trim(),
+    ) {
+        (Ok(ttl_s), "") => format!("etcdctl lease grant {ttl_s}"),
         _ => String::new(),
     }
-}
-
-fn grant(values: Vec<String>) -> ChangeFuture {
-    Box::pin(async move {
-        let [ttl, id] = <[String; 2]>::try_from(values).unwrap_or_default();
-        let ttl_s = ttl.trim().parse().map_err(|_| ApiError {
-            code: None,
-            message: "the TTL must be a whole number of seconds".to_owned(),
-            request_id: None,
-        })?;
-        api::grant_lease(ttl_s, id).await.map(drop)
-    })
 }
 
 #[cfg(test)]
@@ -186,7 +144,8 @@ mod tests {
 
     #[test]
     fn shows_command_only_when_equivalent() {
-        let command = |ttl: &str, id: &str| grant_command(&[ttl.to_owned(), id.to_owned()]);
+        let command =
+            |ttl: &str, id: &str| grant_command(&FormValues::of(&[("ttl", ttl), ("id", id)]));
         assert_eq!(command(" 60 ", ""), "etcdctl lease grant 60");
         assert_eq!(command("60", "7a1b"), "");
         assert_eq!(command("60; reboot", ""), "");

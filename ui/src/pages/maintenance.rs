@@ -5,13 +5,11 @@ mod restore;
 mod snapshots;
 mod tables;
 
-use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
-use leptos_router::NavigateOptions;
-use leptos_router::hooks::use_navigate;
 
-use crate::components::{ConfirmContext, ConfirmDialog, DataTables, Field};
-use crate::keys_url::escape;
+use crate::components::{
+    ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink, ViewTabs,
+};
 use crate::live_context::use_live;
 use crate::query::use_query;
 use snapshots::Snapshots;
@@ -20,21 +18,55 @@ use snapshots::Snapshots;
 const FAST_POLL_MS: u32 = 10_000;
 /// Polling interval for expensive requests, such as those that scan all keys.
 const SLOW_POLL_MS: u32 = 60_000;
-/// Query parameter with the number of revisions to retain in the custom compaction plan.
-const KEEP: &str = "keep";
-const KEEP_DEFAULT: &str = "1000";
+
+const STORAGE_HREF: &str = "/maintenance";
+const SNAPSHOTS_HREF: &str = "/maintenance?view=snapshots";
+const COMPACT_HREF: &str = "/maintenance?compact=1";
+const VIEWS: &[(&str, &str)] = &[("Storage", STORAGE_HREF), ("Snapshots", SNAPSHOTS_HREF)];
 
 #[component]
 pub(crate) fn MaintenancePage() -> impl IntoView {
     let query = use_query();
-    let keep = Memo::new(move |_| {
-        let keep = query.with(|query| query.get(KEEP));
-        let keep = keep.filter(|keep| keep.parse::<u64>().is_ok());
-        keep.unwrap_or_else(|| KEEP_DEFAULT.to_owned())
-    });
+    let selected = Memo::new(
+        move |_| match query.with(|query| query.get("view")).as_deref() {
+            Some("snapshots") => SNAPSHOTS_HREF,
+            _ => STORAGE_HREF,
+        },
+    );
 
-    let confirm = ConfirmContext::provide();
     let changed = RwSignal::new(0);
+    let confirm = ConfirmContext::provide();
+    confirm.open_on_query("compact", || Some(tables::compact_form().into()));
+
+    let body = move || match selected.get() {
+        SNAPSHOTS_HREF => {
+            let params = Memo::new(|_| String::new());
+            view! {
+                <Snapshots/>
+                <DataTables params fetch=backups::fetch refresh_ms=FAST_POLL_MS refresh=RwSignal::new(0) confirm/>
+                <DataTables params fetch=restore::fetch refresh_ms=SLOW_POLL_MS refresh=RwSignal::new(0) confirm/>
+            }
+            .into_any()
+        }
+        _ => view! { <Storage changed confirm/> }.into_any(),
+    };
+
+    view! {
+        <div class="page">
+            <PageHeader title="Maintenance" help="Alarms, storage usage, compaction and snapshots.">
+                <PrimaryLink label="Compact history" href=COMPACT_HREF/>
+            </PageHeader>
+            <ViewTabs views=VIEWS selected/>
+            {body}
+            <ConfirmDialog confirm refresh=changed/>
+        </div>
+    }
+    .into_any()
+}
+
+/// Alarms, storage usage and compaction plans.
+#[component]
+fn Storage(changed: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView {
     let alarms = RwSignal::new(0);
     let storage = RwSignal::new(0);
     let live = use_live().live;
@@ -57,47 +89,10 @@ pub(crate) fn MaintenancePage() -> impl IntoView {
         }
     });
 
-    let no_params = Memo::new(|_| String::new());
+    let params = Memo::new(|_| String::new());
     view! {
-        <div class="page narrow security">
-            <header class="head">
-                <h1 tabindex="-1">"Maintenance"</h1>
-                <span class="muted">"Cluster-wide"</span>
-            </header>
-            <DataTables params=no_params fetch=tables::fetch_alarms refresh_ms=FAST_POLL_MS refresh=alarms confirm/>
-            <DataTables params=keep fetch=tables::fetch_storage refresh_ms=SLOW_POLL_MS refresh=storage confirm/>
-            <RetentionForm keep/>
-            <DataTables params=no_params fetch=backups::fetch refresh_ms=FAST_POLL_MS refresh=RwSignal::new(0) confirm/>
-            <Snapshots/>
-            <DataTables params=no_params fetch=restore::fetch refresh_ms=SLOW_POLL_MS refresh=RwSignal::new(0) confirm/>
-            <ConfirmDialog confirm refresh=changed/>
-        </div>
-    }
-    .into_any()
-}
-
-/// Form for the number of revisions to retain.
-#[component]
-fn RetentionForm(keep: Memo<String>) -> impl IntoView {
-    let text = RwSignal::new(keep.get_untracked());
-    let navigate = use_navigate();
-    let submit = move |event: SubmitEvent| {
-        event.prevent_default();
-        let options = NavigateOptions {
-            scroll: false,
-            ..NavigateOptions::default()
-        };
-        let keep = text.with_untracked(|text| escape(text.trim()));
-        navigate(&format!("/maintenance?{KEEP}={keep}"), options);
-    };
-
-    view! {
-        <section class="card">
-            <form class="form" on:submit=submit>
-                <Field id="keep" label="Revisions to keep" value=text autocomplete="off"/>
-                <div><button type="submit">"Preview compaction"</button></div>
-            </form>
-        </section>
+        <DataTables params fetch=tables::fetch_alarms refresh_ms=FAST_POLL_MS refresh=alarms confirm/>
+        <DataTables params fetch=tables::fetch_storage refresh_ms=SLOW_POLL_MS refresh=storage confirm/>
     }
     .into_any()
 }

@@ -2,81 +2,105 @@
 
 mod access;
 mod changes;
+mod forms;
 mod tables;
 mod url;
 
 use leptos::prelude::*;
 
-use crate::components::{ConfirmContext, ConfirmDialog, DataTables};
+use crate::api;
+use crate::async_value::use_async_value;
+use crate::components::{
+    ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink, ViewTabs,
+};
 use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
 
 use access::AccessCard;
-use changes::{AddForms, GrantForm, PasswordForm};
-use url::{UsersUrl, UsersView};
+use url::{ACCESS_HREF, ROLES_HREF, USERS_HREF, UsersView};
 
 const REFRESH_MS: u32 = 10_000;
+const VIEWS: &[(&str, &str)] = &[
+    ("Users", USERS_HREF),
+    ("Roles", ROLES_HREF),
+    ("Check access", ACCESS_HREF),
+];
 
 #[component]
 pub(crate) fn UsersPage() -> impl IntoView {
     let query = use_query();
-    let url = Memo::new(move |_| query.with(|query| UsersUrl::parse(|name| query.get(name))));
-    let view = Memo::new(move |_| url.with(|url| url.view.clone()));
-    let confirm = ConfirmContext::provide();
+    let view = Memo::new(move |_| query.with(|query| UsersView::parse(|name| query.get(name))));
+    let selected = Memo::new(move |_| view.with(UsersView::tab));
     let refresh = RwSignal::new(0);
     close_on_esc(view);
 
-    let back = move || {
-        view.with(|view| *view != UsersView::All).then(|| {
-            view! { <a class="button" href=UsersView::All.href()>"All users and roles"</a> }
-        })
-    };
-    let cards = move |view: UsersView| {
-        let name = view.name().to_owned();
-        let (fetch, forms): (fn(String) -> _, _) = match view {
-            UsersView::All => (tables::fetch_all, view! { <AddForms refresh/> }.into_any()),
-            UsersView::User(user) => (
-                tables::fetch_user,
-                view! { <PasswordForm user refresh/> }.into_any(),
-            ),
-            UsersView::Role(role) => (
-                tables::fetch_role,
-                view! { <GrantForm role refresh/> }.into_any(),
-            ),
-        };
-
-        let params = Memo::new(move |_| name.clone());
-        view! {
-            // The forms come first, so that the tables do not push them down when they load.
-            {forms}
-            <DataTables params fetch refresh_ms=REFRESH_MS refresh confirm/>
+    // The role picker and the user picker need the current names.
+    let needs_names = Memo::new(move |_| {
+        selected.get() == ACCESS_HREF || query.with(|query| query.get("add").is_some())
+    });
+    let names = use_async_value(needs_names, refresh, |is_needed| async move {
+        if is_needed {
+            api::users().await.map(Some)
+        } else {
+            Ok(None)
         }
-        .into_any()
+    });
+    let store = Memo::new(move |_| names.with(|names| names.value.clone().flatten()));
+
+    let confirm = ConfirmContext::provide();
+    confirm.open_on_query("add", move || {
+        let form = match view.get() {
+            UsersView::Users | UsersView::Access => forms::add_user(&store.get()?),
+            UsersView::Roles => forms::add_role(),
+            UsersView::Role(role) => forms::grant_permission(&role),
+        };
+        Some(form.into())
+    });
+
+    let primary = move || {
+        let (label, href) = match view.get() {
+            UsersView::Users | UsersView::Access => ("Add user", format!("{USERS_HREF}?add=1")),
+            UsersView::Role(role) if role != changes::ROOT => (
+                "Grant permission",
+                format!("{}&add=1", url::role_href(&role)),
+            ),
+            UsersView::Roles | UsersView::Role(_) => ("Add role", format!("{ROLES_HREF}&add=1")),
+        };
+        view! { <PrimaryLink label href/> }
+    };
+
+    let body = move |view: UsersView| {
+        let (fetch, name): (fn(String) -> _, _) = match view {
+            UsersView::Users => (tables::fetch_users, String::new()),
+            UsersView::Roles => (tables::fetch_roles, String::new()),
+            UsersView::Role(role) => (tables::fetch_role, role),
+            UsersView::Access => return view! { <AccessCard store refresh confirm/> }.into_any(),
+        };
+        let params = Memo::new(move |_| name.clone());
+        view! { <DataTables params fetch refresh_ms=REFRESH_MS refresh confirm filterable=true/> }
+            .into_any()
     };
 
     view! {
-        <div class="page narrow security">
-            <header class="head">
-                <h1 tabindex="-1">"Users"</h1>
-                <span class="muted">"Cluster-wide"</span>
-                <span class="spacer"></span>
-                {back}
-            </header>
-            // Keyed by view, so that an expanded form is not reused for the next view.
-            <For each=move || [view.get()] key=UsersView::href let:view>{cards(view)}</For>
-            <AccessCard url refresh confirm/>
+        <div class="page">
+            <PageHeader title="Users" help="Who can sign in, and which keys their roles allow them to read and write.">
+                {primary}
+            </PageHeader>
+            <ViewTabs views=VIEWS selected/>
+            // Keyed by view, so that one view's elements are not reused for the next.
+            <For each=move || [view.get()] key=UsersView::clone let:view>{body(view)}</For>
             <ConfirmDialog confirm refresh/>
         </div>
     }
     .into_any()
 }
 
-/// Returns to the lists on Esc.
+/// Returns from a role to the list of roles on Esc.
 fn close_on_esc(view: Memo<UsersView>) {
     let dismiss: EscapeTarget = expect_context();
     Effect::new(move || {
-        let is_open = view.with(|view| *view != UsersView::All);
-        dismiss.0.set(is_open.then(|| UsersView::All.href()));
+        let is_open = view.with(|view| matches!(view, UsersView::Role(_)));
+        dismiss.0.set(is_open.then(|| ROLES_HREF.to_owned()));
     });
     on_cleanup(move || dismiss.0.set(None));
 }

@@ -70,7 +70,7 @@ fn Account() -> impl IntoView {
         current_user.get().map(|name| {
             view! {
                 <p class="account">
-                    <a href="/security" title="Account">{name}</a>
+                    <a href="/security?view=account" title="Account">{name}</a>
                     <button
                         class="ghost square"
                         aria-label="Sign out"

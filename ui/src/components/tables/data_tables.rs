@@ -10,7 +10,7 @@ use super::row_order::{Sort, visible_ids};
 use crate::api::ApiError;
 use crate::auth::use_auth;
 use crate::components::{
-    CommandLine, ConfirmContext, Confirmation, PolledView, Timestamp, sentence,
+    CommandLine, ConfirmContext, Confirmation, CopyButton, PolledView, Timestamp, sentence,
 };
 use crate::last_response::{self, use_polled_value};
 use crate::polling::poll_while_mounted;
@@ -28,6 +28,8 @@ pub(crate) enum Cell {
     Badge(&'static str, String, String),
     /// Unix time in milliseconds, shown in the browser's time zone.
     Time(u64),
+    /// Abbreviated identifier, and the full one for copying and filtering.
+    Abbreviated(String, String),
     /// Command line to copy.
     Command(String),
     /// Link text and URL.
@@ -77,7 +79,7 @@ pub(crate) fn DataTables(
     refresh_ms: u32,
     refresh: RwSignal<u32>,
     confirm: ConfirmContext,
-    /// Whether each table has a filter input.
+    /// Whether tables with several rows have a filter input.
     #[prop(optional)]
     filterable: bool,
 ) -> impl IntoView {
@@ -89,20 +91,25 @@ pub(crate) fn DataTables(
         response.with(|tables| tables.as_ref().map_or(0, |tables| tables.len()))
     });
     let card = move |index: usize| {
-        let table = Signal::derive(move || {
-            response.with(|tables| {
-                tables
-                    .as_ref()
-                    .and_then(|tables| tables.get(index).cloned())
-            })
-        });
-        card(table, filterable, confirm)
+        // A memo, so that the rows can read the table without copying it.
+        let read =
+            move |_: Option<&_>| response.with(|tables| tables.as_ref()?.get(index).cloned());
+        table_card(
+            Memo::new_with_compare(read, |_, _| true).into(),
+            filterable,
+            confirm,
+        )
     };
     let cards = move || (0..count.get()).map(card).collect_view();
     view! { <PolledView status refresh lines=5>{cards}</PolledView> }.into_any()
 }
 
-fn card(table: Signal<Option<DataTable>>, filterable: bool, confirm: ConfirmContext) -> AnyView {
+/// Renders one table, for a page that fetches its own data.
+pub(crate) fn table_card(
+    table: Signal<Option<DataTable>>,
+    filterable: bool,
+    confirm: ConfirmContext,
+) -> AnyView {
     let with = move |read: fn(&DataTable) -> String| {
         Memo::new(move |_| table.with(|table| table.as_ref().map(read).unwrap_or_default()))
     };
@@ -144,8 +151,9 @@ fn card(table: Signal<Option<DataTable>>, filterable: bool, confirm: ConfirmCont
         columns.iter().enumerate().map(head).collect_view()
     };
 
-    let filter_input =
-        move || (filterable && empty.with(String::is_empty)).then(|| filter_input(title, filter));
+    let has_filter =
+        Memo::new(move |_| filterable && (header.get().1 || !filter.with(String::is_empty)));
+    let filter_input = move || has_filter.get().then(|| filter_input(title, filter));
     let no_match = move || {
         let is_filtered_out = ids.with(Vec::is_empty) && !filter.with(String::is_empty);
         is_filtered_out.then(
@@ -302,6 +310,12 @@ fn cell(cell: Cell, column: &'static str) -> AnyView {
         }
         .into_any(),
         Cell::Time(unix_ms) => view! { <td data-column=column><Timestamp unix_ms/></td> }.into_any(),
+        Cell::Abbreviated(shown, full) => view! {
+            <td data-column=column>
+                <span class="serial"><code title=full.clone()>{shown}</code><CopyButton text=full subject="full value"/></span>
+            </td>
+        }
+        .into_any(),
         Cell::Command(text) => view! { <td class="wrap"><CommandLine text/></td> }.into_any(),
         Cell::Link(text, href) => {
             view! { <td class="wrap" data-column=column><a href=href>{text}</a></td> }.into_any()

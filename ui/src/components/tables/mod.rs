@@ -3,4 +3,4 @@
 mod data_tables;
 mod row_order;
 
-pub(crate) use data_tables::{Cell, DataTable, DataTables, TableRow, TablesFuture};
+pub(crate) use data_tables::{Cell, DataTable, DataTables, TableRow, TablesFuture, table_card};

@@ -78,7 +78,10 @@ fn text_and_note(cell: &Cell) -> (String, &str) {
         Cell::Text(text, note) | Cell::Warning(text, note) | Cell::Badge(_, text, note) => {
             (text.clone(), note)
         }
-        Cell::Code(text) | Cell::Command(text) | Cell::Link(text, _) => (text.clone(), ""),
+        Cell::Code(text)
+        | Cell::Abbreviated(_, text)
+        | Cell::Command(text)
+        | Cell::Link(text, _) => (text.clone(), ""),
         Cell::Links(links, note) => {
             let names: Vec<&str> = links.iter().map(|(name, _)| name.as_str()).collect();
             (names.join(" "), note)

@@ -40,8 +40,8 @@ pub(super) fn Snapshots() -> impl IntoView {
     };
 
     view! {
-        <section class="card" aria-labelledby="snapshots">
-            <h2 id="snapshots">"Snapshots"</h2>
+        <section class="card table-card" aria-labelledby="snapshots">
+            <header><h2 id="snapshots">"Snapshots"</h2></header>
             <div class="form">
                 <p class="muted">
                     "A snapshot contains all keys, leases, users and roles, and can be restored to kvorum or etcd. "

@@ -7,13 +7,18 @@ use kvorum_console_api::{
     format,
 };
 
-use crate::api;
-use crate::components::{Cell, Confirmation, DataTable, TableRow, TablesFuture};
+use super::COMPACT_HREF;
+use crate::api::{self, ApiError};
+use crate::components::{
+    Cell, Confirmation, DataTable, Form, FormField, FormOutcome, FormValues, TableRow, TablesFuture,
+};
 use crate::keys_url::KeysUrl;
 use crate::text::bytes;
 
 /// Number of prefixes listed. The Disk page shows all of them.
 const PREFIXES_MAX: usize = 5;
+/// Default number of revisions that a compaction retains.
+const KEEP_DEFAULT: u64 = 1000;
 const NO_SPACE: &str = "NOSPACE";
 
 pub(super) fn fetch_alarms(_: String) -> TablesFuture {
@@ -24,10 +29,10 @@ pub(super) fn fetch_alarms(_: String) -> TablesFuture {
     })
 }
 
-/// Fetches the storage usage, recommended actions and compaction plans. One plan retains `keep` revisions.
-pub(super) fn fetch_storage(keep: String) -> TablesFuture {
+/// Fetches the storage usage, recommended actions and compaction plans.
+pub(super) fn fetch_storage(_: String) -> TablesFuture {
     Box::pin(async move {
-        let plans = api::compactions(keep.parse().unwrap_or_default()).await?;
+        let plans = api::compactions(KEEP_DEFAULT).await?;
         let overview: Overview = api::get("/admin/v1/overview").await?;
         let disks = api::disk_reports().await?;
         let usage = api::prefix_usage(b"").await?;
@@ -163,6 +168,13 @@ fn recommended_actions(advice: Vec<Advice>) -> DataTable {
             Remedy::RaiseQuota => "Increase quota",
         };
 
+        let action = match advice.remedy {
+            Remedy::Compact => Cell::Link(remedy.to_owned(), COMPACT_HREF.to_owned()),
+            Remedy::DeleteKeys => Cell::Link(remedy.to_owned(), "/disk".to_owned()),
+            Remedy::RaiseQuota => Cell::Link(remedy.to_owned(), "/settings".to_owned()),
+            Remedy::FreeDisk | Remedy::Wait | Remedy::Defragment => Cell::text(remedy),
+        };
+
         let benefit = match advice.benefit {
             Benefit::Sufficient => "yes",
             Benefit::Partial => "partially",
@@ -172,11 +184,7 @@ fn recommended_actions(advice: Vec<Advice>) -> DataTable {
         TableRow {
             // The same action can be recommended for several members.
             id: format!("{remedy} {}", advice.text),
-            cells: vec![
-                Cell::text(remedy),
-                Cell::text(benefit),
-                Cell::text(advice.text),
-            ],
+            cells: vec![action, Cell::text(benefit), Cell::text(advice.text)],
             actions: Vec::new(),
         }
     };
@@ -224,6 +232,33 @@ fn compactions(plans: &[CompactionPlan], is_raised: bool, now_unix_s: u64) -> Da
         rows: plans.iter().map(row).collect(),
         empty: "Nothing to compact.".to_owned(),
     }
+}
+
+/// Returns the form that asks for a retention, and then shows what the compaction would remove.
+pub(super) fn compact_form() -> Form {
+    let keep = FormField::text("keep", "Revisions to keep")
+        .value(&KEEP_DEFAULT.to_string())
+        .hint("With 0, only the latest value of each key is kept.");
+    Form::new("Compact history", "Preview", vec![keep], preview_compaction)
+        .text("Compaction frees space by removing old versions of keys.")
+}
+
+async fn preview_compaction(values: FormValues) -> Result<FormOutcome, ApiError> {
+    let keep = values.get("keep").trim().parse();
+    let keep = keep
+        .map_err(|_| ApiError::invalid_input("the number of revisions must be a whole number"))?;
+
+    let plans = api::compactions(keep).await?;
+    let plan = plans
+        .iter()
+        .find(|plan| plan.retention == HistoryRetention::Revisions(keep));
+    let plan = plan.ok_or_else(|| {
+        ApiError::invalid_input("nothing to compact: the history has no older revisions")
+    })?;
+
+    let overview: Overview = api::get("/admin/v1/overview").await?;
+    let is_raised = overview.alarms.iter().any(|alarm| alarm.kind == NO_SPACE);
+    Ok(FormOutcome::Next(confirm_compact(plan, is_raised)))
 }
 
 fn describe_retention(retention: HistoryRetention) -> String {

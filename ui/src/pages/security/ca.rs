@@ -1,30 +1,20 @@
-//! Cluster CA: certificates, join tokens, root CA, and the console's public certificate.
+//! Cluster CA: the root CA and the console's public certificate.
 
 use kvorum_console_api::{CaResponse, ClusterCaStatus};
 use leptos::prelude::*;
 
-use super::certificates::Certificates;
 use super::public_certificate::PublicCertificateCard;
 use super::root_ca::RootCaCard;
-use super::tokens::Tokens;
 use crate::api;
 use crate::async_value::use_async_value;
-use crate::auth::use_auth;
-use crate::components::{ConfirmContext, ConfirmDialog, EmptyView, ErrorView, Skeleton};
+use crate::components::{ConfirmContext, EmptyView, ErrorView, Skeleton};
 
 /// Polling interval during a root CA rotation.
 const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_secs(3);
 
 #[component]
-pub(crate) fn CaCards(refresh: RwSignal<u32>) -> impl IntoView {
-    // Use a separate counter, so that polling does not reload the other cards.
-    let polls = RwSignal::new(0);
-    Effect::new(move || {
-        refresh.track();
-        polls.update(|polls| *polls += 1);
-    });
-
-    let state = use_async_value(Memo::new(|_| ()), polls, |()| api::ca_status());
+pub(super) fn CaCards(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView {
+    let state = use_async_value(Memo::new(|_| ()), refresh, |()| api::ca_status());
     let is_rotating = Memo::new(move |_| {
         state.with(|state| {
             let cluster_ca = state.value.as_ref().and_then(|ca| ca.cluster_ca.as_ref());
@@ -35,7 +25,7 @@ pub(crate) fn CaCards(refresh: RwSignal<u32>) -> impl IntoView {
     let timer = set_interval_with_handle(
         move || {
             if is_rotating.get_untracked() {
-                polls.update(|polls| *polls += 1);
+                refresh.update(|count| *count += 1);
             }
         },
         POLL_INTERVAL,
@@ -49,7 +39,6 @@ pub(crate) fn CaCards(refresh: RwSignal<u32>) -> impl IntoView {
         }
     });
 
-    let confirm = ConfirmContext::provide();
     // Keep the last response while the next request is in progress.
     let ca = Memo::new(move |previous: Option<&Option<CaResponse>>| {
         let value = state.with(|state| state.value.clone());
@@ -61,20 +50,20 @@ pub(crate) fn CaCards(refresh: RwSignal<u32>) -> impl IntoView {
             view! { <section class="card"><ErrorView failure refresh latest=""/></section> }
                 .into_any()
         }
-        (Some(ca), None) => view! { <Cards ca confirm refresh/> }.into_any(),
+        (Some(ca), None) => view! { <Cards ca confirm/> }.into_any(),
         (None, None) => view! { <section class="card"><Skeleton lines=4/></section> }.into_any(),
     };
 
-    view! {
-        {body}
-        <ConfirmDialog confirm refresh/>
-    }
+    body.into_any()
 }
 
 #[component]
-fn Cards(ca: CaResponse, confirm: ConfirmContext, refresh: RwSignal<u32>) -> impl IntoView {
+fn Cards(ca: CaResponse, confirm: ConfirmContext) -> impl IntoView {
     let cluster_ca = match ca.cluster_ca {
-        Some(status) => view! { <ClusterCa status confirm refresh/> }.into_any(),
+        Some(status) => {
+            let ClusterCaStatus { domain, roots, issuer_not_after_unix_s, rotation, .. } = status;
+            view! { <RootCaCard domain roots issuer_not_after_unix_s rotation confirm/> }.into_any()
+        }
         None => view! {
             <EmptyView
                 title="Cluster CA is not enabled"
@@ -88,32 +77,5 @@ fn Cards(ca: CaResponse, confirm: ConfirmContext, refresh: RwSignal<u32>) -> imp
     view! {
         {cluster_ca}
         {ca.public.map(|public| view! { <PublicCertificateCard public/> })}
-    }
-}
-
-#[component]
-fn ClusterCa(
-    status: ClusterCaStatus,
-    confirm: ConfirmContext,
-    refresh: RwSignal<u32>,
-) -> impl IntoView {
-    let ClusterCaStatus {
-        domain,
-        roots,
-        issuer_not_after_unix_s,
-        certificates,
-        tokens,
-        revocations,
-        rotation,
-    } = status;
-
-    // These actions require a signed-in root user.
-    let can_modify = use_auth().is_root().get_untracked();
-    view! {
-        <Certificates certificates revocations rotating=rotation.is_some() can_modify confirm/>
-        <div class="halves even">
-            <Tokens tokens can_modify confirm refresh/>
-            <RootCaCard domain roots issuer_not_after_unix_s rotation can_modify confirm/>
-        </div>
     }
 }

@@ -1,11 +1,14 @@
 //! Issued certificates and revocations.
 
 use kvorum_console_api::format;
-use kvorum_console_api::{CertificateKind, CertificateSummary, Revocation, RevocationTarget};
+use kvorum_console_api::{
+    CertificateKind, CertificateSummary, ClusterCaStatus, Revocation, RevocationTarget,
+};
 use leptos::prelude::*;
 
 use super::confirm::CaAction;
-use crate::components::{ConfirmContext, CopyButton, RelativeTime};
+use crate::api;
+use crate::components::{Cell, DataTable, TableRow, TablesFuture};
 use crate::live_context::use_live;
 
 /// Number of serial number digits displayed.
@@ -14,113 +17,126 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Remaining lifetime below which a certificate is overdue for renewal.
 const EXPIRY_WARNING_MS: u64 = 5 * DAY_MS;
 
-#[component]
-pub(super) fn Certificates(
-    certificates: Vec<CertificateSummary>,
-    revocations: Vec<Revocation>,
-    rotating: bool,
-    can_modify: bool,
-    confirm: ConfirmContext,
-) -> impl IntoView {
-    let row = move |certificate| view! { <Row certificate rotating can_modify confirm/> };
-    let revocations =
-        (!revocations.is_empty()).then(|| view! { <Revocations revocations can_modify confirm/> });
-    view! {
-        <section class="card certificates">
-            <h2>"Certificates"</h2>
-            <div class="scroll" tabindex="0" role="region" aria-label="Certificates">
-                <table class="table stacked">
-                    <thead>
-                        <tr>
-                            <th scope="col">"Subject"</th>
-                            <th scope="col">"Type"</th>
-                            <th scope="col">"Serial number"</th>
-                            <th scope="col">"Expires"</th>
-                            <th scope="col">"Issued by"</th>
-                            <th scope="col"><span class="sr-only">"Actions"</span></th>
-                        </tr>
-                    </thead>
-                    <tbody>{certificates.into_iter().map(row).collect_view()}</tbody>
-                </table>
-            </div>
-            {revocations}
-        </section>
-    }
+pub(super) const NO_CLUSTER_CA: &str =
+    "The cluster CA is not enabled: this cluster uses certificate files or no TLS.";
+
+/// Fetches the certificates and, if there are any, the revocations.
+pub(super) fn fetch(_: String) -> TablesFuture {
+    Box::pin(async {
+        let ca = api::ca_status().await?.cluster_ca;
+        let empty = if ca.is_some() {
+            "No certificates."
+        } else {
+            NO_CLUSTER_CA
+        };
+        let ca = ca.unwrap_or_default();
+
+        let now_ms = api::now_ms();
+        let row = |certificate| certificate_row(certificate, &ca, now_ms);
+        let mut tables = vec![DataTable {
+            title: "Certificates".to_owned(),
+            columns: &[
+                "Subject",
+                "Type",
+                "Status",
+                "Serial number",
+                "Expires",
+                "Issued by",
+            ],
+            rows: ca.certificates.iter().map(row).collect(),
+            empty: empty.to_owned(),
+            ..DataTable::default()
+        }];
+
+        if !ca.revocations.is_empty() {
+            tables.push(DataTable {
+                title: "Revocations".to_owned(),
+                columns: &["Target", "Date", "Revoked by"],
+                rows: ca.revocations.iter().map(revocation_row).collect(),
+                ..DataTable::default()
+            });
+        }
+        Ok(tables)
+    })
 }
 
-#[component]
-fn Row(
-    certificate: CertificateSummary,
-    rotating: bool,
-    can_modify: bool,
-    confirm: ConfirmContext,
-) -> impl IntoView {
+fn certificate_row(
+    certificate: &CertificateSummary,
+    ca: &ClusterCaStatus,
+    now_ms: u64,
+) -> TableRow {
     let CertificateSummary {
-        serial,
-        kind,
-        subject,
-        not_after_unix_s,
-        issued_by,
-        is_from_latest_root,
-        is_revoked,
-        ..
+        serial, subject, ..
     } = certificate;
-    let is_member = kind == CertificateKind::Member;
-
-    let kind_label = match kind {
+    let is_member = certificate.kind == CertificateKind::Member;
+    let kind = match certificate.kind {
         CertificateKind::Member => "member",
         CertificateKind::Client => "client",
         CertificateKind::Admin => "administrator",
     };
-    let old = (rotating && !is_from_latest_root).then(|| {
-        view! { " " <span class="badge" data-level="warning">"old root"</span> }
-    });
 
-    let issuer = if is_member {
-        view! { <span class="muted">"automatic"</span> }.into_any()
+    let unix_ms = certificate.not_after_unix_s.saturating_mul(1000);
+    let left_ms = unix_ms.unsigned_abs().saturating_sub(now_ms);
+    let (level, status) = match left_ms {
+        _ if certificate.is_revoked => ("critical", "Revoked"),
+        0 => ("critical", "Expired"),
+        _ if ca.rotation.is_some() && !certificate.is_from_latest_root => ("warning", "Old root"),
+        1..EXPIRY_WARNING_MS => ("warning", "Expires soon"),
+        _ => ("good", "Valid"),
+    };
+
+    // The date comes first, so that the column sorts chronologically.
+    let remaining = if (1..DAY_MS).contains(&left_ms) {
+        format_expiry(unix_ms, left_ms)
     } else {
-        issued_by.into_any()
+        String::new()
     };
-    let label = format!("Revoke certificate {serial} of {subject}");
-    let description = format!("the certificate of {subject}");
-    let number = serial.clone();
-    let revoke = move |_| {
-        let target = RevocationTarget::Serial(number.clone());
-        confirm.open(CaAction::Revoke(target, description.clone(), is_member));
-    };
+    let expires = Cell::Text(format_expiry(unix_ms, left_ms.max(DAY_MS)), remaining);
 
-    let action = match (is_revoked, can_modify) {
-        (true, _) => {
-            view! { <span class="badge" data-level="critical">"Revoked"</span> }.into_any()
-        }
-        (false, true) => {
-            view! { <button aria-label=label on:click=revoke>"Revoke"</button> }.into_any()
-        }
-        (false, false) => ().into_any(),
-    };
-
-    view! {
-        <tr>
-            <th scope="row">{subject} {old}</th>
-            <td>{kind_label}</td>
-            <td><SerialNumber serial/></td>
-            <td><ExpiryTime unix_s=not_after_unix_s/></td>
-            <td>{issuer}</td>
-            <td class="number">{action}</td>
-        </tr>
+    let target = RevocationTarget::Serial(serial.clone());
+    let revoke = CaAction::Revoke(target, format!("the certificate of {subject}"), is_member);
+    TableRow {
+        id: format!("certificate {serial} of {subject}"),
+        cells: vec![
+            Cell::Code(subject.clone()),
+            Cell::text(kind),
+            Cell::Badge(level, status.to_owned(), String::new()),
+            Cell::Abbreviated(abbreviate(serial), serial.clone()),
+            expires,
+            Cell::text(if is_member {
+                "automatic"
+            } else {
+                &certificate.issued_by
+            }),
+        ],
+        actions: if certificate.is_revoked {
+            Vec::new()
+        } else {
+            vec![("Revoke", revoke.into())]
+        },
     }
 }
 
-/// Abbreviated serial number, with a button that copies the full number.
-#[component]
-fn SerialNumber(serial: String) -> impl IntoView {
-    let shown = abbreviate(&serial);
-    let full = serial.clone();
-    view! {
-        <span class="serial">
-            <code title=serial>{shown}</code>
-            <CopyButton text=Signal::derive(move || full.clone()) subject="serial number"/>
-        </span>
+fn revocation_row(revocation: &Revocation) -> TableRow {
+    let (id, name) = match &revocation.target {
+        RevocationTarget::Serial(serial) => (
+            format!("certificate {serial}"),
+            format!("certificate {}", abbreviate(serial)),
+        ),
+        RevocationTarget::User(user) => (format!("user {user}"), format!("user {user}")),
+    };
+
+    TableRow {
+        id,
+        cells: vec![
+            Cell::text(name.clone()),
+            Cell::Time(revocation.since_unix_s.saturating_mul(1000).unsigned_abs()),
+            Cell::text(revocation.revoked_by.clone()),
+        ],
+        actions: vec![(
+            "Reinstate",
+            CaAction::Allow(revocation.target.clone(), name).into(),
+        )],
     }
 }
 
@@ -152,7 +168,8 @@ pub(super) fn ExpiryTime(unix_s: i64) -> impl IntoView {
         </span>
     }
 }
-fn format_expiry(unix_ms: i64, left_ms: u64) -> String {
+
+pub(super) fn format_expiry(unix_ms: i64, left_ms: u64) -> String {
     match left_ms {
         0 => "expired".to_owned(),
         left if left < DAY_MS => format!("in {}", format::duration(left / 60_000 * 60_000)),
@@ -163,51 +180,6 @@ fn format_expiry(unix_ms: i64, left_ms: u64) -> String {
             date.truncate("YYYY-MM-DD".len());
             date
         }
-    }
-}
-
-#[component]
-fn Revocations(
-    revocations: Vec<Revocation>,
-    can_modify: bool,
-    confirm: ConfirmContext,
-) -> impl IntoView {
-    let row = move |revocation: Revocation| {
-        let description = match &revocation.target {
-            RevocationTarget::Serial(serial) => format!("certificate {}", abbreviate(serial)),
-            RevocationTarget::User(user) => format!("user {user}"),
-        };
-        let label = format!("Reinstate {description}");
-        let target = revocation.target.clone();
-        let name = description.clone();
-        let reinstate = move |_| confirm.open(CaAction::Allow(target.clone(), name.clone()));
-        let button = can_modify
-            .then(|| view! { <button aria-label=label on:click=reinstate>"Reinstate"</button> });
-
-        view! {
-            <tr>
-                <th scope="row">{description}</th>
-                <td><RelativeTime unix_ms=revocation.since_unix_s.saturating_mul(1000)/></td>
-                <td>{revocation.revoked_by}</td>
-                <td class="number">{button}</td>
-            </tr>
-        }
-    };
-    view! {
-        <h3>"Revocations"</h3>
-        <div class="scroll" tabindex="0" role="region" aria-label="Revocations">
-            <table class="table stacked">
-                <thead>
-                    <tr>
-                        <th scope="col">"Target"</th>
-                        <th scope="col">"Date"</th>
-                        <th scope="col">"Revoked by"</th>
-                        <th scope="col"><span class="sr-only">"Actions"</span></th>
-                    </tr>
-                </thead>
-                <tbody>{revocations.into_iter().map(row).collect_view()}</tbody>
-            </table>
-        </div>
     }
 }
 

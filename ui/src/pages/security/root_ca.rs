@@ -17,19 +17,15 @@ pub(super) fn RootCaCard(
     roots: Vec<RootCertificate>,
     issuer_not_after_unix_s: i64,
     rotation: Option<RotationStatus>,
-    can_modify: bool,
     confirm: ConfirmContext,
 ) -> impl IntoView {
     let copied = domain.clone();
     let rotation_domain = domain.clone();
     let rotation_view = match rotation {
-        Some(rotation) => {
-            view! { <Progress rotation domain=rotation_domain can_modify confirm/> }.into_any()
-        }
+        Some(rotation) => view! { <Progress rotation domain=rotation_domain confirm/> }.into_any(),
         None => {
             let rotate = move |_| confirm.open(CaAction::Rotate(rotation_domain.clone()));
-            can_modify
-                .then(|| view! { <p class="pager"><button on:click=rotate>"Rotate root CA"</button></p> })
+            view! { <p class="pager"><button on:click=rotate>"Rotate root CA"</button></p> }
                 .into_any()
         }
     };
@@ -90,12 +86,7 @@ const STAGES: [(RotationStage, &str); 5] = [
 ];
 
 #[component]
-fn Progress(
-    rotation: RotationStatus,
-    domain: String,
-    can_modify: bool,
-    confirm: ConfirmContext,
-) -> impl IntoView {
+fn Progress(rotation: RotationStatus, domain: String, confirm: ConfirmContext) -> impl IntoView {
     let current = rotation.stage;
     let step = move |(stage, text): (RotationStage, &'static str)| {
         let (state, status) = match stage.cmp(&current) {
@@ -126,9 +117,7 @@ fn Progress(
             {grace}
         </dl>
         <p class="muted small">{started_by} " " <RelativeTime unix_ms=rotation.started_unix_s.saturating_mul(1000)/></p>
-        {can_modify.then(|| view! {
-            <p class="pager"><button on:click=force>"Force rotation"</button></p>
-        })}
+        <p class="pager"><button on:click=force>"Force rotation"</button></p>
     }
 }
 

@@ -1,17 +1,20 @@
 //! Access check: whether a user can read or write a key or prefix, and which role grants it.
 
-use kvorum_console_api::{AccessDecision, AccessResponse, ByteString, RolePermission};
+use kvorum_console_api::{
+    AccessDecision, AccessResponse, ByteString, RolePermission, UsersResponse,
+};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
 use super::tables::access;
-use super::url::{AccessCheck, UsersUrl, UsersView};
+use super::url::{ACCESS_HREF, AccessCheck};
 use crate::api;
 use crate::components::{
     Cell, ConfirmContext, DataTable, DataTables, Field, TableRow, TablesFuture,
 };
+use crate::query::use_query;
 use crate::text::bytes;
 
 const REFRESH_MS: u32 = 60_000;
@@ -19,15 +22,14 @@ const REFRESH_MS: u32 = 60_000;
 /// Access check form and its result.
 #[component]
 pub(super) fn AccessCard(
-    url: Memo<UsersUrl>,
+    store: Memo<Option<UsersResponse>>,
     refresh: RwSignal<u32>,
     confirm: ConfirmContext,
 ) -> impl IntoView {
-    let query = Memo::new(move |_| {
-        let query = |url: &UsersUrl| url.check.as_ref().map(AccessCheck::query);
-        url.with(query).unwrap_or_default()
-    });
-    let has_check = Memo::new(move |_| query.with(|query| !query.is_empty()));
+    let url = use_query();
+    let check = Memo::new(move |_| url.with(|url| AccessCheck::parse(|name| url.get(name))));
+    let query = Memo::new(move |_| check.get().map(|check| check.query()).unwrap_or_default());
+    let has_check = Memo::new(move |_| check.with(Option::is_some));
     let result = move || {
         has_check.get().then(|| {
             view! { <DataTables params=query fetch=fetch_access refresh_ms=REFRESH_MS refresh confirm/> }
@@ -35,9 +37,9 @@ pub(super) fn AccessCard(
     };
 
     view! {
-        <section class="card">
-            <h2>"Check access"</h2>
-            <CheckForm url/>
+        <section class="card table-card">
+            <header><h2>"Check access"</h2></header>
+            <CheckForm check store/>
         </section>
         {result}
     }
@@ -45,20 +47,18 @@ pub(super) fn AccessCard(
 }
 
 #[component]
-fn CheckForm(url: Memo<UsersUrl>) -> impl IntoView {
+fn CheckForm(
+    check: Memo<Option<AccessCheck>>,
+    store: Memo<Option<UsersResponse>>,
+) -> impl IntoView {
     let user = RwSignal::new(String::new());
     let name = RwSignal::new(String::new());
     let is_prefix = RwSignal::new(false);
     Effect::new(move || {
-        let UsersUrl { view, check } = url.get();
-        match (check, view) {
-            (Some(check), _) => {
-                user.set(check.user);
-                name.set(check.name);
-                is_prefix.set(check.is_prefix);
-            }
-            (None, UsersView::User(opened)) => user.set(opened),
-            (None, _) => {}
+        if let Some(check) = check.get() {
+            user.set(check.user);
+            name.set(check.name);
+            is_prefix.set(check.is_prefix);
         }
     });
 
@@ -72,30 +72,31 @@ fn CheckForm(url: Memo<UsersUrl>) -> impl IntoView {
             is_prefix: is_prefix.get_untracked() || name.is_empty(),
             name,
         };
-        let to = UsersUrl {
-            check: Some(check),
-            ..url.get_untracked()
-        };
+        navigate(
+            &format!("{ACCESS_HREF}&{}", check.query()),
+            NavigateOptions::default(),
+        );
+    };
 
-        let options = NavigateOptions {
-            scroll: false,
-            ..NavigateOptions::default()
-        };
-        navigate(&to.href(), options);
+    let option = move |name: String| {
+        let value = name.clone();
+        view! { <option value=name.clone() prop:selected=move || user.with(|user| *user == value)>{name.clone()}</option> }
+    };
+    let options = move || {
+        let users = store.get().into_iter().flat_map(|store| store.users);
+        users.map(|user| option(user.name)).collect_view()
     };
 
     view! {
-        <form class="form" on:submit=submit>
-            <Field id="may-user" label="User" value=user autocomplete="off" persist=true/>
-            <Field
-                id="may-name"
-                label="Key or prefix"
-                value=name
-                autocomplete="off"
-                hint="Leave empty to check all keys."
-                optional=true
-                persist=true
-            />
+        <form class="inline-form" on:submit=submit>
+            <div class="field">
+                <label for="may-user">"User"</label>
+                <select id="may-user" required on:change=move |event| user.set(event_target_value(&event))>
+                    <option value="">"Select a user"</option>
+                    {options}
+                </select>
+            </div>
+            <Field id="may-name" label="Key or prefix (empty for all keys)" value=name autocomplete="off" optional=true persist=true/>
             <label class="option">
                 <input
                     type="checkbox"
@@ -104,7 +105,7 @@ fn CheckForm(url: Memo<UsersUrl>) -> impl IntoView {
                 />
                 "Match as prefix"
             </label>
-            <div><button class="primary" type="submit">"Check"</button></div>
+            <button class="primary" type="submit">"Check"</button>
         </form>
     }
     .into_any()

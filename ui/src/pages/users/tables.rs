@@ -6,14 +6,15 @@ use kvorum_console_api::{
 };
 
 use super::changes::{ROOT, apply, command};
-use super::url::UsersView;
+use super::forms;
+use super::url::role_href;
 use crate::api;
 use crate::components::{Cell, Confirmation, DataTable, TableRow, TablesFuture};
 use crate::text::bytes::{self, escaped, prefix_end};
 use crate::text::client_name::describe_client;
 
-/// Fetches the users, the roles and the authentication status.
-pub(super) fn fetch_all(_: String) -> TablesFuture {
+/// Fetches the users and the authentication status.
+pub(super) fn fetch_users(_: String) -> TablesFuture {
     Box::pin(async {
         let store = api::users().await?;
         // The clients that would lose access matter only while authentication is disabled.
@@ -24,17 +25,13 @@ pub(super) fn fetch_all(_: String) -> TablesFuture {
         };
         let clients = watching.map(|reports| find_unknown_clients(&store, &reports));
 
-        Ok(vec![
-            list_users(&store),
-            list_roles(&store),
-            authentication(&store, clients),
-        ])
+        Ok(vec![list_users(&store), authentication(&store, clients)])
     })
 }
 
-/// Fetches a user's roles.
-pub(super) fn fetch_user(name: String) -> TablesFuture {
-    Box::pin(async move { Ok(vec![roles_of(&api::users().await?, &name)]) })
+/// Fetches the roles.
+pub(super) fn fetch_roles(_: String) -> TablesFuture {
+    Box::pin(async { Ok(vec![list_roles(&api::users().await?)]) })
 }
 
 /// Fetches a role's permissions.
@@ -75,7 +72,7 @@ fn guard_last_root(
 }
 
 /// Returns `true` if `name` is the only user with both a password and the root role.
-fn is_last_root(store: &UsersResponse, name: &str) -> bool {
+pub(super) fn is_last_root(store: &UsersResponse, name: &str) -> bool {
     let mut roots = store.users.iter().filter(|user| is_root(user));
     roots.next().is_some_and(|user| user.name == name) && roots.next().is_none()
 }
@@ -85,17 +82,25 @@ fn is_root(user: &UserSummary) -> bool {
 }
 
 fn list_users(store: &UsersResponse) -> DataTable {
-    let row = |user: &UserSummary| TableRow {
-        id: user.name.clone(),
-        cells: vec![
-            Cell::Link(
-                escaped(user.name.as_bytes()),
-                UsersView::User(user.name.clone()).href(),
-            ),
-            Cell::text(auth_methods(user)),
-            Cell::text(or_dash(user.roles.join(", "))),
-        ],
-        actions: vec![delete_user(store, &user.name)],
+    let row = |user: &UserSummary| {
+        let link = |role: &String| (escaped(role.as_bytes()), role_href(role));
+        let no_roles = if user.roles.is_empty() { "none" } else { "" };
+
+        let mut actions = vec![("Edit roles", forms::edit_roles(store, user).into())];
+        if user.has_password {
+            actions.push(("Set password", forms::set_password(&user.name).into()));
+        }
+        actions.push(delete_user(store, &user.name));
+
+        TableRow {
+            id: user.name.clone(),
+            cells: vec![
+                Cell::Code(escaped(user.name.as_bytes())),
+                Cell::text(auth_methods(user)),
+                Cell::Links(user.roles.iter().map(link).collect(), no_roles.to_owned()),
+            ],
+            actions,
+        }
     };
     DataTable {
         title: "Users".to_owned(),
@@ -140,7 +145,7 @@ fn delete_user(store: &UsersResponse, name: &str) -> (&'static str, Confirmation
 }
 
 /// Returns all role names, including the built-in root role even if it was never added.
-fn role_names(store: &UsersResponse) -> Vec<&str> {
+pub(super) fn role_names(store: &UsersResponse) -> Vec<&str> {
     let names = store.roles.iter().map(|role| role.name.as_str());
     let mut names: Vec<&str> = names.collect();
     if !names.contains(&ROOT) {
@@ -150,7 +155,7 @@ fn role_names(store: &UsersResponse) -> Vec<&str> {
 }
 
 /// Summarizes the permissions of a role.
-fn summarize_role(store: &UsersResponse, name: &str) -> String {
+pub(super) fn summarize_role(store: &UsersResponse, name: &str) -> String {
     if name == ROOT {
         return "full access".to_owned();
     }
@@ -163,7 +168,10 @@ fn summarize_role(store: &UsersResponse, name: &str) -> String {
             format_range(&permission.keys)
         )
     };
-    or_dash(permissions.map(permission).collect::<Vec<_>>().join(", "))
+    match permissions.map(permission).collect::<Vec<_>>() {
+        permissions if permissions.is_empty() => "no permissions".to_owned(),
+        permissions => permissions.join(", "),
+    }
 }
 
 pub(super) const fn access(access: GrantedAccess) -> &'static str {
@@ -189,22 +197,24 @@ fn list_roles(store: &UsersResponse) -> DataTable {
     let row = |name: &str| {
         let holders = store.users.iter().filter(|user| has_role(user, name));
         let holders: Vec<&str> = holders.map(|user| user.name.as_str()).collect();
+
+        let mut actions = Vec::new();
+        if name != ROOT {
+            actions.push(("Grant permission", forms::grant_permission(name).into()));
+        }
+        // The built-in root role cannot be deleted unless it was added explicitly.
+        if store.roles.iter().any(|role| role.name == name) {
+            actions.push(delete_role(store, name, &holders));
+        }
+
         TableRow {
             id: name.to_owned(),
             cells: vec![
-                Cell::Link(
-                    escaped(name.as_bytes()),
-                    UsersView::Role(name.to_owned()).href(),
-                ),
+                Cell::Link(escaped(name.as_bytes()), role_href(name)),
                 Cell::text(summarize_role(store, name)),
                 Cell::text(or_dash(holders.join(", "))),
             ],
-            // The built-in root role cannot be deleted unless it was added explicitly.
-            actions: if store.roles.iter().any(|role| role.name == name) {
-                vec![delete_role(store, name, &holders)]
-            } else {
-                Vec::new()
-            },
+            actions,
         }
     };
     DataTable {
@@ -268,14 +278,15 @@ fn find_unknown_clients(
 fn authentication(store: &UsersResponse, clients: Option<(usize, Vec<String>)>) -> DataTable {
     let root = store.users.iter().find(|user| user.name == ROOT);
     let root = root.filter(|user| has_role(user, ROOT));
+    let disabled = Cell::Warning("Disabled".to_owned(), String::new());
     let (state, description, actions) = match (store.auth_enabled, root) {
         (true, _) => (
-            "Enabled",
+            Cell::Badge("good", "Enabled".to_owned(), String::new()),
             "Clients must authenticate and are limited by their roles.",
             vec![disable_auth()],
         ),
-        (false, Some(root)) => ("Disabled", AUTH_DISABLED, vec![enable_auth(root, clients)]),
-        (false, None) => ("Disabled", AUTH_DISABLED, Vec::new()),
+        (false, Some(root)) => (disabled, AUTH_DISABLED, vec![enable_auth(root, clients)]),
+        (false, None) => (disabled, AUTH_DISABLED, Vec::new()),
     };
 
     let mut notes = vec!["The console requires a login regardless of this setting.".to_owned()];
@@ -291,7 +302,7 @@ fn authentication(store: &UsersResponse, clients: Option<(usize, Vec<String>)>) 
         columns: &["Status", "Description"],
         rows: vec![TableRow {
             id: "authentication".to_owned(),
-            cells: vec![Cell::text(state), Cell::text(description)],
+            cells: vec![state, Cell::text(description)],
             actions,
         }],
         empty: String::new(),
@@ -348,75 +359,24 @@ fn disable_auth() -> (&'static str, Confirmation) {
     )
 }
 
-fn roles_of(store: &UsersResponse, name: &str) -> DataTable {
-    let Some(user) = store.users.iter().find(|user| user.name == name) else {
-        return not_found("user", name);
-    };
-
-    let row = |role: &str| {
-        let is_granted = has_role(user, role);
-        let toggle = if is_granted {
-            revoke_role(store, name, role)
-        } else {
-            grant_role(store, name, role)
-        };
-
-        TableRow {
-            id: role.to_owned(),
-            cells: vec![
-                Cell::Link(
-                    escaped(role.as_bytes()),
-                    UsersView::Role(role.to_owned()).href(),
-                ),
-                Cell::text(if is_granted { "yes" } else { "no" }),
-                Cell::text(summarize_role(store, role)),
-            ],
-            actions: vec![toggle],
-        }
-    };
-
-    DataTable {
-        title: format!("User {name}"),
-        notes: vec![format!("Authentication: {}", auth_methods(user))],
-        columns: &["Role", "Granted", "Permissions"],
-        rows: role_names(store).into_iter().map(row).collect(),
-        empty: String::new(),
-    }
-}
-
-fn grant_role(store: &UsersResponse, user: &str, role: &str) -> (&'static str, Confirmation) {
-    let (confirm_label, grant) = action(
-        format!("Grant role {role} to {user}?"),
-        format!("Permissions: {}.", summarize_role(store, role)),
-        "Grant",
-        UserChange::GrantRole {
-            user: user.to_owned(),
-            role: role.to_owned(),
-        },
-    );
-    (confirm_label, grant.non_destructive())
-}
-
-fn revoke_role(store: &UsersResponse, user: &str, role: &str) -> (&'static str, Confirmation) {
+/// Returns the confirmation for revoking the root role from the last user who can sign in with it.
+pub(super) fn revoke_last_root(user: &str) -> Confirmation {
     let revoke = action(
-        format!("Revoke role {role} from {user}?"),
-        format!(
-            "The user loses these permissions unless another role grants them: {}.",
-            summarize_role(store, role)
-        ),
+        format!("Revoke role {ROOT} from {user}?"),
+        "The user loses full access.".to_owned(),
         "Revoke",
         UserChange::RevokeRole {
             user: user.to_owned(),
-            role: role.to_owned(),
+            role: ROOT.to_owned(),
         },
     );
-    guard_last_root(revoke, role == ROOT && is_last_root(store, user), user)
+    guard_last_root(revoke, true, user).1
 }
 
 fn permissions_of(store: &UsersResponse, name: &str) -> DataTable {
     let role = store.roles.iter().find(|role| role.name == name);
     if role.is_none() && name != ROOT {
-        return not_found("role", name);
+        return unknown_role(name);
     }
 
     let row = |permission: &KeyPermission| {
@@ -452,10 +412,10 @@ fn permissions_of(store: &UsersResponse, name: &str) -> DataTable {
     }
 }
 
-fn not_found(kind: &str, name: &str) -> DataTable {
+fn unknown_role(name: &str) -> DataTable {
     DataTable {
-        title: format!("Unknown {kind}"),
-        empty: format!("The {kind} {name} does not exist. It may have been deleted."),
+        title: "Unknown role".to_owned(),
+        empty: format!("The role {name} does not exist. It may have been deleted."),
         ..DataTable::default()
     }
 }
@@ -518,10 +478,6 @@ mod tests {
             ]
         );
 
-        let granted = roles_of(&store, "root");
-        let granted: Vec<_> = granted.rows.iter().map(|row| row.actions[0].0).collect();
-        assert_eq!(granted, ["Grant", "Revoke"]);
-
         let permissions = permissions_of(&store, "app");
         let revoke = &permissions.rows[0].actions[0].1;
         assert_eq!(
@@ -541,8 +497,6 @@ mod tests {
         let guards = |store: &UsersResponse| {
             let actions = [
                 delete_user(store, "ada"),
-                revoke_role(store, "ada", ROOT),
-                revoke_role(store, "ada", "app"),
                 delete_user(store, "root"),
                 delete_role(store, ROOT, &[]),
             ];
@@ -550,9 +504,9 @@ mod tests {
         };
 
         // The root user has no password, so it does not count.
-        assert_eq!(guards(&store), [true, true, false, false, true]);
+        assert_eq!(guards(&store), [true, false, true]);
         store.users[1].has_password = true;
-        assert_eq!(guards(&store), [false, false, false, false, true]);
+        assert_eq!(guards(&store), [false, false, true]);
     }
 
     #[test]

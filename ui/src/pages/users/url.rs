@@ -2,18 +2,44 @@
 
 use crate::keys_url::escape;
 
-const HREF: &str = "/users";
+pub(super) const USERS_HREF: &str = "/users";
+pub(super) const ROLES_HREF: &str = "/users?view=roles";
+pub(super) const ACCESS_HREF: &str = "/users?view=access";
+
+/// Returns the URL of a role's permissions.
+pub(super) fn role_href(name: &str) -> String {
+    format!("{USERS_HREF}?role={}", escape(name))
+}
 
 /// View selected by the URL.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum UsersView {
-    /// Lists of all users and roles.
-    #[default]
-    All,
-    /// Roles of this user.
-    User(String),
+    Users,
+    Roles,
     /// Permissions of this role.
     Role(String),
+    /// Access check.
+    Access,
+}
+
+impl UsersView {
+    pub(super) fn parse(get: impl Fn(&str) -> Option<String>) -> Self {
+        match (get("role"), get("view").as_deref()) {
+            (Some(role), _) if !role.is_empty() => Self::Role(role),
+            (_, Some("roles")) => Self::Roles,
+            (_, Some("access")) => Self::Access,
+            _ => Self::Users,
+        }
+    }
+
+    /// Returns the URL of the tab that contains the view.
+    pub(super) fn tab(&self) -> &'static str {
+        match self {
+            Self::Users => USERS_HREF,
+            Self::Roles | Self::Role(_) => ROLES_HREF,
+            Self::Access => ACCESS_HREF,
+        }
+    }
 }
 
 /// Parameters of an access check.
@@ -25,80 +51,23 @@ pub(super) struct AccessCheck {
     pub(super) is_prefix: bool,
 }
 
-/// State of the page.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct UsersUrl {
-    pub(super) view: UsersView,
-    pub(super) check: Option<AccessCheck>,
-}
-
-impl UsersView {
-    pub(super) fn href(&self) -> String {
-        let url = UsersUrl {
-            view: self.clone(),
-            check: None,
-        };
-        url.href()
-    }
-
-    /// Returns the name of the selected user or role. Empty for the list view.
-    pub(super) fn name(&self) -> &str {
-        match self {
-            Self::All => "",
-            Self::User(name) | Self::Role(name) => name,
-        }
-    }
-}
-
 impl AccessCheck {
-    /// Returns the query string for the API request.
-    pub(super) fn query(&self) -> String {
-        let kind = if self.is_prefix { "prefix" } else { "key" };
-        format!("user={}&{kind}={}", escape(&self.user), escape(&self.name))
-    }
-}
-
-impl UsersUrl {
-    /// Parses the query. Incomplete parameters are ignored.
-    pub(super) fn parse(get: impl Fn(&str) -> Option<String>) -> Self {
+    /// Parses the query. Returns `None` if it is incomplete.
+    pub(super) fn parse(get: impl Fn(&str) -> Option<String>) -> Option<Self> {
         // An empty prefix means all keys.
         let prefix = get("prefix");
         let get = |name: &str| get(name).filter(|value| !value.is_empty());
-        let view = get("user").map(UsersView::User);
-        let view = view.or_else(|| get("role").map(UsersView::Role));
-        let check = get("may").and_then(|user| {
-            Some(AccessCheck {
-                user,
-                is_prefix: prefix.is_some(),
-                name: prefix.or_else(|| get("key"))?,
-            })
-        });
-
-        Self {
-            view: view.unwrap_or_default(),
-            check,
-        }
+        Some(Self {
+            user: get("user")?,
+            is_prefix: prefix.is_some(),
+            name: prefix.or_else(|| get("key"))?,
+        })
     }
 
-    pub(super) fn href(&self) -> String {
-        let mut query = match &self.view {
-            UsersView::All => Vec::new(),
-            UsersView::User(name) => vec![format!("user={}", escape(name))],
-            UsersView::Role(name) => vec![format!("role={}", escape(name))],
-        };
-
-        if let Some(check) = &self.check {
-            let kind = if check.is_prefix { "prefix" } else { "key" };
-            let user = escape(&check.user);
-            let name = escape(&check.name);
-            query.push(format!("may={user}&{kind}={name}"));
-        }
-
-        if query.is_empty() {
-            HREF.to_owned()
-        } else {
-            format!("{HREF}?{}", query.join("&"))
-        }
+    /// Returns the query string, which is the same in the page URL and in the API request.
+    pub(super) fn query(&self) -> String {
+        let kind = if self.is_prefix { "prefix" } else { "key" };
+        format!("user={}&{kind}={}", escape(&self.user), escape(&self.name))
     }
 }
 
@@ -106,37 +75,29 @@ impl UsersUrl {
 mod tests {
     use super::*;
 
+    fn parameters(href: &str) -> impl Fn(&str) -> Option<String> {
+        move |name| {
+            let mut pairs = href
+                .split(['?', '&'])
+                .filter_map(|pair| pair.split_once('='));
+            Some(pairs.find(|(key, _)| *key == name)?.1.to_owned())
+        }
+    }
+
     #[test]
     fn url_round_trips() {
-        let check = |is_prefix| AccessCheck {
-            user: "ada".into(),
-            name: "app/x".into(),
-            is_prefix,
-        };
-        for (view, check, href) in [
-            (UsersView::All, None, "/users"),
-            (UsersView::User("ada".into()), None, "/users?user=ada"),
-            (
-                UsersView::Role("app".into()),
-                Some(check(true)),
-                "/users?role=app&may=ada&prefix=app/x",
-            ),
-            (
-                UsersView::All,
-                Some(check(false)),
-                "/users?may=ada&key=app/x",
-            ),
-        ] {
-            let url = UsersUrl { view, check };
-            assert_eq!(url.href(), href);
-            let query = href.split_once('?').map_or("", |(_, query)| query);
-            let read = UsersUrl::parse(|name| {
-                let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-                Some(pairs.find(|(key, _)| *key == name)?.1.to_owned())
-            });
-            assert_eq!(read, url, "{href}");
+        for href in [USERS_HREF, ROLES_HREF, ACCESS_HREF] {
+            assert_eq!(UsersView::parse(parameters(href)).tab(), href);
         }
+        assert_eq!(
+            UsersView::parse(parameters(&role_href("app"))),
+            UsersView::Role("app".into())
+        );
 
-        assert_eq!(check(false).query(), "user=ada&key=app/x");
+        for query in ["user=ada&key=app/x", "user=ada&prefix="] {
+            let check = AccessCheck::parse(parameters(query)).expect("complete");
+            assert_eq!(check.query(), query);
+        }
+        assert_eq!(AccessCheck::parse(parameters("user=ada&key=")), None);
     }
 }
