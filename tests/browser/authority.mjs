@@ -25,6 +25,7 @@ const heading = (name) => page.getByRole("heading", { level: 1, name });
 const field = (name) => page.getByLabel(name, { exact: true });
 const button = (name) => page.getByRole("button", { name, exact: true });
 const card = (name) => page.locator("section.card").filter({ has: page.getByRole("heading", { level: 2, name }) });
+const tab = (name) => page.getByRole("group", { name: "View" }).getByRole("link", { name });
 const dialog = page.getByRole("dialog");
 
 /** Audits the page in both themes and takes screenshots. */
@@ -57,16 +58,16 @@ await check("lists certificates", async () => {
   const certificates = card("Certificates");
   await certificates.getByRole("row", { name: /^\S+ member/ }).waitFor();
   await certificates.getByRole("row", { name: /root administrator/ }).waitFor({ timeout: 30_000 });
-  await card("Certificate authority").getByText("Trust domain").waitFor();
   return capture("authority");
 });
 
 await check("creates and revokes a join token", async () => {
   const tokens = card("Join tokens");
-  await tokens.getByText("Create token", { exact: true }).click();
+  await tab("Join tokens").click();
+  await button("Create token").click();
   await field("Member name").fill("node2");
   await button("Create").click();
-  const command = tokens.locator(".created code");
+  const command = dialog.locator(".dialog-result code");
   await command.waitFor();
   const text = await command.innerText();
   expect(/^kvorum join kv1\.\S+@/.test(text), text);
@@ -74,11 +75,11 @@ await check("creates and revokes a join token", async () => {
   const notes = await capture("token");
   await button("Done").click();
   const id = text.split(".")[1];
-  await button(`Revoke token ${id}`).click();
+  await button(`Revoke: token ${id}`).click();
   await dialog.getByText(`kvorum token revoke ${id}`).waitFor();
   await page.keyboard.press("Escape");
   await dialog.waitFor({ state: "hidden" });
-  await button(`Revoke token ${id}`).click();
+  await button(`Revoke: token ${id}`).click();
   await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
   await tokens.getByText("No active tokens").waitFor();
   expect(!(await page.content()).includes(text), "the token is still on the page");
@@ -87,18 +88,16 @@ await check("creates and revokes a join token", async () => {
 
 await check("client and administrator tokens require a username", async () => {
   const tokens = card("Join tokens");
-  const form = button("Create");
-  if (!(await form.isVisible())) await tokens.getByText("Create token", { exact: true }).click();
-  const command = tokens.locator(".created code");
-  for (const [kind, user, lifetime, row] of [
-    ["Client", "app", "expires after 30 minutes", /client app/],
-    ["Administrator", "eve", "expires after 10 minutes", /administrator eve/],
+  const command = dialog.locator(".dialog-result code");
+  for (const [kind, user, row] of [
+    ["Client", "app", /client app/],
+    ["Administrator", "eve", /administrator eve/],
   ]) {
-    await field(kind).check();
+    await button("Create token").click();
+    await field("Token type").selectOption(kind);
     await field("Username").fill("");
     expect(await field("Username").evaluate((input) => !input.validity.valid), `${kind} without a name`);
     await field("Username").fill(user);
-    await tokens.getByText(lifetime).waitFor();
     await button("Create").click();
     await tokens.getByRole("row", { name: row }).waitFor();
     const text = await command.innerText();
@@ -107,13 +106,14 @@ await check("client and administrator tokens require a username", async () => {
     await button("Done").click();
     await command.waitFor({ state: "detached" });
     const id = text.split("kv1.")[1].split(".")[0];
-    await button(`Revoke token ${id}`).click();
+    await button(`Revoke: token ${id}`).click();
     await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
     await tokens.getByRole("row", { name: row }).waitFor({ state: "detached" });
   }
 });
 
 await check("revokes and reinstates a certificate", async () => {
+  await tab("Certificates").click();
   const row = card("Certificates").getByRole("row", { name: /root administrator/ }).first();
   await row.getByRole("button", { name: /^Revoke/ }).click();
   await dialog.getByText("kvorum cert revoke").waitFor();
@@ -121,13 +121,14 @@ await check("revokes and reinstates a certificate", async () => {
   await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
   await row.getByText("Revoked").waitFor();
   await capture("revoked");
-  await page.getByRole("button", { name: /^Reinstate certificate/ }).click();
+  await page.getByRole("button", { name: /^Reinstate: certificate/ }).click();
   await dialog.getByRole("button", { name: "Reinstate" }).click();
   await row.getByText("Revoked").waitFor({ state: "detached" });
   return notes;
 });
 
 await check("rotates the root CA after typed confirmation", async () => {
+  await tab("Certificate authority").click();
   const authority = card("Certificate authority");
   const before = await authority.locator("dd code").nth(1).getAttribute("title");
   const domain = await authority.locator("dd code").first().innerText();
@@ -154,15 +155,16 @@ await check("rotates the root CA after typed confirmation", async () => {
 });
 
 await check("records CA operations in the audit log", async () => {
-  await page.reload();
-  await heading("Security").waitFor();
-  const events = card("Audit log");
+  await page.goto(`${base}/audit`);
+  const events = card("Events");
   for (const what of ["join token created", "join token revoked", "certificate revoked", "root CA rotation started"]) {
     await events.getByText(what).first().waitFor();
   }
 });
 
 await check("fits a narrow window", async () => {
+  await page.goto(`${base}/security`);
+  await card("Certificates").getByRole("table").waitFor();
   await page.setViewportSize({ width: 400, height: 800 });
   const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
   await page.screenshot({ path: join(out, "authority-narrow.png"), fullPage: true });
@@ -178,7 +180,7 @@ await check("signs in with an administrator certificate", async () => {
   const other = await context.newPage();
   await other.goto(base);
   await other.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
-  await other.goto(`${base}/security`);
+  await other.goto(`${base}/audit`);
   await other.getByRole("row", { name: /sign in by certificate/ }).first().waitFor();
   // After an explicit sign-out, the certificate must not sign the user in automatically.
   await other.getByRole("button", { name: "Sign out", exact: true }).click();

@@ -41,7 +41,7 @@ export async function checkLeases(browser, base, capture) {
     await row(SESSION).getByText("of 10 min").waitFor();
     await row(SESSION).getByText("127.0.0.1").waitFor();
     await row(SESSION).getByRole("link", { name: "sessions/ada" }).waitFor();
-    await page.getByText("Grant lease").click();
+    await button("Grant lease").click();
     await page.getByLabel("TTL (seconds)").fill("3600");
     await page.getByText("etcdctl lease grant 3600").waitFor();
     await page.getByLabel("ID", { exact: true }).fill("cafe");

@@ -12,6 +12,7 @@ import { audit } from "./audit.mjs";
 import { check, expect, finish } from "./checks.mjs";
 import { checkEditing } from "./editing.mjs";
 import { checkLeases } from "./leases.mjs";
+import { checkLogs } from "./logs.mjs";
 import { checkMaintenance } from "./maintenance.mjs";
 import { checkMemberChanges } from "./members.mjs";
 import { checkWatches } from "./watches.mjs";
@@ -124,33 +125,37 @@ await checkMemberChanges(browser, base, capture);
 await checkPrefixes(browser, base, capture);
 await checkUsers(browser, base, capture);
 await checkSettings(browser, base, capture);
+await checkLogs(browser, base, capture);
 await checkMaintenance(browser, base, capture);
 
-await check("shows the account and the audit log", async () => {
+await check("shows the account", async () => {
   await page.keyboard.press("g");
   await page.keyboard.press("s");
   await heading("Security").waitFor();
+  await page.getByRole("link", { name: "Account", exact: true }).click();
   await page.getByText("Signed in as").waitFor();
-  await page.getByRole("cell", { name: /setup link used/ }).waitFor();
   return capture("security");
 });
 
 await check("password change requires the current password", async () => {
-  await page.getByText("Change password").first().click();
+  await button("Change password").click();
+  const submit = page.getByRole("dialog").getByRole("button", { name: "Change password" });
   await field("Current password").fill("not the password");
   await field("New password").fill(SECOND);
   await field("Confirm password").fill(SECOND);
   await browser.expectingErrors(async () => {
-    await button("Change password").click();
+    await submit.click();
     await page.getByRole("alert").getByText("current password is incorrect").waitFor();
   });
   const before = (await sessionCookie()).value;
   await field("Current password").fill(FIRST);
-  await button("Change password").click();
-  await page.getByText("Password changed. Your other sessions were signed out.").waitFor();
+  await submit.click();
+  await page.getByText("Your other sessions were signed out.").waitFor();
   password = SECOND;
   expect((await sessionCookie()).value !== before, "the session ID was not rotated");
-  return capture("password");
+  const notes = await capture("password");
+  await button("Done").click();
+  return notes;
 });
 
 await check("sign-out invalidates the session and drafts", async () => {

@@ -56,16 +56,18 @@ export async function checkMaintenance(browser, base, capture) {
 
   await check("compacts to a custom number of revisions", async () => {
     await page.goto(`${base}/maintenance`);
+    await button("Compact history").click();
     await page.getByLabel("Revisions to keep").fill("3");
-    await button("Preview compaction").click();
-    await page.waitForURL(/keep=3/);
-    await button("Compact: keep last 3 revisions").click();
+    await button("Preview").click();
+    await dialog.getByText("Compact and keep last 3 revisions?").waitFor();
     await dialog.getByRole("button", { name: "Compact", exact: true }).click();
     await dialog.waitFor({ state: "hidden" });
-    await button("Compact: keep last 3 revisions").waitFor({ state: "detached" });
+    const plans = await read("compactions?keep=3");
+    expect(!plans.some((plan) => plan.kept.revisions === 3), JSON.stringify(plans));
   });
 
   await check("downloads and verifies a snapshot, and rejects a corrupt one", async () => {
+    await page.getByRole("link", { name: "Snapshots", exact: true }).click();
     const [download] = await Promise.all([
       page.waitForEvent("download"),
       page.getByRole("link", { name: "Download snapshot" }).click(),

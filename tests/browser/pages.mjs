@@ -24,16 +24,24 @@ const PAGES = {
   Keys: "/keys?prefix=app/config/&key=app/config/checkout",
   Watches: "/watches",
   "Leases and locks": "/leases",
-  Members: "/members",
+  Metrics: "/metrics",
+  Clients: "/clients",
   Latency: "/latency",
   Disk: "/disk",
+  Logs: "/logs",
+  Notifications: "/notifications",
+  Members: "/members",
+  Backups: "/backups",
   Maintenance: "/maintenance",
+  Settings: "/settings",
   Users: "/users",
   Security: "/security",
-  Settings: "/settings",
+  "Audit log": "/audit",
   About: "/about",
 };
-const ROOT_ONLY = ["Maintenance", "Users", "Settings"];
+/** Pages without a navigation entry. Both require the root role. */
+const UNLISTED = { "Connect an application": "/connect", Recovery: "/recovery" };
+const ROOT_ONLY = ["Logs", "Notifications", "Backups", "Maintenance", "Settings", "Users", "Audit log"];
 
 const browser = await Browser.launch(base);
 const { page } = browser;
@@ -58,7 +66,7 @@ await check("creates root from the setup link", async () => {
   await heading("Overview").waitFor();
 });
 
-for (const [name, path] of Object.entries(PAGES)) {
+for (const [name, path] of Object.entries({ ...PAGES, ...UNLISTED })) {
   await check(`${name} is accessible in both themes and fits a phone`, async () => {
     await page.goto(base + path);
     await heading(name).waitFor();
@@ -79,6 +87,45 @@ for (const [name, path] of Object.entries(PAGES)) {
     return notes.join("; ");
   });
 }
+
+await check("navigation fits a laptop screen and collapses on a phone", async () => {
+  const navigation = page.getByRole("navigation", { name: "Pages" });
+  const members = navigation.getByRole("link", { name: "Members" });
+  await page.setViewportSize({ width: 1280, height: 744 });
+  const hidden = await navigation.evaluate((element) => element.scrollHeight - element.clientHeight);
+  expect(hidden <= 0, `${hidden} px too tall`);
+
+  await page.setViewportSize({ width: 390, height: 844 });
+  await members.waitFor({ state: "hidden" });
+  await button("Menu").click();
+  await members.waitFor();
+  const note = await audit(page);
+  await page.screenshot({ path: join(out, "menu-phone.png") });
+  await members.click();
+  await heading("Members").waitFor();
+  await members.waitFor({ state: "hidden" });
+  await page.setViewportSize({ width: 1440, height: 900 });
+  return note;
+});
+
+await check("command palette opens dialogs by synonym", async () => {
+  const dialog = page.getByRole("dialog");
+  for (const [text, label, title] of [
+    ["s3", "Set up backups", /backup/i],
+    ["webhook", "Add notification channel", /channel/i],
+    ["free space", "Compact history", "Compact history"],
+    ["ttl", "Grant lease", "Grant lease"],
+  ]) {
+    await page.keyboard.press("Control+k");
+    await page.keyboard.type(text);
+    await dialog.getByRole("link", { name: label }).click();
+    await page.getByRole("dialog", { name: title }).waitFor();
+    await audit(page);
+    await page.keyboard.press("Escape");
+    await dialog.waitFor({ state: "hidden" });
+    await page.waitForURL((url) => !url.search);
+  }
+});
 
 await check("reaches every page by keyboard", async () => {
   await page.goto(base);
@@ -188,7 +235,7 @@ await check("restricts a user with one prefix", async () => {
   await button("Sign in").click();
   await button("Sign out").waitFor();
   for (const [name, path] of Object.entries(PAGES)) {
-    const isListed = await page.getByRole("link", { name, exact: true }).count();
+    const isListed = await page.getByRole("navigation", { name: "Pages" }).getByRole("link", { name, exact: true }).count();
     expect(ROOT_ONLY.includes(name) !== isListed > 0, `${name} is ${isListed ? "" : "not "}in the navigation`);
     await page.goto(base + path);
     await heading(isListed ? name : "Access denied").waitFor();

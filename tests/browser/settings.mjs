@@ -1,10 +1,8 @@
-// Effective settings and member logs. Requires a signed-in administrator.
+// Effective settings. Requires a signed-in administrator.
 
-import { readFileSync } from "node:fs";
 import { check, expect } from "./checks.mjs";
 
 const SETTINGS = "**/admin/v1/settings";
-const LOG = "**/admin/v1/log?*";
 
 /** `capture(name)` audits the page in both themes and takes screenshots. */
 export async function checkSettings(browser, base, capture) {
@@ -69,67 +67,6 @@ export async function checkSettings(browser, base, capture) {
     expect((await names())[0].startsWith("max-txn-ops"), "another setting is first");
     const notes = [await capture("settings"), await narrow("settings")];
     await page.unroute(SETTINGS);
-    return notes.join("; ");
-  });
-
-  await check("shows, filters and downloads the log", async () => {
-    await link("Logs").click();
-    const log = page.getByRole("region", { name: "Log" });
-    await log.getByText("ready to serve client requests").waitFor();
-    expect(!(await log.innerText()).includes("/setup#"), "the log exposes the setup link");
-    const [download] = await Promise.all([page.waitForEvent("download"), link("Download").click()]);
-    const text = readFileSync(await download.path(), "utf8");
-    expect(text.includes("ready to serve client requests"), text.slice(0, 400));
-    const notes = [await capture("log")];
-    await link("Errors").click();
-    await page.waitForURL(/level=error/);
-    await page.getByText("No matching log lines.").or(log).waitFor();
-    await link("All levels").click();
-    await log.getByText("ready to serve client requests").waitFor();
-    return notes.join("; ");
-  });
-
-  await check("log follows new lines unless scrolled up or paused", async () => {
-    let written = 0;
-    await page.route(LOG, (route) => {
-      const known = Number(/after=1:(\d+)/.exec(route.request().url())?.[1] ?? 0);
-      written = known ? written + 1 : 200;
-      const line = (number) => ({
-        time: `2026-01-31T08:00:00.${String(number).padStart(6, "0")}Z`,
-        level: number % 50 ? "info" : "warn",
-        part: "member",
-        text: `line ${number} <b>bold</b>`,
-      });
-      const lines = Array.from({ length: written - known }, (_, index) => line(known + index + 1));
-      const report = { lines, last: written, is_cut: false };
-      return route.fulfill({ json: [{ member_id: "1", member_name: "a", is_self: true, report }] });
-    });
-    await field("Filter").fill("line");
-    await page.keyboard.press("Enter");
-    const log = page.getByRole("region", { name: "Log" });
-    const line = (number) => log.getByText(`line ${number} <b>bold</b>`);
-    await line(202).waitFor();
-    const isSeen = (number) =>
-      line(number).evaluate((item) => {
-        const [own, list] = [item, item.closest(".log")].map((element) => element.getBoundingClientRect());
-        return own.top >= list.top && own.bottom <= list.bottom;
-      });
-    expect(await isSeen(written), "the latest line is not visible");
-    await line(100).scrollIntoViewIfNeeded();
-    const position = () => line(100).evaluate((item) => item.getBoundingClientRect().top);
-    const before = await position();
-    await line(written + 2).waitFor();
-    expect(Math.abs((await position()) - before) < 2, "the list has moved");
-    const notes = [await narrow("log")];
-    await button("Pause").click();
-    // A request may still be in flight.
-    await page.waitForTimeout(500);
-    const paused = written;
-    await page.waitForTimeout(2000);
-    expect(written === paused, "polling continues while paused");
-    await button("Resume").click();
-    await line(paused + 1).waitFor();
-    await page.unroute(LOG);
     return notes.join("; ");
   });
 

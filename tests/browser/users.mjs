@@ -9,64 +9,89 @@ export async function checkUsers(browser, base, capture) {
   const button = (name) => page.getByRole("button", { name, exact: true });
   const field = (name) => page.getByLabel(name, { exact: true });
   const link = (name) => page.getByRole("link", { name, exact: true });
-  const summary = (name) => page.locator("summary").getByText(name, { exact: true });
   const dialog = page.getByRole("dialog");
   const confirm = async (name, command) => {
     await dialog.getByText(command).waitFor();
     await dialog.getByRole("button", { name, exact: true }).click();
     await dialog.waitFor({ state: "hidden" });
   };
+  const names = () => page.getByRole("region", { name: "Users" }).locator("tbody td:first-child").allInnerTexts();
 
   await check("adds a role and grants a permission", async () => {
     await page.goto(base);
     await heading("Overview").waitFor();
     await page.keyboard.press("g");
     await page.keyboard.press("u");
-    await heading("Users").first().waitFor();
-    await summary("Add role").click();
-    await field("Role name").fill("tour");
-    await page.getByText("etcdctl role add tour").waitFor();
+    await link("Roles").click();
     await button("Add role").click();
+    await field("Role name").fill("tour");
+    await field("Prefix").fill("app/");
+    const notes = [await capture("users-add-role")];
+    await confirm("Add role", "etcdctl role add tour && etcdctl role grant-permission tour readwrite app/ --prefix");
     await link("tour").click();
-    await heading("Role tour").waitFor();
-    await summary("Grant permission").click();
-    await field("Prefix or key").fill("app/");
-    await page.getByText("etcdctl role grant-permission tour readwrite app/ --prefix").waitFor();
-    await button("Grant permission").click();
     await page.getByRole("cell", { name: "app/…", exact: true }).waitFor();
-    return capture("users-role");
+    await button("Grant permission").click();
+    await field("Scope").selectOption("Single key");
+    await field("Key").fill("notice");
+    await field("Access").selectOption("Read only");
+    await confirm("Grant permission", "etcdctl role grant-permission tour read notice");
+    await page.getByRole("cell", { name: "notice", exact: true }).waitFor();
+    notes.push(await capture("users-role"));
+    return notes.join("; ");
   });
 
-  await check("adds a user and grants the role", async () => {
-    await link("All users and roles").click();
-    await summary("Add user with password").click();
+  await check("adds a user from the command palette", async () => {
+    await page.keyboard.press("Control+k");
+    await page.keyboard.type("new account");
+    await page.keyboard.press("Enter");
     await field("Username").fill("eve");
     await field("Password").fill("acht");
+    await dialog.getByLabel("tour:").check();
     await page.reload();
     await field("Username").waitFor();
     expect((await field("Username").inputValue()) === "eve", "the typed name is lost");
     expect((await field("Password").inputValue()) === "", "the password was stored");
     await field("Password").fill("acht braune Kutter");
-    await button("Add user").click();
-    await link("eve").waitFor();
-    const notes = [await capture("users")];
-    await link("eve").click();
-    await button("Grant: tour").click();
-    await confirm("Grant", "etcdctl user grant-role eve tour");
-    await button("Revoke: tour").waitFor();
-    notes.push(await capture("users-user"));
+    const notes = [await capture("users-add-user")];
+    await confirm("Add user", "etcdctl user add eve && etcdctl user grant-role eve tour");
+    await page.getByRole("row", { name: /^eve .* tour/ }).waitFor();
+    await page.waitForURL(`${base}/users`);
+    notes.push(await capture("users"));
     return notes.join("; ");
   });
 
+  await check("sorts and filters the users", async () => {
+    await button("Name").click();
+    await button("Name").click();
+    await page.locator('th[aria-sort="descending"]').waitFor();
+    expect(`${await names()}` === "root,eve", `${await names()}`);
+    await field("Filter Users").fill("TOUR");
+    await button("Delete: root").waitFor({ state: "detached" });
+    expect(`${await names()}` === "eve", `${await names()}`);
+    await field("Filter Users").fill("");
+  });
+
+  await check("guards the last administrator's root role", async () => {
+    await button("Edit roles: root").click();
+    await dialog.getByLabel("root:").uncheck();
+    await button("Save").click();
+    await heading("Revoke role root from root?").waitFor();
+    expect(await button("Revoke").isDisabled(), "enabled without confirmation");
+    await button("Cancel").click();
+  });
+
   await check("access check names the granting role", async () => {
-    expect((await field("User").inputValue()) === "eve", "the selected user is not in the form");
-    await field("Key or prefix").fill("app/config");
+    const key = page.getByLabel("Key or prefix");
+    await link("Check access").click();
+    await field("User").selectOption("eve");
+    await key.fill("app/config");
     await button("Check").click();
     const role = "(role tour can read and write keys under app/).";
     await page.getByText(`Allowed: eve can write app/config ${role}`).waitFor();
     await page.reload();
     await page.getByText(`Allowed: eve can read app/config ${role}`).waitFor();
-    await field("Key or prefix").fill("motd");
+    await page.waitForFunction(() => document.querySelector("#may-user").value === "eve");
+    await key.fill("motd");
     await button("Check").click();
     await page.getByText("Denied: eve cannot read motd (no matching permission).").waitFor();
     await page.setViewportSize({ width: 390, height: 844 });
@@ -77,11 +102,16 @@ export async function checkUsers(browser, base, capture) {
     return auditResult;
   });
 
-  await check("deletes a user and a role", async () => {
-    await link("All users and roles").click();
+  await check("revokes a role, and deletes a user and a role", async () => {
+    await page.getByRole("group", { name: "View" }).getByRole("link", { name: "Users" }).click();
+    await button("Edit roles: eve").click();
+    await dialog.getByLabel("tour:").uncheck();
+    await confirm("Save", "etcdctl user revoke-role eve tour");
+    await page.getByRole("row", { name: /^eve .* none/ }).waitFor();
     await button("Delete: eve").click();
     await confirm("Delete", "etcdctl user delete eve");
-    await link("eve").waitFor({ state: "detached" });
+    await button("Delete: eve").waitFor({ state: "detached" });
+    await link("Roles").click();
     await button("Delete: tour").click();
     await confirm("Delete", "etcdctl role delete tour");
     await link("tour").waitFor({ state: "detached" });
