@@ -24,7 +24,17 @@ function state(own, members) {
   const now = { ...own.now, unix_ms: Date.now() };
   const identity = { ...own.identity, member_name: "a" };
   const raft = { ...own.raft, leader_id: leader.id, leader_name: leader.name };
-  const event = { full: { overview: { ...own, identity, raft, members, now }, samples: [now] } };
+  const down = members.filter((member) => member.silent_since_unix_ms);
+  const checks = down.map(({ name, silent_since_unix_ms }) => ({
+    name: "member-down",
+    severity: "warning",
+    subject: name,
+    title: "Member down",
+    detail: `${name} is unreachable.`,
+    since_unix_ms: silent_since_unix_ms,
+    is_dismissed: false,
+  }));
+  const event = { full: { overview: { ...own, identity, raft, members, checks, now }, samples: [now] } };
   return { contentType: "text/event-stream", body: `retry: 500\ndata: ${JSON.stringify(event)}\n\n` };
 }
 
@@ -53,9 +63,9 @@ export async function checkMembers(browser, base, out) {
     const downtime = row("b").getByText(/Unreachable for 1 min \d+ s/);
     const before = await downtime.innerText();
     await page.waitForFunction((before) => !document.body.innerText.includes(before), before);
-    await page.getByText(/b has been unreachable for 1 min \d+ s; one more failure stops writes/).waitFor();
-    expect((await page.title()).startsWith("Degraded"), await page.title());
-    expect((await page.getByLabel("Health").innerText()).includes("Degraded"), "unexpected health in the top bar");
+    await page.getByRole("region", { name: "Needs attention" }).getByText("Member down · b").waitFor();
+    expect((await page.title()).startsWith("Member down"), await page.title());
+    expect((await page.getByLabel("Health").innerText()).includes("Member down"), "unexpected health in the top bar");
   });
 
   await check("shows each member's state", async () => {

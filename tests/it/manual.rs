@@ -14,10 +14,11 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 8] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 9] = [
     "contributing.md",
     "differences-from-etcd.md",
     "guarantees.md",
+    "health-checks.md",
     "index.md",
     "keys.md",
     "performance.md",

@@ -1,5 +1,6 @@
 //! HTTP client of the console: one typed function per route, and the event stream.
 
+mod health;
 mod leases;
 mod maintenance;
 mod members;
@@ -28,6 +29,7 @@ use crate::keys_url::{self, DELIMITER, KeysUrl};
 use crate::live::LiveState;
 use crate::polling::use_hidden;
 
+pub(crate) use health::{dismiss_advice, set_quota};
 pub(crate) use leases::{grant_lease, leases, locks, renew_lease, revoke_lease};
 pub(crate) use maintenance::{backups, check_snapshot, clear_alarm, compact, compactions};
 pub(crate) use members::{change_member, log, member_processes, settings};

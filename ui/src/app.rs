@@ -1,6 +1,6 @@
 //! Root component: routing, shared contexts, and the layout around every page.
 
-use kvorum_console_api::health::{Severity, assess_disks};
+use kvorum_console_api::health::Severity;
 use leptos::prelude::*;
 use leptos_router::components::Router;
 use leptos_router::hooks::use_location;
@@ -10,21 +10,17 @@ use web_sys::HtmlElement;
 
 use crate::auth::{AuthContext, use_auth};
 use crate::components::{CommandPalette, Nav, OtherConsoles, ShortcutDialog, TopBar};
-use crate::last_response::{self, use_polled_value};
 use crate::live::LiveState;
-use crate::live_context::{DiskReports, LiveContext, use_live};
+use crate::live_context::{LiveContext, use_live};
 use crate::pages::{
     AboutPage, AuditPage, BackupsPage, ClientsPage, ConnectPage, DiskPage, KeysPage, LatencyPage,
     LeasesPage, LoginPage, LogsPage, MaintenancePage, MembersPage, MetricsPage, NotFoundPage,
     NotificationsPage, OverviewPage, RecoveryPage, SecurityPage, SettingsPage, SetupPage,
     UsersPage, WatchesPage,
 };
-use crate::polling::poll_while_mounted;
 use crate::settings::Settings;
 use crate::shortcuts::{self, EscapeTarget};
 use crate::{api, page_list};
-
-const DISKS_REFRESH_MS: u32 = 30_000;
 
 /// Replaces the loading screen with the app.
 pub(crate) fn mount() {
@@ -39,21 +35,10 @@ fn App() -> impl IntoView {
     Settings::provide();
     let live: RwSignal<LiveState> = RwSignal::default();
     let clock_ms = RwSignal::new(api::now_ms());
-    let disks: RwSignal<DiskReports> = RwSignal::default();
     let context = LiveContext {
         live,
         clock_ms,
-        summary: Memo::new(move |_| {
-            live.with(|live| {
-                let health = live.summary(clock_ms.get())?;
-                let members = live
-                    .overview
-                    .as_ref()
-                    .map_or(&[][..], |overview| &overview.members);
-                Some(disks.with(|disks| assess_disks(disks, members, health)))
-            })
-        }),
-        disks,
+        summary: Memo::new(move |_| live.with(|live| live.summary(clock_ms.get()))),
     };
     provide_context(context);
     provide_context(EscapeTarget(RwSignal::new(None)));
@@ -100,7 +85,6 @@ fn Shell() -> impl IntoView {
     shortcuts::listen(help, palette, expect_context());
     announce_route();
     update_title();
-    update_disks();
 
     let path = use_location().pathname;
     let is_root = use_auth().is_root();
@@ -180,16 +164,6 @@ fn title(path: &str, alert: Option<&str>) -> String {
         Some(alert) => format!("{alert} · {page} · kvorum"),
         None => format!("{page} · kvorum"),
     }
-}
-
-/// Polls all members' disk usage for the health summary, because a full disk blocks writes.
-fn update_disks() {
-    let refresh = RwSignal::new(0);
-    poll_while_mounted(refresh, DISKS_REFRESH_MS);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| api::disk_reports());
-    let response = last_response::response(state);
-    let disks = use_live().disks;
-    Effect::new(move || disks.set(response.get().unwrap_or_default()));
 }
 
 /// Keeps the window title up to date.

@@ -118,8 +118,7 @@ impl LiveState {
     pub(crate) fn summary(&self, now_ms: u64) -> Option<HealthSummary> {
         let overview = self.overview.as_ref()?;
         if !self.is_outdated(now_ms) {
-            let samples: Vec<_> = self.samples.iter().copied().collect();
-            return Some(health::assess_health(overview, &samples));
+            return Some(health::summarize(overview));
         }
 
         let advice = match &list_other_hosts(overview)[..] {

@@ -1,14 +1,9 @@
 //! Live state as a context for all pages.
 
-use std::sync::Arc;
-
 use kvorum_console_api::health::HealthSummary;
-use kvorum_console_api::{DiskReport, MemberReport};
 use leptos::prelude::*;
 
 use crate::live::{ConnectionStatus, LiveState};
-
-pub(crate) type DiskReports = Arc<Vec<MemberReport<DiskReport>>>;
 
 /// Live state and the browser's clock, provided as a context.
 #[derive(Clone, Copy)]
@@ -18,7 +13,6 @@ pub(crate) struct LiveContext {
     pub(crate) clock_ms: RwSignal<u64>,
     /// Cluster health for the window title, the top bar and the Overview page. `None` before the first event.
     pub(crate) summary: Memo<Option<HealthSummary>>,
-    pub(crate) disks: RwSignal<DiskReports>,
 }
 
 impl LiveContext {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::assessment::summary::HealthSummary;
+use crate::assessment::check::HealthCheck;
 
 /// Data of the Overview page, without the history of the charts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -19,9 +19,9 @@ pub struct Overview {
     pub feature_level: FeatureLevelStatus,
     /// Active alarms.
     pub alarms: Vec<Alarm>,
-    /// Failing health checks of the responding member, most urgent first.
+    /// Health checks of the cluster that are failing or unknown, most urgent first. Some are visible only to root.
     #[serde(default)]
-    pub notices: Vec<HealthSummary>,
+    pub checks: Vec<HealthCheck>,
     /// Metrics of this second.
     pub now: MetricsSample,
 }

@@ -14,13 +14,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::Router;
-use kvorum_console_api::health::{HealthSummary, assess_backups, assess_disks, assess_health};
-use kvorum_console_api::{
-    BackupReport, DiskReport, HistoryPoint, MemberReport, Overview, SettingReport,
-};
+use kvorum_console_api::health::{HealthSummary, summarize};
+use kvorum_console_api::{BackupReport, HistoryPoint, MemberReport, Overview, SettingReport};
 use kvorum_core::auth::ROOT_USER;
+use kvorum_member::MemberHandle;
 use kvorum_member::console_changes::ConsoleRequestError;
-use kvorum_member::{MemberHandle, NoticeKind};
 use kvorum_pki::local_socket;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
@@ -76,7 +74,7 @@ pub struct StatusReport {
     /// Backup status from the member that takes backups; `None` if no reachable member does.
     #[serde(default)]
     pub backups: Option<BackupReport>,
-    /// Members, Raft status, alarms and statistics.
+    /// Members, Raft status, health checks and statistics.
     #[serde(flatten)]
     pub overview: Overview,
 }
@@ -230,6 +228,7 @@ impl AdminSocket {
     /// Serves requests until `stop` becomes true.
     pub async fn serve(self, listener: UnixListener, mut stop: watch::Receiver<bool>) {
         let reader = OverviewReader::new(self.handle.clone(), self.cluster_name.clone());
+        let reader = reader.with_checks(self.process.health.subscribe());
         let members = ClusterQueries::new(self.handle.clone(), self.process.clone());
         loop {
             let accepted = tokio::select! {
@@ -316,10 +315,9 @@ impl AdminSocket {
     /// Returns the status of the cluster and its backups.
     async fn report(&self, reader: &OverviewReader, members: &ClusterQueries) -> StatusReport {
         // Query concurrently, because each query to an unresponsive member takes the full timeout.
-        let (responses, disks, notices) = tokio::join!(
+        let (responses, ()) = tokio::join!(
             members.query_all::<Vec<BackupReport>>(MemberQuery::Backups),
-            members.query_all::<DiskReport>(MemberQuery::Disk),
-            members.query_all::<Vec<HealthSummary>>(MemberQuery::Notices)
+            self.process.health.refresh()
         );
         let reports = responses.iter().filter_map(MemberReport::report).flatten();
         let backups = reports
@@ -330,12 +328,9 @@ impl AdminSocket {
             saved => saved,
         };
 
-        let mut overview = reader.overview();
-        overview.notices.extend(peer_notices(&notices));
-        let health = assess_health(&overview, &reader.recent_samples());
-        let health = assess_disks(&disks, &overview.members, health);
+        let overview = reader.overview();
         StatusReport {
-            health: assess_backups(backups.as_ref(), health),
+            health: summarize(&overview),
             backups,
             overview,
         }
@@ -374,24 +369,6 @@ impl AdminSocket {
             Err(error) => SocketResponse::Rejected(format!("failed to create setup link: {error}")),
         }
     }
-}
-
-/// Returns the other members' notices, prefixed with the member name. Clock notices are skipped, because the local one
-/// already covers all members.
-fn peer_notices(
-    responses: &[MemberReport<Vec<HealthSummary>>],
-) -> impl Iterator<Item = HealthSummary> {
-    responses
-        .iter()
-        .filter(|response| !response.is_self)
-        .flat_map(|response| {
-            let notices = response.report().into_iter().flatten();
-            let notices = notices.filter(|notice| notice.title != NoticeKind::Clock.title());
-            notices.map(|notice| HealthSummary {
-                reason: format!("On {}: {}", response.member_name, notice.reason),
-                ..notice.clone()
-            })
-        })
 }
 
 /// Returns a report for backups that are configured but that no reachable member is taking.

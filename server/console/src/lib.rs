@@ -31,6 +31,7 @@ mod users;
 mod watches;
 mod web;
 
+pub use health::monitor::monitor_health;
 pub use health::results::HealthResults;
 pub use login::Login;
 pub use members::process_info::ProcessInfo;

@@ -42,10 +42,8 @@ impl ConsoleState {
         process: ProcessInfo,
         options: &ConsoleOptions,
     ) -> Arc<Self> {
-        let status = Arc::new(OverviewReader::new(
-            member.clone(),
-            options.cluster_name.clone(),
-        ));
+        let status = OverviewReader::new(member.clone(), options.cluster_name.clone());
+        let status = Arc::new(status.with_checks(process.health.subscribe()));
         Arc::new(Self {
             store: KeyStore::new(member.clone()),
             feed: OverviewStream::start(Arc::clone(&status), options.stopping.clone()),

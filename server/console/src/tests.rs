@@ -6,6 +6,7 @@ mod attacks;
 mod bulk_changes;
 mod ca;
 mod harness;
+mod health;
 mod key_changes;
 mod key_search;
 mod leases;
@@ -561,26 +562,38 @@ async fn stream_sends_full_state_then_samples() {
 }
 
 #[tokio::test]
-async fn status_change_sends_whole_overview() {
-    let console = console().await;
-    tokio::time::pause();
+async fn status_change_sends_overview_with_visible_checks() {
+    let mut console = console().await;
     let mut body = stream(&console).await;
     let mut rest = String::new();
     next_event(&mut body, &mut rest).await.expect("the state");
-    console
-        .member
-        .handle
-        .notices()
-        .set(NoticeKind::Restored, Some("just now".into()));
+    let notices = console.member.handle.notices();
+    notices.set(NoticeKind::Restored, Some("just now".into()));
+    console.member.monitor_health();
 
-    let (_, event) = next_event(&mut body, &mut rest)
-        .await
-        .expect("the stream is open");
-    let OverviewEvent::Update { overview, .. } = event else {
-        panic!("{event:?}")
-    };
+    // With authentication, an anonymous viewer loses the right to see the check.
+    for is_visible in [true, false] {
+        for events in 0.. {
+            assert!(events < 30, "no update with visibility {is_visible}");
+            let (_, event) = next_event(&mut body, &mut rest).await.expect("an event");
+            if let OverviewEvent::Update { overview, .. } = event
+                && overview
+                    .checks
+                    .iter()
+                    .any(|check| check.detail == "just now")
+                    == is_visible
+            {
+                break;
+            }
+        }
 
-    assert_eq!(overview.notices[0].reason, "just now");
+        if is_visible {
+            console.member.add_admin("root", harness::PASSWORD).await;
+            console.member.enable_auth().await;
+            let notices = console.member.handle.notices();
+            notices.set(NoticeKind::Clock, Some("skewed".into()));
+        }
+    }
 }
 
 #[tokio::test]

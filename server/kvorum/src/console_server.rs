@@ -75,6 +75,10 @@ impl ConsoleServer {
             console_url: url.clone(),
             api: console.local_router(),
         };
+        tokio::spawn(kvorum_console::monitor_health(
+            handle.clone(),
+            program.clone(),
+        ));
         tokio::spawn(kvorum_console::serve_queries(handle.clone(), program));
         listen_locally(&settings.data_dir, admin_socket, stop.clone());
 

@@ -1,5 +1,6 @@
 //! Overview page: health, key metrics, charts, leader changes and details.
 
+mod attention;
 mod cards;
 mod charts;
 mod leaders;
@@ -12,6 +13,7 @@ use crate::charts::history::HistoryContext;
 use crate::components::{Skeleton, SpanTabs};
 use crate::leader_changes::LeaderChanges;
 use crate::live_context::use_live;
+use attention::NeedsAttention;
 use cards::{DatabaseCard, MemberCard, RaftCard};
 use charts::Charts;
 use leaders::LeaderCard;
@@ -38,6 +40,7 @@ pub(crate) fn OverviewPage() -> impl IntoView {
                 <SpanTabs/>
             </header>
             <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
+                <div class:outdated=outdated><NeedsAttention/></div>
                 <ClusterCard/>
                 <div class:outdated=outdated><Tiles/></div>
                 <Charts/>

@@ -110,6 +110,28 @@ impl CheckName {
             Self::NoNotifications => "no-notifications",
         }
     }
+
+    /// Returns `true` if only root may see the check, because it concerns keys, clients, certificates, backups or
+    /// settings.
+    #[must_use]
+    pub const fn requires_root(self) -> bool {
+        !matches!(
+            self,
+            Self::Quorum
+                | Self::NoLeader
+                | Self::Alarm
+                | Self::MemberDown
+                | Self::DiskSpace
+                | Self::Quota
+                | Self::MemoryLimit
+                | Self::SlowDisk
+                | Self::ErrorRate
+                | Self::FrequentElections
+                | Self::MemberLag
+                | Self::MixedVersions
+                | Self::ClockOffset
+        )
+    }
 }
 
 /// Severity of a health check that does not pass, least urgent first.
@@ -223,6 +245,40 @@ impl HealthCheck {
     pub fn unknown(name: CheckName) -> Self {
         Self::new(name, CheckSeverity::Unknown, "", String::new())
     }
+
+    /// Sets the subject.
+    #[must_use]
+    pub fn about(mut self, subject: &str) -> Self {
+        subject.clone_into(&mut self.subject);
+        self
+    }
+
+    /// Sets the remedy.
+    #[must_use]
+    pub fn with_remedy(mut self, remedy: CheckRemedy) -> Self {
+        self.remedy = Some(remedy);
+        self
+    }
+
+    /// Returns the severity when the check was last evaluated; `None` if it was not failing then.
+    #[must_use]
+    pub const fn known_severity(&self) -> Option<CheckSeverity> {
+        match self.severity {
+            CheckSeverity::Unknown => self.last_severity,
+            severity => Some(severity),
+        }
+    }
+}
+
+/// Request to dismiss or restore the advice of a check, for all users.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct DismissAdviceRequest {
+    /// Name of the check.
+    pub name: CheckName,
+    /// False to restore the advice.
+    pub is_dismissed: bool,
 }
 
 /// Returns `true` if `checks` shows that a check passes for `subject`: it is neither failing nor unknown.

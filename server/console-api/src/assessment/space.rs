@@ -158,14 +158,17 @@ fn required_headroom(quota: u64) -> u64 {
     request_bytes.max(quota / 100 * FREE_MIN_PERCENT)
 }
 
+/// Returns `true` if a database of this size leaves enough of its quota free to clear the `NOSPACE` alarm. Sizes are in
+/// bytes; a quota of 0 is no limit.
+#[must_use]
+pub fn has_headroom(db_size: u64, quota: u64) -> bool {
+    quota == 0 || quota.saturating_sub(db_size) > required_headroom(quota)
+}
+
 /// Explains why the `NOSPACE` alarm would soon recur if cleared; `None` if there is enough space.
 #[must_use]
 pub fn alarm_clear_blocker(members: &[MemberReport<DiskReport>]) -> Option<String> {
-    let is_full = |disk: &DiskReport| {
-        let free = disk.quota.saturating_sub(disk.db_size);
-        disk.quota > 0 && free <= required_headroom(disk.quota)
-    };
-    let (name, disk) = disks(members).find(|(_, disk)| is_full(disk))?;
+    let (name, disk) = disks(members).find(|(_, disk)| !has_headroom(disk.db_size, disk.quota))?;
     Some(format!(
         "the next write could raise the alarm again: {name} uses {} of its quota of {}; free up space first",
         format::bytes(disk.db_size),
@@ -198,7 +201,8 @@ fn percent(part: u64, total: u64) -> u64 {
 }
 
 /// Formats a size as the settings accept it, in the largest unit that fits.
-fn setting(bytes: u64) -> String {
+#[must_use]
+pub fn setting(bytes: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
     let unit = UNITS
         .into_iter()

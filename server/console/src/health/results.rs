@@ -1,12 +1,25 @@
 //! Latest results of the health checks.
 
+use std::time::Duration;
+
 use kvorum_console_api::health::{CheckName, HealthCheck};
 use tokio::sync::watch;
+
+use super::member_health::MemberHealth;
+
+/// Longest wait for a requested evaluation. An unresponsive member delays it by the query timeout.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Latest results of the health checks. Clones share them.
 #[derive(Clone, Debug)]
 pub struct HealthResults {
-    cluster: watch::Sender<Vec<HealthCheck>>,
+    pub(super) cluster: watch::Sender<Vec<HealthCheck>>,
+    /// Report for the other members; `None` before the first evaluation.
+    pub(super) local: watch::Sender<Option<MemberHealth>>,
+    /// Number of requested evaluations.
+    pub(super) requested: watch::Sender<u64>,
+    /// Value of `requested` at the start of the latest completed evaluation.
+    pub(super) completed: watch::Sender<u64>,
 }
 
 impl Default for HealthResults {
@@ -14,6 +27,9 @@ impl Default for HealthResults {
         let unknown = CheckName::ALL.map(HealthCheck::unknown);
         Self {
             cluster: watch::Sender::new(unknown.to_vec()),
+            local: watch::Sender::default(),
+            requested: watch::Sender::default(),
+            completed: watch::Sender::default(),
         }
     }
 }
@@ -27,5 +43,20 @@ impl HealthResults {
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Vec<HealthCheck>> {
         self.cluster.subscribe()
+    }
+
+    /// Returns this member's report; `None` before the first evaluation.
+    pub(crate) fn local(&self) -> Option<MemberHealth> {
+        self.local.borrow().clone()
+    }
+
+    /// Starts an evaluation ahead of schedule, and waits for it. After a timeout, the previous results remain.
+    pub(crate) async fn refresh(&self) {
+        self.requested.send_modify(|count| *count += 1);
+        let request = *self.requested.borrow();
+
+        let mut completed = self.completed.subscribe();
+        let evaluated = completed.wait_for(|completed| *completed >= request);
+        let _ = tokio::time::timeout(REFRESH_TIMEOUT, evaluated).await;
     }
 }

@@ -85,8 +85,10 @@ pub(crate) enum MemberQuery {
     },
     /// Backup status, as a list of at most one `BackupReport`.
     Backups,
-    /// Failing health checks, as a list of `HealthSummary`.
+    /// The member's notices, as a list of `HealthSummary`. Only earlier versions send this.
     Notices,
+    /// The member's contribution to the health checks, as a `MemberHealth`.
+    Health,
     /// Recent log lines, as a `LogPage`.
     Log(LogRequest),
     /// Transfers leadership. Only the leader can serve this. The response is a `Result` with an [`Error`] code.
@@ -207,6 +209,7 @@ async fn serve_locally(
         }
         MemberQuery::Backups => json(process.backups.borrow().iter().collect::<Vec<_>>()),
         MemberQuery::Notices => json(handle.notices().list()),
+        MemberQuery::Health => json(process.health.local().ok_or("the member is starting")?),
         MemberQuery::Log(request) => json((process.read_log)(&request)),
         MemberQuery::TransferLeadership { to, by } => {
             let moved = handle

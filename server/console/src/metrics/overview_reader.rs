@@ -2,24 +2,24 @@
 
 use std::time::{Duration, Instant};
 
+use kvorum_console_api::health::HealthCheck;
 use kvorum_console_api::settings::CLUSTER_NAME;
 use kvorum_console_api::{
-    Alarm, HistoryPoint, MemberIdentity, MemberRole, MemberStatus, MetricsSample, Overview,
-    RaftStatus, StoreStatus,
+    Alarm, MemberIdentity, MemberRole, MemberStatus, MetricsSample, Overview, RaftStatus,
+    StoreStatus,
 };
 use kvorum_member::MemberHandle;
 use kvorum_proto::etcdserverpb as pb;
+use tokio::sync::watch;
 
 use crate::time::unix_ms;
-
-/// Window over which health is assessed, in seconds.
-const RECENT_S: u64 = 300;
 
 pub(crate) struct OverviewReader {
     handle: MemberHandle,
     cluster_name: String,
     started_unix_ms: u64,
     started: Instant,
+    checks: Option<watch::Receiver<Vec<HealthCheck>>>,
 }
 
 impl OverviewReader {
@@ -29,6 +29,15 @@ impl OverviewReader {
             cluster_name,
             started_unix_ms: unix_ms(),
             started: Instant::now(),
+            checks: None,
+        }
+    }
+
+    /// Includes the health checks in each overview, even those that only root may see.
+    pub(crate) fn with_checks(self, checks: watch::Receiver<Vec<HealthCheck>>) -> Self {
+        Self {
+            checks: Some(checks),
+            ..self
         }
     }
 
@@ -46,16 +55,6 @@ impl OverviewReader {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             started_unix_ms: self.started_unix_ms,
         }
-    }
-
-    /// Returns recent samples, oldest first, with only the WAL fsync latency set.
-    pub(crate) fn recent_samples(&self) -> Vec<MetricsSample> {
-        let sample = |point: HistoryPoint| MetricsSample {
-            sync: point.sync,
-            ..MetricsSample::default()
-        };
-        let (_, points) = self.handle.inspector().history(unix_ms() / 1000, RECENT_S);
-        points.into_iter().map(sample).collect()
     }
 
     /// Converts an instant to wall-clock time. The result is stable across calls, so subscribers see no spurious
@@ -132,6 +131,7 @@ impl OverviewReader {
         let leader = members.iter().find(|member| member.id == status.leader);
         let learners = members.iter().filter(|member| member.is_learner).count();
         let (configured_timeout, election_timeout) = self.handle.election_timeouts();
+        let checks = self.checks.as_ref().map(|checks| checks.borrow().clone());
 
         Overview {
             identity: self.identity(),
@@ -152,7 +152,7 @@ impl OverviewReader {
             members: self.members(status.leader),
             feature_level: self.feature_level(),
             alarms: status.alarms.iter().map(alarm).collect(),
-            notices: self.handle.notices().list(),
+            checks: checks.unwrap_or_default(),
             now: MetricsSample {
                 unix_ms: unix_ms(),
                 store: StoreStatus {

@@ -44,6 +44,8 @@ struct Latest {
 struct Message {
     id: u64,
     text: Arc<str>,
+    /// The event without the health checks that only root may see.
+    restricted_text: Arc<str>,
 }
 
 impl OverviewStream {
@@ -64,9 +66,12 @@ impl OverviewStream {
     }
 
     /// Returns the event stream for one tab: the full state, then updates. `None` if too many tabs are connected.
-    pub(crate) fn subscribe(
+    ///
+    /// `sees_all_checks` is called for each event, because a user may lose the root role while connected.
+    pub(crate) fn subscribe<F: Fn() -> bool>(
         self: &Arc<Self>,
-    ) -> Option<impl Stream<Item = Result<sse::Event, Infallible>> + use<>> {
+        sees_all_checks: F,
+    ) -> Option<impl Stream<Item = Result<sse::Event, Infallible>> + use<F>> {
         let permit = Arc::clone(&self.streams).try_acquire_owned().ok()?;
         let subscriber = Subscriber {
             updates: self.updates.subscribe(),
@@ -78,11 +83,16 @@ impl OverviewStream {
             let message = subscriber.next().await?;
             Some((message, subscriber))
         });
-        Some(messages.map(|message| {
+        Some(messages.map(move |message| {
+            let text = if sees_all_checks() {
+                &message.text
+            } else {
+                &message.restricted_text
+            };
             Ok(sse::Event::default()
                 .id(message.id.to_string())
                 .retry(RECONNECT_AFTER)
-                .data(&*message.text))
+                .data(&**text))
         }))
     }
 
@@ -112,7 +122,7 @@ impl OverviewStream {
             } else {
                 OverviewEvent::Sample { sample }
             };
-            message(latest.id, &event)
+            message(latest.id, event)
         };
 
         // Fails if no tab is connected.
@@ -125,7 +135,7 @@ impl OverviewStream {
             overview: latest.overview.clone(),
             samples: latest.samples.iter().copied().collect(),
         };
-        message(latest.id, &event)
+        message(latest.id, event)
     }
 
     fn latest(&self) -> MutexGuard<'_, Latest> {
@@ -201,12 +211,26 @@ async fn stopped(stopping: Option<watch::Receiver<bool>>) {
     }
 }
 
-fn message(id: u64, event: &OverviewEvent) -> Message {
-    let text =
-        serde_json::to_string(event).expect("plain structs with string keys always serialize");
+fn message(id: u64, mut event: OverviewEvent) -> Message {
+    let serialize = |event: &OverviewEvent| -> Arc<str> {
+        let text = serde_json::to_string(event);
+        text.expect("plain structs with string keys always serialize")
+            .into()
+    };
+
+    let text = serialize(&event);
+    let restricted_text = match &mut event {
+        OverviewEvent::Full { overview, .. } | OverviewEvent::Update { overview, .. } => {
+            overview.checks.retain(|check| !check.name.requires_root());
+            serialize(&event)
+        }
+        OverviewEvent::Sample { .. } => Arc::clone(&text),
+    };
+
     Message {
         id,
-        text: text.into(),
+        text,
+        restricted_text,
     }
 }
 
@@ -215,5 +239,5 @@ fn same_status(a: &Overview, b: &Overview) -> bool {
         && a.raft == b.raft
         && a.members == b.members
         && a.alarms == b.alarms
-        && a.notices == b.notices
+        && a.checks == b.checks
 }

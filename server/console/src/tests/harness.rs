@@ -90,7 +90,8 @@ pub(super) struct TestMember {
     member: Option<Member>,
     pub(super) handle: MemberHandle,
     data_dir: PathBuf,
-    query_server: JoinHandle<()>,
+    pub(super) process: ProcessInfo,
+    tasks: Vec<JoinHandle<()>>,
 }
 
 impl TestMember {
@@ -102,13 +103,15 @@ impl TestMember {
         let started = tokio::task::spawn_blocking(move || Member::start(options, peers)).await;
         let member = started.expect("no panic").expect("the member starts");
         let handle = member.spawn_handle().expect("a handle");
-        let query_server = tokio::spawn(serve_queries(handle.clone(), process_info()));
+        let process = process_info();
+        let query_server = tokio::spawn(serve_queries(handle.clone(), process.clone()));
 
         Self {
             member: Some(member),
             handle,
             data_dir,
-            query_server,
+            process,
+            tasks: vec![query_server],
         }
     }
 
@@ -136,6 +139,12 @@ impl TestMember {
         }
 
         member
+    }
+
+    /// Starts evaluating the health checks.
+    pub(super) fn monitor_health(&mut self) {
+        let monitor = crate::monitor_health(self.handle.clone(), self.process.clone());
+        self.tasks.push(tokio::spawn(monitor));
     }
 
     /// Returns an additional handle, which the caller must run.
@@ -282,7 +291,7 @@ impl TestMember {
 impl Drop for TestMember {
     fn drop(&mut self) {
         // The peer connections stay open until the last handle is dropped.
-        self.query_server.abort();
+        self.tasks.iter().for_each(JoinHandle::abort);
         if let Some(member) = self.member.take() {
             member.stop();
         }
@@ -300,7 +309,7 @@ pub(super) struct TestConsole {
 
 impl TestConsole {
     pub(super) fn with_options(member: TestMember, options: ConsoleOptions) -> Self {
-        let state = ConsoleState::new(member.handle.clone(), process_info(), &options);
+        let state = ConsoleState::new(member.handle.clone(), member.process.clone(), &options);
         Self {
             router: guarded_router(Arc::clone(&state), options),
             member,

@@ -46,7 +46,8 @@ pub(crate) fn cancel(inspector: &Inspector, id: &str) -> Option<String> {
     Some(describe(&watch))
 }
 
-fn describe(watch: &ClientWatch) -> String {
+/// Describes the range and the client of a watch.
+pub(crate) fn describe(watch: &ClientWatch) -> String {
     let key = quote(&watch.status.first_key);
     let range = match &watch.status.range_end[..] {
         [] => key,

@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::Method;
 use axum::response::Response;
 use axum::routing::{get, post};
+use kvorum_console_api::health::{DismissAdviceRequest, HealthCheck};
 use kvorum_console_api::settings::{ClusterConfig, UpdateConfigRequest};
 use kvorum_console_api::{
     AccessResponse, Alarm, AuditPage, BackupReport, BulkChange, BulkChangeRequest, CaResponse,
@@ -21,6 +22,7 @@ use kvorum_console_api::{
     UserChange, UsersResponse, WatchReport,
 };
 
+use crate::health;
 use crate::keys::revisions::{self, RevisionQuery};
 use crate::keys::{bulk, changes, deletions, export, import, reads, search};
 use crate::leases::handlers::LeasesQuery;
@@ -173,6 +175,18 @@ pub(crate) const RULES: &[RouteRule] = &[
         SignedIn,
         || get(overview::overview),
         || json::<Overview>("State of the cluster and of this member"),
+    ),
+    reads(
+        "/admin/v1/health",
+        SignedIn,
+        || get(health::handlers::list),
+        || json::<Vec<HealthCheck>>("Health checks that are failing or unknown, most urgent first"),
+    ),
+    changes(
+        "/admin/v1/health/dismiss",
+        Root,
+        || post(health::handlers::dismiss),
+        || json::<Empty>("Dismisses or restores advice").body::<DismissAdviceRequest>(),
     ),
     reads(
         "/admin/v1/events",

@@ -4,7 +4,9 @@ use anyhow::{Result, bail};
 use clap::Args;
 use kvorum_backup::format_time;
 use kvorum_console::admin_socket::{self, StatusReport};
-use kvorum_console_api::health::{Severity, member_label};
+use kvorum_console_api::health::{
+    CheckSeverity, HealthCheck, Severity, member_label, needing_attention,
+};
 use kvorum_console_api::{BackupReport, MemberRole, MemberStatus, Overview, RaftStatus, format};
 
 use super::endpoint::LocalMember;
@@ -14,7 +16,7 @@ use crate::exit::ProcessExit;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit code: 0 if healthy, 1 if attention is needed, 7 if the local member is unreachable."
+    after_help = "Exit code: 0 if healthy or there is only advice, 1 on a warning or critical check, 7 if the local member is unreachable."
 )]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
@@ -60,23 +62,9 @@ fn describe(report: &StatusReport) -> String {
             .map(|member| row(member, now_ms)),
     );
 
-    let notices = report
-        .overview
-        .notices
-        .iter()
-        .filter(|notice| **notice != report.health);
-    let findings = std::iter::once(&report.health).chain(notices);
-    let findings = findings.map(|finding| {
-        format!(
-            "{}: {}\n",
-            finding.title,
-            escape_for_terminal(&finding.reason)
-        )
-    });
-
     format!(
         "{}\n{}\n{}{}\n{}",
-        findings.collect::<String>(),
+        describe_health(report),
         columns(&rows),
         describe_election_timeout(&report.overview.raft),
         describe_feature_level(&report.overview),
@@ -86,6 +74,46 @@ fn describe(report: &StatusReport) -> String {
             .map(describe_backups)
             .unwrap_or_default()
     )
+}
+
+/// Returns one line for each check that needs attention, after the summary if the cluster is healthy.
+fn describe_health(report: &StatusReport) -> String {
+    let health = &report.health;
+    let checks = needing_attention(&report.overview.checks).filter(|check| !check.is_dismissed);
+    let checks: Vec<_> = checks.collect();
+
+    let mut text = String::new();
+    if checks
+        .iter()
+        .all(|check| check.severity == CheckSeverity::Advice)
+    {
+        text = format!(
+            "{}: {}\n",
+            health.title,
+            escape_for_terminal(&health.reason)
+        );
+    }
+    for check in checks {
+        let line = describe_check(check, report.overview.now.unix_ms);
+        text += &format!("{line} [{}]\n", check.name.as_str());
+    }
+
+    text
+}
+
+/// Describes a check, such as "Slow disk (warning, b): …".
+pub(super) fn describe_check(check: &HealthCheck, now_ms: u64) -> String {
+    let mut labels = vec![check.severity.as_str().to_owned()];
+    if let Some((severity, evaluated_ms)) = check.last_severity.zip(check.evaluated_unix_ms) {
+        let age = format::duration(now_ms.saturating_sub(evaluated_ms));
+        labels.push(format!("{} {age} ago", severity.as_str()));
+    }
+    if !check.subject.is_empty() {
+        labels.push(check.subject.clone());
+    }
+
+    let line = format!("{} ({}): {}", check.title, labels.join(", "), check.detail);
+    escape_for_terminal(&line)
 }
 
 /// Formats rows with columns of equal width.

@@ -18,6 +18,16 @@ const LOW_SHARE: f64 = 0.1;
 const LOW_SHARE_OF_MAX: f64 = 0.01;
 
 impl Inspector {
+    /// Returns `true` if the member rejects writes because the file system is full.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        self.handle
+            .shared
+            .published
+            .disk_full
+            .load(Ordering::SeqCst)
+    }
+
     /// Returns the disk usage. Accesses the file system, so it may block.
     #[must_use]
     pub fn disk_report(&self) -> DiskReport {
@@ -51,7 +61,7 @@ impl Inspector {
             quota_full_in_s: full_in_s(quota.saturating_sub(db_size), growth)
                 .filter(|_| status.quota != i64::MAX),
             disk_full_in_s: full_in_s(disk_free, shrinkage),
-            is_full: published.disk_full.load(Ordering::SeqCst),
+            is_full: self.is_disk_full(),
             is_compacting: published.is_compacting.load(Ordering::SeqCst)
                 || published.compaction.load(Ordering::SeqCst) > 0,
             has_alarm: published.nospace.load(Ordering::SeqCst),

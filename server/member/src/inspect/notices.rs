@@ -1,4 +1,4 @@
-//! Failing health checks of this member, for `kvorum status` and the console.
+//! Conditions that parts of this member detect, for the health checks.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 //! Cluster card: health summary and the status of each member.
 
+use kvorum_console_api::health::{HealthSummary, Severity};
 use leptos::prelude::*;
 
 use crate::components::{Icon, IconName, Timestamp};
@@ -9,8 +10,15 @@ use crate::text::member_summary::{MemberSummary, summarize};
 #[component]
 pub(super) fn ClusterCard() -> impl IntoView {
     let context = use_live();
+    // A failing check is described under "Needs attention".
+    let summary = Memo::new(move |_| {
+        let now_ms = context.clock_ms.get();
+        let is_outdated = context.live.with(|live| live.is_outdated(now_ms));
+        let summary = context.summary.get();
+        summary.filter(|summary| is_outdated || summary.severity == Severity::Good)
+    });
     let level = move || {
-        context.summary.with(|summary| {
+        summary.with(|summary| {
             summary
                 .as_ref()
                 .map_or("good", |summary| summary.severity.word())
@@ -25,7 +33,7 @@ pub(super) fn ClusterCard() -> impl IntoView {
 
     view! {
         <section class="card cluster-card" data-level=level aria-label="Cluster">
-            <Summary/>
+            {move || summary.get().map(summary_view)}
             // Safari drops the list semantics of an unstyled list unless it has an explicit role.
             <ul class="members" role="list">
                 <For each=move || ids.get() key=Clone::clone let:id><Member id/></For>
@@ -35,37 +43,16 @@ pub(super) fn ClusterCard() -> impl IntoView {
 }
 
 /// One-sentence health summary.
-#[component]
-fn Summary() -> impl IntoView {
-    let summary = use_live().summary;
-    let icon = move |level| match level {
-        "good" => IconName::Done,
-        _ => IconName::Alert,
+fn summary_view(summary: HealthSummary) -> impl IntoView {
+    let shape = match summary.severity {
+        Severity::Good => IconName::Done,
+        Severity::Warning | Severity::Critical => IconName::Alert,
     };
-    let level = Memo::new(move |_| {
-        summary.with(|summary| {
-            summary
-                .as_ref()
-                .map_or("good", |summary| summary.severity.word())
-        })
-    });
-    let live = use_live().live;
-    let has_alarm = Memo::new(move |_| {
-        live.with(|live| {
-            live.overview
-                .as_ref()
-                .is_some_and(|overview| !overview.alarms.is_empty())
-        })
-    });
-
     view! {
         <p class="health-summary">
-            {move || view! { <Icon shape=icon(level.get())/> }}
-            <strong>{move || summary.get().map(|summary| summary.title)}</strong>
-            <span>
-                {move || summary.get().map(|summary| summary.reason)}" "
-                <Show when=move || has_alarm.get()><a href="/maintenance">"View recommended actions"</a></Show>
-            </span>
+            <Icon shape/>
+            <strong>{summary.title}</strong>
+            <span>{summary.reason}</span>
         </p>
     }
 }

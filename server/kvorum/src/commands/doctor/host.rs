@@ -7,12 +7,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
-use kvorum_console::admin_socket::{self, AdminSocketError};
+use kvorum_console::admin_socket::{self, AdminSocketError, StatusReport};
 use kvorum_console_api::BackupReport;
-use kvorum_console_api::health::{HealthSummary, Severity};
+use kvorum_console_api::health::{CheckSeverity, Severity, needing_attention};
 
 use super::finding::{Finding, Verdict};
 use crate::commands::service::{check_ports, failure};
+use crate::commands::status::describe_check;
 use crate::config::Config;
 
 /// Number of writes that are timed.
@@ -34,7 +35,7 @@ pub(super) fn check(settings: &Config) -> Vec<Finding> {
 
     match admin_socket::status(&settings.data_dir) {
         Ok(report) => {
-            findings.push(finding("cluster", cluster(&report.health)));
+            findings.extend(cluster(&report));
             findings.extend(
                 report
                     .backups
@@ -111,12 +112,31 @@ fn clock() -> Verdict {
     }
 }
 
-fn cluster(health: &HealthSummary) -> Verdict {
-    let text = format!("{}: {}", health.title, health.reason);
-    match health.severity {
-        Severity::Good => Ok(text),
-        Severity::Warning | Severity::Critical => bail!(text),
-    }
+/// Returns the summary of the cluster's health, and the checks that need attention. Advice passes.
+fn cluster(report: &StatusReport) -> Vec<Finding> {
+    let finding = |subject: &str, passes: bool, text: String| Finding {
+        subject: subject.to_owned(),
+        verdict: if passes { Ok(text) } else { Err(anyhow!(text)) },
+    };
+
+    let health = &report.health;
+    let summary = format!("{}: {}", health.title, health.reason);
+    let mut findings = vec![finding(
+        "cluster",
+        health.severity == Severity::Good,
+        summary,
+    )];
+
+    let checks = needing_attention(&report.overview.checks).filter(|check| !check.is_dismissed);
+    findings.extend(checks.map(|check| {
+        let text = describe_check(check, report.overview.now.unix_ms);
+        finding(
+            check.name.as_str(),
+            check.severity == CheckSeverity::Advice,
+            text,
+        )
+    }));
+    findings
 }
 
 fn backups(report: &BackupReport) -> Verdict {

@@ -1,0 +1,162 @@
+//! Checks of the membership: quorum, leader, reachability, lag and versions.
+
+use std::collections::BTreeSet;
+
+use kvorum_console_api::health::CheckSeverity::{Advice, Critical, Warning};
+use kvorum_console_api::health::{CheckName, HealthCheck, member_label};
+use kvorum_console_api::quorum::Quorum;
+use kvorum_console_api::{MemberRole, MemberStatus, Overview, format};
+
+use super::tracker::{Tracker, link};
+
+/// Lag in log entries above which the check fails (etcd: SnapshotCatchUpEntries), and above which it keeps failing.
+const LAG_FAIL: u64 = 5000;
+const LAG_CLEAR: u64 = 1000;
+/// Time for which mixed versions are only advice, so that scripts can wait for a healthy cluster during an upgrade.
+const UPGRADE_MS: u64 = 24 * 3600 * 1000;
+
+/// Describes the loss of the quorum.
+pub(super) fn quorum_lost(overview: &Overview) -> HealthCheck {
+    let quorum = Quorum::of(&overview.members);
+    let voters: Vec<_> = unreachable(overview).filter(is_voter).collect();
+    let detail = format!(
+        "{}. Only {} of {} voters online, {} required: writes and linearizable reads are blocked.",
+        describe_unreachable(&voters, overview.now.unix_ms),
+        quorum.online,
+        quorum.voters,
+        quorum.needed()
+    );
+
+    HealthCheck::new(CheckName::Quorum, Critical, "No quorum", detail)
+        .with_remedy(link("Open recovery", "/recovery"))
+}
+
+pub(super) fn no_leader(overview: &Overview) -> Option<HealthCheck> {
+    let leader_id = &overview.raft.leader_id;
+    let detail = match unreachable(overview).find(|member| member.id == *leader_id) {
+        Some(leader) => format!(
+            "The leader, {}, is unreachable: writes and linearizable reads are blocked until a new one is elected.",
+            member_label(leader)
+        ),
+        None if leader_id.is_empty() => {
+            "Leader election in progress; writes and linearizable reads are blocked.".to_owned()
+        }
+        None => return None,
+    };
+
+    let check = HealthCheck::new(CheckName::NoLeader, Critical, "No leader", detail);
+    Some(check.with_remedy(link("View members", "/members")))
+}
+
+pub(super) fn members_down(overview: &Overview) -> impl Iterator<Item = HealthCheck> {
+    let quorum = Quorum::of(&overview.members);
+    unreachable(overview).map(move |member| {
+        let consequence = match quorum.online.saturating_sub(quorum.needed()) {
+            _ if !is_voter(&member) => "it has no vote, so writes are not affected".to_owned(),
+            0 => "one more failure stops writes".to_owned(),
+            1 => "one more failure is tolerated".to_owned(),
+            spare => format!("{spare} more failures are tolerated"),
+        };
+        let detail = format!(
+            "{}; {consequence}.",
+            describe_unreachable(&[member], overview.now.unix_ms)
+        );
+
+        HealthCheck {
+            since_unix_ms: member.unreachable_since_unix_ms.unwrap_or_default(),
+            ..HealthCheck::new(CheckName::MemberDown, Warning, "Member down", detail)
+                .about(&member_label(member))
+                .with_remedy(link("View members", "/members"))
+        }
+    })
+}
+
+pub(super) fn member_lag(overview: &Overview, tracker: &Tracker) -> Vec<HealthCheck> {
+    let name = CheckName::MemberLag;
+    let check = |member: &MemberStatus| {
+        let subject = member_label(member);
+        let is_reachable = member.unreachable_since_unix_ms.is_none();
+        let Some(behind) = member.behind.filter(|_| is_reachable) else {
+            return Some(HealthCheck::unknown(name).about(&subject));
+        };
+        if behind <= tracker.threshold(name, &subject, LAG_FAIL, LAG_CLEAR) {
+            return None;
+        }
+
+        let detail = format!(
+            "{subject} is {} log entries behind; until it catches up, it cannot stand in for a failed voter.",
+            format::count(behind)
+        );
+        let check = HealthCheck::new(name, Warning, "Member lagging", detail).about(&subject);
+        Some(check.with_remedy(link("View members", "/members")))
+    };
+
+    let voters = overview.members.iter().filter(is_voter);
+    voters.filter_map(check).collect()
+}
+
+pub(super) fn mixed_versions(overview: &Overview, tracker: &Tracker) -> Option<HealthCheck> {
+    let name = CheckName::MixedVersions;
+    let members = &overview.members;
+    let remedy = link("View members", "/members");
+
+    // Only a build that predates feature levels keeps running in an upgraded cluster.
+    let level = overview.feature_level.level;
+    let is_outdated =
+        |member: &&MemberStatus| member.feature_level_max.is_some_and(|max| max < level);
+    if let Some(member) = members.iter().find(is_outdated) {
+        let detail = format!(
+            "{} runs a version that does not support feature level {level}; upgrade it.",
+            member_label(member)
+        );
+        let check = HealthCheck::new(name, Warning, "Outdated member", detail);
+        return Some(check.with_remedy(remedy));
+    }
+
+    let known = members
+        .iter()
+        .filter_map(|member| Some((member, member.version.as_deref()?)));
+    let versions: BTreeSet<_> = known.clone().map(|(_, version)| version).collect();
+    if versions.len() < 2 {
+        return (known.count() < members.len()).then(|| HealthCheck::unknown(name));
+    }
+
+    let is_overdue = tracker.failing(name, "").is_some_and(|check| {
+        overview.now.unix_ms.saturating_sub(check.since_unix_ms) >= UPGRADE_MS
+    });
+    let list: Vec<_> = known
+        .map(|(member, version)| format!("{} runs {version}", member_label(member)))
+        .collect();
+    let detail = format!("{}. Upgrade the remaining members.", list.join(", "));
+    let severity = if is_overdue { Warning } else { Advice };
+    Some(HealthCheck::new(name, severity, "Mixed versions", detail).with_remedy(remedy))
+}
+
+fn is_voter(member: &&MemberStatus) -> bool {
+    member.role != MemberRole::Learner
+}
+
+fn unreachable(overview: &Overview) -> impl Iterator<Item = &MemberStatus> {
+    let members = overview.members.iter();
+    members.filter(|member| member.unreachable_since_unix_ms.is_some())
+}
+
+/// Returns "b has been unreachable for 12 s", using the shortest duration among the members.
+fn describe_unreachable(members: &[&MemberStatus], now_unix_ms: u64) -> String {
+    let names: Vec<_> = members.iter().map(|member| member_label(member)).collect();
+    let subject = match names.split_last() {
+        Some((last, [])) => format!("{last} has"),
+        Some((last, rest)) => format!("{} and {last} have", rest.join(", ")),
+        None => return "This member has not joined the cluster yet".to_owned(),
+    };
+
+    let since = members
+        .iter()
+        .filter_map(|member| member.unreachable_since_unix_ms)
+        .max();
+    let silent_ms = now_unix_ms.saturating_sub(since.unwrap_or(now_unix_ms));
+    format!(
+        "{subject} been unreachable for {}",
+        format::duration(silent_ms)
+    )
+}

@@ -1,0 +1,74 @@
+//! Checks of the backups.
+
+use kvorum_console_api::format;
+use kvorum_console_api::health::CheckSeverity::{Advice, Warning};
+use kvorum_console_api::health::{CheckName, HealthCheck};
+
+use super::cluster_checks::ClusterInput;
+use super::tracker::link;
+
+/// Time for which backups may fail without a warning, in milliseconds. Covers a leader change or a brief outage.
+const GRACE_MS: u64 = 5 * 60 * 1000;
+
+/// Evaluator of `stale-backups` and `no-backups`.
+#[derive(Debug, Default)]
+pub(super) struct BackupChecks {
+    /// Start of the current failure, in Unix milliseconds.
+    failing_since_ms: Option<u64>,
+}
+
+impl BackupChecks {
+    pub(super) fn evaluate(&mut self, input: &ClusterInput<'_>) -> Vec<HealthCheck> {
+        let mut reports = input.reporting();
+        if reports.any(|(_, report)| report.has_backup_target) {
+            return self.stale_backups(input).into_iter().collect();
+        }
+
+        // A member that has not reported may have a target in its own configuration.
+        self.failing_since_ms = None;
+        if !input.is_complete() {
+            let names = [CheckName::StaleBackups, CheckName::NoBackups];
+            return names.map(HealthCheck::unknown).to_vec();
+        }
+
+        let detail = "Without backups, deleted keys are lost once the history is compacted, and all data is lost if \
+                      every member's disk fails.";
+        let check = HealthCheck::new(CheckName::NoBackups, Advice, "No backups", detail.into());
+        vec![check.with_remedy(link("Set up backups", "/backups?setup=1"))]
+    }
+
+    fn stale_backups(&mut self, input: &ClusterInput<'_>) -> Option<HealthCheck> {
+        let name = CheckName::StaleBackups;
+        let now_ms = input.overview.now.unix_ms;
+        let warning = |title, detail| {
+            let check = HealthCheck::new(name, Warning, title, detail);
+            Some(check.with_remedy(link("View backups", "/backups")))
+        };
+
+        let reports = input.reporting();
+        let reports = reports.filter_map(|(_, report)| report.backups.as_ref());
+        let report = reports.max_by_key(|report| (!report.is_paused, report.verified_unix_ms));
+        let problem = report.map_or(
+            Some("no running member is taking backups; check backup-to and backup-member"),
+            |report| report.problem.as_deref(),
+        );
+        self.failing_since_ms = problem.map(|_| self.failing_since_ms.unwrap_or(now_ms));
+
+        if let Some(report) = report.filter(|report| report.is_stale) {
+            let cause = problem.unwrap_or("see the log");
+            let detail = format!("No recent verified backup in {}: {cause}.", report.target);
+            return warning("Stale backups", detail);
+        }
+
+        let failing_ms = now_ms.saturating_sub(self.failing_since_ms.unwrap_or(now_ms));
+        match problem {
+            Some(problem) if failing_ms >= GRACE_MS => {
+                let duration = format::duration(failing_ms);
+                let detail = format!("Backups have been failing for {duration}: {problem}.");
+                warning("Backups failing", detail)
+            }
+            None if report.is_some_and(|report| report.verified_unix_ms.is_some()) => None,
+            _ => Some(HealthCheck::unknown(name)),
+        }
+    }
+}

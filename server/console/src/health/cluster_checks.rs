@@ -1,0 +1,174 @@
+//! Checks of the whole cluster, computed from the local view and the reports of the members.
+
+use kvorum_console_api::health::CheckSeverity::{Advice, Unknown, Warning};
+use kvorum_console_api::health::{CheckName, HealthCheck, member_label};
+use kvorum_console_api::quorum::Quorum;
+use kvorum_console_api::{MemberReport, MemberStatus, Overview};
+
+use super::backups::BackupChecks;
+use super::member_checks::FAILOVER_WINDOW_MS;
+use super::member_health::{MEMBER_CHECKS, MemberHealth};
+use super::tracker::{Tracker, link};
+use super::{availability, space};
+
+/// Number of recent failovers at which the check fails, as in etcd's alert rules, and down to which it keeps failing.
+const FAILOVERS_FAIL: usize = 4;
+const FAILOVERS_CLEAR: usize = 2;
+
+/// Checks that depend on replicated state, which may be outdated without a quorum.
+const NEED_QUORUM: [CheckName; 10] = [
+    CheckName::NoLeader,
+    CheckName::Alarm,
+    CheckName::MemberDown,
+    CheckName::Quota,
+    CheckName::FrequentElections,
+    CheckName::MemberLag,
+    CheckName::MixedVersions,
+    CheckName::StaleBackups,
+    CheckName::NoBackups,
+    CheckName::NoNotifications,
+];
+
+/// Everything that an evaluation reads.
+pub(super) struct ClusterInput<'a> {
+    pub(super) overview: &'a Overview,
+    pub(super) reports: &'a [MemberReport<MemberHealth>],
+    /// Description of the wrong clocks, if there are any.
+    pub(super) clock_notice: Option<String>,
+    /// True if a notification channel is configured.
+    pub(super) has_channels: bool,
+    /// Names of the checks whose advice is dismissed.
+    pub(super) dismissed: Vec<String>,
+}
+
+impl ClusterInput<'_> {
+    /// Returns the report of a member; `None` if it is unreachable or has not sent one.
+    fn report(&self, member: &MemberStatus) -> Option<&MemberHealth> {
+        let mut reports = self.reports.iter();
+        let report = reports.find(|report| report.member_id == member.id)?;
+        report
+            .report()
+            .filter(|_| member.unreachable_since_unix_ms.is_none())
+    }
+
+    /// Returns the members that have reported, with their reports.
+    pub(super) fn reporting(&self) -> impl Iterator<Item = (&MemberStatus, &MemberHealth)> {
+        let members = self.overview.members.iter();
+        members.filter_map(|member| Some((member, self.report(member)?)))
+    }
+
+    /// Returns `true` if every member has reported.
+    pub(super) fn is_complete(&self) -> bool {
+        self.reporting().count() == self.overview.members.len()
+    }
+}
+
+/// Evaluator of the cluster's checks.
+#[derive(Debug, Default)]
+pub(super) struct ClusterChecks {
+    tracker: Tracker,
+    backups: BackupChecks,
+}
+
+impl ClusterChecks {
+    /// Returns all checks that do not pass, most urgent first.
+    pub(super) fn evaluate(&mut self, input: &ClusterInput<'_>) -> Vec<HealthCheck> {
+        let overview = input.overview;
+        let mut results = member_results(input);
+        results.extend(clock_offset(input));
+
+        if Quorum::of(&overview.members).is_met() {
+            results.extend(availability::no_leader(overview));
+            results.extend(availability::members_down(overview));
+            results.extend(availability::member_lag(overview, &self.tracker));
+            results.extend(availability::mixed_versions(overview, &self.tracker));
+            results.extend(space::alarms(input));
+            results.extend(space::quota(input, &self.tracker));
+            results.extend(frequent_elections(input, &self.tracker));
+            results.extend(self.backups.evaluate(input));
+            results.extend(no_notifications(input));
+        } else {
+            self.backups = BackupChecks::default();
+            results.push(availability::quorum_lost(overview));
+            results.extend(NEED_QUORUM.map(HealthCheck::unknown));
+        }
+
+        let mut checks = self.tracker.update(results, overview.now.unix_ms);
+        for check in &mut checks {
+            let mut dismissed = input.dismissed.iter();
+            check.is_dismissed = check.known_severity() == Some(Advice)
+                && dismissed.any(|name| name == check.name.as_str());
+        }
+
+        checks
+    }
+}
+
+/// Returns the results of the checks that the members evaluate themselves.
+fn member_results(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
+    let mut results = Vec::new();
+    for member in &input.overview.members {
+        let checks = input.report(member).map_or_else(
+            || MEMBER_CHECKS.map(HealthCheck::unknown).to_vec(),
+            |report| report.checks.clone(),
+        );
+        let subject = member_label(member);
+        results.extend(checks.into_iter().map(|check| check.about(&subject)));
+    }
+
+    // A client presents the same certificate to every member, which is one problem.
+    let is_certificate = |check: &mut HealthCheck| check.name == CheckName::ClientCertificate;
+    let certificates: Vec<_> = results.extract_if(.., is_certificate).collect();
+    let merged = certificates.into_iter().reduce(|mut merged, check| {
+        if merged.severity == Unknown {
+            return check;
+        }
+        if !merged.detail.contains(&check.detail) {
+            merged.detail = format!("{} {}", merged.detail, check.detail);
+        }
+        merged
+    });
+    results.extend(merged.map(|check| check.about("")));
+    results
+}
+
+fn clock_offset(input: &ClusterInput<'_>) -> Option<HealthCheck> {
+    let name = CheckName::ClockOffset;
+    match &input.clock_notice {
+        Some(text) => Some(HealthCheck::new(name, Warning, "Wrong clock", text.clone())),
+        None => (!input.is_complete()).then(|| HealthCheck::unknown(name)),
+    }
+}
+
+fn frequent_elections(input: &ClusterInput<'_>, tracker: &Tracker) -> Option<HealthCheck> {
+    let name = CheckName::FrequentElections;
+    let Some(failovers) = input.reporting().map(|(_, report)| report.failovers).max() else {
+        return Some(HealthCheck::unknown(name));
+    };
+    if failovers < tracker.threshold(name, "", FAILOVERS_FAIL, FAILOVERS_CLEAR) {
+        return None;
+    }
+
+    let detail = format!(
+        "The leader failed {failovers} times in the last {} minutes, and writes paused each time. The usual cause is \
+         a slow disk or network.",
+        FAILOVER_WINDOW_MS / 60_000
+    );
+    let check = HealthCheck::new(name, Warning, "Frequent elections", detail);
+    Some(check.with_remedy(link("View latency", "/latency")))
+}
+
+fn no_notifications(input: &ClusterInput<'_>) -> Option<HealthCheck> {
+    if input.has_channels {
+        return None;
+    }
+
+    let detail = "No one is notified when a health check fails.".to_owned();
+    let check = HealthCheck::new(
+        CheckName::NoNotifications,
+        Advice,
+        "No notifications",
+        detail,
+    );
+    Some(check.with_remedy(link("Add a channel", "/notifications?add=1")))
+}

@@ -1,0 +1,19 @@
+//! Requests that health checks offer.
+
+use kvorum_console_api::Empty;
+use kvorum_console_api::health::{CheckName, DismissAdviceRequest};
+use kvorum_console_api::settings::{QUOTA_BACKEND_BYTES, SettingChanges, UpdateConfigRequest};
+
+use super::{ApiError, post};
+
+/// Dismisses or restores the advice of a check, for all users.
+pub(crate) async fn dismiss_advice(name: CheckName, is_dismissed: bool) -> Result<Empty, ApiError> {
+    let request = DismissAdviceRequest { name, is_dismissed };
+    post("/admin/v1/health/dismiss", &request).await
+}
+
+/// Sets the quota of the cluster to a size such as `4GiB`.
+pub(crate) async fn set_quota(size: String) -> Result<Empty, ApiError> {
+    let changes = SettingChanges::default().set(QUOTA_BACKEND_BYTES, size);
+    post("/admin/v1/config", &UpdateConfigRequest { changes }).await
+}
