@@ -73,8 +73,8 @@ pub use maintenance::{CompactRequest, CompactionPlan, HistoryRetention, Snapshot
 pub use member_report::{MemberReport, MemberResponse};
 pub use members::{ChangeMemberRequest, MemberAction, MemberProcess};
 pub use overview::{
-    Alarm, FeatureLevelStatus, LatencyQuantiles, MemberIdentity, MemberRole, MemberStatus,
-    MetricsSample, Overview, RaftStatus, StoreStatus,
+    Alarm, ClusterActivity, FeatureLevelStatus, LatencyQuantiles, MemberIdentity, MemberRole,
+    MemberStatus, MetricsSample, Overview, RaftStatus, StoreStatus,
 };
 pub use settings::SettingReport;
 pub use users::{

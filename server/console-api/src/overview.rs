@@ -156,7 +156,10 @@ pub struct MetricsSample {
     pub puts_per_s: f64,
     /// Successful reads of the store per second on this member.
     pub gets_per_s: f64,
-    /// Number of watchers.
+    /// Requests, errors and watchers of all members.
+    #[serde(default)]
+    pub cluster: ClusterActivity,
+    /// Number of watchers on this member.
     pub watchers: u64,
     /// Number of leases.
     pub leases: u64,
@@ -164,6 +167,22 @@ pub struct MetricsSample {
     pub sync: Option<LatencyQuantiles>,
     /// Time from commit to apply of an entry; `None` if there were none in this second.
     pub apply: Option<LatencyQuantiles>,
+}
+
+/// Sum of the latest one-second metrics of the members.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ClusterActivity {
+    /// Number of members included. Unreachable members and those of older versions are not.
+    pub members: u32,
+    /// Successful requests per second.
+    pub requests: crate::RequestRates,
+    /// Failed requests per second.
+    pub errors_per_s: f64,
+    /// Most frequent status code of the failed requests.
+    pub top_error: Option<crate::ErrorRate>,
+    /// Number of watchers.
+    pub watchers: u64,
 }
 
 /// Size and revisions of the store.

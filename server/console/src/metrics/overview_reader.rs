@@ -167,6 +167,7 @@ impl OverviewReader {
                 applied: status.applied,
                 puts_per_s: metrics.puts_per_s,
                 gets_per_s: metrics.gets_per_s,
+                cluster: self.handle.inspector().cluster_activity(),
                 sync: metrics.sync,
                 apply: metrics.stages.apply,
                 watchers: status.watchers,

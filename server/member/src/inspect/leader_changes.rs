@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kvorum_console_api::{HistoryPoint, LeaderChange, LeaderChangeCause, explain};
+use kvorum_console_api::{ClusterActivity, HistoryPoint, LeaderChange, LeaderChangeCause, explain};
 use kvorum_core::replica::LeaderElection;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ElectionCause;
@@ -107,6 +107,12 @@ impl Inspector {
         recorder
             .peers
             .histories(end_unix_s, span_s, since_unix_s, reachable)
+    }
+
+    /// Returns the requests, errors and watchers of all members, from the points that the peers have sent.
+    #[must_use]
+    pub fn cluster_activity(&self) -> ClusterActivity {
+        self.handle.shared.recorder.lock().cluster_activity()
     }
 
     /// Returns the metrics of the last full second.

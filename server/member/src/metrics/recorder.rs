@@ -15,11 +15,11 @@ mod tiers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kvorum_console_api::HistoryPoint;
+use kvorum_console_api::{ClusterActivity, ErrorRate, HistoryPoint, RequestRates};
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_storage::{Disk, SLOT_DATA_BYTES, SlotData, SlotFile};
 
-use interval::IntervalTotals;
+use interval::{IntervalTotals, merge};
 use peer_copies::PeerCopies;
 use tiers::{Selection, TIERS, Tier};
 
@@ -152,7 +152,7 @@ impl Recorder {
             }
         }
 
-        self.peers.preserve_failures(&self.slots, unix_s);
+        self.peers.tick(&self.slots, unix_s);
     }
 
     /// Records a leader election. Returns `false` if it is already recorded.
@@ -179,6 +179,29 @@ impl Recorder {
     /// Returns the metrics of the last full second.
     pub(crate) fn latest(&self) -> &HistoryPoint {
         &self.latest
+    }
+
+    /// Returns the sum of the last full second of this member and its peers.
+    pub(crate) fn cluster_activity(&self) -> ClusterActivity {
+        let points: Vec<_> = self.peers.current().chain([self.latest.clone()]).collect();
+        let members = points.len() as f64;
+        let mean = merge(&points, 1);
+
+        ClusterActivity {
+            members: u32::try_from(points.len()).unwrap_or(u32::MAX),
+            requests: RequestRates::from_array(std::array::from_fn(|index| {
+                let rates = points
+                    .iter()
+                    .filter_map(|point| point.requests?.to_array().get(index).copied());
+                rates.fold(0.0, |sum, rate| sum + rate)
+            })),
+            errors_per_s: points.iter().map(|point| point.errors_per_s).sum(),
+            top_error: mean.errors.first().map(|error| ErrorRate {
+                per_s: error.per_s * members,
+                ..*error
+            }),
+            watchers: points.iter().map(|point| u64::from(point.watchers)).sum(),
+        }
     }
 
     /// Returns the last full second in the form that peers receive.

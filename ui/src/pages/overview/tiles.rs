@@ -1,13 +1,9 @@
-//! Stat tiles at the top of the page, with their recent trend.
+//! Cluster-wide stat tiles at the top of the page, with their recent trend.
 
-use kvorum_console_api::MetricsSample;
-use kvorum_console_api::format;
+use kvorum_console_api::{MetricsSample, RequestRates, format};
 use leptos::prelude::*;
 
 use crate::live_context::use_live;
-
-/// Caption for metrics that cover only the member serving the console.
-const LOCAL: &str = "this member only";
 
 #[component]
 pub(super) fn Tiles() -> impl IntoView {
@@ -36,13 +32,9 @@ pub(super) fn Tiles() -> impl IntoView {
                 |sample| format::count(sample.store.keys),
                 |samples| trend(samples, |sample| sample.store.keys),
             )}
-            {tile(
-                "Puts per second",
-                |sample| format::rate(sample.puts_per_s),
-                |samples| peak(samples, |sample| sample.puts_per_s),
-            )}
-            {tile("Gets per second", |sample| format::rate(sample.gets_per_s), |_| LOCAL.to_owned())}
-            {tile("Watchers", |sample| format::count(sample.watchers), |_| LOCAL.to_owned())}
+            {tile("Requests per second", |sample| format::rate(sample.cluster.requests.total()), request_types)}
+            {tile("Errors per second", |sample| format::rate(sample.cluster.errors_per_s), top_error)}
+            {tile("Watchers", |sample| format::count(sample.cluster.watchers), members)}
             {tile("Leases", |sample| format::count(sample.leases), |samples| trend(samples, |sample| sample.leases))}
         </dl>
     }
@@ -69,11 +61,35 @@ fn trend(samples: &[MetricsSample], metric: fn(&MetricsSample) -> u64) -> String
     }
 }
 
-fn peak(samples: &[MetricsSample], metric: fn(&MetricsSample) -> f64) -> String {
-    format!(
-        "peak {}",
-        format::rate(samples.iter().map(metric).fold(0.0, f64::max))
-    )
+/// Names the two most frequent request types.
+fn request_types(samples: &[MetricsSample]) -> String {
+    let requests = samples.last().map(|sample| sample.cluster.requests);
+    let mut rates = requests.unwrap_or_default().to_array();
+    let mut names = Vec::new();
+    for _ in 0..2 {
+        let types = rates.iter_mut().zip(RequestRates::NAMES);
+        let highest = types.max_by(|a, b| a.0.total_cmp(b.0));
+        if let Some((rate, name)) = highest.filter(|(rate, _)| **rate > 0.0) {
+            names.push(format!("{} {name}", format::rate(std::mem::take(rate))));
+        }
+    }
+
+    if names.is_empty() {
+        members(samples)
+    } else {
+        names.join(" · ")
+    }
+}
+
+fn top_error(samples: &[MetricsSample]) -> String {
+    let error = samples.last().and_then(|sample| sample.cluster.top_error);
+    error.map_or_else(|| members(samples), |error| error.name().to_owned())
+}
+
+/// Says how many members the cluster-wide values include.
+fn members(samples: &[MetricsSample]) -> String {
+    let members = samples.last().map_or(0, |sample| sample.cluster.members);
+    format!("on {}", format::plural(members.into(), "member", "members"))
 }
 
 #[cfg(test)]
@@ -91,6 +107,15 @@ mod tests {
             },
             ..MetricsSample::default()
         }
+    }
+
+    #[test]
+    fn names_most_frequent_request_types() {
+        let mut sample = sample(0, 0);
+        sample.cluster.members = 3;
+        assert_eq!(request_types(&[sample]), "on 3 members");
+        sample.cluster.requests = RequestRates::from_array([7.0, 1.0, 45.0, 0.0, 0.0, 0.0, 0.0]);
+        assert_eq!(request_types(&[sample]), "45 delete · 7 range");
     }
 
     #[test]

@@ -18,6 +18,8 @@ const COPIES_MAX: usize = 8;
 const BEFORE_FAILURE_S: u64 = 180;
 const AFTER_FAILURE_S: u64 = 10;
 const FAILURES_MAX: usize = 6;
+/// Number of samples for which a peer's last point counts as current.
+const CURRENT_SAMPLES: u32 = 5;
 
 /// Points that one member has received from another.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,6 +39,8 @@ struct PeerCopy {
     name: String,
     slots: Vec<SlotData>,
     last_unix_s: u64,
+    /// Own samples since the last point arrived, which does not depend on the peer's clock.
+    age: u32,
     is_connected: bool,
     /// Time of a lost connection whose points are not preserved yet.
     lost_unix_s: Option<u64>,
@@ -73,10 +77,12 @@ impl PeerCopies {
             name: String::new(),
             slots: vec![[0; SLOT_DATA_BYTES]; minutes.end()],
             last_unix_s: 0,
+            age: 0,
             is_connected: true,
             lost_unix_s: None,
         });
         copy.last_unix_s = point_slot::unix_s(slot);
+        copy.age = 0;
         copy.store(seconds, *slot);
 
         // Unfinished intervals are stored too, because this point may be the last.
@@ -105,9 +111,20 @@ impl PeerCopies {
         }
     }
 
-    /// Preserves the points around each lost connection, once the time after it has been recorded in `own_slots`.
-    pub(super) fn preserve_failures(&mut self, own_slots: &[SlotData], now_unix_s: u64) {
+    /// Returns the last point of each peer that is still sending them.
+    pub(crate) fn current(&self) -> impl Iterator<Item = HistoryPoint> {
+        let copies = self.copies.values();
+        let current = copies.filter(|copy| copy.is_connected && copy.age <= CURRENT_SAMPLES);
+        current.filter_map(|copy| {
+            point_slot::decode(copy.slots.get(COPY_TIERS[0].slot(copy.last_unix_s))?)
+        })
+    }
+
+    /// Ages the copies by one sample. Preserves the points around each lost connection, once the time after it has been
+    /// recorded in `own_slots`.
+    pub(super) fn tick(&mut self, own_slots: &[SlotData], now_unix_s: u64) {
         for (peer, copy) in &mut self.copies {
+            copy.age = copy.age.saturating_add(1);
             if copy
                 .lost_unix_s
                 .take_if(|lost| now_unix_s.abs_diff(*lost) >= AFTER_FAILURE_S)

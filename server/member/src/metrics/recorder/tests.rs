@@ -293,3 +293,25 @@ fn minutes_before_a_failure_outlive_the_rings_and_a_crash_loop() {
     assert_eq!(rates(&copies[0].points), coarse);
     assert_eq!(rates(&recorder.history(START + 220, 19).1), coarse);
 }
+
+#[test]
+fn cluster_activity_includes_only_peers_that_still_report() {
+    let mut recorder = Recorder::open(&(Arc::new(MemDisk::new()) as Arc<dyn Disk>)).0;
+    recorder.push(START + 1, &busy_second(), &gauges(START + 1));
+    let slot = recorder.latest_slot();
+    recorder.peers.push(MemberId(2), &slot);
+    let activity = recorder.cluster_activity();
+    let top_error = activity.top_error.map(|error| (error.name(), error.per_s));
+    assert_eq!(
+        (
+            activity.members,
+            activity.requests.put,
+            activity.errors_per_s
+        ),
+        (2, 4.0, 102.0)
+    );
+    assert_eq!(top_error, Some(("PermissionDenied", 90.0)));
+
+    record(&mut recorder, START + 2..START + 9);
+    assert_eq!(recorder.cluster_activity().members, 1);
+}
