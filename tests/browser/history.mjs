@@ -6,13 +6,14 @@ import { check, expect } from "./checks.mjs";
 
 const EVENTS = "**/admin/v1/events";
 const PAGES = [
-  ["/", "Overview", 3],
+  ["/", "Overview", 5],
+  ["/metrics", "Metrics", 16],
   ["/latency", "Latency", 7],
   ["/disk", "Disk", 4],
 ];
 const MIB = 2 ** 20;
 
-/** Checks Overview, Latency and Disk. */
+/** Checks Overview, Metrics, Latency and Disk. */
 export async function checkHistory(browser, base, out) {
   const { page } = browser;
   const heading = (name) => page.getByRole("heading", { level: 1, name });
@@ -93,6 +94,35 @@ export async function checkHistory(browser, base, out) {
     expect((await page.locator(".times b").count()) === 7, "the keyboard does not move the cursor");
   });
 
+  await check("zooms by dragging, by keyboard and to a custom range", async () => {
+    const seconds = (url) => url.searchParams.get("to") - url.searchParams.get("from");
+    await page.goto(`${base}/metrics`);
+    await page.getByRole("img", { name: /^Errors by code.* PermissionDenied: latest 90,/ }).waitFor();
+    await page.getByRole("button", { name: "Show peak of 900 ms" }).waitFor();
+
+    const box = await page.locator(".plot").first().boundingBox();
+    await page.mouse.move(box.x + box.width * 0.5, box.y + 20);
+    await page.mouse.down();
+    await page.mouse.move(box.x + box.width * 0.7, box.y + 20);
+    await page.mouse.up();
+    await page.getByText("Resolution 1 s").waitFor();
+    const dragged = seconds(new URL(page.url()));
+    expect(Math.abs(dragged - 120) <= 4, page.url());
+    await page.getByRole("button", { name: "Zoom out" }).press("Enter");
+    await page.waitForURL((url) => seconds(url) === 2 * dragged);
+
+    await page.getByRole("button", { name: "UTC", exact: true }).click();
+    await page.getByRole("button", { name: "Custom range" }).click();
+    await page.getByLabel("From", { exact: true }).fill("2025-10-26T01:00:10");
+    await page.getByLabel("To", { exact: true }).fill("2025-10-26T01:01:10");
+    await page.getByRole("button", { name: "Apply" }).click();
+    await page.waitForURL(/from=1761440410&to=1761440470/);
+    await page.getByText("Sun 26 Oct 01:00:10 – 01:01:10 UTC").waitFor();
+    await page.getByRole("button", { name: /^Local/ }).click();
+    await page.getByRole("button", { name: "Reset zoom" }).click();
+    await page.waitForURL(`${base}/metrics`);
+  });
+
   for (const theme of ["dark", "light"]) {
     await check(`chart pages, ${theme}: accessible`, async () => {
       const notes = [];
@@ -154,7 +184,7 @@ async function mockCluster(page, base) {
     return { contentType: "text/event-stream", body: `retry: 500\ndata: ${JSON.stringify(state)}\n\n` };
   };
   const bodies = {
-    history: (query) => recordHistory(Number(query.get("span_s"))),
+    history: (query) => recordHistory(Number(query.get("span_s")), Number(query.get("end_unix_s"))),
     leaders: () => changes,
     slow: () => reports([slowRequest(Date.now() - 5000)], []),
     disk: () => reports(diskReport(1800), diskReport(900)),
@@ -206,9 +236,9 @@ function reports(a, b) {
 }
 
 /** Metrics over a span, with a gap in which b was offline. */
-function recordHistory(span_s) {
+function recordHistory(span_s, requested_end_unix_s) {
   const step_s = Math.max(1, Math.ceil(span_s / 360));
-  const end_unix_s = Math.floor(Date.now() / 1000);
+  const end_unix_s = requested_end_unix_s || Math.floor(Date.now() / 1000);
   const points = (load, isOffline) => {
     const points = [];
     for (let age = span_s - step_s; age >= 0; age -= step_s) {
@@ -220,7 +250,7 @@ function recordHistory(span_s) {
     points(1, () => false),
     points(1.6, (fraction) => fraction > 0.4 && fraction < 0.5),
   );
-  return { end_unix_s, step_s, members };
+  return { end_unix_s, step_s, members, unreachable: [{ member_id: "id-c", reason: "no response", last_unix_s: null }] };
 }
 
 function historyPoint(unix_s, load, fraction) {
@@ -248,6 +278,13 @@ function historyPoint(unix_s, load, fraction) {
     db_size_in_use: 1500 * MIB,
     disk_free: (40_000 - 500 * load) * MIB,
     memory: 90 * MIB,
+    requests: { range: 4000 / wave, put: 900 * wave, delete: 40, txn: 0, lease: 0, watch: 0, other: 0 },
+    errors_per_s: 45,
+    errors: [{ code: 7, per_s: 45 }],
+    read: quantiles(fraction === 0.75 ? 900 : 0.3 * wave),
+    cpu_percent: 20 * wave,
+    network: { client_received: MIB * wave, client_sent: 4 * MIB, peer_received: MIB, peer_sent: 2 * MIB * wave },
+    round_trips: [{ peer: 1, ms: 0.4 * wave }],
   };
 }
 

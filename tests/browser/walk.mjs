@@ -235,7 +235,7 @@ await browser.expectingErrors(async () => {
     const shown = async () => {
       await healthy.waitFor();
       await leaderChanges.first().waitFor();
-      const [, puts] = (await throughput.getAttribute("aria-label")).match(/puts: .*? max (.*?)\. /);
+      const [, puts] = (await throughput.getAttribute("aria-label")).match(/put: .*? max (.*?)\.(?: |$)/);
       return { puts, changes: await leaderChanges.allInnerTexts() };
     };
     await cluster.start("a");

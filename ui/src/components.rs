@@ -21,7 +21,7 @@ mod timestamp;
 mod usage_bar;
 
 pub(crate) use breadcrumbs::Breadcrumbs;
-pub(crate) use charts::{Chart, HeatmapChart, HistoryCharts, SpanTabs};
+pub(crate) use charts::{Chart, HeatmapChart, HistoryCharts, MemberTabs, SpanTabs};
 pub(crate) use copy_button::CopyButton;
 pub(crate) use dialogs::{
     ChangeFuture, ConfirmContext, ConfirmDialog, Confirmation, Dialog, Form, FormField,

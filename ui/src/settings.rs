@@ -1,10 +1,11 @@
-//! User preferences (theme and keyboard shortcuts), persisted in local storage.
+//! User preferences (theme, time zone and keyboard shortcuts), persisted in local storage.
 
 use leptos::prelude::*;
 
 /// Storage key of the theme. `assets/theme.js` reads it before the first paint.
 const THEME: &str = "kvorum.theme";
 const SHORTCUTS: &str = "kvorum.shortcuts";
+const TIME_ZONE: &str = "kvorum.time-zone";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Theme {
@@ -37,6 +38,8 @@ impl Theme {
 pub(crate) struct Settings {
     pub(crate) theme: RwSignal<Theme>,
     pub(crate) shortcuts: RwSignal<bool>,
+    /// Whether times are shown in UTC instead of the browser's time zone.
+    pub(crate) is_utc: RwSignal<bool>,
 }
 
 impl Settings {
@@ -45,6 +48,7 @@ impl Settings {
         let settings = Self {
             theme: RwSignal::new(Theme::named(&load(THEME).unwrap_or_default())),
             shortcuts: RwSignal::new(load(SHORTCUTS).as_deref() != Some("off")),
+            is_utc: RwSignal::new(load(TIME_ZONE).as_deref() == Some("utc")),
         };
         Effect::new(move || {
             let theme = settings.theme.get().name();
@@ -62,8 +66,33 @@ impl Settings {
             };
             save(SHORTCUTS, state);
         });
+        Effect::new(move || {
+            save(
+                TIME_ZONE,
+                if settings.is_utc.get() {
+                    "utc"
+                } else {
+                    "local"
+                },
+            )
+        });
         provide_context(settings);
     }
+
+    /// Returns the UTC offset of the selected time zone at the given time.
+    pub(crate) fn offset_ms(self, unix_ms: u64) -> i64 {
+        if self.is_utc.get() {
+            0
+        } else {
+            local_offset_ms(unix_ms)
+        }
+    }
+}
+
+/// Returns the browser's UTC offset at the given time.
+pub(crate) fn local_offset_ms(unix_ms: u64) -> i64 {
+    let date = js_sys::Date::new(&(unix_ms as f64).into());
+    -(date.get_timezone_offset() as i64) * 60_000
 }
 
 pub(crate) fn settings() -> Settings {

@@ -7,13 +7,17 @@ use kvorum_console_api::{
 
 use super::{ApiError, get};
 
-/// Returns all members' metrics for the last `span_s` seconds, omitting points before `since_unix_s`.
+/// Returns all members' metrics for the `span_s` seconds before `end_unix_s` or now, omitting points before
+/// `since_unix_s`.
 pub(crate) async fn metrics_history(
-    span_s: u32,
+    span_s: u64,
+    end_unix_s: Option<u64>,
     since_unix_s: u64,
 ) -> Result<HistoryResponse, ApiError> {
+    let end = end_unix_s.map(|end| format!("&end_unix_s={end}"));
+    let end = end.unwrap_or_default();
     get(&format!(
-        "/admin/v1/history?span_s={span_s}&since_unix_s={since_unix_s}"
+        "/admin/v1/history?span_s={span_s}&since_unix_s={since_unix_s}{end}"
     ))
     .await
 }

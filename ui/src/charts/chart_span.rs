@@ -2,95 +2,91 @@
 
 use crate::keys_url;
 
-/// Query parameter that holds the span.
-pub(crate) const PARAMETER: &str = "span";
+/// Query parameter that holds the name of a preset.
+pub(crate) const PRESET: &str = "span";
+/// Query parameters that hold an absolute range, in Unix seconds. It takes precedence over the preset.
+pub(crate) const FROM: &str = "from";
+pub(crate) const TO: &str = "to";
 /// Pages that show recorded history.
-const PAGES: [&str; 3] = ["/", "/latency", "/disk"];
+const PAGES: [&str; 4] = ["/", "/metrics", "/latency", "/disk"];
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ChartSpan {
-    #[default]
-    TenMinutes,
-    Hour,
-    SixHours,
-    Day,
-    TwoWeeks,
+/// Shortest and longest span, in seconds.
+pub(crate) const SPAN_MIN_S: u64 = 10;
+pub(crate) const SPAN_MAX_S: u64 = 14 * 86_400;
+
+/// Name in the URL, label and seconds of each range that ends now. The first is the default.
+pub(crate) const PRESETS: [(&str, &str, u64); 5] = [
+    ("10m", "10 min", 600),
+    ("1h", "1 h", 3600),
+    ("6h", "6 h", 6 * 3600),
+    ("24h", "24 h", 86_400),
+    ("14d", "14 days", SPAN_MAX_S),
+];
+
+/// Requested time range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ChartSpan {
+    pub(crate) seconds: u64,
+    /// End of an absolute range, in Unix seconds; `None` if the range follows the current time.
+    pub(crate) end_unix_s: Option<u64>,
+}
+
+impl Default for ChartSpan {
+    fn default() -> Self {
+        Self {
+            seconds: PRESETS[0].2,
+            end_unix_s: None,
+        }
+    }
 }
 
 impl ChartSpan {
-    pub(crate) const ALL: [Self; 5] = [
-        Self::TenMinutes,
-        Self::Hour,
-        Self::SixHours,
-        Self::Day,
-        Self::TwoWeeks,
-    ];
-
-    /// Returns the query parameter value.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::TenMinutes => "10m",
-            Self::Hour => "1h",
-            Self::SixHours => "6h",
-            Self::Day => "24h",
-            Self::TwoWeeks => "14d",
+    /// Returns an absolute range. One that is too short or too long keeps its end.
+    pub(crate) fn between(from_unix_s: u64, to_unix_s: u64) -> Self {
+        Self {
+            seconds: to_unix_s
+                .saturating_sub(from_unix_s)
+                .clamp(SPAN_MIN_S, SPAN_MAX_S),
+            end_unix_s: Some(to_unix_s),
         }
     }
 
-    /// Parses the query parameter, falling back to the default for missing or unknown values.
-    pub(crate) fn named(name: Option<&str>) -> Self {
-        let named = Self::ALL.into_iter().find(|span| Some(span.name()) == name);
-        named.unwrap_or_default()
-    }
-
-    pub(crate) const fn label(self) -> &'static str {
-        match self {
-            Self::TenMinutes => "10 min",
-            Self::Hour => "1 h",
-            Self::SixHours => "6 h",
-            Self::Day => "24 h",
-            Self::TwoWeeks => "14 days",
+    /// Reads the range from a query string, falling back to the default for missing or invalid values.
+    pub(crate) fn parse(search: &str) -> Self {
+        let get =
+            |wanted| parameters(search).find_map(|(name, value)| (name == wanted).then_some(value));
+        let time = |name| get(name)?.parse::<u32>().ok().map(u64::from);
+        if let (Some(from), Some(to)) = (time(FROM), time(TO))
+            && from < to
+        {
+            return Self::between(from, to);
         }
-    }
 
-    pub(crate) const fn seconds(self) -> u32 {
-        match self {
-            Self::TenMinutes => 600,
-            Self::Hour => 3600,
-            Self::SixHours => 6 * 3600,
-            Self::Day => 86_400,
-            Self::TwoWeeks => 14 * 86_400,
-        }
+        let preset = PRESETS
+            .into_iter()
+            .find(|(name, ..)| Some(*name) == get(PRESET));
+        preset.map_or_else(Self::default, |(.., seconds)| Self {
+            seconds,
+            end_unix_s: None,
+        })
     }
 
     /// Returns the polling interval for new points.
     pub(crate) const fn refresh_ms(self) -> u32 {
-        match self {
-            Self::TenMinutes => 10_000,
-            Self::Hour => 30_000,
-            Self::SixHours | Self::Day | Self::TwoWeeks => 60_000,
-        }
-    }
-
-    /// Returns the interval between time axis labels. A narrow chart fits five or six labels.
-    pub(crate) const fn tick_s(self) -> u32 {
-        match self {
-            Self::TenMinutes => 120,
-            Self::Hour => 900,
-            Self::SixHours => 3600,
-            Self::Day => 6 * 3600,
-            Self::TwoWeeks => 4 * 86_400,
+        match self.seconds {
+            ..=600 => 10_000,
+            601..=3600 => 30_000,
+            _ => 60_000,
         }
     }
 }
 
-/// Returns the URL of `page`, carrying over the span from the query string `search` if that page has charts.
+/// Returns the URL of `page`, carrying over the range from the query string `search` if that page has charts.
 pub(crate) fn keep_span(page: &str, search: &str) -> String {
-    let span = parameters(search).find(|(name, _)| *name == PARAMETER);
-    match span {
-        Some((_, value)) if PAGES.contains(&page) => format!("{page}?{PARAMETER}={value}"),
-        _ => page.to_owned(),
-    }
+    let range = parameters(search)
+        .filter(|(name, _)| PAGES.contains(&page) && [PRESET, FROM, TO].contains(name));
+    let range: Vec<_> = range.map(|(name, value)| (name, Some(value))).collect();
+    replace_parameters(page, "", &range)
 }
 
 /// Builds a URL from `path` and the query string `search` with `changes` applied. A `None` value removes the parameter.
@@ -144,10 +140,18 @@ mod tests {
     }
 
     #[test]
-    fn parses_span_names() {
-        for span in ChartSpan::ALL {
-            assert_eq!(ChartSpan::named(Some(span.name())), span);
-        }
-        assert_eq!(ChartSpan::named(Some("5")), ChartSpan::TenMinutes);
+    fn absolute_range_takes_precedence_if_valid() {
+        let parse = |search| {
+            let span = ChartSpan::parse(search);
+            (span.seconds, span.end_unix_s)
+        };
+        assert_eq!(parse("span=1h&from=100&to=160"), (60, Some(160)));
+        assert_eq!(parse("from=100&to=101"), (SPAN_MIN_S, Some(101)));
+        assert_eq!(parse("span=1h&from=160&to=100"), (3600, None));
+        assert_eq!(parse("span=5&from=1&to=99999999999999999"), (600, None));
+        assert_eq!(
+            keep_span("/metrics", "from=1&x=y&to=2"),
+            "/metrics?from=1&to=2"
+        );
     }
 }

@@ -7,7 +7,7 @@ use kvorum_console_api::{HistoryPoint, format};
 use crate::charts::plot::{HEIGHT, TimeRange, WIDTH};
 
 pub(crate) const SHADES: usize = 5;
-/// Responses contain 300 or 360 points, so both divide evenly into this many columns.
+/// Maximum number of columns. The presets have 300 or 360 points, which both divide evenly.
 const COLUMNS: usize = 60;
 /// Minimum number of rows, so that a single bucket does not fill the whole chart.
 const ROWS_MIN: usize = 6;
@@ -32,8 +32,11 @@ impl Heatmap {
         time: TimeRange,
         step_s: u32,
     ) -> Self {
+        // Each column gets the same number of points; otherwise the shades would form stripes.
+        let steps = (time.span_ms / 1000 / u64::from(step_s.max(1))).max(1) as usize;
+        let columns = steps / steps.div_ceil(COLUMNS);
         let mut map = Self {
-            columns: vec![Vec::new(); COLUMNS],
+            columns: vec![Vec::new(); columns],
             ..Self::default()
         };
         for point in points {
@@ -44,7 +47,7 @@ impl Heatmap {
                 continue;
             }
 
-            let column = ((fraction * COLUMNS as f64) as usize).min(COLUMNS - 1);
+            let column = map.column_at(fraction);
             map.buckets = map.buckets.max(point.commit_counts.len());
             let Some(column) = map.columns.get_mut(column) else {
                 continue;
@@ -61,6 +64,12 @@ impl Heatmap {
         }
 
         map
+    }
+
+    /// Returns the column at a position, given as a fraction of the width.
+    fn column_at(&self, fraction: f64) -> usize {
+        let columns = self.columns.len();
+        ((fraction * columns as f64) as usize).min(columns.saturating_sub(1))
     }
 
     /// Returns the first displayed bucket and the number of rows.
@@ -83,7 +92,7 @@ impl Heatmap {
             .unwrap_or_default();
 
         let (first, rows) = self.rows();
-        let width = WIDTH / COLUMNS as f64;
+        let width = WIDTH / self.columns.len() as f64;
         let height = HEIGHT / rows as f64;
         for (column, counts) in self.columns.iter().enumerate() {
             for (bucket, count) in counts.iter().enumerate().filter(|(_, count)| **count > 0) {
@@ -112,7 +121,7 @@ impl Heatmap {
 
     /// Summarizes the column at a horizontal position, or the whole heatmap if `None`.
     pub(crate) fn describe(&self, fraction: Option<f64>) -> String {
-        let at = fraction.map(|fraction| ((fraction * COLUMNS as f64) as usize).min(COLUMNS - 1));
+        let at = fraction.map(|fraction| self.column_at(fraction));
         let columns = self.columns.iter().enumerate();
         let selected = columns.filter(|(column, _)| at.is_none_or(|at| at == *column));
         let mut counts = vec![0; self.buckets];
@@ -184,7 +193,7 @@ mod tests {
                 ..HistoryPoint::default()
             })
             .collect();
-        Heatmap::new(points.iter(), TIME, 10)
+        Heatmap::new(points.iter(), TIME, 15)
     }
 
     #[test]

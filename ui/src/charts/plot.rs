@@ -27,6 +27,11 @@ impl TimeRange {
         1.0 - age_ms / self.span_ms as f64
     }
 
+    /// Returns the Unix time at the left edge, in milliseconds.
+    pub(crate) const fn start_ms(&self) -> u64 {
+        self.end_ms.saturating_sub(self.span_ms)
+    }
+
     fn contains(&self, time_ms: u64) -> bool {
         time_ms + self.span_ms >= self.end_ms
     }
@@ -61,6 +66,8 @@ impl PlotRange {
 pub(crate) enum Unit {
     /// Operations per second.
     Rate,
+    Count,
+    Percent,
     Millis,
     Bytes,
     BytesPerSecond,
@@ -70,6 +77,8 @@ impl Unit {
     pub(crate) fn show(self, value: f64) -> String {
         match self {
             Self::Rate => format::rate(value),
+            Self::Count => format::count(value.round() as u64),
+            Self::Percent => format::percent(value / 100.0),
             Self::Millis => format::millis(value),
             Self::Bytes => format::bytes(value as u64),
             Self::BytesPerSecond => format!("{}/s", format::bytes(value as u64)),
@@ -79,7 +88,7 @@ impl Unit {
     /// Returns a round upper bound for the value axis.
     pub(crate) fn top(self, peak: f64) -> f64 {
         match self {
-            Self::Rate => round_top(peak, 10.0),
+            Self::Rate | Self::Count | Self::Percent => round_top(peak, 2.0),
             Self::Millis => round_top(peak, 0.1),
             Self::Bytes | Self::BytesPerSecond => {
                 let mut unit = 1024.0;
@@ -181,6 +190,49 @@ pub(crate) fn peak<'a>(lines: impl IntoIterator<Item = &'a Points>, time: TimeRa
         .fold(0.0, f64::max)
 }
 
+/// Returns a lower top for the value axis if a few outliers would otherwise flatten the lines.
+pub(crate) fn top_without_outliers<'a>(
+    lines: impl IntoIterator<Item = &'a Points>,
+    time: TimeRange,
+    unit: Unit,
+) -> Option<f64> {
+    /// A line needs this many values for one of them to be an outlier, and has one more for each `VALUES_PER_OUTLIER`.
+    const VALUES_MIN: usize = 8;
+    const VALUES_PER_OUTLIER: usize = 100;
+    /// Outliers are clipped only if the highest exceeds the lower top by this factor.
+    const FACTOR: f64 = 3.0;
+
+    let (mut highest, mut usual) = (0.0_f64, 0.0_f64);
+    for points in lines {
+        let visible = points.iter().filter(|(time_ms, _)| time.contains(*time_ms));
+        let mut values: Vec<f64> = visible.filter_map(|(_, value)| *value).collect();
+        highest = values.iter().copied().fold(highest, f64::max);
+
+        if values.len() >= VALUES_MIN {
+            for _ in 0..=values.len() / VALUES_PER_OUTLIER {
+                if let Some(outlier) = values.iter_mut().max_by(|a, b| a.total_cmp(b)) {
+                    *outlier = 0.0;
+                }
+            }
+        }
+
+        usual = values.into_iter().fold(usual, f64::max);
+    }
+
+    // On a line at zero, the outliers are all there is to see.
+    let top = unit.top(usual);
+    (usual > 0.0 && highest > FACTOR * top).then_some(top)
+}
+
+/// Returns the position, as a fraction of the width, and the value of each point above the top edge.
+pub(crate) fn clipped(points: &Points, range: PlotRange) -> impl Iterator<Item = (f64, f64)> {
+    points.iter().filter_map(move |(time_ms, value)| {
+        let value =
+            value.filter(|value| *value > range.top * 1.001 && range.time.contains(*time_ms))?;
+        Some((range.x(*time_ms) / WIDTH, value))
+    })
+}
+
 /// Rounds `peak` up to 1, 2, 4, 6, 8 or 10 times a power of ten, so that the middle axis label is round as well.
 fn round_top(peak: f64, min: f64) -> f64 {
     let peak = peak.max(min);
@@ -237,6 +289,22 @@ mod tests {
         let path = line(&points, PlotRange { time, top: 10.0 });
         assert_eq!(path.matches('M').count(), 1);
         assert_eq!(peak([&points], time), 3.0);
+    }
+
+    #[test]
+    fn clips_an_outlier_but_not_a_plateau() {
+        let points = |base: f64, high: std::ops::Range<u64>| -> Points {
+            (0..=100)
+                .map(|n| (n * 100, Some(if high.contains(&n) { 900.0 } else { base })))
+                .collect()
+        };
+        let top = |points: &Points| top_without_outliers([points], TIME, Unit::Millis);
+
+        let spike = points(9.0, 50..51);
+        assert_eq!(top(&spike), Some(10.0));
+        assert_eq!(clipped(&spike, RANGE).collect::<Vec<_>>(), [(0.5, 900.0)]);
+        assert_eq!(top(&points(9.0, 50..60)), None);
+        assert_eq!(top(&points(0.0, 50..51)), None);
     }
 
     #[test]

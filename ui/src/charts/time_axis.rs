@@ -1,4 +1,4 @@
-//! Time axis labels: round times in the browser's time zone, and dates at midnight.
+//! Time axis labels: round times in the selected time zone, and dates at midnight.
 //!
 //! `offset_ms` returns the UTC offset at a given time. It is a function because of daylight saving time.
 
@@ -20,6 +20,37 @@ pub(crate) struct TimeTick {
     pub(crate) label: String,
 }
 
+/// Returns a round interval between labels, in seconds, so that they fit a narrow chart.
+pub(crate) fn tick_s(span_ms: u64) -> u32 {
+    const DAY_S: u32 = 86_400;
+    const STEPS_S: [u32; 17] = [
+        5,
+        10,
+        15,
+        30,
+        60,
+        120,
+        300,
+        600,
+        900,
+        1800,
+        3600,
+        7200,
+        10_800,
+        21_600,
+        43_200,
+        DAY_S,
+        2 * DAY_S,
+    ];
+
+    let fits = |step_s: &u32| {
+        // Labels with seconds or dates are wider.
+        let labels = if (60..DAY_S).contains(step_s) { 6 } else { 4 };
+        span_ms <= labels * u64::from(*step_s) * 1000
+    };
+    STEPS_S.into_iter().find(fits).unwrap_or(4 * DAY_S)
+}
+
 /// Returns labels at multiples of `step_s` in local time, omitting those that would overflow the chart.
 pub(crate) fn ticks(
     range: TimeRange,
@@ -35,6 +66,7 @@ pub(crate) fn ticks(
         let unix_ms = (local_ms - offset_ms(near_ms)).max(0).unsigned_abs();
         let label = match local_ms.rem_euclid(DAY_MS) {
             0 => date(local_ms),
+            _ if step_s < 60 => clock_with_seconds(local_ms),
             _ => clock(local_ms),
         };
         (unix_ms, label)
@@ -59,12 +91,49 @@ pub(crate) fn format_cursor_time(
     const HOUR_MS: u64 = 3_600_000;
     let local_ms = unix_ms as i64 + offset_ms(unix_ms);
     match span_ms {
-        ..=HOUR_MS => format!("{}:{:02}", clock(local_ms), local_ms / 1000 % 60),
+        ..=HOUR_MS => clock_with_seconds(local_ms),
         span_ms if span_ms > DAY_MS.unsigned_abs() => {
             format!("{} {}", date(local_ms), clock(local_ms))
         }
         _ => clock(local_ms),
     }
+}
+
+/// Formats both ends of a range, followed by the time zone.
+pub(crate) fn format_range(range: TimeRange, offset_ms: impl Fn(u64) -> i64) -> String {
+    let [from, to] =
+        [range.start_ms(), range.end_ms].map(|unix_ms| unix_ms as i64 + offset_ms(unix_ms));
+    let end_date = if date(from) == date(to) {
+        String::new()
+    } else {
+        format!("{} ", date(to))
+    };
+    let zone = zone_name(offset_ms(range.end_ms));
+    format!(
+        "{} {} – {end_date}{} {zone}",
+        date(from),
+        clock_with_seconds(from),
+        clock_with_seconds(to)
+    )
+}
+
+/// Returns the name of a UTC offset, such as `UTC+5:30`.
+pub(crate) fn zone_name(offset_ms: i64) -> String {
+    let sign = if offset_ms < 0 { '−' } else { '+' };
+    let minutes = offset_ms.abs() / 60_000;
+    match (minutes / 60, minutes % 60) {
+        (0, 0) => "UTC".to_owned(),
+        (hours, 0) => format!("UTC{sign}{hours}"),
+        (hours, minutes) => format!("UTC{sign}{hours}:{minutes:02}"),
+    }
+}
+
+fn clock_with_seconds(local_ms: i64) -> String {
+    format!(
+        "{}:{:02}",
+        clock(local_ms),
+        local_ms.div_euclid(1000).rem_euclid(60)
+    )
 }
 
 fn clock(local_ms: i64) -> String {
@@ -112,6 +181,23 @@ mod tests {
         );
         let two_weeks = labels(CHANGE_MS + 168 * HOUR_MS, 336 * HOUR_MS, 4 * 86_400);
         assert_eq!(two_weeks, ["Thu 23 Oct", "Mon 27 Oct", "Fri 31 Oct"]);
+    }
+
+    #[test]
+    fn zoomed_range_shows_seconds_and_zone() {
+        let range = TimeRange {
+            end_ms: CHANGE_MS + 120_000,
+            span_ms: 60_000,
+        };
+        assert_eq!(
+            labels(range.end_ms, range.span_ms, tick_s(range.span_ms)),
+            ["02:01:15", "02:01:30", "02:01:45"]
+        );
+        assert_eq!(
+            format_range(range, berlin),
+            "Sun 26 Oct 02:01:00 – 02:02:00 UTC+1"
+        );
+        assert_eq!([0, -12_600_000].map(zone_name), ["UTC", "UTC−3:30"]);
     }
 
     #[test]

@@ -1,9 +1,11 @@
-//! Timestamp in the browser's time zone, with UTC as a tooltip.
+//! Timestamp in the selected time zone, with UTC as a tooltip.
 
 use kvorum_console_api::format;
 use leptos::prelude::*;
 
-/// Shows the time of day, preceded by the date unless it is today.
+use crate::settings::Settings;
+
+/// Shows the time of day, preceded by the date unless it is today and in local time.
 #[component]
 pub(crate) fn Timestamp(unix_ms: u64) -> impl IntoView {
     let date = js_sys::Date::new(&(unix_ms as f64).into());
@@ -21,5 +23,14 @@ pub(crate) fn Timestamp(unix_ms: u64) -> impl IntoView {
         format!("{} ", date.to_date_string())
     };
     let utc = format::moment(unix_ms as i64);
-    view! { <time datetime=utc.clone() title=utc>{day}{time}</time> }
+    let in_utc = utc.replace('T', " ").replace('Z', " UTC");
+    let settings = use_context::<Settings>();
+    let text = move || {
+        if settings.is_some_and(|settings| settings.is_utc.get()) {
+            in_utc.clone()
+        } else {
+            format!("{day}{time}")
+        }
+    };
+    view! { <time datetime=utc.clone() title=utc>{text}</time> }
 }

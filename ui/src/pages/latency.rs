@@ -7,7 +7,7 @@ use leptos::prelude::*;
 use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
 use crate::charts::plot::Unit;
-use crate::components::{Chart, HeatmapChart, HistoryCharts, SpanTabs};
+use crate::components::{Chart, HeatmapChart, HistoryCharts, MemberTabs, SpanTabs};
 use crate::leader_changes::LeaderChanges;
 use slow_requests::SlowRequests;
 
@@ -32,6 +32,7 @@ pub(crate) fn LatencyPage() -> impl IntoView {
                 <span class="spacer"></span>
                 <SpanTabs/>
             </header>
+            <MemberTabs/>
             <HistoryCharts label="Write latency">
                 <div class="half">
                     <Chart

@@ -1,40 +1,21 @@
-//! Container for metrics charts: time range selector, shared cursor, and notices about missing data.
+//! Container for metrics charts: zoom controls, shared cursor, and notices about unreachable members.
 
 use kvorum_console_api::explain;
 use leptos::prelude::*;
-use leptos_router::hooks::use_location;
 
 use super::chart::ChartGroup;
-use crate::charts::chart_span::{self, ChartSpan, replace_parameters};
-use crate::charts::history::{HistoryContext, SpanHistory};
+use super::range_controls::ZoomBar;
+use crate::charts::history::{HistoryContext, SpanHistory, member_name};
 use crate::charts::{plot, time_axis};
-use crate::components::{LinkTab, LinkTabs, MissingMembers, PolledView};
+use crate::components::{PolledView, Timestamp};
 use crate::last_response;
 use crate::leader_changes::LeaderChanges;
+use crate::settings::settings;
 
+/// Seconds before and after a member's last point that "Zoom to last minute" shows.
+const LAST_MINUTE_S: (u64, u64) = (60, 10);
 /// Number of cursor positions for keyboard navigation.
 const CURSOR_STEPS: f64 = 120.0;
-
-/// Time range selector.
-#[component]
-pub(crate) fn SpanTabs() -> impl IntoView {
-    let location = use_location();
-    let span = expect_context::<HistoryContext>().span;
-    let choices = Memo::new(move |_| {
-        let path = location.pathname.get();
-        let search = location.search.get();
-        let choice = |choice: ChartSpan| {
-            let name = (choice != ChartSpan::default()).then(|| choice.name());
-            LinkTab {
-                label: choice.label(),
-                href: replace_parameters(&path, &search, &[(chart_span::PARAMETER, name)]),
-                selected: span.get() == choice,
-            }
-        };
-        ChartSpan::ALL.map(choice).to_vec()
-    });
-    view! { <LinkTabs label="Time range" choices/> }
-}
 
 /// Grid of metrics charts. It is dimmed while a new span is loading or the data is stale.
 #[component]
@@ -42,10 +23,6 @@ pub(crate) fn HistoryCharts(label: &'static str, children: ChildrenFn) -> impl I
     let history: HistoryContext = expect_context();
     let group = provide_group(history, expect_context());
     let status = last_response::status(history.state);
-    let missing = Memo::new(move |_| {
-        let latest = history.latest.get();
-        latest.map_or_else(Vec::new, |latest| latest.missing.clone())
-    });
     let is_outdated = Memo::new(move |_| status.with(|status| status.failure.is_some()));
 
     let is_stale = Memo::new(move |_| {
@@ -57,7 +34,8 @@ pub(crate) fn HistoryCharts(label: &'static str, children: ChildrenFn) -> impl I
 
     view! {
         <PolledView status refresh=history.refresh lines=9>
-            <MissingMembers missing/>
+            <UnreachableMembers/>
+            <ZoomBar group/>
             <section class="grid" class:outdated=is_outdated class:stale=is_stale aria-label=label>
                 {children()}
             </section>
@@ -70,6 +48,43 @@ pub(crate) fn HistoryCharts(label: &'static str, children: ChildrenFn) -> impl I
     .into_any()
 }
 
+/// Shows a notice for each member that did not respond, with a shortcut to its last minute.
+#[component]
+fn UnreachableMembers() -> impl IntoView {
+    let history: HistoryContext = expect_context();
+    let unreachable =
+        Memo::new(move |_| {
+            let mut named = Vec::new();
+            if let Some(latest) = history.latest.get() {
+                for member in &latest.response.members {
+                    let mut unreachable = latest.response.unreachable.iter();
+                    let found =
+                        unreachable.find(|unreachable| unreachable.member_id == member.member_id);
+                    named.extend(found.map(|found| {
+                        (member_name(member), found.reason.clone(), found.last_unix_s)
+                    }));
+                }
+            }
+
+            named
+        });
+
+    let notice = move |(name, reason, last_unix_s): (String, String, Option<u64>)| {
+        let since = last_unix_s.map(|unix_s| view! { " since "<Timestamp unix_ms=unix_s * 1000/> });
+        let zoom = last_unix_s.map(|unix_s| {
+            let range = (unix_s.saturating_sub(LAST_MINUTE_S.0), unix_s + LAST_MINUTE_S.1);
+            view! { <button on:click=move |_| history.zoom.run(Some(range))>"Zoom to last minute"</button> }
+        });
+        view! {
+            <p class="inline-notice" role="status">
+                <span>"No data from "<b>{name}</b>{since}": "{reason}"."</span>
+                {zoom}
+            </p>
+        }
+    };
+    move || unreachable.get().into_iter().map(notice).collect_view()
+}
+
 /// Provides the state shared by all charts.
 fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup {
     let time = Memo::new(move |_| {
@@ -79,13 +94,11 @@ fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup 
         time.unwrap_or_default()
     });
 
+    let settings = settings();
+    let offset_ms = move |unix_ms| settings.offset_ms(unix_ms);
     let ticks = Memo::new(move |_| {
-        let tick_s = history
-            .latest
-            .with(|latest| latest.as_ref().map(|latest| latest.span.tick_s()));
-        tick_s.map_or_else(Vec::new, |tick_s| {
-            time_axis::ticks(time.get(), tick_s, offset_ms)
-        })
+        let time = time.get();
+        time_axis::ticks(time, time_axis::tick_s(time.span_ms), offset_ms)
     });
 
     let format_time =
@@ -112,6 +125,8 @@ fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup 
         ticks,
         marks,
         cursor,
+        drag_start: RwSignal::new(None),
+        zoom: history.zoom,
         cursor_label: Memo::new(move |_| {
             cursor
                 .get()
@@ -120,12 +135,6 @@ fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup 
     };
     provide_context(group);
     group
-}
-
-/// Returns the local UTC offset at the given time.
-fn offset_ms(unix_ms: u64) -> i64 {
-    let date = js_sys::Date::new(&(unix_ms as f64).into());
-    -(date.get_timezone_offset() as i64) * 60_000
 }
 
 /// Slider that moves the chart cursor by keyboard. Visible only while focused.

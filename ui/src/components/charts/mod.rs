@@ -3,7 +3,9 @@
 mod chart;
 mod heatmap_chart;
 mod history_charts;
+mod range_controls;
 
 pub(crate) use chart::Chart;
 pub(crate) use heatmap_chart::HeatmapChart;
-pub(crate) use history_charts::{HistoryCharts, SpanTabs};
+pub(crate) use history_charts::HistoryCharts;
+pub(crate) use range_controls::{MemberTabs, SpanTabs};

@@ -1,36 +1,30 @@
-//! Charts for throughput, write latency and WAL fsync latency.
+//! Charts for requests, errors and latency.
 
 use leptos::prelude::*;
 
-use crate::charts::history::{self, HistoryContext};
+use crate::charts::history::HistoryContext;
 use crate::charts::plot::Unit;
 use crate::components::{Chart, HistoryCharts};
 
 #[component]
 pub(super) fn Charts() -> impl IntoView {
     let history: HistoryContext = expect_context();
-    let throughput = history.lines(|history| {
-        vec![
-            // Every member applies all puts but serves only its own gets, so take the maximum of one and the sum of the
-            // other.
-            history::aggregate(history, "puts", "a", |point| point.puts_per_s, f64::max),
-            history::aggregate(history, "gets", "b", |point| point.gets_per_s, |a, b| a + b),
-        ]
-    });
-
+    let requests = history.lines(|members| members.requests_by_type());
+    let errors = history.lines(|members| members.errors_by_code());
+    let reads = history.by_member(|point| Some(point.read?.p99_ms));
     let writes = history.by_member(|point| Some(point.commit?.p99_ms));
     let syncs = history.by_member(|point| Some(point.sync?.p99_ms));
+    let chart = |width: &'static str, title, note, lines, unit| {
+        view! { <div class=width><Chart title note lines unit/></div> }.into_any()
+    };
+
     view! {
         <HistoryCharts label="Metrics">
-            <div class="third">
-                <Chart title="Throughput" note="Cluster-wide requests per second" lines=throughput unit=Unit::Rate/>
-            </div>
-            <div class="third">
-                <Chart title="Write latency (p99)" note="Per member" lines=writes unit=Unit::Millis/>
-            </div>
-            <div class="third">
-                <Chart title="WAL fsync latency (p99)" note="Per member" lines=syncs unit=Unit::Millis/>
-            </div>
+            {chart("half", "Throughput", "Successful requests per second, cluster-wide", requests, Unit::Rate)}
+            {chart("half", "Errors", "Failed requests per second, cluster-wide", errors, Unit::Rate)}
+            {chart("third", "Read latency (p99)", "Per member", reads, Unit::Millis)}
+            {chart("third", "Write latency (p99)", "Per member", writes, Unit::Millis)}
+            {chart("third", "WAL fsync latency (p99)", "Per member", syncs, Unit::Millis)}
         </HistoryCharts>
     }
 }

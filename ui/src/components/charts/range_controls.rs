@@ -1,0 +1,272 @@
+//! Controls for the time range, the time zone and the member that the charts show.
+
+use kvorum_console_api::format;
+use leptos::ev::SubmitEvent;
+use leptos::prelude::*;
+use leptos_router::hooks::use_location;
+
+use super::chart::ChartGroup;
+use crate::api;
+use crate::charts::chart_span::{
+    ChartSpan, FROM, PRESET, PRESETS, SPAN_MAX_S, SPAN_MIN_S, TO, replace_parameters,
+};
+use crate::charts::history::{HistoryContext, MEMBER, SpanHistory, member_name};
+use crate::charts::plot::TimeRange;
+use crate::charts::time_axis;
+use crate::components::{Dialog, LinkTab, LinkTabs};
+use crate::settings::{local_offset_ms, settings};
+
+/// Time range picker with presets and an absolute range, and the time zone switch.
+#[component]
+pub(crate) fn SpanTabs() -> impl IntoView {
+    let location = use_location();
+    let span = expect_context::<HistoryContext>().span;
+    let choices = Memo::new(move |_| {
+        let path = location.pathname.get();
+        let search = location.search.get();
+        let choice = |(name, label, seconds): (&'static str, &'static str, u64)| {
+            let preset = ChartSpan {
+                seconds,
+                end_unix_s: None,
+            };
+            let name = (preset != ChartSpan::default()).then_some(name);
+            LinkTab {
+                label,
+                href: replace_parameters(
+                    &path,
+                    &search,
+                    &[(PRESET, name), (FROM, None), (TO, None)],
+                ),
+                selected: span.get() == preset,
+            }
+        };
+        PRESETS.map(choice).to_vec()
+    });
+
+    let is_utc = settings().is_utc;
+    let zone = move |label: String, value: bool| {
+        let is_pressed = move || (is_utc.get() == value).to_string();
+        view! { <button aria-pressed=is_pressed on:click=move |_| is_utc.set(value)>{label}</button> }
+    };
+    let local = time_axis::zone_name(local_offset_ms(api::now_ms()));
+    let open = RwSignal::new(false);
+
+    view! {
+        <div class="range-picker">
+            <LinkTabs label="Time range" choices/>
+            <button class:active=move || span.get().end_unix_s.is_some() on:click=move |_| open.set(true)>"Custom range"</button>
+            <div class="switch" role="group" aria-label="Time zone">
+                {zone(format!("Local ({local})"), false)}
+                {zone("UTC".to_owned(), true)}
+            </div>
+            <Dialog open title="Custom time range".to_owned()><RangeForm open/></Dialog>
+        </div>
+    }
+    .into_any()
+}
+
+/// Form for an absolute range, in the selected time zone.
+#[component]
+fn RangeForm(open: RwSignal<bool>) -> impl IntoView {
+    let history: HistoryContext = expect_context();
+    let settings = settings();
+    let now_ms = api::now_ms();
+    let shown = history
+        .latest
+        .get_untracked()
+        .as_deref()
+        .map(SpanHistory::time);
+    let shown = shown.unwrap_or(TimeRange {
+        end_ms: now_ms,
+        span_ms: 0,
+    });
+    let offset_ms = move |unix_ms| untrack(|| settings.offset_ms(unix_ms));
+    let [from, to] = [shown.start_ms(), shown.end_ms].map(|unix_ms| {
+        let text = format::moment(unix_ms as i64 + offset_ms(unix_ms));
+        RwSignal::new(text.replace('Z', ""))
+    });
+
+    let error = RwSignal::new(None);
+    let submit = move |event: SubmitEvent| {
+        event.prevent_default();
+        let zone = if settings.is_utc.get_untracked() {
+            "Z"
+        } else {
+            ""
+        };
+        let unix_s = |text: RwSignal<String>| {
+            (js_sys::Date::parse(&(text.get_untracked() + zone)) / 1000.0) as u64
+        };
+        match check_range(
+            unix_s(from),
+            unix_s(to),
+            api::now_ms().max(shown.end_ms) / 1000,
+        ) {
+            Ok(range) => {
+                history.zoom.run(Some(range));
+                open.set(false);
+            }
+            Err(text) => error.set(Some(text)),
+        }
+    };
+
+    let field = |id: &'static str, label: &'static str, text: RwSignal<String>| {
+        view! {
+            <div class="field">
+                <label for=id>{label}</label>
+                <input id=id type="datetime-local" step="1" required value=text.get_untracked() on:input=move |event| text.set(event_target_value(&event))/>
+            </div>
+        }
+    };
+    let help = format!(
+        "Times are in {}. Members keep 14 days of metrics.",
+        time_axis::zone_name(offset_ms(shown.end_ms))
+    );
+
+    view! {
+        <p class="confirm-text">{help}</p>
+        <form class="form" on:submit=submit>
+            {field("range-from", "From", from)}
+            {field("range-to", "To", to)}
+            <div role="alert">{move || error.get().map(|text| view! { <p class="form-error">{text}</p> })}</div>
+            <div class="form-buttons">
+                <button type="button" on:click=move |_| open.set(false)>"Cancel"</button>
+                <button class="primary" type="submit">"Apply"</button>
+            </div>
+        </form>
+    }
+    .into_any()
+}
+
+/// Checks an absolute range, in Unix seconds. The error is shown to the user.
+fn check_range(from: u64, to: u64, now: u64) -> Result<(u64, u64), &'static str> {
+    match to.saturating_sub(from) {
+        _ if from >= now => Err("The range starts in the future. Choose an earlier start."),
+        ..SPAN_MIN_S => Err("The end must be at least 10 seconds after the start."),
+        SPAN_MIN_S..=SPAN_MAX_S => Ok((from, to)),
+        _ => Err("The range is longer than 14 days. Choose a shorter one."),
+    }
+}
+
+/// Returns the range that is `factor` times as long, with its center moved by `shift` lengths. It ends no later than
+/// `now`. All times are Unix seconds.
+fn moved(time: TimeRange, factor: f64, shift: f64, now: u64) -> (u64, u64) {
+    let span = time.span_ms as f64 / 1000.0;
+    let center = time.end_ms as f64 / 1000.0 + span * (shift - 0.5);
+    let span = ((span * factor) as u64).clamp(SPAN_MIN_S, SPAN_MAX_S);
+    let end = (center as u64 + span / 2).min(now.max(time.end_ms / 1000));
+    (end.saturating_sub(span), end)
+}
+
+/// Describes the displayed range, and offers buttons as an alternative to dragging.
+#[component]
+pub(super) fn ZoomBar(group: ChartGroup) -> impl IntoView {
+    let history: HistoryContext = expect_context();
+    let settings = settings();
+    let range =
+        move || time_axis::format_range(group.time.get(), |unix_ms| settings.offset_ms(unix_ms));
+    let resolution = move || {
+        let latest = history.latest.get()?;
+        let points = latest
+            .response
+            .members
+            .iter()
+            .filter_map(|member| member.report())
+            .flatten();
+        let step_s = latest.response.step_s;
+        let coarsest_s = points
+            .map(|point| point.resolution_s)
+            .fold(step_s, u32::max);
+        let text = |seconds: u32| format::duration(u64::from(seconds) * 1000);
+        let older = (coarsest_s > step_s).then(|| format!(" (older data: {})", text(coarsest_s)));
+        Some(format!(
+            " · Resolution {}{}",
+            text(step_s),
+            older.unwrap_or_default()
+        ))
+    };
+
+    let button = move |label: &'static str, factor: f64, shift: f64| {
+        let zoom = move |_| {
+            group.zoom.run(Some(moved(
+                group.time.get_untracked(),
+                factor,
+                shift,
+                api::now_ms() / 1000,
+            )))
+        };
+        view! { <button class="ghost" on:click=zoom>{label}</button> }
+    };
+    let is_live = move || history.span.get().end_unix_s.is_none();
+
+    view! {
+        <div class="zoom-bar">
+            <p class="muted small"><b>{range}</b>{resolution}" · Drag across a chart to zoom"</p>
+            <div role="group" aria-label="Zoom">
+                {button("Earlier", 1.0, -0.5)}
+                {button("Later", 1.0, 0.5)}
+                {button("Zoom in", 0.5, 0.0)}
+                {button("Zoom out", 2.0, 0.0)}
+                <button class="ghost" class:active=move || !is_live() aria-disabled=move || is_live().to_string() on:click=move |_| group.zoom.run(None)>"Reset zoom"</button>
+            </div>
+        </div>
+    }
+    .into_any()
+}
+
+/// Tabs that limit the charts to one member. Hidden in a cluster of one.
+#[component]
+pub(crate) fn MemberTabs() -> impl IntoView {
+    let history: HistoryContext = expect_context();
+    let location = use_location();
+    let choices = Memo::new(move |_| {
+        let path = location.pathname.get();
+        let search = location.search.get();
+        let names: Vec<String> = history.latest.with(|latest| {
+            let members = latest.iter().flat_map(|latest| &latest.response.members);
+            members.map(member_name).collect()
+        });
+
+        let selected = history.member.get().filter(|name| names.contains(name));
+        let choice = |member: Option<String>| LinkTab {
+            href: replace_parameters(&path, &search, &[(MEMBER, member.as_deref())]),
+            selected: selected == member,
+            label: member.unwrap_or_else(|| "All members".to_owned()),
+        };
+        std::iter::once(None)
+            .chain(names.into_iter().map(Some))
+            .map(choice)
+            .collect::<Vec<_>>()
+    });
+
+    view! {
+        <Show when=move || choices.with(|choices| choices.len() > 2)>
+            <div class="member-tabs"><LinkTabs label="Member" choices/></div>
+        </Show>
+    }
+    .into_any()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zooms_around_the_center_but_not_into_the_future() {
+        let time = TimeRange {
+            end_ms: 1_000_000,
+            span_ms: 100_000,
+        };
+        assert_eq!(moved(time, 0.5, 0.0, 2000), (925, 975));
+        assert_eq!(moved(time, 1.0, -0.5, 2000), (850, 950));
+        assert_eq!(moved(time, 2.0, 0.0, 1010), (810, 1010));
+    }
+
+    #[test]
+    fn rejects_invalid_ranges() {
+        assert_eq!(check_range(100, 160, 150), Ok((100, 160)));
+        for (from, to) in [(160, 100), (100, 105), (200, 300), (0, SPAN_MAX_S + 1)] {
+            assert!(check_range(from, to, 170).is_err(), "{from} to {to}");
+        }
+    }
+}
