@@ -1,4 +1,4 @@
-// Effective settings. Requires a signed-in administrator.
+// Cluster settings and effective settings. Requires a signed-in administrator.
 
 import { check, expect } from "./checks.mjs";
 
@@ -21,10 +21,34 @@ export async function checkSettings(browser, base, capture) {
     return auditResult;
   };
 
-  await check("lists and filters effective settings", async () => {
+  await check("edits cluster settings", async () => {
     await page.keyboard.press("g");
     await page.keyboard.press("t");
     await heading("Settings").waitFor();
+    const dialog = page.getByRole("dialog");
+    const row = page.getByRole("row").filter({ hasText: "Cluster name" });
+    await button("Edit settings").click();
+    await field("Cluster name").fill("production");
+    await field("History retention").fill("soon");
+    await button("Save").click();
+    await dialog.getByText("must be a duration").waitFor();
+    await field("History retention").fill("");
+    await dialog.getByText("kvorum config set cluster-name=production").waitFor();
+    const notes = [await capture("settings-edit")];
+    await button("Save").click();
+    await row.getByText("production").waitFor();
+    await page.getByRole("banner").getByText("production").waitFor();
+    notes.push(await capture("cluster-settings"), await narrow("cluster-settings"));
+
+    await button("Edit: Cluster name").click();
+    await field("Cluster name").fill("");
+    await button("Save").click();
+    await row.getByText("Default").waitFor();
+    return notes.join("; ");
+  });
+
+  await check("lists and filters effective settings", async () => {
+    await link("Per member").click();
     const row = page.getByRole("row").filter({ hasText: "console-login" });
     await row.getByText("flag --console-login").waitFor();
     await link("Configured").click();

@@ -1,28 +1,86 @@
-//! Settings page: the members' effective settings.
+//! Settings page: the cluster settings, and each member's effective settings.
 
+mod cluster;
+mod edit;
 mod effective;
 
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 
-use crate::components::{ConfirmContext, DataTables, FilterBox, QueryTabs, fixed_options};
+use crate::api;
+use crate::components::{
+    ConfirmContext, ConfirmDialog, DataTables, FilterBox, PageHeader, PrimaryLink, QueryTabs,
+    ViewTabs, fixed_options,
+};
 use crate::query::use_query;
 
+const CLUSTER_HREF: &str = "/settings";
+const MEMBERS_HREF: &str = "/settings?tab=members";
+const VIEWS: &[(&str, &str)] = &[("Cluster", CLUSTER_HREF), ("Per member", MEMBERS_HREF)];
 /// Polling interval for settings, which rarely change.
-const REFRESH_MS: u32 = 30_000;
+const REFRESH_MS: u32 = 15_000;
 
 #[component]
 pub(crate) fn SettingsPage() -> impl IntoView {
+    let query = use_query();
+    let selected = Memo::new(move |_| match query.with(|query| query.get("tab")) {
+        Some(_) => MEMBERS_HREF,
+        None => CLUSTER_HREF,
+    });
+
+    let refresh = RwSignal::new(0);
+    let confirm = ConfirmContext::provide();
+    open_editor_on_query(confirm, refresh);
+
+    let body = move || {
+        if selected.get() == MEMBERS_HREF {
+            return view! { <EffectiveSettings refresh confirm/> }.into_any();
+        }
+
+        let params = Memo::new(|_| String::new());
+        view! { <DataTables params fetch=cluster::fetch refresh_ms=REFRESH_MS refresh confirm/> }
+            .into_any()
+    };
     view! {
         <div class="page settings">
-            <header class="head"><h1 tabindex="-1">"Settings"</h1></header>
-            <EffectiveSettings/>
+            <PageHeader title="Settings" help="Cluster settings apply to all members without a restart. A member's own flag or file takes precedence.">
+                <PrimaryLink label="Edit settings" href="/settings?edit=1"/>
+            </PageHeader>
+            <ViewTabs views=VIEWS selected/>
+            {body}
+            <ConfirmDialog confirm refresh/>
         </div>
     }
     .into_any()
 }
 
+/// Opens the form for `?edit=1` with the current values.
+fn open_editor_on_query(confirm: ConfirmContext, refresh: RwSignal<u32>) {
+    let query = use_query();
+    let is_requested = Memo::new(move |_| query.with(|query| query.get("edit")).is_some());
+    let config = RwSignal::new(None);
+    Effect::new(move || {
+        config.set(None);
+        if !is_requested.get() {
+            return;
+        }
+
+        spawn_local(async move {
+            match api::cluster_config().await {
+                Ok(current) => _ = config.try_set(Some(current)),
+                // The table requests the same URL and shows the error.
+                Err(_) => _ = refresh.try_update(|count| *count += 1),
+            }
+        });
+    });
+
+    confirm.open_on_query("edit", move || {
+        config.with(|config| Some(edit::all(config.as_ref()?).into()))
+    });
+}
+
 #[component]
-fn EffectiveSettings() -> impl IntoView {
+fn EffectiveSettings(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView {
     let query = use_query();
     let params = Memo::new(move |_| {
         let get = |name: &str| query.with(|query| query.get(name)).unwrap_or_default();
@@ -35,8 +93,6 @@ fn EffectiveSettings() -> impl IntoView {
     ];
     let filter = RwSignal::new(String::new());
 
-    let refresh = RwSignal::new(0);
-    let confirm = ConfirmContext::provide();
     view! {
         <div class="toolbar">
             <FilterBox filter parameter="find" hint="name, description or value"/>

@@ -86,11 +86,11 @@ const ROOT_ACTIONS: &[Action] = &[
     ),
     (
         "Change storage quota",
-        "/settings",
+        "/settings?edit=1",
         "increase raise limit size",
     ),
-    ("Rename cluster", "/settings", "change name"),
-    ("Change log level", "/settings", "debug verbose"),
+    ("Rename cluster", "/settings?edit=1", "change name"),
+    ("Change log level", "/settings?edit=1", "debug verbose"),
     (
         "Compact history",
         "/maintenance?compact=1",

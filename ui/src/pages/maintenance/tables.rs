@@ -171,7 +171,7 @@ fn recommended_actions(advice: Vec<Advice>) -> DataTable {
         let action = match advice.remedy {
             Remedy::Compact => Cell::Link(remedy.to_owned(), COMPACT_HREF.to_owned()),
             Remedy::DeleteKeys => Cell::Link(remedy.to_owned(), "/disk".to_owned()),
-            Remedy::RaiseQuota => Cell::Link(remedy.to_owned(), "/settings".to_owned()),
+            Remedy::RaiseQuota => Cell::Link(remedy.to_owned(), "/settings?edit=1".to_owned()),
             Remedy::FreeDisk | Remedy::Wait | Remedy::Defragment => Cell::text(remedy),
         };
 
