@@ -143,8 +143,8 @@ fn advise_quota(is_compaction_enough: bool, name: &str, disk: &DiskReport) -> Ad
         (false, true) => (
             Benefit::Sufficient,
             format!(
-                "Set quota-backend-bytes = \"{}\" on every member, then restart the members one at a time. The quota \
-                 cannot be changed at runtime.",
+                "Raise the quota to {}. It takes effect without a restart, except on members whose own configuration sets \
+                 quota-backend-bytes.",
                 setting(disk.quota.saturating_mul(2))
             ),
         ),
@@ -314,7 +314,7 @@ mod tests {
         }
 
         let advice = advise(&members(disk(100, 900)), 0);
-        assert!(advice[3].text.contains("quota-backend-bytes = \"200MiB\""));
+        assert!(advice[3].text.contains("Raise the quota to 200MiB"));
     }
 
     #[test]
