@@ -27,6 +27,7 @@ mod login;
 mod maintenance;
 mod member_report;
 pub mod members;
+pub mod notifications;
 mod overview;
 pub mod settings;
 mod users;

@@ -1,0 +1,205 @@
+//! The replicated record: reported alerts, and recent notifications with their deliveries.
+
+use kvorum_console_api::health::CheckSeverity;
+use kvorum_console_api::notifications::{AlertChange, AlertEvent, Notification};
+use serde::{Deserialize, Serialize};
+
+pub(super) const ENTRIES_MAX: usize = 50;
+/// Number of newest entries that are kept in preference to older undelivered ones.
+const RECENT_ENTRIES: usize = 5;
+/// Number of resolved alerts that are remembered, to detect flapping and to recognize outdated entries.
+const RESOLVED_MAX: usize = 24;
+/// A record holds at most 64 KiB.
+const ENCODED_BYTES_MAX: usize = 60 << 10;
+/// An alert that fires again within this time of its resolution is flapping.
+const FLAP_WINDOW_MS: u64 = 30 * 60_000;
+
+/// Last reported state of one check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Alert {
+    pub(super) check: String,
+    pub(super) subject: String,
+    pub(super) title: String,
+    pub(super) severity: CheckSeverity,
+    pub(super) since_unix_ms: u64,
+    /// `None` while the alert is active.
+    resolved_unix_ms: Option<u64>,
+    /// Number of consecutive times that it fired soon after a resolution.
+    pub(super) flaps: u32,
+    /// Generation of the entry that last changed it.
+    generation: u64,
+}
+
+impl Alert {
+    pub(super) const fn is_active(&self) -> bool {
+        self.resolved_unix_ms.is_none()
+    }
+}
+
+/// A notification with the data that orders it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// Logical clock: higher than that of every change that the entry's creator knew.
+    pub(super) generation: u64,
+    /// True if it was created without a quorum.
+    pub(super) is_without_quorum: bool,
+    pub(super) notification: Notification,
+}
+
+/// Reported alerts and recent notifications. It changes only by merging entries, which is idempotent, so any member can
+/// add what it knows at any time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ledger {
+    pub(super) alerts: Vec<Alert>,
+    /// Oldest first.
+    pub(super) entries: Vec<Entry>,
+}
+
+impl Ledger {
+    /// Decodes the record.
+    ///
+    /// # Errors
+    /// Returns an error if it is corrupt.
+    pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
+        serde_json::from_slice(bytes)
+    }
+
+    /// Encodes the record.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        // These types have no map keys or custom serializers, so this cannot fail.
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// Returns the notifications, oldest first.
+    pub fn notifications(&self) -> impl DoubleEndedIterator<Item = &Notification> {
+        self.entries.iter().map(|entry| &entry.notification)
+    }
+
+    pub(super) fn entry(&self, id: &str) -> Option<&Entry> {
+        self.entries
+            .iter()
+            .find(|entry| entry.notification.id == id)
+    }
+
+    pub(super) fn alert(&self, check: &str, subject: &str) -> Option<&Alert> {
+        let mut alerts = self.alerts.iter();
+        alerts.find(|alert| alert.check == check && alert.subject == subject)
+    }
+
+    pub(super) fn next_generation(&self) -> u64 {
+        let generations = self.alerts.iter().map(|alert| alert.generation);
+        generations.max().unwrap_or(0) + 1
+    }
+
+    /// Adds an entry, or the newer delivery results of a known one.
+    pub(super) fn merge(&mut self, entry: &Entry) {
+        let id = &entry.notification.id;
+        let mut entries = self.entries.iter_mut();
+        match entries.find(|known| known.notification.id == *id) {
+            Some(known) => known.merge_results(entry),
+            None => self.insert(entry.clone()),
+        }
+        self.trim();
+    }
+
+    fn insert(&mut self, mut entry: Entry) {
+        let mut is_news = false;
+        for change in &entry.notification.changes {
+            is_news |= self.apply(change, entry.generation, entry.notification.unix_ms);
+        }
+
+        // A test, or another member has reported the same. Keep what was sent as history, and send no more.
+        if !is_news {
+            let deliveries = &mut entry.notification.deliveries;
+            deliveries.retain(|delivery| !delivery.state.is_queued());
+            if deliveries.is_empty() {
+                return;
+            }
+        }
+
+        self.entries.push(entry);
+    }
+
+    /// Returns `false` if the change is outdated or already known.
+    fn apply(&mut self, change: &AlertChange, generation: u64, unix_ms: u64) -> bool {
+        let old = self.alert(&change.check, &change.subject);
+        let active = old.filter(|old| old.is_active());
+        let is_resolved = change.event == AlertEvent::Resolved;
+        let is_news = match active {
+            Some(active) => is_resolved || change.severity > active.severity,
+            None => !is_resolved,
+        };
+        if !is_news || old.is_some_and(|old| old.generation >= generation) {
+            return false;
+        }
+
+        let flaps = old.map_or(0, |old| match old.resolved_unix_ms {
+            Some(resolved) if resolved.abs_diff(unix_ms) < FLAP_WINDOW_MS => {
+                old.flaps.saturating_add(1)
+            }
+            Some(_) => 0,
+            None => old.flaps,
+        });
+        self.alerts
+            .retain(|alert| alert.check != change.check || alert.subject != change.subject);
+        self.alerts.push(Alert {
+            check: change.check.clone(),
+            subject: change.subject.clone(),
+            title: change.title.clone(),
+            severity: change.severity,
+            since_unix_ms: change.since_unix_ms,
+            resolved_unix_ms: is_resolved.then_some(unix_ms),
+            flaps,
+            generation,
+        });
+        true
+    }
+
+    fn trim(&mut self) {
+        let is_resolved = |alert: &Alert| !alert.is_active();
+        while self
+            .alerts
+            .iter()
+            .filter(|alert| is_resolved(alert))
+            .count()
+            > RESOLVED_MAX
+            && let Some(oldest) = self.alerts.iter().position(is_resolved)
+        {
+            self.alerts.remove(oldest);
+        }
+
+        while self.entries.len() > ENTRIES_MAX
+            || (self.entries.len() > 1 && self.encode().len() > ENCODED_BYTES_MAX)
+        {
+            let older = &self.entries[..self.entries.len().saturating_sub(RECENT_ENTRIES)];
+            let finished = older.iter().position(|entry| !entry.is_queued());
+            self.entries.remove(finished.unwrap_or(0));
+        }
+    }
+}
+
+impl Entry {
+    /// Returns `true` if it was created without a quorum.
+    #[must_use]
+    pub const fn is_without_quorum(&self) -> bool {
+        self.is_without_quorum
+    }
+
+    fn is_queued(&self) -> bool {
+        let mut deliveries = self.notification.deliveries.iter();
+        deliveries.any(|delivery| delivery.state.is_queued())
+    }
+
+    /// Takes the delivery results of another copy of this entry, where they are more advanced.
+    pub(super) fn merge_results(&mut self, other: &Self) {
+        for ours in &mut self.notification.deliveries {
+            let mut theirs = other.notification.deliveries.iter();
+            if let Some(theirs) = theirs.find(|theirs| theirs.channel == ours.channel)
+                && (theirs.state, theirs.unix_ms) > (ours.state, ours.unix_ms)
+            {
+                *ours = theirs.clone();
+            }
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Decides what to report, who reports it, and when to retry. Uses no clock, random source, file or socket.
+//!
+//! Every member has a [`Notifier`]. Its state is the replicated [`Ledger`] plus its own *unsaved* entries: new
+//! notifications and delivery results that are not in the ledger yet. Normally these are saved within milliseconds.
+//! Without a quorum or disk space they stay unsaved, delivery continues, and they are merged into the ledger later.
+
+mod holds;
+mod ledger;
+mod observation;
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use kvorum_console_api::notifications::{Delivery, DeliveryState, Notification};
+
+use holds::Holds;
+use ledger::ENTRIES_MAX;
+pub use ledger::{Entry, Ledger};
+use observation::shorten;
+pub use observation::{Observation, Role};
+
+const BACKOFF_MS_MIN: u64 = 2_000;
+const BACKOFF_MS_MAX: u64 = 60_000;
+/// Minimum interval between updates of a delivery's error, so that retries cause no periodic writes.
+const ERROR_UPDATE_MS: u64 = 60 * 60_000;
+const ERROR_BYTES_MAX: usize = 240;
+
+/// Instruction to send a notification to a channel, and to pass the result to [`Notifier::finish`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Attempt {
+    /// Name of the channel.
+    pub channel: String,
+    /// What to send.
+    pub notification: Notification,
+}
+
+/// Result of an [`Attempt`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The receiver accepted the notification.
+    Delivered,
+    /// The attempt failed for this reason, and a later one may succeed.
+    Unavailable(String),
+    /// The receiver will never accept this notification, for this reason.
+    Rejected(String),
+}
+
+/// Delivery state of one channel on this member.
+#[derive(Debug, Default)]
+struct Queue {
+    /// ID of the notification that is being sent.
+    in_flight: Option<String>,
+    failures: u32,
+    retry_at_ms: u64,
+}
+
+/// Notification state of one member.
+#[derive(Debug, Default)]
+pub struct Notifier {
+    saved: Ledger,
+    unsaved: Vec<Entry>,
+    holds: Holds,
+    queues: BTreeMap<String, Queue>,
+}
+
+impl Notifier {
+    /// Takes the current ledger, and forgets the unsaved entries that it contains.
+    pub fn set_saved(&mut self, saved: Ledger) {
+        let mut merged = saved.clone();
+        self.unsaved.retain(|entry| {
+            let before = merged.clone();
+            merged.merge(entry);
+            merged != before
+        });
+        self.saved = saved;
+    }
+
+    /// Returns the entries that are not in the ledger yet.
+    #[must_use]
+    pub fn unsaved(&self) -> &[Entry] {
+        &self.unsaved
+    }
+
+    /// Adds an unsaved entry, such as one from before a restart or from another member without a quorum.
+    pub fn add_unsaved(&mut self, entry: Entry) {
+        let mut unsaved = self.unsaved.iter_mut();
+        match unsaved.find(|known| known.notification.id == entry.notification.id) {
+            Some(known) => known.merge_results(&entry),
+            None => self.unsaved.push(entry),
+        }
+
+        if self.unsaved.len() > ENTRIES_MAX {
+            let mut unsaved = self.unsaved.iter();
+            let test = unsaved.position(|entry| entry.notification.changes.is_empty());
+            self.unsaved.remove(test.unwrap_or(0));
+        }
+    }
+
+    /// Adds a test notification to the history.
+    pub fn add_test(&mut self, mut notification: Notification) {
+        for delivery in &mut notification.deliveries {
+            delivery.error = shorten(&delivery.error, ERROR_BYTES_MAX);
+            if delivery.state == DeliveryState::Delivered {
+                self.retry_now(&delivery.channel);
+            }
+        }
+
+        self.add_unsaved(Entry {
+            generation: 0,
+            is_without_quorum: false,
+            notification,
+        });
+    }
+
+    /// Resets the backoff of a channel that was changed, or is known to work.
+    pub fn retry_now(&mut self, channel: &str) {
+        if let Some(queue) = self.queues.get_mut(channel) {
+            queue.failures = 0;
+            queue.retry_at_ms = 0;
+        }
+    }
+
+    /// Returns the ledger with the unsaved entries.
+    #[must_use]
+    pub fn view(&self) -> Cow<'_, Ledger> {
+        self.merged(self.unsaved.iter())
+    }
+
+    fn merged<'a>(&self, entries: impl Iterator<Item = &'a Entry>) -> Cow<'_, Ledger> {
+        let mut view = Cow::Borrowed(&self.saved);
+        for entry in entries {
+            view.to_mut().merge(entry);
+        }
+        view
+    }
+
+    /// Returns the ledger to write, if it has changed.
+    #[must_use]
+    pub fn to_save(&self, role: Role) -> Option<Ledger> {
+        // The leader would send an entry again that it learns of while a follower is still sending it.
+        let is_ready = |entry: &&Entry| {
+            let id = &entry.notification.id;
+            let mut queues = self.queues.values();
+            let is_in_flight = queues.any(|queue| queue.in_flight.as_ref() == Some(id));
+            role == Role::Leader || !is_in_flight || self.saved.entry(id).is_some()
+        };
+
+        let merged = self.merged(self.unsaved.iter().filter(is_ready));
+        let is_changed = matches!(&merged, Cow::Owned(merged) if *merged != self.saved);
+        (role.has_quorum() && is_changed).then(|| merged.into_owned())
+    }
+
+    /// Advances the hold times. If changes are due, creates a notification and returns its ID, which `new_id` provides.
+    pub fn observe(
+        &mut self,
+        seen: &Observation<'_>,
+        new_id: impl FnOnce() -> String,
+    ) -> Option<String> {
+        let mut holds = std::mem::take(&mut self.holds);
+        let view = self.view();
+        let changes = holds.observe(&view, seen);
+        let generation = view.next_generation();
+        self.holds = holds;
+        if changes.is_empty() {
+            return None;
+        }
+
+        let pending = |channel: &String| Delivery {
+            channel: channel.clone(),
+            state: DeliveryState::Pending,
+            unix_ms: seen.unix_ms,
+            error: String::new(),
+        };
+        let id = new_id();
+        self.add_unsaved(Entry {
+            generation,
+            is_without_quorum: !seen.role.has_quorum(),
+            notification: Notification {
+                id: id.clone(),
+                unix_ms: seen.unix_ms,
+                member: seen.member.to_owned(),
+                changes,
+                deliveries: seen.channels.iter().map(pending).collect(),
+            },
+        });
+        Some(id)
+    }
+
+    /// Discards a new notification that could not be saved because this member lost leadership. The next leader
+    /// decides for itself.
+    pub fn withdraw(&mut self, id: &str) {
+        self.unsaved.retain(|entry| entry.notification.id != id);
+    }
+
+    /// Returns the attempts to start now: for each idle channel, its oldest queued notification.
+    pub fn attempts(&mut self, role: Role, now_ms: u64) -> Vec<Attempt> {
+        // Entries in the ledger belong to the leader, which may still exist on the other side of a partition.
+        let may_send = |entry: &&Entry| match role {
+            Role::Leader => true,
+            Role::Follower => false,
+            Role::NoQuorum { is_sender } => {
+                let is_saved = self.saved.entry(&entry.notification.id).is_some();
+                is_sender && entry.is_without_quorum && !is_saved
+            }
+        };
+
+        let mut attempts: Vec<Attempt> = Vec::new();
+        for entry in self.view().entries.iter().filter(may_send) {
+            for Delivery { channel, state, .. } in &entry.notification.deliveries {
+                let is_waiting = self
+                    .queues
+                    .get(channel)
+                    .is_some_and(|queue| queue.in_flight.is_some() || now_ms < queue.retry_at_ms);
+                let is_taken = attempts.iter().any(|attempt| attempt.channel == *channel);
+                if state.is_queued() && !is_waiting && !is_taken {
+                    attempts.push(Attempt {
+                        channel: channel.clone(),
+                        notification: entry.notification.clone(),
+                    });
+                }
+            }
+        }
+
+        for attempt in &attempts {
+            let queue = self.queues.entry(attempt.channel.clone()).or_default();
+            queue.in_flight = Some(attempt.notification.id.clone());
+        }
+        attempts
+    }
+
+    /// Records the result of an attempt. Returns `false` if it only repeats an earlier failure.
+    pub fn finish(
+        &mut self,
+        attempt: &Attempt,
+        outcome: Outcome,
+        now_ms: u64,
+        unix_ms: u64,
+    ) -> bool {
+        let (state, error) = match outcome {
+            Outcome::Delivered => (DeliveryState::Delivered, String::new()),
+            Outcome::Unavailable(error) => (DeliveryState::Retrying, error),
+            Outcome::Rejected(error) => (DeliveryState::Failed, error),
+        };
+        let error = shorten(&error, ERROR_BYTES_MAX);
+
+        let failures = self
+            .queues
+            .remove(&attempt.channel)
+            .map_or(0, |queue| queue.failures);
+        if state == DeliveryState::Retrying {
+            let queue = Queue {
+                in_flight: None,
+                failures: failures.saturating_add(1),
+                retry_at_ms: now_ms + (BACKOFF_MS_MIN << failures.min(8)).min(BACKOFF_MS_MAX),
+            };
+            self.queues.insert(attempt.channel.clone(), queue);
+        }
+
+        let Some(mut entry) = self.view().entry(&attempt.notification.id).cloned() else {
+            return true;
+        };
+        let mut deliveries = entry.notification.deliveries.iter_mut();
+        let Some(delivery) = deliveries.find(|delivery| delivery.channel == attempt.channel) else {
+            return true;
+        };
+
+        let is_recent = unix_ms.abs_diff(delivery.unix_ms) < ERROR_UPDATE_MS;
+        if delivery.state == state && failures > 0 && (delivery.error == error || is_recent) {
+            return false;
+        }
+
+        delivery.state = state;
+        delivery.error = error;
+        delivery.unix_ms = unix_ms.max(delivery.unix_ms + 1);
+        self.add_unsaved(entry);
+        true
+    }
+}

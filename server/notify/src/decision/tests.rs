@@ -1,0 +1,300 @@
+//! Three notifiers with a simulated record, clock and receiver.
+
+use kvorum_console_api::health::{CheckName, CheckSeverity, HealthCheck};
+use kvorum_console_api::notifications::AlertEvent::{Escalated, Firing, Resolved};
+use kvorum_console_api::notifications::{AlertEvent, Notification};
+
+use super::{Ledger, Notifier, Observation, Outcome, Role};
+use CheckSeverity::{Advice, Critical, Unknown, Warning};
+
+fn check(name: CheckName, severity: CheckSeverity) -> HealthCheck {
+    HealthCheck::new(name, severity, "Title", "Detail.".into())
+}
+
+#[derive(Default)]
+struct Cluster {
+    members: [Notifier; 3],
+    is_down: [bool; 3],
+    leader: usize,
+    record: Ledger,
+    writes: usize,
+    is_disk_full: bool,
+    is_link_down: bool,
+    checks: Vec<HealthCheck>,
+    now_ms: u64,
+    received: Vec<Notification>,
+}
+
+impl Cluster {
+    fn has_quorum(&self) -> bool {
+        self.is_down.iter().filter(|is_down| **is_down).count() < 2
+    }
+
+    /// Restarts a member, which keeps only its unsaved entries.
+    fn restart(&mut self, index: usize) {
+        let old = std::mem::take(&mut self.members[index]);
+        self.members[index].set_saved(self.record.clone());
+        for entry in old.unsaved {
+            self.members[index].add_unsaved(entry);
+        }
+    }
+
+    fn run(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.now_ms += 1000;
+            let running: Vec<usize> = (0..3).filter(|index| !self.is_down[*index]).collect();
+            if self.is_down[self.leader] {
+                self.leader = running[0];
+            }
+
+            for index in running {
+                let role = match (self.has_quorum(), index == self.leader) {
+                    (false, _) => Role::NoQuorum { is_sender: true },
+                    (true, true) => Role::Leader,
+                    (true, false) => Role::Follower,
+                };
+                self.step(index, role);
+            }
+        }
+    }
+
+    fn step(&mut self, index: usize, role: Role) {
+        let mut checks = self.checks.clone();
+        if !self.has_quorum() {
+            checks.push(check(CheckName::Quorum, Critical));
+        }
+
+        let now_ms = self.now_ms;
+        let seen = Observation {
+            now_ms,
+            unix_ms: now_ms,
+            member: "m",
+            role,
+            election_timeout_ms: 1000,
+            checks: &checks,
+            channels: &["hook".to_owned()],
+        };
+        self.save(index, role);
+        self.members[index].observe(&seen, || format!("{index}-{now_ms}"));
+        self.save(index, role);
+
+        for attempt in self.members[index].attempts(role, now_ms) {
+            let outcome = if self.is_link_down {
+                Outcome::Unavailable(format!("attempt at {now_ms} failed"))
+            } else {
+                self.received.push(attempt.notification.clone());
+                Outcome::Delivered
+            };
+            self.members[index].finish(&attempt, outcome, now_ms, now_ms);
+        }
+        self.save(index, role);
+    }
+
+    fn save(&mut self, index: usize, role: Role) {
+        let member = &mut self.members[index];
+        member.set_saved(self.record.clone());
+        if let Some(ledger) = member.to_save(role).filter(|_| !self.is_disk_full) {
+            self.record = Ledger::decode(&ledger.encode()).unwrap();
+            self.writes += 1;
+            member.set_saved(self.record.clone());
+        }
+    }
+
+    /// Returns the events that the receiver got about a check.
+    fn events(&self, name: CheckName) -> Vec<AlertEvent> {
+        let changes = self.received.iter().flat_map(|received| &received.changes);
+        let changes = changes.filter(|change| change.check == name.as_str());
+        changes.map(|change| change.event).collect()
+    }
+
+    fn set_quota(&mut self, severity: Option<CheckSeverity>, seconds: u64) -> Vec<AlertEvent> {
+        self.checks = Vec::from_iter(severity.map(|severity| check(CheckName::Quota, severity)));
+        self.run(seconds);
+        self.events(CheckName::Quota)
+    }
+}
+
+#[test]
+fn fires_escalates_and_resolves() {
+    let mut cluster = Cluster::default();
+    assert_eq!(cluster.set_quota(Some(Advice), 100), []);
+    assert_eq!(cluster.set_quota(Some(Warning), 10), []);
+    assert_eq!(cluster.set_quota(None, 100), []);
+    assert_eq!(cluster.writes, 0);
+
+    assert_eq!(cluster.set_quota(Some(Warning), 15), [Firing]);
+    assert_eq!(cluster.set_quota(Some(Critical), 15), [Firing, Escalated]);
+    for severity in [Warning, Critical, Unknown] {
+        assert_eq!(cluster.set_quota(Some(severity), 100).len(), 2);
+    }
+    assert_eq!(cluster.set_quota(None, 19).len(), 2);
+    assert_eq!(cluster.set_quota(None, 1), [Firing, Escalated, Resolved]);
+}
+
+#[test]
+fn batches_checks_that_fail_together() {
+    let mut cluster = Cluster::default();
+    cluster.set_quota(Some(Warning), 3);
+    cluster.checks.push(check(CheckName::Alarm, Critical));
+    cluster.run(20);
+
+    assert_eq!(cluster.received.len(), 1);
+    assert_eq!(cluster.received[0].summary(), "Critical: Title and 1 more");
+}
+
+#[test]
+fn damps_flapping() {
+    let mut cluster = Cluster::default();
+    for _ in 0..60 {
+        cluster.set_quota(Some(Warning), 30);
+        cluster.set_quota(None, 30);
+    }
+    let events = cluster.events(CheckName::Quota);
+    assert_eq!(events, [Firing, Resolved, Firing, Resolved, Firing]);
+    assert_eq!(cluster.set_quota(None, 300).last(), Some(&Resolved));
+}
+
+#[test]
+fn retries_without_writing_and_delivers_without_disk_space() {
+    let mut cluster = Cluster::default();
+    cluster.is_link_down = true;
+    assert_eq!(cluster.set_quota(Some(Warning), 1000), []);
+    assert_eq!(cluster.writes, 2);
+
+    cluster.is_link_down = false;
+    cluster.is_disk_full = true;
+    assert_eq!(cluster.set_quota(None, 70), [Firing, Resolved]);
+
+    cluster.is_disk_full = false;
+    cluster.run(1);
+    cluster.leader = 1;
+    assert_eq!(cluster.set_quota(None, 100), [Firing, Resolved]);
+}
+
+#[test]
+fn reports_loss_of_quorum_once() {
+    let mut cluster = Cluster::default();
+    cluster.is_down[1] = true;
+    cluster.checks = vec![check(CheckName::MemberDown, Warning)];
+    cluster.run(20);
+    cluster.is_down[0] = true;
+    cluster.run(60);
+    cluster.restart(2);
+    cluster.run(60);
+    assert_eq!(cluster.received.len(), 1);
+
+    cluster.is_down = [false; 3];
+    cluster.leader = 0;
+    cluster.checks.clear();
+    cluster.run(20);
+    assert_eq!(cluster.events(CheckName::Quorum), [Firing, Resolved]);
+    assert_eq!(cluster.received.len(), 2);
+}
+
+#[test]
+fn record_stays_within_its_size_limit() {
+    let mut cluster = Cluster::default();
+    cluster.is_link_down = true;
+    for round in 0..2 {
+        let large = |index| HealthCheck {
+            subject: format!("{round}-{index}{}", "ü".repeat(200)),
+            ..HealthCheck::new(
+                CheckName::SlowDisk,
+                Warning,
+                &"ü".repeat(200),
+                "\"".repeat(2000),
+            )
+        };
+        cluster.checks = (0..60).map(large).collect();
+        for _ in 0..30 {
+            cluster.now_ms += 1000;
+            cluster.step(0, Role::Leader);
+            assert!(cluster.record.encode().len() <= 64 << 10);
+        }
+    }
+    assert!(cluster.record.encode().len() > 40 << 10);
+}
+
+/// Whatever fails and restarts, the receiver gets no notification twice, the events of each check alternate, and the
+/// last one matches the final state.
+#[test]
+fn random_failures_neither_repeat_nor_lose_notifications() {
+    let names = [CheckName::Quota, CheckName::SlowDisk, CheckName::Quorum];
+    let mut total = 0;
+    for seed in 0..40 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut cluster = Cluster::default();
+        for _ in 0..25 {
+            match rng.u8(..7) {
+                0 => cluster.leader = rng.usize(..3),
+                1 => cluster.restart(rng.usize(..3)),
+                2 => cluster.is_link_down = rng.bool(),
+                // The survivor of an outage saves its entries before it can fail in turn.
+                3 => {
+                    cluster.is_down = [false; 3];
+                    cluster.run(1);
+                    cluster.is_down = [rng.bool(), rng.bool(), false];
+                    rng.shuffle(&mut cluster.is_down);
+                }
+                _ => {
+                    let name = names[rng.usize(..2)];
+                    let severity =
+                        [None, Some(Unknown), Some(Warning), Some(Critical)][rng.usize(..4)];
+                    cluster.checks.retain(|check| check.name != name);
+                    cluster
+                        .checks
+                        .extend(severity.map(|severity| check(name, severity)));
+                }
+            }
+            cluster.run(rng.u64(1..40));
+        }
+
+        cluster.is_down = [false; 3];
+        cluster.is_link_down = false;
+        cluster.checks.retain(|check| check.severity != Unknown);
+        cluster.run(120);
+        // Only the hold time of a flapping check takes longer.
+        for _ in 0..900 {
+            let mut active = cluster
+                .record
+                .alerts
+                .iter()
+                .filter(|alert| alert.is_active());
+            if active.all(|alert| {
+                cluster
+                    .checks
+                    .iter()
+                    .any(|check| check.name.as_str() == alert.check)
+            }) {
+                break;
+            }
+            cluster.run(2);
+        }
+
+        for name in names {
+            let mut is_firing = false;
+            for event in cluster.events(name) {
+                assert_eq!(event == Firing, !is_firing, "seed {seed}: {name:?}");
+                is_firing = event != Resolved;
+            }
+            let is_failing = cluster.checks.iter().any(|check| check.name == name);
+            assert_eq!(is_firing, is_failing, "seed {seed}: {name:?}");
+        }
+
+        let mut ids: Vec<_> = cluster
+            .received
+            .iter()
+            .map(|received| &received.id)
+            .collect();
+        let mut recorded: Vec<_> = cluster
+            .record
+            .notifications()
+            .map(|saved| &saved.id)
+            .collect();
+        ids.sort();
+        recorded.sort();
+        assert_eq!(ids, recorded, "seed {seed}");
+        total += ids.len();
+    }
+    assert!(total > 150, "only {total} notifications");
+}

@@ -1,0 +1,129 @@
+//! Text and JSON of a notification.
+
+use kvorum_console_api::format;
+use kvorum_console_api::health::CheckSeverity;
+use kvorum_console_api::notifications::{AlertChange, AlertEvent, Notification};
+use serde_json::{Value, json};
+
+/// The cluster that a notification is about.
+#[derive(Clone, Debug, Default)]
+pub struct Origin {
+    /// Name of the cluster.
+    pub cluster_name: String,
+    /// Cluster ID in hexadecimal.
+    pub cluster_id: String,
+    /// Console of the sending member, if it has one.
+    pub console_url: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Message<'a> {
+    pub(super) origin: &'a Origin,
+    pub(super) notification: &'a Notification,
+}
+
+fn moment(unix_ms: u64) -> String {
+    format::moment(unix_ms.cast_signed())
+}
+
+impl Message<'_> {
+    /// Returns `critical`, `warning`, `resolved` or `test`, after the most urgent change.
+    pub(super) fn status(self) -> &'static str {
+        match self.notification.changes.first() {
+            None => "test",
+            Some(change) if change.event == AlertEvent::Resolved => "resolved",
+            Some(change) if change.severity == CheckSeverity::Critical => "critical",
+            Some(_) => "warning",
+        }
+    }
+
+    pub(super) fn title(self) -> String {
+        format!(
+            "[{}] {}",
+            self.origin.cluster_name,
+            self.notification.summary()
+        )
+    }
+
+    /// Returns the plain text that follows the title.
+    pub(super) fn text(self) -> String {
+        let Notification {
+            changes,
+            member,
+            unix_ms,
+            ..
+        } = self.notification;
+        let describe = |change: &AlertChange| match change.event {
+            AlertEvent::Resolved => format!(
+                "The check passes again. It started failing at {}.",
+                moment(change.since_unix_ms)
+            ),
+            AlertEvent::Firing | AlertEvent::Escalated => change.detail.clone(),
+        };
+
+        let mut paragraphs: Vec<String> = match changes.as_slice() {
+            [] => vec![
+                "This channel is notified when a health check starts failing and when it resolves."
+                    .to_owned(),
+            ],
+            [only] => vec![describe(only)],
+            several => several
+                .iter()
+                .map(|change| {
+                    format!(
+                        "{}: {}\n{}",
+                        change.label(),
+                        change.headline(),
+                        describe(change)
+                    )
+                })
+                .collect(),
+        };
+
+        let link = self.origin.console_url.as_ref();
+        let link = link.map(|url| format!("\n{url}")).unwrap_or_default();
+        paragraphs.push(format!(
+            "Reported by member {member} at {}.{link}",
+            moment(*unix_ms)
+        ));
+        paragraphs.join("\n\n")
+    }
+
+    /// Returns the body for a generic webhook. The manual documents its fields.
+    pub(super) fn json(self) -> Value {
+        let check = |change: &AlertChange| {
+            json!({
+                "name": change.check,
+                "event": change.event,
+                "severity": change.severity,
+                "subject": change.subject,
+                "title": change.title,
+                "detail": change.detail,
+                "since": moment(change.since_unix_ms),
+            })
+        };
+
+        json!({
+            "id": self.notification.id,
+            "time": moment(self.notification.unix_ms),
+            "status": self.status(),
+            "cluster": self.origin.cluster_name,
+            "cluster_id": self.origin.cluster_id,
+            "member": self.notification.member,
+            "console_url": self.origin.console_url,
+            "title": self.title(),
+            "text": self.text(),
+            "checks": Vec::from_iter(self.notification.changes.iter().map(check)),
+        })
+    }
+
+    /// Returns the body for Slack. Escaping prevents a subject, which a client may have chosen, from adding mentions.
+    pub(super) fn slack_json(self) -> Value {
+        let text = format!("*{}*\n{}", self.title(), self.text());
+        let text = text
+            .replace('&', "&amp;")
+            .replace('<', "&lt;")
+            .replace('>', "&gt;");
+        json!({ "text": text })
+    }
+}

@@ -1,0 +1,166 @@
+//! Deliveries to scripted servers on loopback.
+
+use kvorum_console_api::Secret;
+use kvorum_console_api::notifications::{
+    ChannelKind, EmailSettings, Notification, SaveChannelRequest, SmtpSecurity,
+};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpListener;
+
+use super::{Origin, deliver};
+use crate::Channels;
+
+/// Sends a test to a server that writes each reply once it has read the text before it. Returns the error, if any, and
+/// everything that the server read.
+async fn converse(
+    request: impl FnOnce(u16) -> SaveChannelRequest,
+    script: &[(&str, &str)],
+) -> (Option<String>, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut channels = Channels::default();
+    channels
+        .save(request(listener.local_addr().unwrap().port()))
+        .unwrap();
+    let target = channels.target("ops").unwrap();
+
+    let server = async {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        let mut read = Vec::new();
+        for (awaited, reply) in script {
+            while !String::from_utf8_lossy(&read).contains(awaited) {
+                assert_ne!(
+                    socket.read_buf(&mut read).await.unwrap(),
+                    0,
+                    "no {awaited:?}"
+                );
+            }
+            socket.write_all(reply.as_bytes()).await.unwrap();
+        }
+        if script.is_empty() {
+            tokio::time::pause();
+        }
+
+        let _reset = socket.read_to_end(&mut read).await;
+        String::from_utf8(read).unwrap()
+    };
+
+    let origin = Origin {
+        cluster_name: "<Köln>".into(),
+        ..Origin::default()
+    };
+    let notification = Notification {
+        id: "1".into(),
+        unix_ms: 0,
+        member: "a".into(),
+        changes: Vec::new(),
+        deliveries: Vec::new(),
+    };
+    let (result, read) = tokio::join!(deliver(&target, &origin, &notification), server);
+    (result.err().map(|error| error.to_string()), read)
+}
+
+fn http(kind: ChannelKind) -> impl FnOnce(u16) -> SaveChannelRequest {
+    move |port| SaveChannelRequest {
+        name: "ops".into(),
+        kind,
+        url: Some(Secret(format!("http://127.0.0.1:{port}/s3cret?a=b"))),
+        secret: Some(Secret("t0ken".into())),
+        ..SaveChannelRequest::default()
+    }
+}
+
+fn smtp(security: SmtpSecurity) -> impl FnOnce(u16) -> SaveChannelRequest {
+    move |port| SaveChannelRequest {
+        name: "ops".into(),
+        kind: ChannelKind::Email,
+        secret: Some(Secret("s3cret".into())),
+        email: Some(EmailSettings {
+            host: "127.0.0.1".into(),
+            port,
+            security,
+            user: "user".into(),
+            from: "kvorum@a.example".into(),
+            to: vec!["ops@a.example".into()],
+        }),
+        ..SaveChannelRequest::default()
+    }
+}
+
+#[tokio::test]
+async fn posts_each_format_without_waiting_for_the_body() {
+    let endless = "HTTP/1.1 200 OK\r\nContent-Length: 999999999\r\n\r\n";
+    for (kind, expected) in [
+        (ChannelKind::Webhook, r#""status":"test""#),
+        (
+            ChannelKind::Slack,
+            r#"{"text":"*[&lt;Köln&gt;] Test notification*\n"#,
+        ),
+        (ChannelKind::Ntfy, "title: =?UTF-8?B?"),
+    ] {
+        let (error, read) = converse(http(kind), &[("Reported by", endless)]).await;
+        assert_eq!(error, None);
+        assert!(read.starts_with("POST /s3cret?a=b HTTP/1.1\r\n"), "{read}");
+        assert!(read.contains("authorization: Bearer t0ken\r\n"), "{read}");
+        assert!(read.contains(expected), "{read}");
+    }
+}
+
+#[tokio::test]
+async fn http_failures_reveal_no_credentials() {
+    for (response, expected) in [
+        (
+            "HTTP/1.1 307 s3cret\r\nLocation: /s3cret\r\n\r\n",
+            "redirects are not followed",
+        ),
+        (
+            "HTTP/1.1 404 s3cret\r\nContent-Length: 6\r\n\r\ns3cret",
+            "404 Not Found",
+        ),
+        ("s3cret\r\n\r\n", "HTTP request failed"),
+    ] {
+        let (error, _) = converse(http(ChannelKind::Slack), &[("Reported by", response)]).await;
+        let error = error.unwrap();
+        assert!(
+            error.contains(expected) && !error.contains("s3cret"),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn hanging_server_times_out() {
+    let (error, _) = converse(http(ChannelKind::Webhook), &[]).await;
+    assert_eq!(error.unwrap(), "no response within 15 s");
+}
+
+#[tokio::test]
+async fn sends_email_and_protects_the_password() {
+    let greeting = [("", "220 hi\r\n"), ("EHLO", "250-hi\r\n250 AUTH PLAIN\r\n")];
+    let script = |rest: &[(&'static str, &'static str)]| [&greeting, rest].concat();
+
+    let accepted = script(&[
+        ("AUTH PLAIN AHVzZXIAczNjcmV0\r\n", "235 ok\r\n"),
+        ("MAIL FROM:<kvorum@a.example>", "250 ok\r\n"),
+        ("RCPT TO:<ops@a.example>", "250 ok\r\n"),
+        ("DATA\r\n", "354 go\r\n"),
+        ("\r\n.\r\n", "250 ok\r\n"),
+        ("QUIT", "221 bye\r\n"),
+    ]);
+    let (error, read) = converse(smtp(SmtpSecurity::None), &accepted).await;
+    assert_eq!(error, None);
+    assert!(read.contains("Message-ID: <1@a.example>"), "{read}");
+
+    let rejected = script(&[("AUTH", "535 s3cret is wrong\r\n")]);
+    let error = converse(smtp(SmtpSecurity::None), &rejected)
+        .await
+        .0
+        .unwrap();
+    assert!(
+        error.contains("code 535") && !error.contains("s3cret"),
+        "{error}"
+    );
+
+    let (error, read) = converse(smtp(SmtpSecurity::Starttls), &greeting).await;
+    assert!(error.unwrap().contains("STARTTLS is not offered"));
+    assert!(!read.contains("AUTH"), "{read}");
+}
