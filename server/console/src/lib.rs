@@ -23,6 +23,7 @@ mod login;
 mod maintenance;
 mod members;
 mod metrics;
+mod notifications;
 mod settings;
 mod state;
 mod store;
@@ -36,6 +37,7 @@ pub use health::results::HealthResults;
 pub use login::Login;
 pub use members::process_info::ProcessInfo;
 pub use members::queries::serve_queries;
+pub use notifications::shared::Notifications;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -89,6 +91,23 @@ impl Console {
     /// Returns the router for browsers. Requests must carry their [`kvorum_member::ConnectionInfo`] as an extension.
     pub fn router(&self) -> Router {
         guarded_router(Arc::clone(&self.state), self.options.clone())
+    }
+
+    /// Starts the task that sends notifications. It keeps a file in `data_dir` during an outage. Messages link to
+    /// `console_url`.
+    pub fn start_notifications(
+        &self,
+        health: &HealthResults,
+        data_dir: std::path::PathBuf,
+        console_url: Option<String>,
+    ) {
+        self.state.notifications.set_console_url(console_url);
+        let state = Arc::clone(&self.state);
+        tokio::spawn(notifications::service::run(
+            state,
+            health.subscribe(),
+            data_dir,
+        ));
     }
 
     /// Returns the router for the admin socket. It grants every request the rights of root.

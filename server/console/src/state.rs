@@ -20,6 +20,7 @@ use crate::members::process_info::ProcessInfo;
 use crate::members::queries::ClusterQueries;
 use crate::metrics::overview_reader::OverviewReader;
 use crate::metrics::overview_stream::OverviewStream;
+use crate::notifications::shared::Notifications;
 use crate::store::keys::KeyStore;
 use crate::watches::tail_limit::TailLimit;
 
@@ -30,6 +31,7 @@ pub(crate) struct ConsoleState {
     pub(crate) feed: Arc<OverviewStream>,
     pub(crate) gate: Arc<Gate>,
     pub(crate) members: ClusterQueries,
+    pub(crate) notifications: Notifications,
     pub(crate) tails: TailLimit,
     pub(crate) bulk: BulkChanges,
     pub(crate) public: Option<watch::Receiver<PublicCertificateStatus>>,
@@ -49,6 +51,7 @@ impl ConsoleState {
             feed: OverviewStream::start(Arc::clone(&status), options.stopping.clone()),
             status,
             gate: Arc::new(Gate::new(options.login, options.https, member.clone())),
+            notifications: process.notifications.clone(),
             members: ClusterQueries::new(member.clone(), process),
             tails: TailLimit::default(),
             bulk: BulkChanges::default(),

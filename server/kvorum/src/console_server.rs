@@ -67,6 +67,7 @@ impl ConsoleServer {
             stopping: Some(stop.clone()),
         };
         let console = Console::new(handle.clone(), program.clone(), options);
+        console.start_notifications(&program.health, settings.data_dir.clone(), url.clone());
 
         let admin_socket = AdminSocket {
             handle: handle.clone(),

@@ -129,6 +129,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
             settings: live.reports(),
             health: kvorum_console::HealthResults::default(),
             console_url: console_server::console_url(&urls, console_certificate.as_ref()),
+            notifications: kvorum_console::Notifications::default(),
             read_log: logging::read_recent,
             backups: reports,
         };

@@ -7,6 +7,7 @@
 //! | `log/` | Raft log |
 //! | `state.redb` | state store |
 //! | `history` | metrics history for the console; may be deleted while the member is stopped |
+//! | `notifications.json` | notifications that could not be replicated yet; not managed by this crate |
 //! | `state.redb.incoming-*` | incomplete replacement of the state store, left by a crash; removed at the next start |
 //! | `rebuild` | marks the files as unreliable, with the reason; the member then gets its state from its peers |
 //! | `pki/` | keys and certificates, if the cluster has its own CA; not managed by this crate |
@@ -51,7 +52,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Names that may exist before `member.json` does: files left by a crash, the keys of a member that has not started
 /// yet, and entries created by file systems.
-const LEFTOVERS: [&str; 15] = [
+const LEFTOVERS: [&str; 16] = [
     "admin.sock",
     ARBITER,
     "client.sock",
@@ -60,6 +61,7 @@ const LEFTOVERS: [&str; 15] = [
     "damaged",
     "history",
     "member.json.new",
+    "notifications.json",
     "pki",
     "rebuild",
     "rebuild.new",

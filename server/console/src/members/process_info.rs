@@ -6,6 +6,7 @@ use kvorum_console_api::{BackupReport, LogPage, LogRequest, SettingReport};
 use tokio::sync::watch;
 
 use crate::health::results::HealthResults;
+use crate::notifications::shared::Notifications;
 
 /// Settings, log and backup status of this process.
 #[derive(Clone, Debug)]
@@ -16,6 +17,8 @@ pub struct ProcessInfo {
     pub health: HealthResults,
     /// URL under which browsers reach this member's console; `None` if it has none.
     pub console_url: Option<String>,
+    /// State of the notifications.
+    pub notifications: Notifications,
     /// Returns the latest lines of the log. Must not block.
     pub read_log: fn(&LogRequest) -> LogPage,
     /// Backup status; `None` while this member is not taking backups.

@@ -89,6 +89,8 @@ pub(crate) enum MemberQuery {
     Notices,
     /// The member's contribution to the health checks, as a `MemberHealth`.
     Health,
+    /// What the member has reported about a loss of quorum, as an `OutageReport`.
+    Outage,
     /// Recent log lines, as a `LogPage`.
     Log(LogRequest),
     /// Transfers leadership. Only the leader can serve this. The response is a `Result` with an [`Error`] code.
@@ -210,6 +212,7 @@ async fn serve_locally(
         MemberQuery::Backups => json(process.backups.borrow().iter().collect::<Vec<_>>()),
         MemberQuery::Notices => json(handle.notices().list()),
         MemberQuery::Health => json(process.health.local().ok_or("the member is starting")?),
+        MemberQuery::Outage => json(process.notifications.outage_report()),
         MemberQuery::Log(request) => json((process.read_log)(&request)),
         MemberQuery::TransferLeadership { to, by } => {
             let moved = handle

@@ -80,6 +80,7 @@ fn process_info() -> ProcessInfo {
         console_url: None,
         health: crate::HealthResults::default(),
         settings: watch::channel(Arc::from([SettingReport::default()])).1,
+        notifications: crate::Notifications::default(),
         read_log: echo,
         backups: watch::channel(None).1,
     }

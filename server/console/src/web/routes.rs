@@ -8,6 +8,7 @@ use axum::http::Method;
 use axum::response::Response;
 use axum::routing::{get, post};
 use kvorum_console_api::health::{DismissAdviceRequest, HealthCheck};
+use kvorum_console_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
 use kvorum_console_api::settings::{ClusterConfig, UpdateConfigRequest};
 use kvorum_console_api::{
     AccessResponse, Alarm, AuditPage, BackupReport, BulkChange, BulkChangeRequest, CaResponse,
@@ -35,6 +36,7 @@ use crate::members::{self};
 use crate::metrics::history::{self, HistoryQuery};
 use crate::metrics::overview;
 use crate::metrics::traffic::{self, TrafficQuery};
+use crate::notifications::handlers as notifications;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::watches::{list, live_tail};
 use crate::web::query::{
@@ -288,6 +290,39 @@ pub(crate) const RULES: &[RouteRule] = &[
         || {
             json::<Vec<MemberReport<LogPage>>>("Recent log lines of the members")
                 .query::<LogQuery>()
+        },
+    ),
+    reads(
+        "/admin/v1/notifications",
+        Root,
+        || get(notifications::list),
+        || json::<NotificationsResponse>("Notification channels and history"),
+    ),
+    changes(
+        "/admin/v1/notifications/channels",
+        Root,
+        || post(notifications::save),
+        || json::<Empty>("Adds or replaces a notification channel").body::<SaveChannelRequest>(),
+    ),
+    changes(
+        "/admin/v1/notifications/channels/remove",
+        Root,
+        || post(notifications::remove),
+        || json::<Empty>("Removes a notification channel").body::<ChannelRef>(),
+    ),
+    changes(
+        "/admin/v1/notifications/channels/test",
+        Root,
+        || post(notifications::test),
+        || json::<Empty>("Sends a test notification").body::<ChannelRef>(),
+    ),
+    changes(
+        "/admin/v1/notifications/channels/test-draft",
+        Root,
+        || post(notifications::test_draft),
+        || {
+            json::<Empty>("Sends a test notification to an unsaved channel")
+                .body::<SaveChannelRequest>()
         },
     ),
     reads(
