@@ -19,6 +19,7 @@ mod init;
 mod join;
 mod logs;
 mod member;
+mod notify;
 pub(crate) mod output;
 mod recover;
 mod restore;
@@ -67,6 +68,9 @@ pub(crate) enum Command {
     /// Show and change the settings that all members share
     #[command(subcommand)]
     Config(cluster_config::ConfigCommand),
+    /// Manage notifications about health checks (run on a member's host as root or the service user)
+    #[command(subcommand)]
+    Notify(notify::NotifyCommand),
     /// Finalize a rolling upgrade
     Upgrade(upgrade::UpgradeArgs),
     /// Print the revision that the store had at a time, for use with `get --rev`
@@ -113,6 +117,7 @@ impl Command {
             Self::Audit(args) => report(args.run()),
             Self::Member(command) => report(block_on(command.run())),
             Self::Config(command) => report(command.run()),
+            Self::Notify(command) => report(command.run()),
             Self::Upgrade(args) => report(block_on(args.run())),
             Self::RevisionAt(args) => report(args.run()),
             Self::Admin(command) => report(command.run()),

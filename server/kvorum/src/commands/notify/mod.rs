@@ -1,0 +1,262 @@
+//! `kvorum notify`: notification channels and their history, through the member's admin socket.
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
+use kvorum_console::admin_socket;
+use kvorum_console_api::notifications::{
+    ChannelKind, ChannelRef, ChannelStatus, Delivery, EmailSettings, Notification,
+    NotificationsResponse, SaveChannelRequest, SmtpSecurity,
+};
+use kvorum_console_api::{Empty, Secret, format};
+
+use super::endpoint::LocalMember;
+use crate::commands::output::escape::escape_for_terminal;
+
+const API: &str = "/admin/v1/notifications";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NotifyCommand {
+    /// Add a channel, or replace one
+    Add(Box<AddArgs>),
+    /// List channels (name, type, destination, status)
+    List(ListArgs),
+    /// Remove a channel and its credentials
+    Remove(ChannelArgs),
+    /// Send a test notification from the local member
+    Test(ChannelArgs),
+    /// List recent notifications with their delivery results, newest first
+    History(ListArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ChannelArgs {
+    /// Channel name
+    name: String,
+    #[command(flatten)]
+    member: LocalMember,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ListArgs {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    member: LocalMember,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    group(ArgGroup::new("destination").required(true).args(["webhook", "slack", "ntfy", "email"])),
+    after_help = "To keep a URL out of the shell history, pass - and write it to standard input."
+)]
+pub(crate) struct AddArgs {
+    /// Channel name
+    name: String,
+    /// Post JSON to this URL
+    #[arg(long, value_name = "URL")]
+    webhook: Option<String>,
+    /// Post to this incoming webhook of Slack or a compatible service
+    #[arg(long, value_name = "URL")]
+    slack: Option<String>,
+    /// Publish to this ntfy topic
+    #[arg(long, value_name = "URL")]
+    ntfy: Option<String>,
+    /// File with a bearer token for the URL
+    #[arg(long, value_name = "FILE", conflicts_with = "email")]
+    token_file: Option<PathBuf>,
+    /// Send email to these addresses, separated by commas
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', requires_all = ["smtp_host", "from"])]
+    email: Vec<String>,
+    /// Sender address
+    #[arg(long, value_name = "ADDRESS", requires = "email")]
+    from: Option<String>,
+    /// SMTP server
+    #[arg(long, value_name = "HOST", requires = "email")]
+    smtp_host: Option<String>,
+    /// SMTP port [default: 587 for starttls, 465 for tls, 25 for none]
+    #[arg(long, value_name = "PORT", requires = "email")]
+    smtp_port: Option<u16>,
+    /// Encryption of the SMTP connection
+    #[arg(long, value_name = "MODE", default_value = "starttls")]
+    smtp_security: Security,
+    /// SMTP user name
+    #[arg(long, value_name = "NAME", requires = "email")]
+    smtp_user: Option<String>,
+    /// File with the SMTP password
+    #[arg(long, value_name = "FILE", requires = "smtp_user")]
+    smtp_password_file: Option<PathBuf>,
+    /// Replace the channel of this name; its token or password is kept if the server is unchanged
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    member: LocalMember,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Security {
+    Starttls,
+    Tls,
+    None,
+}
+
+impl NotifyCommand {
+    pub(super) fn run(self) -> Result<String> {
+        match self {
+            Self::Add(args) => {
+                let path = format!("{API}/channels");
+                let Empty {} =
+                    admin_socket::post(&args.member.data_dir(), &path, &args.request()?)?;
+                let name = &args.name;
+                Ok(format!(
+                    "channel {name} is saved; test it with `kvorum notify test {name:?}`\n"
+                ))
+            }
+            Self::Remove(args) => args
+                .post("remove")
+                .map(|name| format!("channel {name} is removed\n")),
+            Self::Test(args) => args
+                .post("test")
+                .map(|name| format!("test notification sent to {name}\n")),
+            Self::List(args) => match args.fetch()?.channels {
+                channels if args.json => Ok(serde_json::to_string_pretty(&channels)? + "\n"),
+                channels => Ok(lines(
+                    &channels,
+                    format_channel,
+                    "no channels; add one with `kvorum notify add`",
+                )),
+            },
+            Self::History(args) => match args.fetch()?.history {
+                history if args.json => Ok(serde_json::to_string_pretty(&history)? + "\n"),
+                history => Ok(lines(&history, format_notification, "no notifications")),
+            },
+        }
+    }
+}
+
+impl ChannelArgs {
+    fn post(self, action: &str) -> Result<String> {
+        let channel = ChannelRef { name: self.name };
+        let path = format!("{API}/channels/{action}");
+        let Empty {} = admin_socket::post(&self.member.data_dir(), &path, &channel)?;
+        Ok(channel.name)
+    }
+}
+
+impl ListArgs {
+    fn fetch(&self) -> Result<NotificationsResponse> {
+        Ok(admin_socket::get(&self.member.data_dir(), API)?)
+    }
+}
+
+/// Formats a list. `empty` goes to standard error if it has no items.
+fn lines<T>(items: &[T], format: fn(&T) -> String, empty: &str) -> String {
+    if items.is_empty() {
+        eprintln!("{empty}");
+    }
+    items.iter().map(format).collect()
+}
+
+impl AddArgs {
+    fn request(&self) -> Result<SaveChannelRequest> {
+        let (kind, url) = match (&self.webhook, &self.slack, &self.ntfy) {
+            (Some(url), ..) => (ChannelKind::Webhook, Some(url)),
+            (_, Some(url), _) => (ChannelKind::Slack, Some(url)),
+            (.., Some(url)) => (ChannelKind::Ntfy, Some(url)),
+            _ => (ChannelKind::Email, None),
+        };
+        let url = url.map(|url| match url.as_str() {
+            "-" => read_secret(Path::new("/dev/stdin")),
+            _ => Ok(Secret(url.clone())),
+        });
+
+        let security = match self.smtp_security {
+            Security::Starttls => SmtpSecurity::Starttls,
+            Security::Tls => SmtpSecurity::Tls,
+            Security::None => SmtpSecurity::None,
+        };
+        let email = self.smtp_host.clone().map(|host| EmailSettings {
+            host,
+            port: self.smtp_port.unwrap_or(security.default_port()),
+            security,
+            user: self.smtp_user.clone().unwrap_or_default(),
+            from: self.from.clone().unwrap_or_default(),
+            to: self
+                .email
+                .iter()
+                .map(|address| address.trim().to_owned())
+                .collect(),
+        });
+
+        let secret_file = self
+            .token_file
+            .as_deref()
+            .or(self.smtp_password_file.as_deref());
+        Ok(SaveChannelRequest {
+            name: self.name.clone(),
+            kind,
+            replace: self.replace,
+            url: url.transpose()?,
+            secret: secret_file.map(read_secret).transpose()?,
+            email,
+        })
+    }
+}
+
+fn read_secret(path: &Path) -> Result<Secret> {
+    let text = std::fs::read_to_string(path)
+        .with_context(|| format!("failed to read {}", path.display()))?;
+    Ok(Secret(text.trim_end_matches(['\r', '\n']).to_owned()))
+}
+
+fn format_result(delivery: &Delivery) -> String {
+    let state = delivery.state.label().to_lowercase();
+    let time = format::moment(delivery.unix_ms.cast_signed());
+    match delivery.error.as_str() {
+        "" => format!("{state} {time}"),
+        error => format!("{state} {time}: {}", escape_for_terminal(error)),
+    }
+}
+
+fn format_channel(status: &ChannelStatus) -> String {
+    let channel = &status.channel;
+    let queued = match status.queued {
+        0 => String::new(),
+        count => format!("{count} queued, "),
+    };
+    format!(
+        "{}, {}, {}, {queued}{}\n",
+        channel.name,
+        channel.kind.label().to_lowercase(),
+        escape_for_terminal(&channel.destination()),
+        status
+            .last
+            .as_ref()
+            .map_or_else(|| "nothing sent yet".to_owned(), format_result),
+    )
+}
+
+fn format_notification(notification: &Notification) -> String {
+    let time = format::moment(notification.unix_ms.cast_signed());
+    let mut text = format!("{time} {}\n", escape_for_terminal(&notification.summary()));
+    for change in notification.changes.iter().skip(1) {
+        let _ = writeln!(
+            text,
+            "  {}: {}",
+            change.label(),
+            escape_for_terminal(&change.headline())
+        );
+    }
+    for delivery in &notification.deliveries {
+        let _ = writeln!(
+            text,
+            "  to {}: {}",
+            delivery.channel,
+            format_result(delivery)
+        );
+    }
+    text
+}

@@ -1,0 +1,111 @@
+//! Notifications of a cluster that loses its quorum.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::process::Command;
+use std::sync::mpsc::{self, Receiver};
+use std::time::Duration;
+
+use kvorum_tests::process::kvorum_bin;
+use kvorum_tests::until::{WAIT_TIMEOUT, until};
+use serde_json::Value;
+
+use crate::cluster::members::Cluster;
+
+/// With this election timeout, a lost quorum is reported after 3 s.
+const FLAGS: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=300"];
+/// Longer than a restarted member would take to report the outage again.
+const REPEAT_WINDOW: Duration = Duration::from_secs(6);
+
+/// Starts a webhook receiver. Returns its URL and the bodies that it receives.
+fn receiver() -> (String, Receiver<Value>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}/hook", listener.local_addr().expect("an address"));
+    let (sender, bodies) = mpsc::channel();
+
+    std::thread::spawn(move || {
+        for mut socket in listener.incoming().flatten() {
+            let mut request = BufReader::new(&socket);
+            let head = (&mut request).lines().map_while(Result::ok);
+            head.take_while(|line| !line.is_empty()).for_each(drop);
+
+            let body = serde_json::Deserializer::from_reader(request)
+                .into_iter()
+                .next();
+            let body: Value = body.expect("a body").expect("the body is JSON");
+            let _ = socket.write_all(b"HTTP/1.1 204 No Content\r\n\r\n");
+            let _ = sender.send(body);
+        }
+    });
+    (url, bodies)
+}
+
+/// Runs `kvorum notify` on a member. Returns its output or its error.
+fn notify(cluster: &Cluster, member: usize, args: &[&str]) -> Result<String, String> {
+    let mut command = Command::new(kvorum_bin());
+    command.arg("notify").args(args);
+    command
+        .arg("--data-dir")
+        .arg(&cluster.members[member].data_dir);
+    let output = command.output().expect("kvorum starts");
+
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+}
+
+/// Waits until a member's output of `kvorum notify COMMAND` contains `text` this many times.
+fn wait_for_output(cluster: &Cluster, member: usize, command: &str, text: &str, count: usize) {
+    until(|| {
+        let output = notify(cluster, member, &[command])?;
+        (output.matches(text).count() == count)
+            .then_some(())
+            .ok_or(output)
+    });
+}
+
+#[test]
+fn loss_of_quorum_is_reported_once_and_resolved_once() {
+    let mut cluster = Cluster::start_with("notifications", 3, &FLAGS);
+    let (url, bodies) = receiver();
+    until(|| notify(&cluster, 0, &["add", "hook", "--webhook", &url]));
+
+    // A channel that never responds must not delay the other one.
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let silent_url = format!("http://{}/", silent.local_addr().expect("an address"));
+    until(|| notify(&cluster, 0, &["add", "hanging", "--webhook", &silent_url]));
+    wait_for_output(&cluster, 2, "list", "webhook", 2);
+
+    cluster.kill(0);
+    cluster.kill(1);
+    let firing = bodies
+        .recv_timeout(Duration::from_secs(14))
+        .expect("a notification");
+    assert_eq!(firing["status"], "critical", "{firing}");
+    assert_eq!(firing["member"], "m2", "{firing}");
+    assert_eq!(firing["checks"][0]["name"], "quorum", "{firing}");
+
+    let file = cluster.members[2].data_dir.join("notifications.json");
+    until(|| {
+        let text = std::fs::read_to_string(&file).unwrap_or_default();
+        text.contains("delivered").then_some(()).ok_or(text)
+    });
+    drop(silent);
+    cluster.kill(2);
+    cluster.spawn(2);
+    assert_eq!(bodies.recv_timeout(REPEAT_WINDOW).ok(), None);
+
+    cluster.spawn(0);
+    cluster.spawn(1);
+    let resolved = bodies.recv_timeout(WAIT_TIMEOUT).expect("a resolution");
+    assert_eq!(resolved["status"], "resolved", "{resolved}");
+    assert_eq!(resolved["checks"][0]["name"], "quorum", "{resolved}");
+
+    for member in 0..3 {
+        wait_for_output(&cluster, member, "history", "to hook: delivered", 2);
+    }
+    assert_eq!(bodies.try_recv().ok(), None);
+    until(|| (!file.exists()).then_some(()).ok_or("the file remains"));
+}
