@@ -5,6 +5,7 @@ mod leases;
 mod maintenance;
 mod members;
 mod metrics;
+mod notifications;
 mod settings;
 mod users;
 mod watches;
@@ -36,6 +37,9 @@ pub(crate) use maintenance::{backups, check_snapshot, clear_alarm, compact, comp
 pub(crate) use members::{change_member, log, member_processes, settings};
 pub(crate) use metrics::{
     disk_reports, leader_changes, metrics_history, prefix_usage, slow_requests, traffic,
+};
+pub(crate) use notifications::{
+    notifications, remove_channel, save_channel, test_channel, test_channel_draft,
 };
 pub(crate) use settings::{cluster_config, update_cluster_config};
 pub(crate) use users::{change_users, user_access, users};

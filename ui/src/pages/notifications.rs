@@ -1,15 +1,211 @@
-//! Notifications page.
+//! Notifications page: channels and history.
 
+mod channel_form;
+
+use kvorum_console_api::notifications::{
+    AlertChange, ChannelStatus, DeliveryState, Notification, NotificationChannel,
+};
 use leptos::prelude::*;
 
-use crate::components::PageHeader;
+use crate::api;
+use crate::components::{
+    Cell, ConfirmContext, ConfirmDialog, Confirmation, DataTable, DataTables, Form, FormOutcome,
+    PageHeader, PrimaryLink, TableRow, TablesFuture, sentence,
+};
+use channel_form::channel_form;
+
+const REFRESH_MS: u32 = 2000;
 
 #[component]
 pub(crate) fn NotificationsPage() -> impl IntoView {
+    let refresh = RwSignal::new(0);
+    let params = Memo::new(|_| String::new());
+    let confirm = ConfirmContext::provide();
+    confirm.open_on_query("add", || Some(channel_form(None).into()));
+
     view! {
-        <div class="page">
-            <PageHeader title="Notifications" help="Where failing health checks are reported."/>
+        <div class="page notifications">
+            <PageHeader title="Notifications" help="Channels are notified when a health check starts failing and when it resolves.">
+                <PrimaryLink label="Add channel" href="/notifications?add=1"/>
+            </PageHeader>
+            <DataTables params fetch refresh_ms=REFRESH_MS refresh confirm filterable=true/>
+            <ConfirmDialog confirm refresh/>
         </div>
     }
     .into_any()
+}
+
+fn fetch(_: String) -> TablesFuture {
+    Box::pin(async {
+        let response = api::notifications().await?;
+        let channels = DataTable {
+            title: "Channels".to_owned(),
+            columns: &["Name", "Type", "Destination", "Status"],
+            rows: response.channels.iter().map(channel_row).collect(),
+            empty: "No channels. Add a webhook, Slack, ntfy or email channel to learn about problems before they cause an outage.".to_owned(),
+            ..DataTable::default()
+        };
+        let history = DataTable {
+            title: "History".to_owned(),
+            columns: &["Time", "Event", "Check", "Delivery"],
+            rows: response.history.iter().flat_map(history_rows).collect(),
+            empty: "No notifications have been sent.".to_owned(),
+            ..DataTable::default()
+        };
+        Ok(vec![channels, history])
+    })
+}
+
+fn channel_row(status: &ChannelStatus) -> TableRow {
+    let channel = &status.channel;
+    let state = match &status.last {
+        None => Cell::Badge("neutral", "Not tested".to_owned(), String::new()),
+        Some(last) if last.state == DeliveryState::Delivered => {
+            Cell::Badge("good", "Working".to_owned(), String::new())
+        }
+        Some(last) => {
+            let mut note = sentence(&last.error);
+            if status.queued > 0 {
+                note += &format!(" {} queued.", status.queued);
+            }
+            Cell::Badge("critical", "Failing".to_owned(), note)
+        }
+    };
+
+    TableRow {
+        id: channel.name.clone(),
+        cells: vec![
+            Cell::text(&channel.name),
+            Cell::text(channel.kind.label()),
+            Cell::Code(channel.destination()),
+            state,
+        ],
+        actions: vec![
+            ("Test", test_form(channel).into()),
+            ("Edit", channel_form(Some(channel)).into()),
+            ("Delete", delete_confirmation(channel)),
+        ],
+    }
+}
+
+/// Returns the command for a channel. Names contain no characters that are special within quotes.
+fn command(verb: &str, name: &str) -> String {
+    if name.contains(' ') {
+        format!("kvorum notify {verb} '{name}'")
+    } else {
+        format!("kvorum notify {verb} {name}")
+    }
+}
+
+fn test_form(channel: &NotificationChannel) -> Form {
+    let name = channel.name.clone();
+    let command = command("test", &name);
+    let send = move |_| {
+        let name = name.clone();
+        async move {
+            api::test_channel(name).await?;
+            Ok(FormOutcome::view("Test notification sent", || {
+                view! { <p>"The receiver accepted it. Check that it has arrived."</p> }.into_any()
+            }))
+        }
+    };
+
+    Form::new(
+        &format!("Test {}", channel.name),
+        "Send test",
+        Vec::new(),
+        send,
+    )
+    .text(&format!(
+        "Sends a test notification to {}",
+        channel.destination()
+    ))
+    .command(move |_| command.clone())
+}
+
+fn delete_confirmation(channel: &NotificationChannel) -> Confirmation {
+    let name = channel.name.clone();
+    Confirmation::new(
+        format!("Delete {name}?"),
+        "The channel, its credentials and its queued notifications are deleted.".to_owned(),
+        "Delete channel",
+        command("remove", &name),
+        move || {
+            let name = name.clone();
+            async move { api::remove_channel(name).await.map(drop) }
+        },
+    )
+}
+
+/// Returns one row for each check of a notification.
+fn history_rows(notification: &Notification) -> Vec<TableRow> {
+    let row = |index: usize, event: Cell, check: Cell| TableRow {
+        id: format!("{}-{index}", notification.id),
+        cells: vec![
+            Cell::Time(notification.unix_ms),
+            event,
+            check,
+            delivery_cell(notification),
+        ],
+        actions: Vec::new(),
+    };
+    if notification.changes.is_empty() {
+        let event = Cell::Badge("neutral", "Test".to_owned(), String::new());
+        return vec![row(0, event, Cell::text(notification.summary()))];
+    }
+
+    let change_row = |(index, change): (usize, &AlertChange)| {
+        let level = match change.label() {
+            "Resolved" => "good",
+            "Critical" => "critical",
+            _ => "warning",
+        };
+        let event = Cell::Badge(level, change.label().to_owned(), String::new());
+        row(
+            index,
+            event,
+            Cell::Text(change.headline(), change.detail.clone()),
+        )
+    };
+    notification
+        .changes
+        .iter()
+        .enumerate()
+        .map(change_row)
+        .collect()
+}
+
+/// Shows the worst result as a badge, followed by the result for each channel.
+fn delivery_cell(notification: &Notification) -> Cell {
+    let deliveries = &notification.deliveries;
+    if deliveries.is_empty() {
+        return Cell::Badge("neutral", "No channels".to_owned(), String::new());
+    }
+
+    let order = [
+        (DeliveryState::Failed, "critical"),
+        (DeliveryState::Retrying, "warning"),
+        (DeliveryState::Pending, "neutral"),
+    ];
+    let worst = order
+        .into_iter()
+        .find(|(state, _)| deliveries.iter().any(|delivery| delivery.state == *state));
+    let (worst, level) = worst.unwrap_or((DeliveryState::Delivered, "good"));
+
+    let mut delivered = Vec::new();
+    let mut notes = Vec::new();
+    for delivery in deliveries {
+        match delivery.state {
+            DeliveryState::Delivered => delivered.push(delivery.channel.as_str()),
+            DeliveryState::Pending => notes.push(format!("{}: queued.", delivery.channel)),
+            _ => notes.push(format!("{}: {}.", delivery.channel, delivery.error)),
+        }
+    }
+    match (delivered.join(", "), notes.is_empty()) {
+        (names, _) if names.is_empty() => {}
+        (names, true) => notes.push(names),
+        (names, false) => notes.push(format!("Delivered to {names}.")),
+    }
+
+    Cell::Badge(level, worst.label().to_owned(), notes.join(" "))
 }
