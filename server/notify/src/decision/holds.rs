@@ -17,6 +17,8 @@ const RESOLVE_HOLD_MS: u64 = 20_000;
 const FLAPPING_HOLDS_MS: [u64; 2] = [5 * 60_000, 30 * 60_000];
 /// A due change waits at most this long for others that are about to become due.
 const BATCH_WINDOW_MS: u64 = 5_000;
+/// The error rate covers the last minute, so it includes the requests that failed in an outage that has just ended.
+const AFTERMATH_MS: u64 = 60_000;
 /// Longer gaps between observations, such as a pause of the process, count only this much.
 const STEP_MS_MAX: u64 = 2_000;
 
@@ -47,6 +49,8 @@ pub(super) struct Holds {
     observed_ms: Option<u64>,
     /// Since when a due change has waited for others.
     batching_since_ms: Option<u64>,
+    /// Until when the error rate is a consequence of a reported outage.
+    aftermath_until_ms: u64,
 }
 
 impl Holds {
@@ -61,6 +65,11 @@ impl Holds {
             self.timers.entry(key.clone()).or_default();
         }
 
+        if active.keys().any(|(name, _)| *name == CheckName::Quorum) {
+            self.aftermath_until_ms = seen.now_ms + AFTERMATH_MS;
+        }
+        let is_aftermath = seen.now_ms < self.aftermath_until_ms;
+
         let mut due = Vec::new();
         let mut is_more_coming = false;
         let mut free = ACTIVE_MAX.saturating_sub(active.len());
@@ -69,7 +78,8 @@ impl Holds {
             let hold_ms = fire_hold_ms(key.0, seen);
             timers.advance(check, passes(key, seen), step_ms, hold_ms);
 
-            let next = next_change(key, *timers, check, alert, seen);
+            let is_inhibited = is_aftermath && key.0 == CheckName::ErrorRate && alert.is_none();
+            let next = next_change(key, *timers, check, alert, seen).filter(|_| !is_inhibited);
             match next.filter(|(_, change)| may_report(key.0, change.event, seen)) {
                 Some((0, change)) if alert.is_some() || key.0 == CheckName::Quorum => {
                     due.push(change)
@@ -185,9 +195,7 @@ fn fire_hold_ms(name: CheckName, seen: &Observation<'_>) -> u64 {
 
 fn resolve_hold_ms(name: CheckName, flaps: u32, seen: &Observation<'_>) -> u64 {
     match flaps {
-        0 | 1 if name == CheckName::Quorum => {
-            (fire_hold_ms(name, seen) * 3 / 2).min(RESOLVE_HOLD_MS)
-        }
+        0 | 1 if name == CheckName::Quorum => (fire_hold_ms(name, seen) * 2).min(RESOLVE_HOLD_MS),
         0 | 1 => RESOLVE_HOLD_MS,
         2 => FLAPPING_HOLDS_MS[0],
         _ => FLAPPING_HOLDS_MS[1],

@@ -185,8 +185,8 @@ fn reports_loss_of_quorum_once() {
 
     cluster.is_down = [false; 3];
     cluster.leader = 0;
-    cluster.checks.clear();
-    cluster.run(20);
+    cluster.checks = vec![check(CheckName::ErrorRate, Warning)];
+    cluster.run(60);
     assert_eq!(cluster.events(CheckName::Quorum), [Firing, Resolved]);
     assert_eq!(cluster.received.len(), 2);
 }
