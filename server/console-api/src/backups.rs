@@ -17,6 +17,15 @@ pub struct BackupReport {
     pub is_stale: bool,
     /// Latest revision that can be restored; 0 if it is not known.
     pub archived_revision: i64,
+    /// This cluster's folder in the target, as `kvorum restore --from` takes it.
+    #[serde(default)]
+    pub folder: Option<String>,
+    /// Time of the latest state that can be restored, in Unix milliseconds.
+    #[serde(default)]
+    pub latest_unix_ms: Option<u64>,
+    /// True if restoring the latest state requires a private key.
+    #[serde(default)]
+    pub is_encrypted: bool,
     /// Number of change files queued on the member until the target is writable.
     #[serde(rename = "waiting_files")]
     pub pending_files: u64,

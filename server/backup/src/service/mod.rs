@@ -451,7 +451,7 @@ impl BackupTask {
         );
         self.is_folder_known = true;
         self.status.succeeded(BackupStep::Connect);
-        self.status.set_files(&opened.catalog);
+        self.status.set_files(&opened.folder, &opened.catalog);
         self.target = Some(opened);
     }
 
@@ -528,7 +528,7 @@ impl BackupTask {
         let error = match tokio::time::timeout(FILE_TIMEOUT, writing).await {
             Ok(Ok(read)) if read == content => {
                 target.catalog.add(name);
-                self.status.set_files(&target.catalog);
+                self.status.set_files(&target.folder, &target.catalog);
                 // Reset only after a successful write, as a full disk can still be opened.
                 self.target_backoff = Backoff::new();
                 self.status.succeeded(step);
@@ -576,7 +576,7 @@ impl BackupTask {
                     self.status.succeeded(BackupStep::Snapshot);
                     if let Some(target) = &mut self.target {
                         saved.apply(&mut target.catalog);
-                        self.status.set_files(&target.catalog);
+                        self.status.set_files(&target.folder, &target.catalog);
                     }
                 }
                 Err(error) => {

@@ -43,7 +43,7 @@ impl BackupTask {
             self.status.failed(BackupStep::Cluster, reason.clone());
             let listed = tokio::time::timeout(FILE_TIMEOUT, self.list_target()).await;
             match listed.unwrap_or(Err(BackupError::Timeout)) {
-                Ok(catalog) => self.status.set_files(&catalog),
+                Ok((folder, catalog)) => self.status.set_files(&folder, &catalog),
                 Err(error) => {
                     let problem = format!("{reason}; failed to read the backup target: {error}");
                     self.status.failed(BackupStep::Cluster, problem);
@@ -53,10 +53,12 @@ impl BackupTask {
         self.status.update(self.spool.len(), self.config.interval);
     }
 
-    async fn list_target(&self) -> Result<Catalog, BackupError> {
+    async fn list_target(&self) -> Result<(BackupTarget, Catalog), BackupError> {
         let name = self.known_folder_name().ok_or(BackupError::UnknownFolder)?;
         let location = self.config.target.clone();
         let target = tokio::task::spawn_blocking(move || BackupTarget::open(&location)).await??;
-        Ok(target.cluster(&name).list().await?)
+        let folder = target.cluster(&name);
+        let catalog = folder.list().await?;
+        Ok((folder, catalog))
     }
 }

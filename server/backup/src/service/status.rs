@@ -12,8 +12,9 @@ use tracing::error;
 
 use super::backoff::millis;
 use super::config::BackupConfig;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, RestorePoint};
 use crate::format::format_time;
+use crate::target::BackupTarget;
 
 /// Backups count as stale after two snapshot intervals plus this grace period.
 const GRACE: Duration = Duration::from_secs(600);
@@ -129,8 +130,8 @@ impl BackupStatus {
         });
     }
 
-    /// Updates the status from the target's catalog.
-    pub(super) fn set_files(&self, catalog: &Catalog) {
+    /// Updates the status from the catalog of the cluster's folder.
+    pub(super) fn set_files(&self, folder: &BackupTarget, catalog: &Catalog) {
         let verified = catalog
             .last_verified(self.clock.time().now_ms)
             .map(|snapshot| snapshot.unix_ms);
@@ -138,6 +139,13 @@ impl BackupStatus {
             let report = self.get_or_init(report);
             report.verified_unix_ms = verified.and_then(|unix_ms| u64::try_from(unix_ms).ok());
             report.archived_revision = catalog.archived_to();
+            report.folder = Some(folder.to_string());
+            report.latest_unix_ms = u64::try_from(catalog.latest_unix_ms())
+                .ok()
+                .filter(|unix_ms| *unix_ms > 0);
+            report.is_encrypted = catalog
+                .plan(RestorePoint::Latest)
+                .is_ok_and(|plan| plan.is_encrypted());
         });
     }
 
