@@ -232,6 +232,8 @@ impl MemberHandle {
             term: published.term.load(Ordering::SeqCst),
             committed: published.committed.load(Ordering::SeqCst),
             applied,
+            last_index: published.last_index.load(Ordering::Relaxed),
+            last_term: published.last_term.load(Ordering::Relaxed),
             revision: store.current(),
             compact_revision: store.compacted(),
             keys: store.key_count(),

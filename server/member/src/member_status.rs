@@ -13,6 +13,10 @@ pub struct MemberStatus {
     pub committed: u64,
     /// Applied index.
     pub applied: u64,
+    /// Index of the last log entry.
+    pub last_index: u64,
+    /// Term of the last log entry.
+    pub last_term: u64,
     /// Current revision.
     pub revision: i64,
     /// Compact revision, or -1 if never compacted.

@@ -283,6 +283,14 @@ impl RaftNode {
         Index(self.raw.raft.raft_log.committed)
     }
 
+    /// Returns the index and term of the last log entry, which may not be durable yet.
+    #[must_use]
+    pub fn last_entry(&self) -> (Index, Term) {
+        let log = &self.raw.raft.raft_log;
+        let index = log.last_index();
+        (Index(index), Term(log.term(index).unwrap_or_default()))
+    }
+
     /// Returns `true` if the log has no entry after the initial state of a cluster, which is entry 1.
     #[must_use]
     pub fn is_empty(&self) -> bool {

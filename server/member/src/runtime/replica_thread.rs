@@ -489,6 +489,10 @@ impl ReplicaThread {
             .pending
             .store(replica.pending_count() as u64, Ordering::Relaxed);
 
+        let (last_index, last_term) = replica.node().last_entry();
+        published.last_index.store(last_index.0, Ordering::Relaxed);
+        published.last_term.store(last_term.0, Ordering::Relaxed);
+
         let waiting_ms = replica.sync_pending_ms(self.shared.clock.now_ms());
         published
             .disk_waiting_ms

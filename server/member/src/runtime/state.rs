@@ -109,6 +109,9 @@ pub(crate) struct PublishedStatus {
     pub(crate) term: AtomicU64,
     pub(crate) committed: AtomicU64,
     pub(crate) applied: AtomicU64,
+    /// Index and term of the last log entry.
+    pub(crate) last_index: AtomicU64,
+    pub(crate) last_term: AtomicU64,
     pub(crate) leases: AtomicU64,
     pub(crate) pending: AtomicU64,
     /// Whether this member is the leader and the only voter, so that reads need no read index.
