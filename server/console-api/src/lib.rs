@@ -32,6 +32,7 @@ mod overview;
 pub mod settings;
 mod users;
 mod watches;
+mod workflows;
 
 pub use assessment::explain;
 pub use assessment::health;
@@ -86,6 +87,7 @@ pub use watches::{
     CancelWatchRequest, TailEvent, TailMessage, ValuePreview, WatchClient, WatchReport,
     WatchSummary,
 };
+pub use workflows::{applications, recovery};
 
 #[cfg(test)]
 mod tests;

@@ -13,6 +13,7 @@
 //! shared `state`.
 
 pub mod admin_socket;
+mod applications;
 mod audit_record;
 mod ca;
 mod error;
@@ -24,6 +25,7 @@ mod maintenance;
 mod members;
 mod metrics;
 mod notifications;
+mod recovery;
 mod settings;
 mod state;
 mod store;
@@ -35,6 +37,7 @@ mod web;
 pub use health::monitor::monitor_health;
 pub use health::results::HealthResults;
 pub use login::Login;
+pub use members::host_info::{ClientTls, HostInfo, Launch, Supervisor};
 pub use members::process_info::ProcessInfo;
 pub use members::queries::serve_queries;
 pub use notifications::shared::Notifications;

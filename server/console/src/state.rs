@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use crate::ConsoleOptions;
 use crate::keys::bulk_state::BulkChanges;
 use crate::login::{Caller, Gate};
+use crate::members::host_info::ClientTls;
 use crate::members::process_info::ProcessInfo;
 use crate::members::queries::ClusterQueries;
 use crate::metrics::overview_reader::OverviewReader;
@@ -26,6 +27,7 @@ use crate::watches::tail_limit::TailLimit;
 
 pub(crate) struct ConsoleState {
     pub(crate) member: MemberHandle,
+    pub(crate) client_tls: ClientTls,
     pub(crate) store: KeyStore,
     pub(crate) status: Arc<OverviewReader>,
     pub(crate) feed: Arc<OverviewStream>,
@@ -47,6 +49,7 @@ impl ConsoleState {
         let status = OverviewReader::new(member.clone(), options.cluster_name.clone());
         let status = Arc::new(status.with_checks(process.health.subscribe()));
         Arc::new(Self {
+            client_tls: process.host.client_tls,
             store: KeyStore::new(member.clone()),
             feed: OverviewStream::start(Arc::clone(&status), options.stopping.clone()),
             status,

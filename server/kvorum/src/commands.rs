@@ -8,6 +8,7 @@ mod backup_key;
 mod ca;
 mod cert;
 mod cluster_config;
+mod connect;
 mod convert;
 pub(crate) mod ctl;
 mod doctor;
@@ -78,6 +79,8 @@ pub(crate) enum Command {
     /// Recover console access (run on a member's host as root or the service user)
     #[command(subcommand)]
     Admin(admin::AdminCommand),
+    /// Create an application's user, role and credentials
+    Connect(connect::ConnectArgs),
     /// Manage client and member certificates
     #[command(subcommand)]
     Cert(cert::CertCommand),
@@ -121,6 +124,7 @@ impl Command {
             Self::Upgrade(args) => report(block_on(args.run())),
             Self::RevisionAt(args) => report(args.run()),
             Self::Admin(command) => report(command.run()),
+            Self::Connect(args) => report(args.run()),
             Self::Cert(command) => report(command.run()),
             Self::Ca(command) => report(command.run()),
             Self::Snapshot(command) => report(command.run()),

@@ -27,7 +27,7 @@ use crate::console_server::{self, ConsoleServer};
 use crate::error_chain::error_chain;
 use crate::exit::{ProcessExit, system_error};
 use crate::host::memory_limits::{self, MemoryLimits};
-use crate::host::{allocator, own_address, process, systemd};
+use crate::host::{allocator, launch, own_address, process, systemd};
 use crate::listeners::{self, AdvertisedUrls, Listeners};
 use crate::member_pki::{self, AddressMonitor, EndpointsFile};
 use crate::reload::{LiveSettings, ReadSettings};
@@ -130,6 +130,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
             health: kvorum_console::HealthResults::default(),
             console_url: console_server::console_url(&urls, console_certificate.as_ref()),
             notifications: kvorum_console::Notifications::default(),
+            host: launch::host_info(&settings).into(),
             read_log: logging::read_recent,
             backups: reports,
         };

@@ -137,7 +137,7 @@ async fn change(
 }
 
 /// Converts a CA error, distinguishing invalid requests from temporary failures.
-fn api_error(error: CaRequestError) -> ApiError {
+pub(crate) fn api_error(error: CaRequestError) -> ApiError {
     let code = match error {
         CaRequestError::Rejected(Error::Ca(_) | Error::MemberNotFound) => ErrorCode::Unprocessable,
         CaRequestError::Rejected(_) | CaRequestError::Own(_) => ErrorCode::Unavailable,

@@ -5,4 +5,6 @@
 mod handlers;
 mod status;
 
-pub(crate) use handlers::{allow, authority, create_token, revoke, revoke_token, rotate};
+pub(crate) use handlers::{
+    allow, api_error, authority, create_token, revoke, revoke_token, rotate,
+};

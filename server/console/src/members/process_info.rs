@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kvorum_console_api::{BackupReport, LogPage, LogRequest, SettingReport};
 use tokio::sync::watch;
 
+use super::host_info::HostInfo;
 use crate::health::results::HealthResults;
 use crate::notifications::shared::Notifications;
 
@@ -19,6 +20,8 @@ pub struct ProcessInfo {
     pub console_url: Option<String>,
     /// State of the notifications.
     pub notifications: Notifications,
+    /// How the process was started, and how it authenticates clients.
+    pub host: Arc<HostInfo>,
     /// Returns the latest lines of the log. Must not block.
     pub read_log: fn(&LogRequest) -> LogPage,
     /// Backup status; `None` while this member is not taking backups.

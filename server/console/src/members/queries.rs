@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::members::process_info::ProcessInfo;
+use crate::members::recovery_report::RecoveryReport;
 use crate::watches::watch_report;
 
 /// Timeout for another member's response.
@@ -91,6 +92,8 @@ pub(crate) enum MemberQuery {
     Health,
     /// What the member has reported about a loss of quorum, as an `OutageReport`.
     Outage,
+    /// Log position and how the process was started, as a `RecoveryReport`.
+    Recovery,
     /// Recent log lines, as a `LogPage`.
     Log(LogRequest),
     /// Transfers leadership. Only the leader can serve this. The response is a `Result` with an [`Error`] code.
@@ -213,6 +216,7 @@ async fn serve_locally(
         MemberQuery::Notices => json(handle.notices().list()),
         MemberQuery::Health => json(process.health.local().ok_or("the member is starting")?),
         MemberQuery::Outage => json(process.notifications.outage_report()),
+        MemberQuery::Recovery => json(RecoveryReport::new(handle, process)),
         MemberQuery::Log(request) => json((process.read_log)(&request)),
         MemberQuery::TransferLeadership { to, by } => {
             let moved = handle

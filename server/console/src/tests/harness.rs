@@ -81,6 +81,7 @@ fn process_info() -> ProcessInfo {
         health: crate::HealthResults::default(),
         settings: watch::channel(Arc::from([SettingReport::default()])).1,
         notifications: crate::Notifications::default(),
+        host: Arc::default(),
         read_log: echo,
         backups: watch::channel(None).1,
     }

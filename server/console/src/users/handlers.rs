@@ -266,7 +266,7 @@ fn describe(change: &UserChange) -> (&'static str, String) {
 }
 
 /// Converts an auth error to an API error with etcd's message, followed by advice.
-fn api_error(error: Error) -> ApiError {
+pub(crate) fn api_error(error: Error) -> ApiError {
     let (code, advice) = match error {
         Error::UserExists | Error::RoleExists => (ErrorCode::Conflict, "choose another one"),
         Error::UserNotFound => (ErrorCode::NotFound, "check the name in the list of users"),
@@ -309,7 +309,7 @@ fn view(decision: auth::AccessDecision<'_>) -> AccessDecision {
 }
 
 /// Returns `None` for a permission type from a later version, which grants nothing here.
-fn summary(permission: &Permission) -> Option<KeyPermission> {
+pub(crate) fn summary(permission: &Permission) -> Option<KeyPermission> {
     let access = match Type::try_from(permission.perm_type).ok()? {
         Type::Read => GrantedAccess::Read,
         Type::Write => GrantedAccess::Write,

@@ -7,8 +7,13 @@ use axum::extract::State;
 use axum::http::Method;
 use axum::response::Response;
 use axum::routing::{get, post};
+use kvorum_console_api::applications::{
+    ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
+    DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
+};
 use kvorum_console_api::health::{DismissAdviceRequest, HealthCheck};
 use kvorum_console_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
+use kvorum_console_api::recovery::RecoveryPlan;
 use kvorum_console_api::settings::{ClusterConfig, UpdateConfigRequest};
 use kvorum_console_api::{
     AccessResponse, Alarm, AuditPage, BackupReport, BulkChange, BulkChangeRequest, CaResponse,
@@ -23,6 +28,7 @@ use kvorum_console_api::{
     UserChange, UsersResponse, WatchReport,
 };
 
+use crate::applications::handlers as applications;
 use crate::health;
 use crate::keys::revisions::{self, RevisionQuery};
 use crate::keys::{bulk, changes, deletions, export, import, reads, search};
@@ -37,6 +43,7 @@ use crate::metrics::history::{self, HistoryQuery};
 use crate::metrics::overview;
 use crate::metrics::traffic::{self, TrafficQuery};
 use crate::notifications::handlers as notifications;
+use crate::recovery::handlers as recovery;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::watches::{list, live_tail};
 use crate::web::query::{
@@ -534,6 +541,51 @@ pub(crate) const RULES: &[RouteRule] = &[
         Root,
         || post(users::handlers::change),
         || json::<Empty>("Changes users, roles or authentication").body::<UserChange>(),
+    ),
+    reads(
+        "/admin/v1/applications",
+        Root,
+        || get(applications::list),
+        || json::<ApplicationsResponse>("Applications with their prefixes and certificate expiry"),
+    ),
+    changes(
+        "/admin/v1/applications",
+        Root,
+        || post(applications::create),
+        || {
+            json::<ApplicationCredentials>("Creates an application's user, role and credentials")
+                .body::<CreateApplicationRequest>()
+        },
+    ),
+    changes(
+        "/admin/v1/applications/credentials",
+        Root,
+        || post(applications::reissue),
+        || {
+            json::<ApplicationCredentials>("Issues new credentials for an application")
+                .body::<ReissueCredentialsRequest>()
+        },
+    ),
+    changes(
+        "/admin/v1/applications/delete",
+        Root,
+        || post(applications::delete),
+        || {
+            json::<Empty>("Deletes an application and revokes its certificates")
+                .body::<DeleteApplicationRequest>()
+        },
+    ),
+    reads(
+        "/admin/v1/setup/progress",
+        Root,
+        || get(applications::setup_progress),
+        || json::<SetupProgress>("Completed steps of setting up the cluster"),
+    ),
+    reads(
+        "/admin/v1/recovery",
+        Root,
+        || get(recovery::plan),
+        || json::<RecoveryPlan>("Options and commands for a cluster without a quorum"),
     ),
     reads(
         "/admin/v1/watches",

@@ -19,5 +19,4 @@ pub use access_decision::{AccessDecision, KeyAccess, RolePermission};
 pub use apply::{AuthApplyResult, AuthEvent};
 pub use auth_info::AuthInfo;
 pub use required_permissions::RequiredPermission;
-pub(crate) use store::ROOT_ROLE;
-pub use store::{AuthStore, ROOT_USER};
+pub use store::{AuthStore, ROOT_ROLE, ROOT_USER};

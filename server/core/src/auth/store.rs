@@ -17,7 +17,7 @@ use crate::mvcc::interval::Interval;
 /// User that cannot be deleted while authentication is enabled.
 pub const ROOT_USER: &str = "root";
 /// Role with all permissions.
-pub(crate) const ROOT_ROLE: &str = "root";
+pub const ROOT_ROLE: &str = "root";
 /// Auth revision before the first change.
 const FIRST_REVISION: u64 = 1;
 

@@ -98,7 +98,7 @@ impl EndpointArgs {
     }
 }
 
-fn data_dir_or_default(explicit: Option<&PathBuf>) -> PathBuf {
+pub(super) fn data_dir_or_default(explicit: Option<&PathBuf>) -> PathBuf {
     let variable = || std::env::var_os(DATA_DIR_VARIABLE).filter(|dir| !dir.is_empty());
     explicit
         .map(|dir| member_data_dir(dir))

@@ -7,13 +7,20 @@ use clap::{Args, Subcommand, value_parser};
 use kvorum_backup::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, force_new_cluster, inspect,
 };
+use kvorum_console::admin_socket::{self, AdminSocketError};
+use kvorum_console_api::recovery::RecoveryPlan;
 
+use super::endpoint::data_dir_or_default;
+use super::output::escape::escape_for_terminal;
 use super::{member_dir_parser, service};
 use crate::config::DATA_DIR_DEFAULT;
 use crate::data_dir::owner;
 
 const AFTER_HELP: &str = "\
-First run `kvorum recover inspect` on every member whose disk is still readable. Then run
+While a member is still running, `kvorum recover --plan` on its host compares the reachable members
+and the backups, and prints the commands for each option.
+
+Otherwise, run `kvorum recover inspect` on every member whose disk is still readable. Then run
 `kvorum recover --force-single` on the member with the most recent log (highest term, then highest
 index), passing the output of the others with --known-last.";
 
@@ -22,11 +29,14 @@ index), passing the output of the others with --known-last.";
 pub(crate) struct RecoverArgs {
     #[command(subcommand)]
     command: Option<RecoverCommand>,
-    /// Data directory of the stopped member
-    #[arg(long, value_name = "DIR", required = true, value_parser = member_dir_parser())]
+    /// Ask the running local member what to do, without changing anything
+    #[arg(long, conflicts_with_all = ["_force_single", "known_last", "sole_survivor", "bump_revision"])]
+    plan: bool,
+    /// Data directory of the stopped member or, with --plan, of the running one
+    #[arg(long, value_name = "DIR", required_unless_present = "plan", value_parser = member_dir_parser())]
     data_dir: Option<PathBuf>,
     /// Form a new single-member cluster from this member's data
-    #[arg(long = "force-single", required = true)]
+    #[arg(long = "force-single", required_unless_present = "plan")]
     _force_single: bool,
     /// Last log position of another survivor: INDEX.TERM, the output of `inspect`, or its data directory
     #[arg(long, value_name = "INDEX.TERM", num_args = 1..)]
@@ -56,6 +66,10 @@ impl RecoverArgs {
             return Ok(format!("{}\n", inspect(data_dir)?));
         }
 
+        if self.plan {
+            return plan(&data_dir_or_default(self.data_dir.as_ref()));
+        }
+
         let data_dir = self.data_dir.context("--data-dir is required")?;
         let known: Vec<SurvivorLog> = self
             .known_last
@@ -73,6 +87,23 @@ impl RecoverArgs {
         owner::check(&options.data_dir, "recover --force-single ...")?;
         let recovered = force_new_cluster(&options)?;
         Ok(describe(&recovered, &options.data_dir, &known))
+    }
+}
+
+fn plan(data_dir: &Path) -> Result<String> {
+    match admin_socket::get::<RecoveryPlan>(data_dir, "/admin/v1/recovery") {
+        Err(error @ AdminSocketError::NotRunning { .. }) => {
+            bail!(
+                "{error}\nIf no member can run, see `kvorum recover --help` and `kvorum restore --help`"
+            )
+        }
+        plan => {
+            let text = plan?.to_text();
+            Ok(text
+                .lines()
+                .map(|line| escape_for_terminal(line) + "\n")
+                .collect())
+        }
     }
 }
 

@@ -55,6 +55,31 @@ impl Config {
         local
     }
 
+    /// Returns flags that reproduce the settings from this process's flags, variables and configuration file.
+    pub(crate) fn explicit_flags(&self) -> super::Flags {
+        let mut flags = Vec::new();
+        for (name, given) in &self.given {
+            let flag = match &given.source {
+                ConfigSource::Flag(_) | ConfigSource::Variable(_) => (*name, given.value.clone()),
+                ConfigSource::File(path, _) => (options::CONFIG.name, path.display().to_string()),
+                _ => continue,
+            };
+            if !flags.contains(&flag) {
+                flags.push(flag);
+            }
+        }
+        flags
+    }
+
+    /// Like [`explicit_flags`](Self::explicit_flags), but adds the name and address that the data directory has saved.
+    pub(crate) fn flags_for_new_data_dir(&self) -> super::Flags {
+        let all = self.given.iter();
+        let saved = all.filter(|(_, given)| matches!(given.source, ConfigSource::Saved(_)));
+        let mut flags = self.explicit_flags();
+        flags.extend(saved.map(|(name, given)| (*name, given.value.clone())));
+        flags
+    }
+
     fn report(&self, option: &ConfigOption) -> SettingReport {
         let given = self.given.get(option.name);
         let given = given.filter(|given| given.source != ConfigSource::Default);

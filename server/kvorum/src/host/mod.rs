@@ -4,6 +4,7 @@
 
 pub(crate) mod allocator;
 pub(crate) mod file_owner;
+pub(crate) mod launch;
 pub(crate) mod memory_limits;
 pub(crate) mod network;
 pub(crate) mod own_address;

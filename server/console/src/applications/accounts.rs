@@ -1,0 +1,334 @@
+//! Users and roles of applications.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use kvorum_console_api::ErrorCode;
+use kvorum_console_api::applications::Application;
+use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
+use kvorum_core::ca::CaState;
+use kvorum_member::ca::CaChange;
+use kvorum_member::{AuthInfo, MemberHandle};
+use kvorum_proto::authpb::Permission;
+use kvorum_proto::kvorumpb::{
+    AuthEnable, CertificateEntry, RoleGrant, TokenRole, UserAdd, UserPassword, UserRole,
+    auth_op::Op, revocation::Subject,
+};
+
+use crate::error::ApiError;
+use crate::{ca, users};
+
+const ROLE_PREFIX: &str = "app:";
+const NAME_BYTES_MAX: usize = 63;
+/// Names that would be mistaken for an administrator or a part of the cluster. `ca` would overwrite `ca.crt`.
+const RESERVED_NAMES: [&str; 7] = [
+    ROOT_USER,
+    "admin",
+    "administrator",
+    "superuser",
+    "ca",
+    "etcd",
+    "kvorum",
+];
+/// Maximum number of client names in the warning about authentication.
+const LISTED_CLIENTS_MAX: usize = 10;
+
+fn role_name(name: &str) -> String {
+    format!("{ROLE_PREFIX}{name}")
+}
+
+/// Checks that a name is safe as a user name, as a file name and in source code.
+pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if !name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        || name.len() > NAME_BYTES_MAX
+        || !name.bytes().all(is_allowed)
+    {
+        return Err(ApiError::unprocessable(format!(
+            "invalid name: use up to {NAME_BYTES_MAX} letters, digits, hyphens, underscores and dots, starting with a \
+             letter or digit"
+        )));
+    }
+
+    if RESERVED_NAMES
+        .iter()
+        .any(|reserved| name.eq_ignore_ascii_case(reserved))
+    {
+        return Err(ApiError::unprocessable(format!(
+            "the name {name} is reserved: name the application after what it does, such as billing"
+        )));
+    }
+
+    Ok(())
+}
+
+/// Returns the certificates of a user that are not revoked, including expired ones, which can still be renewed.
+pub(super) fn certificates<'a>(
+    ca_state: &'a CaState,
+    user: &'a str,
+) -> impl Iterator<Item = &'a CertificateEntry> {
+    let entries = ca_state.certificates.values();
+    entries.filter(move |entry| {
+        entry.subject == user
+            && !ca_state.is_serial_revoked(&entry.serial)
+            && !ca_state.is_user_revoked(user)
+    })
+}
+
+/// Returns all applications, sorted by name.
+pub(super) fn list(store: &AuthStore, ca_state: &CaState) -> Vec<Application> {
+    let applications = store.roles().filter_map(|role| {
+        let role_name = str::from_utf8(&role.name).ok()?;
+        let name = role_name.strip_prefix(ROLE_PREFIX)?;
+        check_name(name).ok()?;
+
+        let user = store.user(name);
+        let user = user.filter(|user| user.roles.iter().any(|role| role == role_name));
+        let permissions = role.key_permission.iter();
+        Some(Application {
+            name: name.to_owned(),
+            permissions: permissions.filter_map(users::handlers::summary).collect(),
+            has_user: user.is_some(),
+            has_password: user.is_some_and(|user| !user.password.is_empty()),
+            expires_unix_s: certificates(ca_state, name)
+                .map(|entry| entry.not_after_unix_s)
+                .max(),
+        })
+    });
+    applications.collect()
+}
+
+/// Explains that prefixes are not enforced and whom authentication would lock out. Returns `None` if it is on.
+pub(super) fn auth_warning(member: &MemberHandle) -> Option<String> {
+    let store = member.auth().store();
+    if store.is_enabled() {
+        return None;
+    }
+
+    let ca_state = member.ca().state();
+    let now_s = member.time().now_s();
+    let has_role = |name: &str| {
+        name == ROOT_USER || store.user(name).is_some_and(|user| !user.roles.is_empty())
+    };
+    let locked_out: BTreeSet<&str> = ca_state
+        .certificates
+        .values()
+        .filter(|entry| entry.not_after_unix_s > now_s && !has_role(&entry.subject))
+        .filter(|entry| {
+            !ca_state.is_serial_revoked(&entry.serial) && !ca_state.is_user_revoked(&entry.subject)
+        })
+        .map(|entry| entry.subject.as_str())
+        .collect();
+
+    let mut listed: Vec<&str> = locked_out
+        .iter()
+        .copied()
+        .take(LISTED_CLIENTS_MAX)
+        .collect();
+    if locked_out.len() > listed.len() {
+        listed.push("and others");
+    }
+    let known = if listed.is_empty() {
+        String::new()
+    } else {
+        format!(
+            " These certificates would lose access: {}.",
+            listed.join(", ")
+        )
+    };
+
+    Some(format!(
+        "Authentication is off, so prefixes are not enforced: every client can read and write all keys. Turning it on \
+         locks out clients without a user and a role, and JSON gateway clients without a password.{known} The console, \
+         the members and the kvorum command on their hosts keep working."
+    ))
+}
+
+/// Changes users and roles on behalf of an administrator.
+pub(super) struct Accounts<'a> {
+    pub(super) member: &'a MemberHandle,
+    pub(super) caller: AuthInfo,
+}
+
+impl Accounts<'_> {
+    async fn change(&self, op: Op) -> Result<(), ApiError> {
+        // Each change advances the auth revision. The caller's role is still checked when the change is applied.
+        let auth = self.member.auth();
+        let caller = self.caller.clone().at_revision(auth.store().revision());
+        let changed = auth.change(&caller, op).await;
+        changed.map(drop).map_err(users::handlers::api_error)
+    }
+
+    /// Returns an application that exists.
+    pub(super) fn find(&self, name: &str) -> Result<Application, ApiError> {
+        check_name(name)?;
+        let all = list(&self.member.auth().store(), &self.member.ca().state());
+        let found = all.into_iter().find(|application| application.name == name);
+        found.ok_or_else(|| {
+            let text = format!(
+                "application {name} does not exist: check the name in the list of applications"
+            );
+            ApiError::new(ErrorCode::NotFound, text)
+        })
+    }
+
+    /// Rejects a name whose existing user or credentials would gain the new application's permissions.
+    pub(super) fn check_unused(&self, name: &str) -> Result<(), ApiError> {
+        let store = self.member.auth().store();
+        let ca_state = self.member.ca().state();
+        let now_s = self.member.time().now_s();
+        let has_open_token = ca_state.tokens.values().any(|token| {
+            matches!(token.role(), TokenRole::Client | TokenRole::Admin)
+                && token.name == name
+                && token.key_sha256.is_empty()
+                && token.expires_unix_s > now_s
+        });
+
+        let problem = if store.role(&role_name(name)).is_some() {
+            format!("application {name} already exists: reissue its credentials, delete it")
+        } else if store.user(name).is_some() {
+            format!("user {name} already exists: manage it on the Users page")
+        } else if ca_state.is_user_revoked(name) {
+            format!("user {name} is revoked: undo the revocation")
+        } else if has_open_token || certificates(&ca_state, name).next().is_some() {
+            format!(
+                "a certificate or token for {name} exists, and its holder would gain access: revoke it"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(ApiError::new(
+            ErrorCode::Conflict,
+            format!("{problem}, or choose another name"),
+        ))
+    }
+
+    /// Creates the role and the user, and then awaits `finish`. If a step fails, the earlier ones are undone.
+    ///
+    /// Adding a role or user fails if it exists, so nothing that this call did not create is modified.
+    pub(super) async fn create<T>(
+        &self,
+        name: &str,
+        permission: Permission,
+        password_hash: Option<Bytes>,
+        finish: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        let role = role_name(name);
+        let grant = RoleGrant {
+            role: role.clone(),
+            permission: Some(permission),
+        };
+        let user = UserAdd {
+            name: name.to_owned(),
+            no_password: password_hash.is_none(),
+            password_hash: password_hash.unwrap_or_default(),
+        };
+        let membership = UserRole {
+            user: name.to_owned(),
+            role: role.clone(),
+        };
+        let steps = [
+            (Op::RoleAdd(role.clone()), Some(Op::RoleDelete(role))),
+            (Op::RoleGrantPermission(grant), None),
+            (Op::UserAdd(user), Some(Op::UserDelete(name.to_owned()))),
+            (Op::UserGrantRole(membership), None),
+        ];
+
+        let mut undo = Vec::new();
+        let created = async {
+            for (op, inverse) in steps {
+                self.change(op).await?;
+                undo.extend(inverse);
+            }
+            finish.await
+        };
+        let mut error = match created.await {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
+        };
+
+        // The role goes last: while it exists, the application is listed and can be deleted.
+        for op in undo.into_iter().rev() {
+            if self
+                .member
+                .auth()
+                .change(&AuthInfo::internal(), op)
+                .await
+                .is_err()
+            {
+                error.message +=
+                    &format!("; application {name} is incomplete: delete it before you try again");
+                break;
+            }
+        }
+
+        Err(error)
+    }
+
+    pub(super) async fn set_password(
+        &self,
+        name: &str,
+        password_hash: Bytes,
+    ) -> Result<(), ApiError> {
+        let name = name.to_owned();
+        self.change(Op::UserChangePassword(UserPassword {
+            name,
+            password_hash,
+        }))
+        .await
+    }
+
+    /// Revokes an application's certificates, and deletes its user and role. Can be repeated after a failure.
+    pub(super) async fn delete(&self, name: &str, by: &str) -> Result<(), ApiError> {
+        let application = self.find(name)?;
+        let store = self.member.auth().store();
+        if store.is_root(name) {
+            let text = format!("user {name} has the root role: revoke that role first");
+            return Err(ApiError::new(ErrorCode::Conflict, text));
+        }
+
+        // A user that has only other roles does not belong to the application.
+        let user = store.user(name);
+        if application.has_user || user.is_none_or(|user| user.roles.is_empty()) {
+            let ca_state = self.member.ca().state();
+            let serials: Vec<Bytes> = certificates(&ca_state, name)
+                .map(|entry| entry.serial.clone())
+                .collect();
+            for serial in serials {
+                // Revoking a certificate also revokes those that it replaced.
+                if !self.member.ca().state().is_serial_revoked(&serial) {
+                    let revoked = self
+                        .member
+                        .ca()
+                        .change(by, CaChange::Revoke(Subject::Serial(serial)));
+                    revoked.await.map_err(ca::api_error)?;
+                }
+            }
+            if user.is_some() {
+                self.change(Op::UserDelete(name.to_owned())).await?;
+            }
+        }
+
+        self.change(Op::RoleDelete(role_name(name))).await
+    }
+
+    /// Turns on authentication. Adds the root user if it is missing, because the members' own administrator
+    /// certificates have that name.
+    pub(super) async fn enable_auth(&self) -> Result<(), ApiError> {
+        if self.member.auth().store().user(ROOT_USER).is_none() {
+            let root = UserAdd {
+                name: ROOT_USER.to_owned(),
+                no_password: true,
+                ..UserAdd::default()
+            };
+            let membership = UserRole {
+                user: ROOT_USER.to_owned(),
+                role: ROOT_ROLE.to_owned(),
+            };
+            self.change(Op::UserAdd(root)).await?;
+            self.change(Op::UserGrantRole(membership)).await?;
+        }
+
+        self.change(Op::Enable(AuthEnable {})).await
+    }
+}

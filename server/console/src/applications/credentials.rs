@@ -1,0 +1,169 @@
+//! Generates an application's key or password and packs its files. Neither is stored or logged.
+
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use kvorum_console_api::applications::{ApplicationCredentials, CredentialFile, Snippet};
+use kvorum_console_api::{ErrorCode, Secret, base64, format};
+use kvorum_member::MemberHandle;
+use kvorum_pki::secret_files::{PUBLIC_MODE, SECRET_MODE};
+use kvorum_pki::{KeyPair, certificates_to_pem, csr};
+use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind};
+use rustls::pki_types::CertificateDer;
+
+use super::accounts;
+use super::snippets::{self, Connection};
+use crate::ca;
+use crate::error::ApiError;
+
+const PASSWORD_BYTES: usize = 24;
+
+/// Files that authenticate an application, and how to renew them.
+pub(super) struct Issued {
+    files: Vec<CredentialFile>,
+    renewal: String,
+}
+
+fn internal(error: impl ToString) -> ApiError {
+    ApiError::new(ErrorCode::Internal, error.to_string())
+}
+
+fn file(name: impl Into<String>, content: String, is_private: bool) -> CredentialFile {
+    CredentialFile {
+        name: name.into(),
+        content: Secret(content),
+        is_private,
+    }
+}
+
+fn to_pem<'a>(certificates: impl IntoIterator<Item = &'a Bytes>) -> String {
+    let certificates = certificates
+        .into_iter()
+        .map(|der| CertificateDer::from(der.to_vec()));
+    certificates_to_pem(&certificates.collect::<Vec<_>>())
+}
+
+/// Generates a key and has the cluster CA certify it. The application's latest certificate counts as replaced, but stays
+/// valid.
+pub(super) async fn issue_certificate(
+    member: &MemberHandle,
+    name: &str,
+    ttl_s: i64,
+    by: &str,
+) -> Result<Issued, ApiError> {
+    let key = KeyPair::generate().map_err(internal)?;
+    let ca_state = member.ca().state();
+    let latest = accounts::certificates(&ca_state, name)
+        .filter(|entry| entry.kind() == CertificateKind::Client)
+        .max_by_key(|entry| entry.issued_unix_s);
+    let request = CertificateIssueRequest {
+        user: name.to_owned(),
+        kind: CertificateKind::Client.into(),
+        csr_der: csr::create(&key).map_err(internal)?.into(),
+        ttl_s,
+        replaces: latest.map(|entry| entry.serial.clone()).unwrap_or_default(),
+        ..CertificateIssueRequest::default()
+    };
+
+    let issued = member.ca().issue_certificate(by, &request).await;
+    let issued = issued.map_err(ca::api_error)?;
+    Ok(Issued {
+        files: vec![
+            file(format!("{name}.key"), key.to_pem().to_string(), true),
+            file(format!("{name}.crt"), to_pem(&issued.chain_der), false),
+        ],
+        renewal: format!(
+            "The certificate expires {} and is not renewed automatically. Before then, or when the root CA is rotated, \
+             reissue the credentials in the console or with `kvorum connect {name} --reissue`. If kvorum is installed on \
+             the application's host, run `kvorum cert renew` daily in the directory of the files instead.",
+            format::moment(issued.not_after_unix_s.saturating_mul(1000))
+        ),
+    })
+}
+
+/// Generates a password, and returns it with its hash.
+pub(super) async fn generate_password(
+    member: &MemberHandle,
+    name: &str,
+) -> Result<(Issued, Bytes), ApiError> {
+    let mut random = [0; PASSWORD_BYTES];
+    getrandom::fill(&mut random).map_err(internal)?;
+    let password = HEXLOWER.encode(&random);
+    let hash = member.auth().hash_password(password.clone().into()).await;
+    let hash = hash.map_err(|error| ApiError::new(ErrorCode::Unavailable, error.to_string()))?;
+
+    let issued = Issued {
+        files: vec![file(format!("{name}.password"), password, true)],
+        renewal: format!(
+            "The application uses a password, which does not expire and is accepted only while authentication is on. To \
+             replace it, reissue the credentials in the console or with `kvorum connect {name} --reissue`."
+        ),
+    };
+    Ok((issued, hash))
+}
+
+impl Issued {
+    /// Adds the trusted roots, the endpoints and the snippets, and packs the archive.
+    pub(super) fn bundle(
+        self,
+        member: &MemberHandle,
+        connection: &Connection<'_>,
+    ) -> Result<ApplicationCredentials, ApiError> {
+        let Self { mut files, renewal } = self;
+        let endpoints = connection.endpoints;
+        if endpoints.has_tls() && endpoints.tls.uses_cluster_ca {
+            let ca_state = member.ca().state();
+            let roots = to_pem(ca_state.roots.values().map(|root| &root.der));
+            files.push(file("ca.crt", roots, false));
+        }
+
+        // `kvorum cert renew` reads this file.
+        files.push(file("endpoints", endpoints.urls.join("\n") + "\n", false));
+        let snippets = snippets::all(connection);
+        files.push(file(
+            "README.md",
+            readme(connection.name, &renewal, &snippets),
+            false,
+        ));
+
+        let archive = archive(connection.name, &files, member.time().now_s()).map_err(internal)?;
+        Ok(ApplicationCredentials {
+            name: connection.name.to_owned(),
+            archive: Secret(base64::encode(&archive)),
+            warnings: endpoints.warnings(connection.name),
+            files,
+            snippets,
+            renewal,
+        })
+    }
+}
+
+fn readme(name: &str, renewal: &str, snippets: &[Snippet]) -> String {
+    let mut text =
+        format!("# Credentials of {name}\n\n{renewal}\n\nRun the examples in this directory.\n");
+    for Snippet { client, note, code } in snippets {
+        text += &format!("\n## {client}\n\n{note}\n");
+        if !code.is_empty() {
+            text += &format!("\n```\n{code}```\n");
+        }
+    }
+    text
+}
+
+fn archive(dir: &str, files: &[CredentialFile], now_s: i64) -> std::io::Result<Vec<u8>> {
+    let mut archive = tar::Builder::new(Vec::new());
+    for file in files {
+        let content = file.content.0.as_bytes();
+        let mut header = tar::Header::new_ustar();
+        header.set_size(content.len() as u64);
+        header.set_mode(if file.is_private {
+            SECRET_MODE
+        } else {
+            PUBLIC_MODE
+        });
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(now_s.unsigned_abs());
+        archive.append_data(&mut header, format!("{dir}/{}", file.name), content)?;
+    }
+    archive.into_inner()
+}

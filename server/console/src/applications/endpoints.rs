@@ -1,0 +1,95 @@
+//! The URLs at which applications connect.
+
+use std::net::IpAddr;
+
+use kvorum_core::MemberId;
+use kvorum_core::membership::PeerUrl;
+use kvorum_member::MemberHandle;
+
+use crate::members::host_info::ClientTls;
+
+/// Client URLs of the cluster, and how clients authenticate at them.
+pub(super) struct Endpoints {
+    pub(super) urls: Vec<String>,
+    pub(super) tls: ClientTls,
+}
+
+fn is_tls(url: &str) -> bool {
+    url.starts_with("https://")
+}
+
+/// Returns `true` if other hosts can connect to the URL.
+fn is_remote(url: &str) -> bool {
+    PeerUrl::parse(url).is_ok_and(|url| match url.host.parse::<IpAddr>() {
+        Ok(ip) => !ip.is_loopback() && !ip.is_unspecified(),
+        Err(_) => url.host != "localhost",
+    })
+}
+
+impl Endpoints {
+    /// Collects the voters' client URLs, preferring those with TLS that other hosts can use.
+    pub(super) fn of(member: &MemberHandle, tls: ClientTls) -> Self {
+        let voters = member.members().into_iter();
+        let voters =
+            voters.filter(|voter| !voter.is_learner && !member.is_arbiter(MemberId(voter.id)));
+        let mut urls: Vec<String> = voters.flat_map(|voter| voter.client_ur_ls).collect();
+        urls.retain(|url| url.starts_with("http"));
+        urls.sort();
+
+        for is_preferred in [is_tls, is_remote] {
+            if urls.iter().any(|url| is_preferred(url)) {
+                urls.retain(|url| is_preferred(url));
+            }
+        }
+
+        // No certificate covers a wildcard address.
+        for url in &mut urls {
+            *url = url
+                .replace("//0.0.0.0:", "//127.0.0.1:")
+                .replace("//[::]:", "//[::1]:");
+        }
+
+        Self { urls, tls }
+    }
+
+    pub(super) fn has_tls(&self) -> bool {
+        self.urls.iter().any(|url| is_tls(url))
+    }
+
+    /// Returns `true` if a certificate of the cluster CA identifies a user.
+    pub(super) fn accept_certificates(&self) -> bool {
+        self.has_tls() && self.tls.uses_cluster_ca && self.tls.certificate_users
+    }
+
+    /// Returns what the application needs besides its files.
+    pub(super) fn warnings(&self, name: &str) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if !self.urls.iter().any(|url| is_remote(url)) {
+            warnings.push(
+                "The members advertise only loopback addresses, so the application must run on the same host. For other \
+                 hosts, restart the members with the advertise setting."
+                    .to_owned(),
+            );
+        }
+
+        if !self.has_tls() {
+            warnings.push(
+                "Clients connect without TLS, so the password and all data are sent in plaintext."
+                    .to_owned(),
+            );
+        } else if !self.tls.uses_cluster_ca {
+            let client_files = if self.tls.requires_certificate {
+                format!(
+                    ", and a client certificate and key from your CA as {name}.crt and {name}.key"
+                )
+            } else {
+                String::new()
+            };
+            warnings.push(format!(
+                "The cluster uses your own certificates. Add your CA certificate to the files as ca.crt{client_files}."
+            ));
+        }
+
+        warnings
+    }
+}

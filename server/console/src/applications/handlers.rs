@@ -1,0 +1,310 @@
+//! Routes that list, create and delete applications and reissue their credentials. Every attempted change is recorded in
+//! the audit log, without the credentials.
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use kvorum_console_api::applications::{
+    ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_S, CreateApplicationRequest,
+    DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
+};
+use kvorum_console_api::settings::{BACKUP_TO, NOTIFICATION_CHANNELS};
+use kvorum_console_api::{Empty, ErrorCode, GrantedAccess};
+use kvorum_member::ConnectionInfo;
+use kvorum_pki::is_terminal_control;
+use kvorum_proto::authpb::{Permission, permission::Type};
+use kvorum_proto::kvorumpb::CertificateKind;
+use kvorum_proto::prefix_range_end;
+
+use super::accounts::{self, Accounts};
+use super::credentials::{generate_password, issue_certificate};
+use super::endpoints::Endpoints;
+use super::snippets::Connection;
+use crate::audit_record::{AuditRecord, record, run_to_completion};
+use crate::error::ApiError;
+use crate::keys::json_views::quote;
+use crate::login::{Caller, JsonBody};
+use crate::state::{ConsoleState, ConsoleStateExt};
+use crate::web::response::json_response;
+
+const PREFIX_BYTES_MAX: usize = 256;
+const TTL_MAX_S: i64 = 3650 * 24 * 3600;
+/// Smallest number of voters that tolerates a failure.
+const FAULT_TOLERANT_VOTERS: usize = 3;
+
+/// Extractors shared by all routes that change an application.
+type RequestContext = (
+    ConsoleStateExt,
+    Extension<ConnectionInfo>,
+    Extension<Caller>,
+);
+
+pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
+    let member = &console.member;
+    json_response(&ApplicationsResponse {
+        applications: accounts::list(&member.auth().store(), &member.ca().state()),
+        uses_certificates: Endpoints::of(member, console.client_tls).accept_certificates(),
+        auth_warning: accounts::auth_warning(member),
+    })
+}
+
+/// Returns which steps of setting up the cluster are done.
+pub(crate) async fn setup_progress(State(console): ConsoleStateExt) -> Response {
+    let member = &console.member;
+    let ca_state = member.ca().state();
+    let mut certificates = ca_state.certificates.values();
+    let has_certificate = certificates.any(|entry| {
+        entry.kind() == CertificateKind::Client && !ca_state.is_serial_revoked(&entry.serial)
+    });
+    let voters = member
+        .members()
+        .into_iter()
+        .filter(|member| !member.is_learner);
+    let channels = member.settings().get(NOTIFICATION_CHANNELS);
+    let channels =
+        channels.and_then(|text| serde_json::from_str::<Vec<serde_json::Value>>(&text).ok());
+
+    json_response(&SetupProgress {
+        has_application: has_certificate
+            || !accounts::list(&member.auth().store(), &ca_state).is_empty(),
+        is_fault_tolerant: voters.count() >= FAULT_TOLERANT_VOTERS,
+        has_backups: member.settings().get(BACKUP_TO).is_some(),
+        has_notifications: channels.is_some_and(|channels| !channels.is_empty()),
+    })
+}
+
+pub(crate) async fn create(
+    (State(console), Extension(peer), Extension(caller)): RequestContext,
+    JsonBody(request): JsonBody<CreateApplicationRequest>,
+) -> Result<Response, ApiError> {
+    run_to_completion(async move {
+        let created = create_application(&console, &caller, &request).await;
+        let access = if request.read_only {
+            "read"
+        } else {
+            "read and write"
+        };
+        let attempt = AuditRecord {
+            operation: "application created",
+            detail: format!(
+                "{}, {access} {}",
+                quote(request.name.as_bytes()),
+                quote(request.prefix.as_bytes())
+            ),
+        };
+        record(&console.gate, &caller, &peer, attempt, &created).await?;
+        let mut credentials = created?;
+
+        // The credentials are returned even if this fails, because they cannot be retrieved later.
+        if request.enable_auth && !console.member.auth().is_enabled() {
+            let enabled = accounts(&console, &caller).enable_auth().await;
+            let attempt = AuditRecord {
+                operation: "authentication turned on",
+                detail: String::new(),
+            };
+            record(&console.gate, &caller, &peer, attempt, &enabled).await?;
+            let failure = enabled
+                .err()
+                .map(|error| format!("Failed to turn on authentication: {error}."));
+            credentials.warnings.extend(failure);
+        }
+
+        Ok(respond(&console, credentials))
+    })
+    .await
+}
+
+pub(crate) async fn reissue(
+    (State(console), Extension(peer), Extension(caller)): RequestContext,
+    JsonBody(request): JsonBody<ReissueCredentialsRequest>,
+) -> Result<Response, ApiError> {
+    run_to_completion(async move {
+        let issued = reissue_credentials(&console, &caller, &request).await;
+        let attempt = AuditRecord {
+            operation: "application credentials reissued",
+            detail: quote(request.name.as_bytes()),
+        };
+        record(&console.gate, &caller, &peer, attempt, &issued).await?;
+        Ok(respond(&console, issued?))
+    })
+    .await
+}
+
+pub(crate) async fn delete(
+    (State(console), Extension(peer), Extension(caller)): RequestContext,
+    JsonBody(DeleteApplicationRequest { name }): JsonBody<DeleteApplicationRequest>,
+) -> Result<Response, ApiError> {
+    run_to_completion(async move {
+        let deleted = async {
+            catch_up(&console).await?;
+            accounts(&console, &caller)
+                .delete(&name, &issuer(&caller))
+                .await
+        };
+        let deleted = deleted.await;
+        let attempt = AuditRecord {
+            operation: "application deleted",
+            detail: quote(name.as_bytes()),
+        };
+        record(&console.gate, &caller, &peer, attempt, &deleted).await?;
+        deleted.map(|()| json_response(&Empty {}))
+    })
+    .await
+}
+
+fn respond(console: &ConsoleState, mut credentials: ApplicationCredentials) -> Response {
+    credentials
+        .warnings
+        .extend(accounts::auth_warning(&console.member));
+    json_response(&credentials)
+}
+
+fn accounts<'a>(console: &'a ConsoleState, caller: &Caller) -> Accounts<'a> {
+    Accounts {
+        member: &console.member,
+        caller: caller.auth_info(),
+    }
+}
+
+/// Returns the name that the CA records for the caller.
+fn issuer(caller: &Caller) -> String {
+    match caller {
+        Caller::Local => caller.user().unwrap_or_default().to_owned(),
+        _ => format!("{} (console)", caller.user().unwrap_or_default()),
+    }
+}
+
+/// Waits until this member has applied all committed changes, so that nothing is started without a quorum or decided
+/// on stale users and certificates.
+async fn catch_up(console: &ConsoleState) -> Result<(), ApiError> {
+    let status = console.member.auth().status().await;
+    status.map(drop).map_err(|error| {
+        let text = format!("{error}: nothing was changed; try again when the cluster has a leader");
+        ApiError::new(ErrorCode::Unavailable, text)
+    })
+}
+
+async fn endpoints(console: &ConsoleState) -> Result<Endpoints, ApiError> {
+    if console.member.is_self_arbiter() == Some(true) {
+        let text = "an arbiter serves no clients: run this on another member";
+        return Err(ApiError::new(ErrorCode::Conflict, text));
+    }
+
+    catch_up(console).await?;
+    let endpoints = Endpoints::of(&console.member, console.client_tls);
+    if endpoints.urls.is_empty() {
+        let text =
+            "no voter advertises a client URL: try again in a moment, or set advertise-client-urls";
+        return Err(ApiError::new(ErrorCode::Conflict, text));
+    }
+
+    Ok(endpoints)
+}
+
+fn lifetime_s(requested: Option<i64>) -> Result<i64, ApiError> {
+    match requested.unwrap_or(CERTIFICATE_TTL_S) {
+        ttl_s @ 1..=TTL_MAX_S => Ok(ttl_s),
+        _ => Err(ApiError::unprocessable(
+            "the certificate lifetime is out of range: use 1s to 3650d",
+        )),
+    }
+}
+
+fn permission(prefix: &str, is_read_only: bool) -> Result<Permission, ApiError> {
+    let is_valid = prefix.len() <= PREFIX_BYTES_MAX
+        && prefix.trim() == prefix
+        && !prefix.contains(is_terminal_control);
+    let Some(range_end) = prefix_range_end(prefix.as_bytes()).filter(|_| is_valid) else {
+        return Err(ApiError::unprocessable(format!(
+            "invalid prefix: use 1 to {PREFIX_BYTES_MAX} bytes without control characters or surrounding spaces, such \
+             as /billing/"
+        )));
+    };
+
+    let access = if is_read_only {
+        Type::Read
+    } else {
+        Type::Readwrite
+    };
+    Ok(Permission {
+        perm_type: access.into(),
+        key: prefix.to_owned().into(),
+        range_end: range_end.into(),
+    })
+}
+
+async fn create_application(
+    console: &ConsoleState,
+    caller: &Caller,
+    request: &CreateApplicationRequest,
+) -> Result<ApplicationCredentials, ApiError> {
+    let name = request.name.as_str();
+    accounts::check_name(name)?;
+    let permission = permission(&request.prefix, request.read_only)?;
+    let ttl_s = lifetime_s(request.ttl_s)?;
+
+    let member = &console.member;
+    let endpoints = endpoints(console).await?;
+    let accounts = accounts(console, caller);
+    accounts.check_unused(name)?;
+
+    let has_password = !endpoints.accept_certificates();
+    let issued = if has_password {
+        let (issued, hash) = generate_password(member, name).await?;
+        accounts
+            .create(name, permission, Some(hash), async { Ok(issued) })
+            .await?
+    } else {
+        let by = issuer(caller);
+        let certificate = issue_certificate(member, name, ttl_s, &by);
+        accounts.create(name, permission, None, certificate).await?
+    };
+
+    let connection = Connection {
+        name,
+        prefix: &request.prefix,
+        is_read_only: request.read_only,
+        has_password,
+        endpoints: &endpoints,
+    };
+    issued.bundle(member, &connection)
+}
+
+async fn reissue_credentials(
+    console: &ConsoleState,
+    caller: &Caller,
+    request: &ReissueCredentialsRequest,
+) -> Result<ApplicationCredentials, ApiError> {
+    let name = request.name.as_str();
+    let ttl_s = lifetime_s(request.ttl_s)?;
+    let member = &console.member;
+    let endpoints = endpoints(console).await?;
+    let accounts = accounts(console, caller);
+    let application = accounts.find(name)?;
+
+    let is_usable =
+        application.has_user && (application.has_password || endpoints.accept_certificates());
+    let Some(permission) = application.permissions.first().filter(|_| is_usable) else {
+        let text = format!(
+            "application {name} has no usable user or permission: delete it and connect it again"
+        );
+        return Err(ApiError::new(ErrorCode::Conflict, text));
+    };
+
+    let issued = if application.has_password {
+        let (issued, hash) = generate_password(member, name).await?;
+        accounts.set_password(name, hash).await?;
+        issued
+    } else {
+        issue_certificate(member, name, ttl_s, &issuer(caller)).await?
+    };
+
+    let connection = Connection {
+        name,
+        prefix: permission.keys.key.text.as_deref().unwrap_or_default(),
+        is_read_only: permission.access == GrantedAccess::Read,
+        has_password: application.has_password,
+        endpoints: &endpoints,
+    };
+    issued.bundle(member, &connection)
+}

@@ -1,0 +1,9 @@
+//! Connect page: creates an application's user, role and credentials in one request.
+//!
+//! An application has no state of its own: it is the role `app:NAME` and the user `NAME`. Start reading at [`handlers`].
+
+mod accounts;
+mod credentials;
+mod endpoints;
+pub(crate) mod handlers;
+mod snippets;

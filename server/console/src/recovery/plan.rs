@@ -1,0 +1,248 @@
+//! Chooses between waiting, recovering and restoring, and explains what each loses.
+//!
+//! The texts contain no elapsed times, so that the page does not change while a user copies a command.
+
+use kvorum_console_api::recovery::{RecoveryAction, RecoveryMember, RecoveryOption, RecoveryPlan};
+use kvorum_console_api::{BackupReport, format};
+
+use super::situation::{Participant, Situation, Survivor, names};
+use super::steps;
+
+/// For this long after quorum loss, the unreachable members are assumed to be restarting.
+const RESTART_MINUTES: u64 = 10;
+
+const NEW_CLUSTER_EFFECTS: &str = "The revision increases by 1,000,000,000 and the history is compacted, so clients \
+                                   must restart their watches.";
+
+pub(super) fn plan(situation: &Situation) -> RecoveryPlan {
+    let quorum = situation.quorum();
+    let members = situation.members.iter();
+    let mut plan = RecoveryPlan {
+        cluster_id: situation.cluster_id.clone(),
+        members: members.map(|member| row(situation, member)).collect(),
+        backup: describe_backup(situation),
+        ..RecoveryPlan::default()
+    };
+
+    if has_leader(situation) {
+        plan.title = "Nothing needs recovery".to_owned();
+        plan.advice = if quorum.is_met() {
+            format!(
+                "The cluster has a leader, with {}: {}.",
+                quorum.describe(),
+                quorum.describe_tolerance()
+            )
+        } else {
+            "A leader is still known, but this member cannot reach a majority. Check the network; if the leader has \
+             failed, a recovery plan follows within seconds."
+                .to_owned()
+        };
+        return plan;
+    }
+
+    let Some(lost_ms) = situation.quorum_lost_unix_ms() else {
+        plan.title = format!("No leader: {}", quorum.describe());
+        plan.advice = "Wait: a majority is online and should elect a leader within seconds. If it does not, check the \
+                       members' logs for stalled disks and network errors. Do not recover or restore."
+            .to_owned();
+        return plan;
+    };
+
+    plan.title = format!("Quorum lost: {}", quorum.describe());
+    plan.warnings = warnings(situation);
+    plan.options.push(wait(situation));
+    plan.options.extend(recover(situation));
+    plan.options.extend(restore(situation));
+
+    let is_recent = situation.now_ms.saturating_sub(lost_ms) < RESTART_MINUTES * 60_000;
+    let (action, advice) = recommend(situation, is_recent);
+    plan.advice = advice;
+    plan.options.sort_by_key(|option| option.action != action);
+    plan
+}
+
+fn has_leader(situation: &Situation) -> bool {
+    let mut survivors = situation.survivors();
+    survivors.any(|survivor| survivor.report.has_leader)
+}
+
+fn row(situation: &Situation, member: &Participant) -> RecoveryMember {
+    let is_best = situation.best().is_some_and(|best| best.member.is(member));
+    let state = match &member.report {
+        None if member.is_reachable() => "no report",
+        None => "unreachable",
+        Some(report) if report.is_corrupt => "corrupt",
+        Some(_) if is_best && !has_leader(situation) => "most recent log",
+        Some(_) => "online",
+    };
+    let role = match (member.status.is_arbiter, member.is_voter()) {
+        (true, _) => "arbiter",
+        (false, true) => "voter",
+        (false, false) => "learner",
+    };
+
+    RecoveryMember {
+        name: member.name().to_owned(),
+        role: role.to_owned(),
+        state: state.to_owned(),
+        last_contact_unix_ms: member.status.unreachable_since_unix_ms,
+        log: member.report.as_ref().map(|report| report.log),
+    }
+}
+
+fn describe_backup(situation: &Situation) -> String {
+    if let Some((_, backup)) = situation.newest_backup() {
+        return format!("{}, in {}.", restore_point(backup), backup.target);
+    }
+
+    let Some(target) = &situation.backup_target else {
+        return "Backups are not configured.".to_owned();
+    };
+    let mut survivors = situation.survivors();
+    let problem = survivors.find_map(|survivor| survivor.report.backup.as_ref()?.problem.as_ref());
+    let problem = problem.map_or_else(String::new, |problem| format!(" ({problem})"));
+    format!("No reachable member has found a backup in {target}{problem}.")
+}
+
+fn restore_point(backup: &BackupReport) -> String {
+    let saved = backup.latest_unix_ms.map_or_else(String::new, |unix_ms| {
+        format!(", saved {}", format::moment(unix_ms.cast_signed()))
+    });
+    format!(
+        "Revision {}{saved}",
+        format::signed(backup.archived_revision)
+    )
+}
+
+/// Returns the recommended action and the reason for it.
+fn recommend(situation: &Situation, is_recent: bool) -> (RecoveryAction, String) {
+    let missing = names(situation.missing());
+    let backup = situation.newest_backup();
+    let backup_revision = backup.map_or(0, |(_, backup)| backup.archived_revision);
+    let (action, last_resort) = match situation.best() {
+        Some(best) if best.report.log.revision >= backup_revision => (
+            RecoveryAction::Recover,
+            format!(
+                "recover from {}, which has the most recent data",
+                best.member.name()
+            ),
+        ),
+        _ if backup.is_some() => (
+            RecoveryAction::Restore,
+            "restore the backup, which is more recent than any intact member's data".to_owned(),
+        ),
+        _ => {
+            let advice = format!("Bring {missing} back: no intact member or backup is available.");
+            return (RecoveryAction::Wait, advice);
+        }
+    };
+
+    if is_recent {
+        let advice = format!(
+            "Wait for {missing}: contact was lost less than {RESTART_MINUTES} minutes ago, and waiting loses nothing. \
+             If the loss is permanent, {last_resort}."
+        );
+        (RecoveryAction::Wait, advice)
+    } else {
+        let advice = format!(
+            "The quorum has been lost for more than {RESTART_MINUTES} minutes. Unless you can bring {missing} back, \
+             {last_resort}."
+        );
+        (action, advice)
+    }
+}
+
+fn warnings(situation: &Situation) -> Vec<String> {
+    let mut warnings = vec![format!(
+        "Split brain: recovering or restoring creates a new cluster, and clients could write to both the old and the new \
+         one. This member cannot tell a failure from a network partition, so first confirm on the hosts that {} cannot \
+         run. Never recover or restore on more than one host.",
+        names(situation.missing())
+    )];
+
+    let unreported = names(situation.missing().filter(|member| member.is_reachable()));
+    if !unreported.is_empty() {
+        warnings.push(format!(
+            "No log position from {unreported}, which may be stalled or run an older version. Compare it with `kvorum \
+             recover inspect` before you recover."
+        ));
+    }
+
+    for survivor in situation.survivors() {
+        let omitted = &survivor.report.launch.omitted_settings;
+        if !omitted.is_empty() {
+            warnings.push(format!(
+                "The commands for {} omit secret settings. Add them yourself: {}.",
+                survivor.member.name(),
+                omitted.join(", ")
+            ));
+        }
+    }
+
+    warnings
+}
+
+fn wait(situation: &Situation) -> RecoveryOption {
+    RecoveryOption {
+        action: RecoveryAction::Wait,
+        title: format!("Wait for {}", names(situation.missing())),
+        loss: "Nothing. Writes and linearizable reads fail until the quorum is back.".to_owned(),
+        steps: steps::wait(situation),
+    }
+}
+
+fn recover(situation: &Situation) -> Option<RecoveryOption> {
+    let best = situation.best()?;
+    Some(RecoveryOption {
+        action: RecoveryAction::Recover,
+        title: format!("Recover from {}", best.member.name()),
+        loss: format!("{} {NEW_CLUSTER_EFFECTS}", recovery_loss(situation, best)),
+        steps: steps::recover(situation, best),
+    })
+}
+
+fn recovery_loss(situation: &Situation, best: Survivor<'_>) -> String {
+    // Every acknowledged write is on a majority of the voters.
+    if situation.uncompared_voters().count() < situation.quorum().needed() {
+        return "No acknowledged write, because each one is on a reachable member.".to_owned();
+    }
+
+    let log = best.report.log;
+    let uncommitted = match log.last_index.saturating_sub(log.committed) {
+        0 => String::new(),
+        count => format!(
+            ", and {}",
+            format::plural(count, "later log entry", "later log entries")
+        ),
+    };
+    format!(
+        "Any writes that reached only {}; their number is unknown. Keeps everything up to revision {}{uncommitted}.",
+        names(situation.uncompared_voters()),
+        format::signed(log.revision)
+    )
+}
+
+fn restore(situation: &Situation) -> Option<RecoveryOption> {
+    let (host, backup) = situation.newest_backup()?;
+    let revisions = situation
+        .intact()
+        .map(|survivor| survivor.report.log.revision);
+    let behind = revisions.max().unwrap_or_default() - backup.archived_revision;
+    let known = match u64::try_from(behind) {
+        Ok(count @ 1..) => format!(
+            "at least {}",
+            format::plural(count, "revision", "revisions")
+        ),
+        _ => "none that a reachable member has applied".to_owned(),
+    };
+
+    Some(RecoveryOption {
+        action: RecoveryAction::Restore,
+        title: "Restore the newest backup".to_owned(),
+        loss: format!(
+            "All writes after revision {} ({known}), and the audit log. {NEW_CLUSTER_EFFECTS}",
+            format::signed(backup.archived_revision)
+        ),
+        steps: steps::restore(situation, host, backup),
+    })
+}

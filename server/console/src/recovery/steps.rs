@@ -1,0 +1,251 @@
+//! Steps of each recovery option.
+
+use kvorum_console_api::recovery::RecoveryStep;
+use kvorum_console_api::{BackupReport, format};
+use kvorum_pki::shell_quote;
+
+use super::shell::HostShell;
+use super::situation::{Participant, Situation, Survivor, names};
+
+/// Variables from which `kvorum restore` reads its access to S3.
+const S3_VARIABLES: [&str; 5] = [
+    "AWS_ACCESS_KEY_ID",
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_REGION",
+    "AWS_ENDPOINT_URL",
+    "AWS_CA_BUNDLE",
+];
+
+impl<'a> Survivor<'a> {
+    const fn shell(self) -> HostShell<'a> {
+        HostShell(&self.report.launch)
+    }
+
+    fn step(self, text: impl Into<String>, commands: Vec<String>) -> RecoveryStep {
+        RecoveryStep {
+            host: self.shell().location(self.member.name()),
+            text: text.into(),
+            commands,
+        }
+    }
+}
+
+/// Returns a step without commands, for hosts whose setup is unknown.
+fn manual_step(host: impl Into<String>, text: impl Into<String>) -> RecoveryStep {
+    RecoveryStep {
+        host: host.into(),
+        text: text.into(),
+        commands: Vec::new(),
+    }
+}
+
+pub(super) fn wait(situation: &Situation) -> Vec<RecoveryStep> {
+    let quorum = situation.quorum();
+    let needed = quorum.needed().saturating_sub(quorum.online);
+    let text = format!(
+        "Check power, network and free disk space, and start the member with its existing data directory. With the \
+         kvorum package, run `sudo systemctl start kvorum`; `journalctl -u kvorum` shows why it stopped. The cluster \
+         resumes by itself with {}.",
+        format::plural(needed as u64, "more voter", "more voters")
+    );
+    vec![manual_step(names(situation.missing()), text)]
+}
+
+pub(super) fn recover(situation: &Situation, best: Survivor<'_>) -> Vec<RecoveryStep> {
+    let others = situation
+        .intact()
+        .filter(|other| !other.member.is(best.member));
+    let positions: Vec<String> = others
+        .map(|other| {
+            format!(
+                "{}.{}",
+                other.report.log.last_index, other.report.log.last_term
+            )
+        })
+        .collect();
+    let comparison = if positions.is_empty() {
+        "--sole-survivor".to_owned()
+    } else {
+        format!("--known-last {}", positions.join(" "))
+    };
+
+    let mut text =
+        "Make this member the only member of a new cluster. This cannot be undone.".to_owned();
+    if best.member.status.is_arbiter {
+        text += " This arbiter becomes a member that serves clients, at an address that they do not know yet and with \
+                 this host's resources. Once the servers have rejoined, remove it and join it again as an arbiter.";
+    }
+    let shell = best.shell();
+    let command = shell.kvorum(&format!(
+        "recover --force-single --data-dir {} {comparison}",
+        shell.data_dir()
+    ));
+
+    let mut steps = stop_all(situation, best);
+    steps.push(best.step(text, vec![command]));
+    steps.extend(start_and_grow(situation, best));
+    steps
+}
+
+pub(super) fn restore(
+    situation: &Situation,
+    host: Survivor<'_>,
+    backup: &BackupReport,
+) -> Vec<RecoveryStep> {
+    let mut steps = stop_all(situation, host);
+    steps.push(restore_step(situation, host, backup));
+    steps.extend(start_and_grow(situation, host));
+    steps
+}
+
+fn restore_step(situation: &Situation, host: Survivor<'_>, backup: &BackupReport) -> RecoveryStep {
+    let shell = host.shell();
+    let source = shell_quote(backup.folder.as_ref().unwrap_or(&backup.target));
+    let mut args = format!("restore --from {source}");
+    let mut notes = String::new();
+    let is_s3 = backup.target.starts_with("s3://");
+    if is_s3 {
+        notes += " First export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY and, if the bucket needs them, AWS_REGION \
+                  and AWS_ENDPOINT_URL: the restore cannot read the cluster's settings.";
+    }
+    if backup.is_encrypted {
+        notes += " The backup is encrypted: replace KEY_FILE with the path of its private key.";
+        args += " --private-key KEY_FILE";
+    }
+
+    let Some(flags) = shell.setting_flags() else {
+        let text = format!(
+            "Move the contents of {} aside. Then run `kvorum {args}` with this member's data directory, name and peer \
+             URLs, and with --pki-dir and the old pki directory if there is one.{notes}",
+            shell.data_dir()
+        );
+        return host.step(text, Vec::new());
+    };
+
+    let old_dir = shell.old_dir(&situation.cluster_id);
+    if situation.has_ca {
+        args += &format!(" --pki-dir {}", shell_quote(&format!("{old_dir}/pki")));
+    }
+    let variables: &[&str] = if is_s3 { &S3_VARIABLES } else { &[] };
+    let mut commands = shell.move_data(&old_dir);
+    commands.push(shell.kvorum_with(variables, &format!("{args} {flags}")));
+    host.step(
+        format!("Move the old data aside and restore the backup.{notes}"),
+        commands,
+    )
+}
+
+/// Returns the steps that stop the old cluster, ending with the future first member.
+fn stop_all(situation: &Situation, first: Survivor<'_>) -> Vec<RecoveryStep> {
+    let mut steps = vec![manual_step(
+        names(situation.missing()),
+        "Make sure that the member is stopped and cannot start with its old data: power off or disconnect the host, or \
+         run `sudo systemctl disable --now kvorum`. If its disk is still readable, start it instead: that loses nothing.",
+    )];
+
+    let others = situation
+        .survivors()
+        .filter(|other| !other.member.is(first.member));
+    for survivor in others.chain([first]) {
+        let (text, commands) = survivor.shell().stop();
+        steps.push(survivor.step(text, commands));
+    }
+
+    steps
+}
+
+/// Returns the steps that start the first member of the new cluster and add the others to it.
+fn start_and_grow(situation: &Situation, first: Survivor<'_>) -> Vec<RecoveryStep> {
+    let shell = first.shell();
+    let (text, mut commands) = shell.start();
+    let health = shell.kvorum(&format!(
+        "ctl endpoint health --data-dir {}",
+        shell.data_dir()
+    ));
+    commands.push(format!("until {health}; do sleep 1; done"));
+    let mut steps = vec![first.step(
+        format!("{text} It accepts writes once it is healthy."),
+        commands,
+    )];
+
+    // An arbiter comes last, because it is useful only as the third vote.
+    let mut others: Vec<&Participant> = situation.members.iter().collect();
+    others.retain(|other| !other.is(first.member));
+    others.sort_by_key(|other| other.status.is_arbiter);
+    for other in others {
+        if situation.has_ca {
+            steps.extend(join_with_token(situation, first, other));
+        } else {
+            steps.extend(join_without_ca(first, other));
+        }
+    }
+
+    steps
+}
+
+fn join_with_token(
+    situation: &Situation,
+    first: Survivor<'_>,
+    member: &Participant,
+) -> [RecoveryStep; 2] {
+    let role = match (member.status.is_arbiter, member.is_voter()) {
+        (true, _) => " --role arbiter",
+        (false, true) => "",
+        (false, false) => " --role learner",
+    };
+    let name = member.name();
+    let create = format!("token create{role} --data-dir {}", first.shell().data_dir());
+    let create = first.step(
+        format!("Create a join token for {name}."),
+        vec![first.shell().kvorum(&create)],
+    );
+
+    let survivor = member
+        .report
+        .as_ref()
+        .map(|report| Survivor { member, report });
+    let known = survivor.and_then(|survivor| Some((survivor, survivor.shell().setting_flags()?)));
+    let Some((survivor, flags)) = known else {
+        let text = "Move the old data directory aside, and run the `kvorum join` command that the previous step printed. \
+                    With the kvorum package, run it with sudo, which also starts the service. Otherwise, add the \
+                    member's settings and then start it.";
+        return [
+            create,
+            manual_step(format!("{name} or its replacement"), text),
+        ];
+    };
+
+    let shell = survivor.shell();
+    let mut commands = shell.move_data(&shell.old_dir(&situation.cluster_id));
+    commands.push(shell.kvorum(&format!("join TOKEN {flags}")));
+    commands.extend(shell.start().1);
+    let text = "Move the old data aside, join the new cluster and start the member. Replace TOKEN with the token from \
+                the previous step.";
+    [create, survivor.step(text, commands)]
+}
+
+fn join_without_ca(first: Survivor<'_>, member: &Participant) -> [RecoveryStep; 2] {
+    let role = match (member.status.is_arbiter, member.is_voter()) {
+        (true, _) => " --arbiter",
+        (false, true) => "",
+        (false, false) => " --learner",
+    };
+    let name = member.name();
+    let add = format!(
+        "member add {}{role} --peer-urls {} --data-dir {}",
+        shell_quote(name),
+        shell_quote(&member.status.peer_urls.join(",")),
+        first.shell().data_dir()
+    );
+
+    [
+        first.step(
+            format!("Add {name} once its host is ready: a new voter counts toward the quorum before it starts."),
+            vec![first.shell().kvorum(&add)],
+        ),
+        manual_step(
+            format!("{name} or its replacement"),
+            "Move the old data directory aside, and start the member with the settings that the previous step printed.",
+        ),
+    ]
+}

@@ -1,0 +1,74 @@
+//! Directory that receives an application's credentials.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, bail};
+use kvorum_console_api::applications::ApplicationCredentials;
+use kvorum_pki::secret_files::{self, PUBLIC_MODE, SECRET_MODE};
+use rustix::fs::Access;
+
+/// Output directory. If it was created for this command and stays empty, it is removed on drop.
+pub(super) struct OutputDir {
+    pub(super) path: PathBuf,
+    is_new: bool,
+}
+
+impl OutputDir {
+    /// Creates the directory and checks it, before the cluster is changed. It must be empty, unless `may_replace` is set
+    /// and it holds the earlier credentials of `name`.
+    pub(super) fn prepare(dir: Option<PathBuf>, name: &str, may_replace: bool) -> Result<Self> {
+        let dir = dir.unwrap_or_else(|| name.into());
+        let context = || format!("failed to write to {}", dir.display());
+        let is_new = !dir.exists();
+        if is_new {
+            fs::create_dir(&dir).with_context(context)?;
+        }
+        let output = Self {
+            path: dir.canonicalize().with_context(context)?,
+            is_new,
+        };
+        rustix::fs::access(&dir, Access::WRITE_OK).with_context(context)?;
+
+        let is_empty = fs::read_dir(&dir).with_context(context)?.next().is_none();
+        let has_credentials = ["key", "password"]
+            .iter()
+            .any(|kind| dir.join(format!("{name}.{kind}")).exists());
+        if !(is_empty || may_replace && has_credentials) {
+            bail!(
+                "{} is not empty; specify another --out-dir, or use --reissue to replace an application's credentials",
+                dir.display()
+            );
+        }
+
+        Ok(output)
+    }
+
+    /// Writes each file atomically.
+    pub(super) fn write(&self, credentials: &ApplicationCredentials) -> Result<()> {
+        for file in &credentials.files {
+            let mode = if file.is_private {
+                SECRET_MODE
+            } else {
+                PUBLIC_MODE
+            };
+            let content = [(file.name.as_str(), file.content.0.as_bytes())];
+            secret_files::write_files(&self.path, &content, mode).with_context(|| {
+                format!(
+                    "failed to save the credentials (get new ones with `kvorum connect {} --reissue`)",
+                    credentials.name
+                )
+            })?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for OutputDir {
+    fn drop(&mut self) {
+        if self.is_new {
+            // Fails if the directory is not empty.
+            let _ = fs::remove_dir(&self.path);
+        }
+    }
+}

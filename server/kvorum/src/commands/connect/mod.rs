@@ -1,0 +1,161 @@
+//! `kvorum connect`: creates an application's user, role and credentials through the local member's admin API.
+
+mod files;
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::{ArgGroup, Args};
+use kvorum_console::admin_socket;
+use kvorum_console_api::applications::{
+    Application, ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
+    DeleteApplicationRequest, ReissueCredentialsRequest,
+};
+use kvorum_console_api::{Empty, GrantedAccess};
+use kvorum_pki::shell_quote;
+
+use super::endpoint::LocalMember;
+use super::output::escape::escape_for_terminal;
+use super::output::time;
+use files::OutputDir;
+
+const APPLICATIONS: &str = "/admin/v1/applications";
+
+const AFTER_HELP: &str = "\
+Run on a member's host, as root or the service user. The command creates the user NAME and the role
+app:NAME, and writes the credentials and a README.md with examples for etcdctl, Go, Python, Java and
+kube-apiserver. Without the cluster CA, the application gets a password instead of a certificate.
+
+Turning on authentication locks out all clients without a user and a role. `kvorum connect --list`
+names the affected certificates.";
+
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+#[command(group(ArgGroup::new("action").required(true).args(["prefix", "reissue", "delete", "list"])))]
+pub(crate) struct ConnectArgs {
+    /// Name of the application and of its user
+    #[arg(required_unless_present = "list", conflicts_with = "list")]
+    name: Option<String>,
+    /// Create the application, with access to the keys that start with this prefix
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Deny writes
+    #[arg(long, conflicts_with_all = ["reissue", "delete", "list"])]
+    read_only: bool,
+    /// Also turn on authentication, without which the prefix is not enforced
+    #[arg(long, conflicts_with_all = ["reissue", "delete", "list"])]
+    enable_auth: bool,
+    /// Issue a new certificate or password for an existing application
+    #[arg(long)]
+    reissue: bool,
+    /// Revoke the application's certificates, and delete its user and role; its keys are kept
+    #[arg(long)]
+    delete: bool,
+    /// List applications (name, access, prefix, credentials)
+    #[arg(long)]
+    list: bool,
+    /// Certificate lifetime [default: 365d]
+    #[arg(long, value_name = "DURATION", value_parser = time::parse_lifetime, conflicts_with_all = ["delete", "list"])]
+    ttl: Option<i64>,
+    /// Output directory [default: NAME]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["delete", "list"])]
+    out_dir: Option<PathBuf>,
+    #[command(flatten)]
+    member: LocalMember,
+}
+
+impl ConnectArgs {
+    pub(super) fn run(self) -> Result<String> {
+        let data_dir = self.member.data_dir();
+        let Some(name) = self.name else {
+            return Ok(format_list(&admin_socket::get(&data_dir, APPLICATIONS)?));
+        };
+        if self.delete {
+            let request = DeleteApplicationRequest { name };
+            let Empty {} =
+                admin_socket::post(&data_dir, &format!("{APPLICATIONS}/delete"), &request)?;
+            return Ok(format!("application {} is deleted\n", request.name));
+        }
+
+        let output = OutputDir::prepare(self.out_dir, &name, self.reissue)?;
+        let credentials: ApplicationCredentials = match self.prefix {
+            Some(prefix) => {
+                let request = CreateApplicationRequest {
+                    name,
+                    prefix,
+                    read_only: self.read_only,
+                    ttl_s: self.ttl,
+                    enable_auth: self.enable_auth,
+                };
+                admin_socket::post(&data_dir, APPLICATIONS, &request)?
+            }
+            None => {
+                let request = ReissueCredentialsRequest {
+                    name,
+                    ttl_s: self.ttl,
+                };
+                admin_socket::post(&data_dir, &format!("{APPLICATIONS}/credentials"), &request)?
+            }
+        };
+        output.write(&credentials)?;
+
+        for warning in &credentials.warnings {
+            eprintln!("warning: {}", escape_for_terminal(warning));
+        }
+        Ok(format_usage(&credentials, &output))
+    }
+}
+
+fn format_usage(credentials: &ApplicationCredentials, output: &OutputDir) -> String {
+    let dir = shell_quote(&output.path.to_string_lossy());
+    let names: Vec<&str> = credentials
+        .files
+        .iter()
+        .map(|file| file.name.as_str())
+        .collect();
+    let etcdctl = credentials.snippets.iter().take(1);
+    let example: String = etcdctl
+        .flat_map(|snippet| snippet.code.lines())
+        .map(|line| format!("  {line}\n"))
+        .collect();
+
+    format!(
+        "Wrote {} to {dir}.\n{}\n\nTry it (README.md has examples for other clients):\n  cd {dir}\n{example}",
+        names.join(", "),
+        credentials.renewal
+    )
+}
+
+fn format_list(response: &ApplicationsResponse) -> String {
+    if let Some(warning) = &response.auth_warning {
+        eprintln!("warning: {}", escape_for_terminal(warning));
+    }
+    response
+        .applications
+        .iter()
+        .map(format_application)
+        .collect()
+}
+
+fn format_application(application: &Application) -> String {
+    let permissions = application.permissions.iter().map(|permission| {
+        let access = match permission.access {
+            GrantedAccess::Read => "read",
+            GrantedAccess::Write => "write",
+            GrantedAccess::ReadWrite => "readwrite",
+        };
+        let prefix = escape_for_terminal(&String::from_utf8_lossy(&permission.keys.key.bytes()));
+        format!("{access}, {prefix}, ")
+    });
+    let credentials = match application.expires_unix_s {
+        _ if !application.has_user => "incomplete".to_owned(),
+        _ if application.has_password => "password".to_owned(),
+        Some(unix_s) => format!("certificate {}", time::format_expiry(unix_s)),
+        None => "no certificate".to_owned(),
+    };
+    format!(
+        "{}, {}{credentials}\n",
+        application.name,
+        permissions.collect::<String>()
+    )
+}

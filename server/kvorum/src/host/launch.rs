@@ -1,0 +1,200 @@
+//! Describes how this process was started, so that the recovery plan can print the commands that stop and start it.
+
+use std::env;
+use std::path::{Path, PathBuf};
+
+use kvorum_console::{ClientTls, HostInfo, Launch, Supervisor};
+
+use super::file_owner;
+use crate::config::{self, Config};
+
+const PROGRAM: &str = "kvorum";
+/// Directory that is in every search path, including that of `sudo`.
+const PACKAGE_DIR: &str = "/usr/bin";
+
+/// Returns the facts about this process that the console's instructions depend on.
+pub(crate) fn host_info(settings: &Config) -> HostInfo {
+    HostInfo {
+        client_tls: ClientTls {
+            uses_cluster_ca: settings.trust.clients,
+            requires_certificate: settings.trust.client_cert_auth,
+            certificate_users: settings.certificate_users,
+        },
+        launch: launch(settings),
+    }
+}
+
+fn launch(settings: &Config) -> Launch {
+    let data_dir = absolute(&settings.data_dir);
+    let mut launch = Launch {
+        supervisor: supervisor(&data_dir),
+        program: program(),
+        user: file_owner::user(rustix::process::geteuid().as_raw()),
+        working_dir: absolute(Path::new(".")),
+        data_dir,
+        ..Launch::default()
+    };
+
+    if settings.etcd.is_some() {
+        launch.start_command = etcd_command(&mut launch.omitted_settings);
+    } else {
+        let start = [launch.program.as_str(), "serve", "--existing"].map(str::to_owned);
+        let start_flags = words(settings.explicit_flags(), &mut launch.omitted_settings);
+        launch.start_command = start.into_iter().chain(start_flags).collect();
+        launch.setting_flags = Some(words(settings.flags_for_new_data_dir(), &mut Vec::new()));
+    }
+
+    // A service gets these variables from its unit again.
+    if matches!(launch.supervisor, Supervisor::Shell { .. }) {
+        let names = variables().map(|(name, _)| name);
+        let s3_variables = names.filter(|name| name.starts_with("AWS_"));
+        launch.omitted_settings.extend(s3_variables);
+    }
+
+    launch
+}
+
+fn absolute(path: &Path) -> String {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    // Collecting the components removes a trailing slash.
+    let path: PathBuf = path.components().collect();
+    path.display().to_string()
+}
+
+fn variables() -> impl Iterator<Item = (String, String)> {
+    env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+}
+
+/// Returns `true` for a credential, or a URL that contains one.
+fn is_secret(name: &str, value: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    name.contains("secret")
+        || name.contains("password")
+        || (value.contains("://") && value.contains('@'))
+}
+
+/// Formats flags as words, and adds the names of secret ones to `omitted` instead.
+fn words(flags: config::Flags, omitted: &mut Vec<String>) -> Vec<String> {
+    let mut words = Vec::new();
+    for (name, value) in flags {
+        if is_secret(name, &value) {
+            omitted.push(name.to_owned());
+        } else {
+            words.push(format!("--{name}={value}"));
+        }
+    }
+    words
+}
+
+/// Returns this process's command line, with the variables that configure it in etcd mode.
+fn etcd_command(omitted: &mut Vec<String>) -> Vec<String> {
+    let mut command = vec!["env".to_owned()];
+    for (name, value) in
+        variables().filter(|(name, _)| name.starts_with("ETCD_") || name.starts_with("KVORUM_"))
+    {
+        if is_secret(&name, &value) {
+            omitted.push(name);
+        } else {
+            command.push(format!("{name}={value}"));
+        }
+    }
+
+    command.extend(env::args_os().map(|arg| arg.to_string_lossy().into_owned()));
+    command
+}
+
+/// Returns the name or path under which an administrator can run this binary's subcommands.
+fn program() -> String {
+    // Under the name `etcd`, the binary has no subcommands.
+    let is_usable =
+        |path: &PathBuf| !path.ends_with("etcd") && *path != Path::new(PACKAGE_DIR).join(PROGRAM);
+    let path = env::current_exe().ok().filter(is_usable);
+    path.map_or_else(|| PROGRAM.to_owned(), |path| path.display().to_string())
+}
+
+fn supervisor(data_dir: &str) -> Supervisor {
+    let pid = std::process::id();
+    if pid == 1 {
+        return Supervisor::Container;
+    }
+
+    // Children of other services, such as cron, inherit their variables and control group, but are not the main process.
+    let is_main_process = match env::var("SYSTEMD_EXEC_PID") {
+        Ok(main) => main == pid.to_string(),
+        Err(_) => {
+            env::var_os("INVOCATION_ID").is_some() && std::os::unix::process::parent_id() == 1
+        }
+    };
+    let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    if let Some(service) = service_in(&cgroups).filter(|_| is_main_process) {
+        return service;
+    }
+
+    let log_file = std::fs::read_link("/proc/self/fd/2")
+        .ok()
+        .filter(|path| path.is_file());
+    Supervisor::Shell {
+        pid,
+        log_file: log_file.map_or_else(
+            || format!("{data_dir}.log"),
+            |path| path.display().to_string(),
+        ),
+    }
+}
+
+/// Returns the systemd service named in the text of `/proc/self/cgroup`.
+fn service_in(cgroups: &str) -> Option<Supervisor> {
+    let mut lines = cgroups.lines();
+    let path = lines.find(|line| line.starts_with("0::") || line.contains(":name=systemd:"))?;
+    let (parents, unit) = path.rsplit_once('/')?;
+    unit.ends_with(".service").then(|| Supervisor::Systemd {
+        unit: unit.to_owned(),
+        is_user_unit: parents.contains("/user@"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_service_in_control_groups() {
+        let service = |unit: &str, is_user_unit| {
+            let unit = unit.to_owned();
+            Some(Supervisor::Systemd { unit, is_user_unit })
+        };
+        for (cgroups, expected) in [
+            (
+                "0::/system.slice/kvorum.service\n",
+                service("kvorum.service", false),
+            ),
+            (
+                "2:cpu:/\n1:name=systemd:/system.slice/a.service\n",
+                service("a.service", false),
+            ),
+            (
+                "0::/user.slice/user@7.service/app.slice/a.service\n",
+                service("a.service", true),
+            ),
+            (
+                "0::/user.slice/user@7.service/app.slice/shell.scope\n",
+                None,
+            ),
+            ("0::/\n", None),
+        ] {
+            assert_eq!(service_in(cgroups), expected, "{cgroups}");
+        }
+    }
+
+    #[test]
+    fn omits_credentials() {
+        let flags = vec![
+            ("name", "a".to_owned()),
+            ("url", "https://u:p@host".to_owned()),
+        ];
+        let mut omitted = Vec::new();
+        assert_eq!(words(flags, &mut omitted), ["--name=a"]);
+        assert_eq!(omitted, ["url"]);
+    }
+}
