@@ -9,6 +9,7 @@ mod notifications;
 mod settings;
 mod users;
 mod watches;
+mod workflows;
 
 use std::cell::{Cell, RefCell};
 
@@ -44,6 +45,10 @@ pub(crate) use notifications::{
 pub(crate) use settings::{cluster_config, update_cluster_config};
 pub(crate) use users::{change_users, user_access, users};
 pub(crate) use watches::{cancel_watch, stream_error, watches};
+pub(crate) use workflows::{
+    applications, create_application, delete_application, recovery_plan, reissue_credentials,
+    setup_progress,
+};
 
 /// Page size of a key listing.
 pub(crate) const PAGE_SIZE: u32 = 100;

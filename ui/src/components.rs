@@ -4,6 +4,7 @@
 
 mod breadcrumbs;
 mod charts;
+mod code_block;
 mod copy_button;
 mod dialogs;
 mod diff;
@@ -22,6 +23,7 @@ mod usage_bar;
 
 pub(crate) use breadcrumbs::Breadcrumbs;
 pub(crate) use charts::{Chart, HeatmapChart, HistoryCharts, MemberTabs, SpanTabs};
+pub(crate) use code_block::{CodeBlock, with_code};
 pub(crate) use copy_button::CopyButton;
 pub(crate) use dialogs::{
     ChangeFuture, ConfirmContext, ConfirmDialog, Confirmation, Dialog, Form, FormField,

@@ -1,14 +1,55 @@
-//! Connect an application page.
+//! Connect page: the list of applications, and the dialog that creates one.
+
+mod credentials;
+mod forms;
+mod table;
 
 use leptos::prelude::*;
 
-use crate::components::PageHeader;
+use crate::api;
+use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader};
+use crate::last_response::{self, use_polled_value};
+
+const REFRESH_MS: u32 = 10_000;
 
 #[component]
 pub(crate) fn ConnectPage() -> impl IntoView {
+    let confirm = ConfirmContext::provide();
+    let refresh = RwSignal::new(0);
+    let params = Memo::new(|_| String::new());
+    let state = last_response::response(use_polled_value(params, refresh, |_| api::applications()));
+
+    let open = move |_| {
+        if let Some(state) = state.get_untracked() {
+            confirm.open(forms::create(&state));
+        }
+    };
+    let warning = Memo::new(move |_| state.get().and_then(|state| state.auth_warning.clone()));
+    let notice = move || {
+        warning.get().map(|warning| {
+            let enable = move |_| confirm.open(forms::enable_auth(warning.clone()));
+            view! {
+                <p class="inline-notice" role="status">
+                    <span>"Authentication is off, so prefixes are not enforced: every client can read and write all keys."</span>
+                    <button on:click=enable>"Turn on…"</button>
+                </p>
+            }
+        })
+    };
+
     view! {
         <div class="page">
-            <PageHeader title="Connect an application" help="Credentials and example code for a client."/>
+            <PageHeader
+                title="Connect an application"
+                help="Give each application its own credentials and key prefix."
+            >
+                <button class="primary" disabled=move || state.with(Option::is_none) on:click=open>
+                    "New application"
+                </button>
+            </PageHeader>
+            {notice}
+            <DataTables params fetch=table::fetch refresh_ms=REFRESH_MS refresh confirm filterable=true/>
+            <ConfirmDialog confirm refresh/>
         </div>
     }
     .into_any()

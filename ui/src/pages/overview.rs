@@ -5,6 +5,7 @@ mod cards;
 mod charts;
 mod leaders;
 mod members;
+mod next_steps;
 mod tiles;
 
 use leptos::prelude::*;
@@ -18,6 +19,7 @@ use cards::{DatabaseCard, MemberCard, RaftCard};
 use charts::Charts;
 use leaders::LeaderCard;
 use members::ClusterCard;
+use next_steps::NextSteps;
 use tiles::Tiles;
 
 #[component]
@@ -42,6 +44,7 @@ pub(crate) fn OverviewPage() -> impl IntoView {
             <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
                 <div class:outdated=outdated><NeedsAttention/></div>
                 <ClusterCard/>
+                <NextSteps/>
                 <div class:outdated=outdated><Tiles/></div>
                 <Charts/>
                 <div class:outdated=outdated>

@@ -1,15 +1,176 @@
-//! Recovery page.
+//! Recovery page: the members' logs, the newest backup, and the options for a cluster without a quorum.
 
+use std::sync::Arc;
+
+use kvorum_console_api::base64;
+use kvorum_console_api::recovery::{
+    RecoveryAction, RecoveryMember, RecoveryOption, RecoveryPlan, RecoveryStep,
+};
 use leptos::prelude::*;
 
-use crate::components::PageHeader;
+use crate::api;
+use crate::components::{CodeBlock, PageHeader, PolledView, Timestamp, with_code};
+use crate::last_response::{self, use_polled_value};
+use crate::polling::poll_while_mounted;
+
+const REFRESH_MS: u32 = 3000;
+
+type SharedPlan = Option<Arc<RecoveryPlan>>;
 
 #[component]
 pub(crate) fn RecoveryPage() -> impl IntoView {
+    let refresh = RwSignal::new(0);
+    poll_while_mounted(refresh, REFRESH_MS);
+    let state = use_polled_value(Memo::new(|_| String::new()), refresh, |_| {
+        api::recovery_plan()
+    });
+    let status = last_response::status(state);
+    let response = last_response::response(state);
+
+    // Compared by value, so that a refresh keeps the selection and the scroll positions.
+    let plan: Memo<SharedPlan> = Memo::new(move |_| response.get());
+    let followed = Memo::new(move |previous: Option<&SharedPlan>| {
+        followed_plan(previous.cloned().flatten(), plan.get())
+    });
+    let choice = RwSignal::new(None);
+
+    let download = move || {
+        let text = base64::encode(followed.get()?.to_text().as_bytes());
+        let href = format!("data:text/plain;base64,{text}");
+        Some(view! { <a class="button" href=href download="recovery-plan.txt">"Download plan"</a> })
+    };
+    let summary = move || plan.get().map(|plan| summary(&plan));
+    let options = move || followed.get().map(|plan| options(plan, choice));
+
     view! {
-        <div class="page">
-            <PageHeader title="Recovery" help="What to do when the cluster has lost its quorum."/>
+        <div class="page recovery">
+            <PageHeader title="Recovery" help="What to do when the cluster has lost its quorum.">{download}</PageHeader>
+            <PolledView status refresh lines=6>{summary}{options}</PolledView>
         </div>
+    }
+    .into_any()
+}
+
+/// Returns the plan whose steps are shown. The steps themselves stop the members and form a new, healthy cluster before
+/// the other members have rejoined, so the earlier plan is kept once the cluster ID changes.
+fn followed_plan(previous: SharedPlan, current: SharedPlan) -> SharedPlan {
+    let current = current?;
+    if current.options.is_empty() {
+        previous.filter(|previous| previous.cluster_id != current.cluster_id)
+    } else {
+        Some(current)
+    }
+}
+
+fn summary(plan: &RecoveryPlan) -> AnyView {
+    let level = if plan.options.is_empty() {
+        "good"
+    } else {
+        "critical"
+    };
+    let columns = RecoveryMember::COLUMNS.map(|name| view! { <th scope="col">{name}</th> });
+
+    view! {
+        <section class="card recovery-status" data-level=level>
+            <h2>{plan.title.clone()}</h2>
+            <p>{plan.advice.clone()}</p>
+        </section>
+        <section class="card table-card">
+            <header><h2>"Members and backup"</h2></header>
+            <div class="scroll" tabindex="0" role="region" aria-label="Member logs">
+                <table class="table stacked">
+                    <thead><tr>{columns.into_iter().collect_view()}</tr></thead>
+                    <tbody>{plan.members.iter().map(member_row).collect_view()}</tbody>
+                </table>
+            </div>
+            <p class="recovery-backup"><b>"Backup: "</b>{plan.backup.clone()}</p>
+        </section>
+    }
+    .into_any()
+}
+
+fn member_row(member: &RecoveryMember) -> AnyView {
+    let [name, role, state, log @ .., last_contact] = member.cells();
+    let [_, _, _, log_columns @ .., last_column] = RecoveryMember::COLUMNS;
+    let level = if member.log.is_some() {
+        "good"
+    } else {
+        "critical"
+    };
+    let log_cell = |(text, column): (String, &'static str)| {
+        view! { <td data-column=column class:recovery-unknown=member.log.is_none()>{text}</td> }
+    };
+    let last_contact = match member.last_contact_unix_ms {
+        Some(unix_ms) => view! { <Timestamp unix_ms/> }.into_any(),
+        None => last_contact.into_any(),
+    };
+
+    view! {
+        <tr>
+            <th scope="row">{name}</th>
+            <td>{role}</td>
+            <td><b class="badge" data-level=level>{state}</b></td>
+            {log.into_iter().zip(log_columns).map(log_cell).collect_view()}
+            <td data-column=last_column>{last_contact}</td>
+        </tr>
+    }
+    .into_any()
+}
+
+/// Shows all options side by side, and the steps of the chosen one, which is the recommended one at first.
+fn options(plan: Arc<RecoveryPlan>, choice: RwSignal<Option<RecoveryAction>>) -> AnyView {
+    let actions: Vec<RecoveryAction> = plan.options.iter().map(|option| option.action).collect();
+    let selected = Memo::new(move |_| {
+        let chosen = choice.get();
+        actions
+            .iter()
+            .position(|action| Some(*action) == chosen)
+            .unwrap_or_default()
+    });
+
+    let card = |(index, option): (usize, &RecoveryOption)| {
+        let action = option.action;
+        let is_selected = move || (selected.get() == index).to_string();
+        view! {
+            <button class="recovery-option" aria-pressed=is_selected on:click=move |_| choice.set(Some(action))>
+                <span><b>{option.title.clone()}</b>{(index == 0).then(|| view! { <span class="badge">"Recommended"</span> })}</span>
+                <span class="muted small"><b>"Loses: "</b>{option.loss.clone()}</span>
+            </button>
+        }
+    };
+    let cards = plan.options.iter().enumerate().map(card).collect_view();
+    let steps = move || Some(steps(plan.options.get(selected.get())?, &plan.warnings));
+
+    view! { <div class="recovery-options" role="group" aria-label="Options">{cards}</div>{steps} }
+        .into_any()
+}
+
+fn steps(option: &RecoveryOption, warnings: &[String]) -> AnyView {
+    let warnings = if option.action == RecoveryAction::Wait {
+        &[]
+    } else {
+        warnings
+    };
+    let warning =
+        |text: &String| view! { <p class="inline-notice"><span>{with_code(text)}</span></p> };
+    let step = |step: &RecoveryStep| {
+        let text = step.commands.join("\n");
+        let commands = (!text.is_empty()).then(|| view! { <CodeBlock text subject="commands"/> });
+        view! {
+            <li>
+                <h3>"On "{step.host.clone()}</h3>
+                <p class="muted">{with_code(&step.text)}</p>
+                {commands}
+            </li>
+        }
+    };
+
+    view! {
+        <section class="card table-card">
+            <header><h2>{option.title.clone()}</h2></header>
+            {warnings.iter().map(warning).collect_view()}
+            <ol class="recovery-steps">{option.steps.iter().map(step).collect_view()}</ol>
+        </section>
     }
     .into_any()
 }

@@ -1,0 +1,76 @@
+//! Table of applications.
+
+use kvorum_console_api::applications::Application;
+use kvorum_console_api::{GrantedAccess, KeyPermission, format};
+
+use super::forms;
+use crate::api;
+use crate::components::{Cell, DataTable, TableRow, TablesFuture};
+
+/// A certificate is highlighted this long before it expires.
+const EXPIRY_WARNING_MS: i64 = 30 * 24 * 3600 * 1000;
+
+pub(super) fn fetch(_: String) -> TablesFuture {
+    Box::pin(async {
+        let applications = api::applications().await?.applications;
+        let now_ms = api::now_ms().cast_signed();
+        Ok(vec![DataTable {
+            title: "Applications".to_owned(),
+            notes: Vec::new(),
+            columns: &["Name", "Prefix", "Access", "Credentials"],
+            rows: applications.iter().map(|application| row(application, now_ms)).collect(),
+            empty: "No applications yet. Each one gets a user, a role, credentials to download and example code."
+                .to_owned(),
+        }])
+    })
+}
+
+fn row(application: &Application, now_ms: i64) -> TableRow {
+    let list = |describe: fn(&KeyPermission) -> String| {
+        let texts: Vec<String> = application.permissions.iter().map(describe).collect();
+        texts.join(", ")
+    };
+    let prefixes =
+        list(|permission| String::from_utf8_lossy(&permission.keys.key.bytes()).into_owned());
+    let access = list(|permission| match permission.access {
+        GrantedAccess::Read => "Read only".to_owned(),
+        GrantedAccess::Write => "Write only".to_owned(),
+        GrantedAccess::ReadWrite => "Read and write".to_owned(),
+    });
+
+    let mut actions = Vec::new();
+    if application.has_user {
+        actions.push(("Reissue", forms::reissue(application).into()));
+    }
+    actions.push(("Delete", forms::delete(&application.name)));
+
+    TableRow {
+        id: application.name.clone(),
+        cells: vec![
+            Cell::Code(application.name.clone()),
+            Cell::Code(prefixes),
+            Cell::text(access),
+            credentials(application, now_ms),
+        ],
+        actions,
+    }
+}
+
+fn credentials(application: &Application, now_ms: i64) -> Cell {
+    let expires_ms = match application.expires_unix_s {
+        _ if !application.has_user => {
+            return Cell::Warning("Incomplete".into(), "no user has its role".into());
+        }
+        _ if application.has_password => return Cell::text("Password"),
+        None => return Cell::Warning("No certificate".into(), String::new()),
+        Some(unix_s) => unix_s.saturating_mul(1000),
+    };
+
+    let moment = format::moment(expires_ms);
+    let date = moment.split('T').next().unwrap_or_default().to_owned();
+    match expires_ms - now_ms {
+        ..=0 => Cell::Badge("critical", "Certificate expired".into(), date),
+        1..EXPIRY_WARNING_MS => Cell::Warning("Certificate expires soon".into(), date),
+        _ => Cell::Text("Certificate".into(), format!("expires {date}")),
+    }
+}

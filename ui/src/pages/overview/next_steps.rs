@@ -1,0 +1,90 @@
+//! Checklist for a cluster that has no keys yet.
+
+use kvorum_console_api::applications::SetupProgress;
+use leptos::prelude::*;
+
+use crate::api;
+use crate::auth::use_auth;
+use crate::last_response::{self, use_polled_value};
+use crate::live_context::use_live;
+use crate::polling::poll_while_mounted;
+
+const REFRESH_MS: u32 = 10_000;
+
+/// Shown to administrators while the store is empty and a step remains.
+#[component]
+pub(super) fn NextSteps() -> impl IntoView {
+    let live = use_live().live;
+    let is_root = use_auth().is_root();
+    let is_shown = Memo::new(move |_| {
+        let keys = live.with(|live| {
+            live.overview
+                .as_ref()
+                .map(|overview| overview.now.store.keys)
+        });
+        keys == Some(0) && is_root.get()
+    });
+    (move || is_shown.get().then(polled_card)).into_any()
+}
+
+fn polled_card() -> AnyView {
+    let refresh = RwSignal::new(0);
+    poll_while_mounted(refresh, REFRESH_MS);
+    let state = use_polled_value(Memo::new(|_| String::new()), refresh, |_| {
+        api::setup_progress()
+    });
+    let response = last_response::response(state);
+    let progress = Memo::new(move |_| response.get().map(|progress| *progress));
+    (move || progress.get().and_then(card)).into_any()
+}
+
+fn card(progress: SetupProgress) -> Option<AnyView> {
+    let steps = [
+        (
+            progress.has_application,
+            "/connect",
+            "Connect an application",
+            "Get credentials and example code.",
+        ),
+        (
+            progress.is_fault_tolerant,
+            "/members?add=1",
+            "Add members",
+            "Three voters tolerate one failure.",
+        ),
+        (
+            progress.has_backups,
+            "/backups?setup=1",
+            "Set up backups",
+            "Save all changes to a directory or S3.",
+        ),
+        (
+            progress.has_notifications,
+            "/notifications?add=1",
+            "Set up notifications",
+            "Get alerts by webhook or email.",
+        ),
+    ];
+    if steps.iter().all(|(is_done, ..)| *is_done) {
+        return None;
+    }
+
+    let step = |(is_done, href, title, help): (bool, &'static str, &'static str, &'static str)| {
+        view! {
+            <li data-state=is_done.then_some("done")>
+                <div>
+                    <a href=href>{title}</a>
+                    {is_done.then(|| view! { <span class="sr-only">" (done)"</span> })}
+                    <p class="muted small">{help}</p>
+                </div>
+            </li>
+        }
+    };
+    let card = view! {
+        <section class="card next-steps">
+            <h2>"Next steps"</h2>
+            <ol class="steps">{steps.into_iter().map(step).collect_view()}</ol>
+        </section>
+    };
+    Some(card.into_any())
+}
