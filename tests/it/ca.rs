@@ -25,7 +25,7 @@ mod secret_leaks;
 mod secrets;
 mod self_replacement;
 mod strict_chain;
-mod test_cluster;
+pub(crate) mod test_cluster;
 pub(crate) mod tls_client;
 
 use std::path::{Path, PathBuf};

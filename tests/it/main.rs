@@ -30,6 +30,7 @@ mod traces;
 mod unattended;
 mod upgrade;
 mod watch_fanout;
+mod workflows;
 
 /// Reads a number from an environment variable, to scale a test up or down.
 fn number_from_env(name: &str, default: u64) -> u64 {

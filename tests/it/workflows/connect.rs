@@ -1,0 +1,129 @@
+//! `kvorum connect`, and the example that it prints.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use kvorum_tests::process::TestDir;
+use kvorum_tests::reference;
+
+use crate::ca::{Member, MemberFlags, text};
+
+/// Runs `kvorum connect` with `dir` as the output directory.
+fn connect(member: &Member, dir: &Path, args: &str) -> Output {
+    let mut all = vec!["connect", "--out-dir", dir.to_str().expect("UTF-8")];
+    all.extend(args.split(' '));
+    member.run_cli(&all)
+}
+
+/// Runs the example in the output of `kvorum connect`, followed by `more`. Returns `None` without etcdctl.
+fn run_example(printed: &Output, more: &str) -> Option<Output> {
+    assert!(printed.status.success(), "{}", text(printed));
+    let printed = String::from_utf8_lossy(&printed.stdout);
+    let example: Vec<&str> = printed
+        .lines()
+        .filter(|line| line.starts_with("  "))
+        .collect();
+
+    let mut shell = Command::new("sh");
+    shell.env("PATH", reference::search_path()?);
+    shell.args(["-ec", &format!("{}\n{more}", example.join("\n"))]);
+    Some(shell.output().expect("the shell starts"))
+}
+
+fn assert_prints(output: &Output, parts: &[&str]) {
+    let printed = text(output);
+    assert!(
+        parts.iter().all(|part| printed.contains(part)),
+        "{parts:?}: {printed}"
+    );
+}
+
+#[test]
+fn example_works_and_is_limited_to_prefix() {
+    // Without client certificate authentication, applications get a password.
+    for (flags, secret_file) in [
+        (&[][..], "shop.key"),
+        (&["--client-cert-auth=false"], "shop.password"),
+    ] {
+        let dir = TestDir::new("connect");
+        let member = MemberFlags::new(&dir, "a").start_with(flags);
+        member.wait_for_ca();
+        let files = dir.path().join("shop");
+
+        let shop = connect(&member, &files, "shop --prefix /it's/ --enable-auth");
+        let Some(output) = run_example(&shop, "etcdctl put /other x") else {
+            return;
+        };
+        assert_prints(&output, &["/it's/greeting\nhello", "permission denied"]);
+
+        let reader = connect(
+            &member,
+            &dir.path().join("reader"),
+            "reader --prefix /it's/ --read-only",
+        );
+        let output = run_example(&reader, "etcdctl del \"/it's/greeting\"").expect("etcdctl");
+        assert_prints(&output, &["hello", "permission denied"]);
+
+        let read_secret =
+            || std::fs::read_to_string(files.join(secret_file)).expect("the file exists");
+        let old_secret = read_secret();
+        let reissued = connect(&member, &files, "shop --reissue");
+        assert_prints(&run_example(&reissued, "").expect("etcdctl"), &["hello"]);
+        assert_ne!(read_secret(), old_secret);
+
+        let secret_line = old_secret.lines().find(|line| !line.starts_with('-'));
+        assert!(!member.server.log().contains(secret_line.expect("a secret")));
+
+        // The local CLI still works with authentication on.
+        member.run_ok(&["connect", "shop", "--delete"]);
+        let output = run_example(&reissued, "").expect("etcdctl");
+        assert!(!output.status.success(), "{}", text(&output));
+    }
+}
+
+#[test]
+fn rejected_request_changes_nothing() {
+    let dir = TestDir::new("connect-rejected");
+    let member = MemberFlags::new(&dir, "a").start();
+    member.wait_for_ca();
+    member.run_ok(&["ctl", "user", "add", "ada", "--no-password"]);
+    member.run_ok(&[
+        "cert",
+        "client",
+        "legacy",
+        "--out-dir",
+        dir.path().to_str().expect("UTF-8"),
+    ]);
+    let created = connect(&member, &dir.path().join("shop"), "shop --prefix /shop/");
+    assert_prints(
+        &created,
+        &["Authentication is off", "would lose access: legacy."],
+    );
+
+    let state = || {
+        let lists: [&[&str]; 3] = [
+            &["connect", "--list"],
+            &["ctl", "user", "list"],
+            &["ctl", "role", "list"],
+        ];
+        lists.map(|args| member.run_ok(args))
+    };
+    let before = state();
+    let files = dir.path().join("rejected");
+    for (args, error) in [
+        ("Root --prefix /", "is reserved"),
+        ("a/b --prefix /", "invalid name"),
+        ("shop --prefix /", "application shop already exists"),
+        ("ada --prefix /", "user ada already exists"),
+        ("legacy --prefix /", "its holder would gain access"),
+        ("new --prefix=", "invalid prefix"),
+        ("new --prefix / --ttl 4000d", "out of range"),
+        ("ada --reissue", "does not exist"),
+    ] {
+        let output = connect(&member, &files, args);
+        assert!(!output.status.success(), "{args}");
+        assert_prints(&output, &[error]);
+        assert!(!files.exists(), "{args}");
+    }
+    assert_eq!(state(), before);
+}

@@ -1,0 +1,114 @@
+//! Kills two of three members and runs the commands that `kvorum recover --plan` prints.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use kvorum_tests::process::TestDir;
+use kvorum_tests::until::until;
+
+use crate::ca::test_cluster::TestCluster;
+use crate::ca::{Member, join, text, token_of};
+
+/// Kills the member that the printed commands start in the background, whose PID is in this file.
+struct Background(PathBuf);
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        if let Ok(pid) = std::fs::read_to_string(&self.0) {
+            let _ = Command::new("kill").args(["-KILL", pid.trim()]).status();
+        }
+    }
+}
+
+/// Waits for a plan that contains `part`.
+fn plan_with(member: &Member, part: &str) -> String {
+    until(|| {
+        let plan = member.run_ok(&["recover", "--plan"]);
+        if plan.contains(part) {
+            Ok(plan)
+        } else {
+            Err(plan)
+        }
+    })
+}
+
+/// Returns the commands of one option as a script that saves the PID of a background process.
+fn script(plan: &str, title: &str, pid_file: &Path) -> String {
+    let option = plan.split("\n== ").find(|option| option.starts_with(title));
+    let lines = option
+        .unwrap_or_else(|| panic!("no {title}: {plan}"))
+        .lines();
+    let mut script = String::new();
+    for command in lines.filter_map(|line| line.strip_prefix("      ")) {
+        script += &format!("{command}\n");
+        if command.ends_with('&') {
+            script += &format!("echo $! > '{}'\n", pid_file.display());
+        }
+    }
+    script
+}
+
+async fn follow_plan(title: &str) {
+    let dir = TestDir::new("recovery-plan");
+    let backups = dir.path().join("my backups");
+    std::fs::create_dir(&backups).expect("a directory");
+    let flags = ["--backup-to", backups.to_str().expect("UTF-8")];
+    let TestCluster {
+        options,
+        mut members,
+    } = TestCluster::start(&dir, &flags).await;
+
+    members[0].run_ok(&["put", "greeting", "hello"]);
+    plan_with(&members[0], "Nothing needs recovery");
+    plan_with(&members[0], "Backup: Revision 2,");
+    members[1].server.kill();
+    members[2].server.kill();
+
+    let survivor = &mut members[0];
+    let plan = plan_with(survivor, "== Restore");
+    for part in [
+        "Quorum lost: 1 of 3",
+        "== Wait for b and c (recommended)",
+        "Split brain",
+    ] {
+        assert!(plan.contains(part), "{part}: {plan}");
+    }
+
+    let background = Background(dir.path().join("pid"));
+    let script = script(&plan, title, &background.0);
+    let output = std::thread::scope(|scope| {
+        // The script waits until the process is gone, which requires its parent to reap it.
+        scope.spawn(|| survivor.server.wait_exit());
+        let output = Command::new("timeout")
+            .args(["60", "sh", "-ec", &script])
+            .output();
+        output.expect("the shell starts")
+    });
+    assert!(output.status.success(), "{script}\n{}", text(&output));
+    assert!(survivor.run_ok(&["get", "greeting"]).contains("hello"));
+
+    // The plan's manual step for a lost host.
+    let printed = text(&output);
+    let line = printed
+        .lines()
+        .find(|line| line.starts_with("kvorum join "));
+    std::fs::rename(&options[1].data_dir, dir.path().join("b.old")).expect("a directory");
+    let joined = join(token_of(line.expect("a join command")), &options[1]);
+    assert!(joined.status.success(), "{}", text(&joined));
+    let rejoined = options[1].start();
+    plan_with(
+        &rejoined,
+        "The cluster has a leader, with 2 of 2 voters online",
+    );
+    assert!(rejoined.run_ok(&["get", "greeting"]).contains("hello"));
+}
+
+#[tokio::test]
+async fn printed_commands_recover_from_survivor() {
+    follow_plan("Recover from a").await;
+}
+
+#[tokio::test]
+async fn printed_commands_restore_backup() {
+    follow_plan("Restore the newest backup").await;
+}
