@@ -23,6 +23,10 @@ pub enum KeyError {
     )]
     InvalidPublicKey,
     #[error(
+        "is a low-order point and provides no encryption: generate a key with `kvorum backup-key`"
+    )]
+    LowOrderPublicKey,
+    #[error(
         "is a private key, which members must not have: use the matching public key, which starts with age1"
     )]
     UnexpectedPrivateKey,
@@ -55,8 +59,19 @@ impl FromStr for PublicKey {
 
         // Bech32 allows either case, but age accepts only one.
         let key = text.to_ascii_lowercase().parse();
-        key.map(Self).map_err(|_| KeyError::InvalidPublicKey)
+        match key {
+            Ok(_) if has_low_order(text) => Err(KeyError::LowOrderPublicKey),
+            key => key.map(Self).map_err(|_| KeyError::InvalidPublicKey),
+        }
     }
+}
+
+/// Returns `true` if every shared secret with this key is zero, in which case age panics. Any scalar shows that, because
+/// X25519 makes it a multiple of the cofactor.
+fn has_low_order(text: &str) -> bool {
+    let decoded = bech32::decode(&text.to_ascii_lowercase()).ok();
+    let point = decoded.and_then(|(_, bytes)| <[u8; 32]>::try_from(bytes).ok());
+    point.is_none_or(|point| x25519_dalek::x25519([1; 32], point) == [0; 32])
 }
 
 impl Display for PublicKey {

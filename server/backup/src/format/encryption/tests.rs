@@ -218,3 +218,17 @@ fn parses_valid_keys_and_rejects_others() {
         assert_eq!(PrivateKey::parse_file(file).err(), Some(error), "{file}");
     }
 }
+
+#[test]
+fn rejects_low_order_public_keys() {
+    let order_8 = b"e0eb7a7c3b41b8ae1656e3faf19fc46ada098deb9c32b1fd866205165f49b800";
+    let order_8 = data_encoding::HEXLOWER.decode(order_8).expect("is hex");
+    // X25519 ignores the highest bit.
+    let zero_with_high_bit = [&[0; 31][..], &[0x80]].concat();
+
+    for point in [vec![0; 32], zero_with_high_bit, order_8] {
+        let prefix = bech32::Hrp::parse_unchecked("age");
+        let text = bech32::encode::<bech32::Bech32>(prefix, &point).expect("encodes");
+        assert_eq!(text.parse::<PublicKey>(), Err(KeyError::LowOrderPublicKey));
+    }
+}
