@@ -14,6 +14,7 @@ pub mod data_dir;
 pub mod disk;
 pub mod error;
 pub mod raft_log;
+mod scratch_table;
 mod slot_file;
 pub mod state_store;
 pub mod temp_file;
@@ -25,6 +26,7 @@ pub use error::StorageError;
 pub use raft_log::{
     AppendStats, LogReader, RaftLog, RaftLogOptions, RecoveredLog, SegmentRecycler,
 };
+pub use scratch_table::{ScratchTable, ScratchWriter};
 pub use slot_file::{OpenedSlots, SLOT_DATA_BYTES, SlotData, SlotFile};
 pub use state_store::snapshot::{
     SnapshotChunkError, SnapshotHeader, SnapshotReader, SnapshotWriter, StagedDatabase,
