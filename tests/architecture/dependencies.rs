@@ -178,6 +178,7 @@ const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-console",
         workspace: &[
+            "kvorum-backup",
             "kvorum-console-api",
             "kvorum-core",
             "kvorum-member",

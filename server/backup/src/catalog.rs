@@ -1,8 +1,13 @@
 //! The catalog of one cluster's backup files: restore planning, snapshot scheduling and retention.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use kvorum_console_api::backups::{BackupInventory, BackupSnapshot, RestorableRange};
 
 use crate::format::{Access, BackupFile, ChangeLog, Changes, Snapshot, format_time};
+
+/// Maximum number of snapshots in an inventory.
+const LISTED_SNAPSHOTS: usize = 200;
 
 /// Point in time to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +42,12 @@ pub struct RestorePlan {
 }
 
 impl RestorePlan {
+    /// Returns all files, in the order in which they are applied.
+    pub fn files(&self) -> impl Iterator<Item = BackupFile> {
+        let changes = self.changes.iter().copied().map(BackupFile::Changes);
+        std::iter::once(BackupFile::Snapshot(self.snapshot)).chain(changes)
+    }
+
     /// Returns `true` if a private key is needed.
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
@@ -79,6 +90,8 @@ pub enum PlanError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     snapshots: BTreeSet<Snapshot>,
+    /// File sizes of the snapshots, as far as they are known.
+    sizes: BTreeMap<Snapshot, u64>,
     verified: BTreeSet<Snapshot>,
     changes: BTreeSet<Changes>,
     access: BTreeSet<Access>,
@@ -104,11 +117,67 @@ impl Catalog {
 
     pub fn remove(&mut self, file: BackupFile) {
         match file {
-            BackupFile::Snapshot(file) => self.snapshots.remove(&file),
+            BackupFile::Snapshot(file) => {
+                self.sizes.remove(&file);
+                self.snapshots.remove(&file)
+            }
             BackupFile::Verified(file) => self.verified.remove(&file),
             BackupFile::Changes(file) => self.changes.remove(&file),
             BackupFile::Access(file) => self.access.remove(&file),
         };
+    }
+
+    /// Records the file size of a snapshot.
+    pub(crate) fn set_size(&mut self, snapshot: Snapshot, bytes: u64) {
+        self.sizes.insert(snapshot, bytes);
+    }
+
+    /// Summarizes the files. `folder` is their location.
+    #[must_use]
+    pub fn inventory(&self, folder: String) -> BackupInventory {
+        let newest = self.snapshots.iter().rev().take(LISTED_SNAPSHOTS);
+        let snapshots = newest.map(|file| BackupSnapshot {
+            name: BackupFile::Snapshot(*file).to_string(),
+            revision: file.revision,
+            unix_ms: file.unix_ms,
+            bytes: self.sizes.get(file).copied(),
+            is_verified: self.verified.contains(file),
+            is_encrypted: file.is_encrypted,
+        });
+
+        BackupInventory {
+            folder,
+            ranges: self.ranges(),
+            snapshots: snapshots.collect(),
+            snapshot_count: self.snapshots.len() as u64,
+            snapshot_bytes: self.sizes.values().sum(),
+        }
+    }
+
+    /// Returns the periods in which every revision can be restored, oldest first.
+    #[must_use]
+    pub fn ranges(&self) -> Vec<RestorableRange> {
+        let mut ranges: Vec<RestorableRange> = Vec::new();
+        let mut changes = self.changes.iter().peekable();
+
+        for snapshot in &self.snapshots {
+            let reaching = ranges.pop_if(|range| range.to_revision >= snapshot.revision);
+            let mut range = reaching.unwrap_or(RestorableRange {
+                from_revision: snapshot.revision,
+                from_unix_ms: snapshot.unix_ms,
+                to_revision: snapshot.revision,
+                to_unix_ms: snapshot.unix_ms,
+            });
+            range.to_unix_ms = range.to_unix_ms.max(snapshot.unix_ms);
+
+            while let Some(file) = changes.next_if(|file| file.first <= range.to_revision + 1) {
+                if file.last > range.to_revision {
+                    (range.to_revision, range.to_unix_ms) = (file.last, file.unix_ms);
+                }
+            }
+            ranges.push(range);
+        }
+        ranges
     }
 
     #[must_use]

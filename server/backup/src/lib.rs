@@ -7,12 +7,14 @@
 //! |---|---|
 //! | `service` | the backup service of a running member |
 //! | `restore` | restore from a snapshot or to a point in time, and automatic restore after corruption |
+//! | `browse` | view of the keys at one point of the backups |
 //! | `etcd` | conversion of a member's files from and to etcd's |
 //! | `offline` | inspection of a stopped member, and recovery from quorum loss |
 //! | `target` | access to the directory or bucket, and the local spool |
 //! | `catalog` | restore planning, snapshot scheduling and retention, without I/O |
 //! | `format` | file names, file formats and encryption |
 
+mod browse;
 mod catalog;
 mod etcd;
 mod format;
@@ -23,6 +25,7 @@ mod target;
 
 pub use kvorum_member::{SnapshotStatus, StoreHash};
 
+pub use browse::{BackupView, KeyVersion, ViewEntry, ViewError, ViewPlan, ViewSource};
 pub use catalog::{Catalog, PlanError, RestorePlan, RestorePoint};
 pub use etcd::{ConvertedMember, FIRST_WAL_FILE, StoppedEtcd, convert_to_etcd};
 pub use format::{
@@ -40,5 +43,7 @@ pub use restore::{
     InitialCluster, RESTORING, RestoreError, RestoreOptions, RestoredCluster, RestoredMember,
     SnapshotCopy, auto_restore, check_empty, parse_initial_cluster, restore, restore_backup,
 };
-pub use service::{BackupConfig, BackupStatus, Backups, start_backups};
-pub use target::{BackupTarget, LocalFile, TargetError, Upload};
+pub use service::{BackupConfig, BackupService, Backups, CheckError, HostConfig, InvalidSetting};
+pub use target::{
+    AllowedPaths, BackupTarget, LocalFile, S3Config, TargetConfig, TargetError, Upload,
+};

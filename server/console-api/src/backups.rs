@@ -1,6 +1,9 @@
-//! Backup status.
+//! Backup status and contents, the connection test, browsing, and restoring keys.
 
 use serde::{Deserialize, Serialize};
+
+use crate::settings::SettingChanges;
+use crate::{ByteString, Secret};
 
 /// Backup status, reported by the member that takes the backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,4 +38,266 @@ pub struct BackupReport {
     pub is_paused: bool,
     /// Last failure since the last success.
     pub problem: Option<String>,
+}
+
+/// Response of `GET /admin/v1/backups/overview`. Available without a quorum.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BackupOverview {
+    /// Backup settings that have a value on the responding member.
+    pub settings: Vec<BackupSetting>,
+    /// Directories of the responding member's host under which a backup directory may lie.
+    pub allowed_paths: Vec<String>,
+    /// True if the responding member's host defines the S3 connection, so that it ignores the `backup-s3-*` settings.
+    pub is_s3_from_host: bool,
+    /// Names of the members that can take backups.
+    pub members: Vec<String>,
+    /// Name of the member that `state` is from.
+    pub member: String,
+    /// State of the backups; `None` if no reachable member is taking them.
+    pub state: Option<BackupState>,
+}
+
+impl BackupOverview {
+    /// Returns the setting with this name, if it has a value.
+    #[must_use]
+    pub fn setting(&self, name: &str) -> Option<&BackupSetting> {
+        self.settings.iter().find(|setting| setting.name == name)
+    }
+}
+
+/// Effective value of a backup setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BackupSetting {
+    /// Name of the setting.
+    pub name: String,
+    /// Value; empty for a secret.
+    pub value: String,
+    /// True if the value is from the member's file, environment or flags.
+    pub is_locked: bool,
+}
+
+/// Status and contents of the backups, as one member sees them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BackupState {
+    /// Status of the backup service.
+    pub report: BackupReport,
+    /// Contents of the target; `None` if it has not been listed yet.
+    pub inventory: Option<BackupInventory>,
+    /// True while a snapshot is requested or being saved.
+    pub is_saving: bool,
+}
+
+/// Contents of a cluster's folder in the backup target.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BackupInventory {
+    /// Path or URL of the folder, for `kvorum restore --from`.
+    pub folder: String,
+    /// Periods in which every revision can be restored, oldest first. There are several if changes were lost.
+    pub ranges: Vec<RestorableRange>,
+    /// The newest snapshots, newest first.
+    pub snapshots: Vec<BackupSnapshot>,
+    /// Number of all snapshots.
+    pub snapshot_count: u64,
+    /// Total size of all snapshots.
+    pub snapshot_bytes: u64,
+}
+
+/// Period without gaps in the backups. Both ends are inclusive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RestorableRange {
+    /// First revision.
+    pub from_revision: i64,
+    /// Time of the first revision's snapshot, in Unix milliseconds.
+    pub from_unix_ms: i64,
+    /// Last revision.
+    pub to_revision: i64,
+    /// Time of the last change or snapshot, in Unix milliseconds.
+    pub to_unix_ms: i64,
+}
+
+/// Snapshot in the backup target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BackupSnapshot {
+    /// File name.
+    pub name: String,
+    /// Store revision.
+    pub revision: i64,
+    /// Time, in Unix milliseconds.
+    pub unix_ms: i64,
+    /// File size, if known.
+    pub bytes: Option<u64>,
+    /// True if the file was read back and matched the store's hash.
+    pub is_verified: bool,
+    /// True if reading the file requires a private key.
+    pub is_encrypted: bool,
+}
+
+/// Request to test the backup target that would be effective after changing settings. Nothing is saved.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct BackupTestRequest {
+    /// New values of `backup-*` settings; null removes one. Empty to test the current target.
+    pub changes: SettingChanges,
+}
+
+/// Result of the connection test on one member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BackupTestResult {
+    /// Name of the member.
+    pub member: String,
+    /// Reason for the failure; `None` if the member could write, read, list and delete a file.
+    pub error: Option<String>,
+    /// True if the member was not tested because it is unreachable.
+    pub is_unreachable: bool,
+}
+
+/// Request to open the backups at a time or a revision. With neither, the latest state is opened.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields, default)]
+pub struct OpenBackupRequest {
+    /// Time, in Unix milliseconds.
+    pub unix_ms: Option<i64>,
+    /// Store revision.
+    pub revision: Option<i64>,
+    /// Contents of the private key file, for encrypted backups. It is neither stored nor sent to another member.
+    pub private_key: Option<Secret>,
+}
+
+/// Reference to an open backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct BackupViewRef {
+    /// ID of the view. It is valid only on the member that opened it.
+    pub view: String,
+}
+
+/// Progress of opening a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BackupViewStatus {
+    /// Bytes read from the backup target so far.
+    pub read_bytes: u64,
+    /// Revision of the view, once it is ready.
+    pub revision: Option<i64>,
+    /// Reason why the backup could not be opened.
+    pub error: Option<String>,
+}
+
+/// One page of the folders and keys in an open backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BackupListing {
+    /// Folders and keys, in key order.
+    pub entries: Vec<BackupEntry>,
+    /// Cursor of the next page, if there is one.
+    pub next_cursor: Option<String>,
+    /// If keys with the prefix were deleted, the last revision at which they still had their final values. Only on the
+    /// first page.
+    pub before_deletion: Option<i64>,
+}
+
+/// Folder or key in an open backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BackupEntry {
+    /// The key, or the prefix of the folder.
+    pub key: ByteString,
+    /// True for a folder.
+    pub is_folder: bool,
+    /// Number of keys that exist at the view's revision.
+    pub keys: u64,
+    /// Number of keys that were deleted before the view's revision, and can be found at an earlier one.
+    pub deleted_keys: u64,
+    /// Total size of the values.
+    pub bytes: u64,
+    /// Start of the value; `None` for a folder, a deleted key or a masked value.
+    pub value: Option<String>,
+}
+
+/// Request to preview or run the restore of keys from an open backup into the running cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RestoreKeysRequest {
+    /// ID of the view.
+    pub view: String,
+    /// The key, or the prefix of the keys.
+    pub key: ByteString,
+    /// True if `key` is a prefix.
+    pub is_prefix: bool,
+    /// `seen_revision` of the preview; keys that changed after it are skipped. Ignored by the preview.
+    #[serde(default)]
+    pub seen_revision: i64,
+}
+
+/// Effect of restoring a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum RestoreAction {
+    /// The key does not exist in the cluster.
+    Create,
+    /// The key has another value in the cluster.
+    Overwrite,
+    /// The key has the same value in the cluster.
+    Unchanged,
+    /// The key had a lease. It is not restored, because it would never expire.
+    SkipLeased,
+}
+
+impl RestoreAction {
+    /// Returns the name for display.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Create => "Create",
+            Self::Overwrite => "Overwrite",
+            Self::Unchanged => "Unchanged",
+            Self::SkipLeased => "Skip (leased)",
+        }
+    }
+}
+
+/// What a restore of keys would do. Keys that are not in the backup are never deleted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RestorePreview {
+    /// Revision of the cluster that the backup was compared with.
+    pub seen_revision: i64,
+    /// Number of keys to create.
+    pub create: u64,
+    /// Number of keys to overwrite.
+    pub overwrite: u64,
+    /// Number of keys that need no change.
+    pub unchanged: u64,
+    /// Number of keys that are skipped because they had a lease.
+    pub leased: u64,
+    /// The first keys of each action, overwritten keys first.
+    pub keys: Vec<RestorePreviewKey>,
+}
+
+/// Key in a [`RestorePreview`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RestorePreviewKey {
+    /// The key.
+    pub key: ByteString,
+    /// Effect of the restore.
+    pub action: RestoreAction,
+    /// True if the values are not shown, because the key lies under a masked prefix.
+    pub is_masked: bool,
+    /// Start of the value in the backup.
+    pub backup_value: Option<String>,
+    /// Start of the value in the cluster.
+    pub current_value: Option<String>,
 }

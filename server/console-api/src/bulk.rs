@@ -36,6 +36,8 @@ pub enum BulkChangeKind {
     /// Recreates the keys with a prefix that existed at an earlier revision and no longer do. Keys that had a lease are
     /// skipped, because they would never expire.
     Restore,
+    /// Writes a key, or the keys with a prefix, from a backup. Keys that had a lease count as unchanged.
+    RestoreBackup,
     /// Compares a file with the store without changing anything.
     Compare,
     /// Writes the keys of a file.

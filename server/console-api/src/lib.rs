@@ -11,7 +11,7 @@
 #![warn(missing_docs)]
 
 mod assessment;
-mod backups;
+pub mod backups;
 pub mod base64;
 mod bulk;
 mod byte_string;

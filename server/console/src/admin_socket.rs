@@ -6,7 +6,7 @@
 
 mod api;
 
-pub use api::{get, post};
+pub use api::{get, get_file, post};
 
 use std::fmt;
 use std::io::{self, BufRead as _, BufReader, Write as _};

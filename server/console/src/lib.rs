@@ -15,6 +15,7 @@
 pub mod admin_socket;
 mod applications;
 mod audit_record;
+mod backups;
 mod ca;
 mod error;
 mod health;

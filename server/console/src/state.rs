@@ -9,11 +9,13 @@ use axum::response::sse::{self, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::ready;
 use futures_util::{Stream, StreamExt};
+use kvorum_backup::BackupService;
 use kvorum_console_api::PublicCertificateStatus;
 use kvorum_member::{ConnectionInfo, MemberHandle};
 use tokio::sync::watch;
 
 use crate::ConsoleOptions;
+use crate::backups::view_slots::ViewSlots;
 use crate::keys::bulk_state::BulkChanges;
 use crate::login::{Caller, Gate};
 use crate::members::host_info::ClientTls;
@@ -35,6 +37,8 @@ pub(crate) struct ConsoleState {
     pub(crate) members: ClusterQueries,
     pub(crate) notifications: Notifications,
     pub(crate) tails: TailLimit,
+    pub(crate) backups: BackupService,
+    pub(crate) backup_views: ViewSlots,
     pub(crate) bulk: BulkChanges,
     pub(crate) public: Option<watch::Receiver<PublicCertificateStatus>>,
 }
@@ -49,6 +53,8 @@ impl ConsoleState {
         let status = OverviewReader::new(member.clone(), options.cluster_name.clone());
         let status = Arc::new(status.with_checks(process.health.subscribe()));
         Arc::new(Self {
+            backups: process.backup_service.clone(),
+            backup_views: ViewSlots::default(),
             client_tls: process.host.client_tls,
             store: KeyStore::new(member.clone()),
             feed: OverviewStream::start(Arc::clone(&status), options.stopping.clone()),

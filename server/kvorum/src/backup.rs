@@ -1,9 +1,9 @@
-//! Connects the restore operations of `kvorum-backup` to the configuration and the process lifecycle.
+//! Connects `kvorum-backup` to the configuration and the process lifecycle.
 
 use std::fmt::Display;
 use std::path::PathBuf;
 
-use kvorum_backup::{RestoreOptions, auto_restore};
+use kvorum_backup::{AllowedPaths, HostConfig, RestoreOptions, auto_restore};
 use tracing::error;
 
 use crate::config::Config;
@@ -13,6 +13,23 @@ use crate::member_pki;
 
 /// Peer URL of a single-member cluster. It is updated once the member has a reachable address.
 const PEER_URL: &str = "http://localhost:2380";
+
+/// Returns the backup configuration that the cluster settings cannot change.
+pub(crate) fn host_config(settings: &Config) -> HostConfig {
+    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+
+    HostConfig {
+        allowed_paths: AllowedPaths {
+            roots: settings.backup_allowed_paths.clone(),
+            data_dir: settings.data_dir.clone(),
+        },
+        has_s3_environment: HostConfig::S3_VARIABLES.iter().any(is_set),
+        auto_restore: settings
+            .backup
+            .as_ref()
+            .is_some_and(|backup| backup.auto_restore),
+    }
+}
 
 /// Returns the options for restoring the configured member as the only member of a new cluster.
 pub(crate) fn first_member(settings: &Config) -> RestoreOptions {

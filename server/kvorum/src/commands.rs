@@ -4,6 +4,7 @@
 //! for standard output.
 
 mod admin;
+mod backup;
 mod backup_key;
 mod ca;
 mod cert;
@@ -90,6 +91,9 @@ pub(crate) enum Command {
     /// Save, inspect and restore snapshots in etcd's file format
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
+    /// List, take and browse backups, and restore keys from them
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// Generate a key pair for backup encryption
     BackupKey(backup_key::BackupKeyArgs),
     /// Restore a cluster from backups, optionally to a point in time
@@ -128,6 +132,7 @@ impl Command {
             Self::Cert(command) => report(command.run()),
             Self::Ca(command) => report(command.run()),
             Self::Snapshot(command) => report(command.run()),
+            Self::Backup(command) => report(command.run()),
             Self::BackupKey(args) => report(args.run()),
             Self::Restore(args) => report(args.run()),
             Self::Import(args) => report(args.run()),

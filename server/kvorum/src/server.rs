@@ -5,9 +5,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_backup::{BackupStatus, Backups, auto_restore};
+use kvorum_backup::{BackupService, Backups, auto_restore};
 use kvorum_console::{ProcessInfo, admin_socket};
-use kvorum_console_api::BackupReport;
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::peer::Peers;
 use kvorum_member::{
@@ -18,10 +17,9 @@ use kvorum_v3rpc::{ClientServer, Listener, ServerOptions};
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::watch;
 use tracing::{error, info, warn};
 
-use crate::backup::prepare_auto_restore;
+use crate::backup::{host_config, prepare_auto_restore};
 use crate::config::Config;
 use crate::console_server::{self, ConsoleServer};
 use crate::error_chain::error_chain;
@@ -124,7 +122,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         let signal_error = |error| system_error("register signal handlers", &error);
         let signals = Signals::register().map_err(signal_error)?;
         let hangup = signal(SignalKind::hangup()).map_err(signal_error)?;
-        let (backups, reports) = start_backups(&member, &settings)?;
+        let (backups, backup_service) = start_backups(&member, &settings)?;
         let program = ProcessInfo {
             settings: live.reports(),
             health: kvorum_console::HealthResults::default(),
@@ -132,7 +130,8 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
             notifications: kvorum_console::Notifications::default(),
             host: launch::host_info(&settings).into(),
             read_log: logging::read_recent,
-            backups: reports,
+            backups: backup_service.subscribe(),
+            backup_service,
         };
         let console =
             ConsoleServer::start(console, &member, &settings, console_certificate, program)?;
@@ -370,24 +369,20 @@ fn report_to_systemd(member: &Member) -> Result<(), EarlyExit> {
     Ok(())
 }
 
-/// Starts the backup service if it is configured, and returns it with a subscription to its status.
+/// Starts the backup service, except on an arbiter.
 fn start_backups(
     member: &Member,
     settings: &Config,
-) -> Result<(Option<Backups>, watch::Receiver<Option<BackupReport>>), EarlyExit> {
-    let Some(config) = settings.backup.clone() else {
-        return Ok((None, watch::channel(None).1));
-    };
+) -> Result<(Option<Backups>, BackupService), EarlyExit> {
+    let service = BackupService::new(host_config(settings));
+    if settings.is_arbiter {
+        return Ok((None, service));
+    }
 
     let handle = member
-        .handle()
+        .spawn_handle()
         .map_err(|error| system_error("start a thread", &error))?;
-    let status = BackupStatus::new(&config, &handle);
-    let reports = status.subscribe();
-    let data_dir = settings.data_dir.clone();
-    let backups = kvorum_backup::start_backups(handle, config, data_dir, status)
-        .map_err(|error| system_error("start a thread", &error))?;
-    Ok((Some(backups), reports))
+    Ok((Some(service.start(handle)), service))
 }
 
 /// Returns this member's peer URLs, unless it updates the member list with them automatically.

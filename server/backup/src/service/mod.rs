@@ -1,13 +1,14 @@
 //! The backup service. One member saves a snapshot at intervals and archives all changes within seconds.
 //!
-//! Start reading at [`BackupTask::tick`].
+//! Start reading at [`BackupTask::tick`]. [`BackupService`] is the API for the rest of the process.
 //!
 //! | Module | Content |
 //! |---|---|
 //! | `access` | saves users, roles, certificates and revocations when they change |
 //! | `archive` | tracks the archived revisions and builds the next change log |
 //! | `backoff` | retry delays |
-//! | `config`, `error` | settings and errors |
+//! | `config`, `settings`, `error` | the configuration, its derivation from the settings, and errors |
+//! | `handle`, `lifecycle` | API for the console; start, reconfiguration and stop |
 //! | `paused` | status reporting while no member can save backups |
 //! | `saved_snapshot` | saves a snapshot, reads it back and compares its hash with the store's |
 //! | `status` | state for `kvorum status` and the metrics |
@@ -17,12 +18,13 @@ mod archive;
 mod backoff;
 mod config;
 mod error;
+mod handle;
+mod lifecycle;
 mod paused;
 mod saved_snapshot;
+mod settings;
 mod status;
 
-use std::io;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -30,9 +32,7 @@ use data_encoding::HEXLOWER;
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::console_changes::{self, ConsoleRequestError};
 use kvorum_member::{Error, MemberHandle};
-use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::MissedTickBehavior;
 use tracing::{debug, info, warn};
 
 use crate::catalog::Catalog;
@@ -43,11 +43,13 @@ use crate::target::{BackupTarget, TargetError};
 use access::SavedAccess;
 use archive::Archive;
 use backoff::{Backoff, millis};
-pub use config::BackupConfig;
+pub use config::{BackupConfig, HostConfig};
 use error::BackupError;
+pub use handle::{BackupService, CheckError};
+pub use lifecycle::Backups;
 use saved_snapshot::SavedSnapshot;
-pub use status::BackupStatus;
-use status::BackupStep;
+pub use settings::InvalidSetting;
+use status::{BackupStatus, BackupStep};
 
 /// Revision polling interval, and therefore the precision of a point-in-time restore.
 const TICK: Duration = Duration::from_secs(1);
@@ -60,10 +62,6 @@ const NAME_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 const LISTING_INTERVAL: Duration = Duration::from_secs(3600);
 /// Timeout for listing the target, or for writing a small file and reading it back.
 const FILE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for saving the final changes at shutdown.
-const LAST_CHANGES_TIMEOUT: Duration = Duration::from_secs(15);
-/// Limits the threads that a stalled network share can tie up.
-const MAX_BLOCKING_THREADS: usize = 8;
 
 /// A reachable target and its files.
 struct OpenTarget {
@@ -99,100 +97,12 @@ struct BackupTask {
     next_name_check: Instant,
 }
 
-/// Handle to the running backup service, which stops with the member.
-pub struct Backups {
-    /// Carries two messages: one when shutdown starts, and one when clients can no longer write.
-    stop: mpsc::Sender<()>,
-}
-
-impl Backups {
-    /// Stops starting new work, regardless of later leader changes.
-    pub async fn pause(&self) {
-        let _ = self.stop.send(()).await;
-    }
-
-    /// Saves the final changes, as this may be the last running member. Call it after `pause`, once clients can no
-    /// longer write.
-    pub async fn finish(self) {
-        let _ = self.stop.send(()).await;
-        let result = tokio::time::timeout(LAST_CHANGES_TIMEOUT, self.stop.closed()).await;
-        if result.is_err() {
-            warn!(
-                "timed out saving the final changes; they will be backed up after the next start"
-            );
-        }
-    }
-}
-
-/// Starts the backup service on its own thread, so that a stalled network share blocks nothing else.
-pub fn start_backups(
-    handle: MemberHandle,
-    config: BackupConfig,
-    data_dir: PathBuf,
-    status: BackupStatus,
-) -> io::Result<Backups> {
-    let (stop, stopping) = mpsc::channel(2);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .max_blocking_threads(MAX_BLOCKING_THREADS)
-        .build()?;
-    let thread = std::thread::Builder::new().name("backup".into());
-    thread.spawn(move || runtime.block_on(run(handle, config, &data_dir, status, stopping)))?;
-    Ok(Backups { stop })
-}
-
-async fn run(
-    handle: MemberHandle,
-    config: BackupConfig,
-    data_dir: &Path,
-    status: BackupStatus,
-    mut stopping: mpsc::Receiver<()>,
-) {
-    let mut handle_task = tokio::spawn(handle.run());
-    let cluster = format!("{:016x}", handle.identity().cluster_id.0);
-    let spool = Spool::open(data_dir, &cluster);
-    let mut task = BackupTask {
-        archive: Archive::new(
-            handle.status().revision,
-            handle.time().now_ms,
-            spool.marks(),
-        ),
-        saved_access: None,
-        spool,
-        handle,
-        config,
-        status,
-        target: None,
-        is_folder_known: false,
-        target_backoff: Backoff::new(),
-        snapshot_backoff: Backoff::new(),
-        snapshot: None,
-        was_responsible: false,
-        can_persist: true,
-        lost_to: 0,
-        paused_listing: None,
-        next_changes: Instant::now() + CHANGES_INTERVAL,
-        next_name_check: Instant::now() + FIRST_NAME_CHECK,
-    };
-
-    let mut ticks = tokio::time::interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            _ = &mut handle_task => return,
-            _ = ticks.tick() => task.tick().await,
-            Some(()) = stopping.recv() => break,
-        }
-    }
-
-    if stopping.recv().await.is_some() {
-        task.finish().await;
-    }
-}
-
 impl Drop for BackupTask {
     fn drop(&mut self) {
         self.handle.maintenance().keep_changes(0);
+        if let Some(job) = &self.snapshot {
+            job.abort();
+        }
     }
 }
 
@@ -213,6 +123,48 @@ fn warn_lost(first: i64, last: i64) {
 }
 
 impl BackupTask {
+    fn new(service: &BackupService, handle: MemberHandle, config: BackupConfig) -> Self {
+        let cluster = format!("{:016x}", handle.identity().cluster_id.0);
+        let spool = Spool::open(&service.host().allowed_paths.data_dir, &cluster);
+
+        Self {
+            archive: Archive::new(
+                handle.status().revision,
+                handle.time().now_ms,
+                spool.marks(),
+            ),
+            status: BackupStatus::new(service, &config, &handle),
+            saved_access: None,
+            spool,
+            handle,
+            config,
+            target: None,
+            is_folder_known: false,
+            target_backoff: Backoff::new(),
+            snapshot_backoff: Backoff::new(),
+            snapshot: None,
+            was_responsible: false,
+            can_persist: true,
+            lost_to: 0,
+            paused_listing: None,
+            next_changes: Instant::now() + CHANGES_INTERVAL,
+            next_name_check: Instant::now() + FIRST_NAME_CHECK,
+        }
+    }
+
+    /// Deletes the changes that are waiting for the target, once backups are turned off.
+    fn discard_spool(&mut self) {
+        if !self.spool.is_empty() {
+            warn!(
+                files = self.spool.len(),
+                "backups are turned off; discarding spooled changes"
+            );
+        }
+        while let Some(file) = self.spool.first() {
+            self.spool.remove(file);
+        }
+    }
+
     /// Records the current revision with a timestamp.
     fn record_revision(&mut self) {
         if self
@@ -268,6 +220,13 @@ impl BackupTask {
             }
         }
 
+        // A request is served now or fails now, regardless of earlier failures.
+        let is_requested = self.snapshot.is_none() && self.status.take_snapshot_request();
+        if is_requested {
+            self.target_backoff = Backoff::new();
+            self.next_changes = Instant::now();
+        }
+
         self.target
             .take_if(|target| target.listed.elapsed() > LISTING_INTERVAL);
         if self.target.is_none() && self.target_backoff.has_elapsed() {
@@ -297,9 +256,10 @@ impl BackupTask {
         self.send_spooled().await;
         if is_responsible {
             self.save_access(false).await;
-            self.save_snapshots().await;
+            self.save_snapshots(is_requested).await;
             self.status.update(self.spool.len(), self.config.interval);
         }
+        self.status.set_saving(self.snapshot.is_some());
     }
 
     /// Records where an automatic restore finds the backups. The folder of an earlier cluster in this data directory
@@ -395,11 +355,11 @@ impl BackupTask {
 
     /// Opens the target and resumes where the previously responsible member stopped.
     async fn connect(&mut self, name: String) {
-        let location = self.config.target.clone();
+        let config = self.config.target_config();
         let is_known = self.is_folder_known;
         let opening = async {
             let open = move || {
-                let target = BackupTarget::open(&location)?;
+                let target = BackupTarget::open_with(&config)?;
                 let folder = if is_known {
                     target.cluster(&name)
                 } else {
@@ -566,8 +526,8 @@ impl BackupTask {
         }
     }
 
-    /// Collects the result of a finished snapshot job, and starts a new one if it is due.
-    async fn save_snapshots(&mut self) {
+    /// Collects the result of a finished snapshot job, and starts a new one if it is due or requested.
+    async fn save_snapshots(&mut self, is_requested: bool) {
         if let Some(job) = self.snapshot.take_if(|job| job.is_finished()) {
             let saved = job.await.unwrap_or_else(|error| Err(error.into()));
             match saved {
@@ -591,7 +551,9 @@ impl BackupTask {
         let interval_ms = millis(self.config.interval);
         let catalog = &target.catalog;
         let is_due = catalog.is_snapshot_due(self.handle.time().now_ms, interval_ms, self.lost_to);
-        if self.snapshot.is_none() && self.snapshot_backoff.has_elapsed() && is_due {
+        if self.snapshot.is_none()
+            && (is_requested || (self.snapshot_backoff.has_elapsed() && is_due))
+        {
             let handle = self.handle.clone();
             let folder = target.folder.clone();
             let catalog = target.catalog.clone();

@@ -55,8 +55,10 @@ impl BackupTask {
 
     async fn list_target(&self) -> Result<(BackupTarget, Catalog), BackupError> {
         let name = self.known_folder_name().ok_or(BackupError::UnknownFolder)?;
-        let location = self.config.target.clone();
-        let target = tokio::task::spawn_blocking(move || BackupTarget::open(&location)).await??;
+        let config = self.config.target_config();
+        let target =
+            tokio::task::spawn_blocking(move || BackupTarget::open_with(&config)).await??;
+
         let folder = target.cluster(&name);
         let catalog = folder.list().await?;
         Ok((folder, catalog))

@@ -17,6 +17,7 @@ use crate::target::{BackupTarget, Upload, spool};
 #[derive(Debug)]
 pub(super) struct SavedSnapshot {
     snapshot: Snapshot,
+    bytes: u64,
     deleted: Vec<BackupFile>,
 }
 
@@ -25,6 +26,7 @@ impl SavedSnapshot {
     pub(super) fn apply(self, catalog: &mut Catalog) {
         catalog.add(BackupFile::Snapshot(self.snapshot));
         catalog.add(BackupFile::Verified(self.snapshot));
+        catalog.set_size(self.snapshot, self.bytes);
         self.deleted
             .into_iter()
             .for_each(|file| catalog.remove(file));
@@ -64,6 +66,7 @@ pub(super) async fn save(
         return Err(error);
     }
 
+    let bytes = folder.size(file).await?;
     let marker = encrypt_for(public_keys, format!("{:08x}\n", store.hash).into())?;
     folder.put(BackupFile::Verified(snapshot), marker).await?;
     info!(
@@ -74,6 +77,7 @@ pub(super) async fn save(
 
     let saved = SavedSnapshot {
         snapshot,
+        bytes,
         deleted: Vec::new(),
     };
     saved.apply(&mut catalog);
@@ -85,7 +89,11 @@ pub(super) async fn save(
         deleted.clear();
     }
 
-    Ok(SavedSnapshot { snapshot, deleted })
+    Ok(SavedSnapshot {
+        snapshot,
+        bytes,
+        deleted,
+    })
 }
 
 /// Uploads a snapshot and returns the keys needed to read it back.

@@ -1,17 +1,18 @@
 //! Backup status for `kvorum status`, the log and the metrics.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_console_api::BackupReport;
 use kvorum_member::metric_families::gauge;
 use kvorum_member::{MemberHandle, WallClock};
-use prometheus::IntGauge;
-use tokio::sync::watch;
+use prometheus::{IntGauge, Registry};
 use tracing::error;
 
 use super::backoff::millis;
 use super::config::BackupConfig;
+use super::handle::{BackupService, Shared, SnapshotState};
 use crate::catalog::{Catalog, RestorePoint};
 use crate::format::format_time;
 use crate::target::BackupTarget;
@@ -39,8 +40,9 @@ pub(super) enum BackupStep {
 }
 
 /// Backup status, updated by the responsible member.
-pub struct BackupStatus {
-    report: watch::Sender<Option<BackupReport>>,
+pub(super) struct BackupStatus {
+    shared: Arc<Shared>,
+    registry: Registry,
     verified: IntGauge,
     archived: IntGauge,
     spooled: IntGauge,
@@ -53,9 +55,23 @@ pub struct BackupStatus {
     last_logged: Option<Instant>,
 }
 
+impl Drop for BackupStatus {
+    fn drop(&mut self) {
+        self.set_idle();
+        for gauge in [&self.verified, &self.archived, &self.spooled] {
+            // Fails only if it was not registered.
+            let _ = self.registry.unregister(Box::new(gauge.clone()));
+        }
+    }
+}
+
 impl BackupStatus {
-    /// Registers the metrics.
-    pub fn new(config: &BackupConfig, handle: &MemberHandle) -> Self {
+    /// Registers the metrics, until the status is dropped.
+    pub(super) fn new(
+        service: &BackupService,
+        config: &BackupConfig,
+        handle: &MemberHandle,
+    ) -> Self {
         let registry = handle.registry();
         let verified = gauge(
             registry,
@@ -75,7 +91,8 @@ impl BackupStatus {
         );
 
         Self {
-            report: watch::channel(None).0,
+            shared: Arc::clone(&service.0),
+            registry: registry.clone(),
             verified,
             archived,
             spooled,
@@ -87,9 +104,24 @@ impl BackupStatus {
         }
     }
 
-    /// Subscribes to the status. The value is `None` on members that do not save backups.
-    pub fn subscribe(&self) -> watch::Receiver<Option<BackupReport>> {
-        self.report.subscribe()
+    /// Returns `true` once for each request of a snapshot.
+    pub(super) fn take_snapshot_request(&self) -> bool {
+        self.shared.snapshot.send_if_modified(|state| {
+            let is_requested = *state == SnapshotState::Requested;
+            if is_requested {
+                *state = SnapshotState::Saving;
+            }
+            is_requested
+        })
+    }
+
+    /// Records whether a snapshot is being saved. A pending request is kept.
+    pub(super) fn set_saving(&self, is_saving: bool) {
+        self.shared.snapshot.send_modify(|state| match state {
+            SnapshotState::Requested => {}
+            _ if is_saving => *state = SnapshotState::Saving,
+            _ => *state = SnapshotState::Idle,
+        });
     }
 
     /// Records that this member is not saving backups.
@@ -99,7 +131,10 @@ impl BackupStatus {
         for gauge in [&self.verified, &self.archived, &self.spooled] {
             gauge.set(0);
         }
-        self.report
+        self.shared.folder.send_replace(None);
+        self.shared.snapshot.send_replace(SnapshotState::Idle);
+        self.shared
+            .report
             .send_if_modified(|report| report.take().is_some());
     }
 
@@ -123,7 +158,7 @@ impl BackupStatus {
 
     fn publish_problem(&self) {
         let problem = self.problems.values().next().cloned();
-        self.report.send_modify(|report| {
+        self.shared.report.send_modify(|report| {
             let report = self.get_or_init(report);
             report.problem = problem;
             report.is_paused = self.problems.contains_key(&BackupStep::Cluster);
@@ -132,10 +167,15 @@ impl BackupStatus {
 
     /// Updates the status from the catalog of the cluster's folder.
     pub(super) fn set_files(&self, folder: &BackupTarget, catalog: &Catalog) {
+        let inventory = catalog.inventory(folder.to_string());
+        self.shared
+            .folder
+            .send_replace(Some((folder.clone(), inventory)));
+
         let verified = catalog
             .last_verified(self.clock.time().now_ms)
             .map(|snapshot| snapshot.unix_ms);
-        self.report.send_modify(|report| {
+        self.shared.report.send_modify(|report| {
             let report = self.get_or_init(report);
             report.verified_unix_ms = verified.and_then(|unix_ms| u64::try_from(unix_ms).ok());
             report.archived_revision = catalog.archived_to();
@@ -153,7 +193,9 @@ impl BackupStatus {
     pub(super) fn update(&mut self, spooled: usize, interval: Duration) {
         let now_ms = self.clock.time().now_ms;
         let since_ms = *self.since_ms.get_or_insert(now_ms);
-        let mut report = self.get_or_init(&mut self.report.borrow().clone()).clone();
+        let mut report = self
+            .get_or_init(&mut self.shared.report.borrow().clone())
+            .clone();
         report.pending_files = spooled as u64;
 
         let verified_ms = report
@@ -166,7 +208,7 @@ impl BackupStatus {
         self.spooled.set(i64::try_from(spooled).unwrap_or(i64::MAX));
         self.log_if_stale(&report, verified_ms);
 
-        self.report.send_if_modified(|old| {
+        self.shared.report.send_if_modified(|old| {
             let is_new = old.as_ref() != Some(&report);
             *old = Some(report);
             is_new

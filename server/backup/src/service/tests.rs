@@ -16,7 +16,10 @@ use kvorum_proto::etcdserverpb::{
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::*;
-use crate::{DecryptionKeys, PrivateKey, RestoreOptions, RestorePoint, restore_backup};
+use crate::{
+    BackupView, DecryptionKeys, PrivateKey, RestoreOptions, RestorePoint, ViewPlan, ViewSource,
+    restore_backup,
+};
 
 const PEER_URL: &str = "http://localhost:2380";
 const LEASE: i64 = 7;
@@ -328,8 +331,13 @@ fn restores_any_archived_revision() {
         .expect("a runtime");
     let (checkpoints, fixture) = runtime.block_on(write_and_save(&temp_dir, &mut random));
     let files = runtime.block_on(fixture.folder.list()).expect("exists");
+    let ranges = files.ranges();
     for revision in fixture.snapshots[0]..=fixture.handle.status().revision {
         let plan = files.plan(RestorePoint::Revision(revision));
+        let is_in_range = ranges
+            .iter()
+            .any(|range| (range.from_revision..=range.to_revision).contains(&revision));
+        assert_eq!(plan.is_ok(), is_in_range, "{revision}: {ranges:?}");
         assert_eq!(
             plan.is_err(),
             fixture.is_lost(revision),
@@ -348,6 +356,7 @@ fn restores_any_archived_revision() {
             continue;
         }
 
+        assert_view_matches(&temp_dir, &fixture, &files, *revision, expected);
         let data_dir = restored.unwrap_or_else(|error| panic!("revision {revision}: {error}"));
         let actual = runtime.block_on(async {
             let (member, handle) = start(&data_dir).await;
@@ -363,6 +372,53 @@ fn restores_any_archived_revision() {
 
     assert_requires_key(&temp_dir);
     assert_rejects_corruption(&temp_dir, &fixture.key);
+}
+
+/// Files in memory, each followed by `None`.
+struct Parts(std::vec::IntoIter<Option<Bytes>>);
+
+impl ViewSource for Parts {
+    fn next_part(&mut self) -> std::io::Result<Option<Bytes>> {
+        Ok(self.0.next().expect("no more files than planned are read"))
+    }
+
+    fn is_canceled(&self) -> bool {
+        false
+    }
+}
+
+fn assert_view_matches(
+    temp_dir: &TempDir,
+    fixture: &Fixture,
+    files: &Catalog,
+    revision: i64,
+    expected: &[KeyValue],
+) {
+    let point = RestorePoint::Revision(revision);
+    let plan = ViewPlan {
+        files: files.plan(point).expect("is archived"),
+        point,
+        oldest_revision: 0,
+    };
+    let parts = plan.files.files().flat_map(|file| {
+        let mut content = Bytes::from(fs::read(fixture.folder.location(file)).expect("exists"));
+        [Some(content.split_to(20)), Some(content), None]
+    });
+    let mut source = Parts(parts.collect::<Vec<_>>().into_iter());
+
+    let keys = DecryptionKeys::new(vec![fixture.key.clone()]);
+    let view = BackupView::build(&temp_dir.0, &plan, &keys, &mut source).expect("is readable");
+    assert_eq!(view.revision(), revision);
+
+    let listed = view.keys(b"", b"", usize::MAX).expect("reads");
+    assert_eq!(listed.len(), expected.len());
+    for ((key, version), kv) in listed.into_iter().zip(expected) {
+        let value = view.value(version, usize::MAX).expect("reads");
+        assert_eq!(
+            (&key[..], &value[..], version.is_leased),
+            (&kv.key[..], &kv.value[..], kv.lease != 0)
+        );
+    }
 }
 
 fn assert_requires_key(temp_dir: &TempDir) {

@@ -1,14 +1,18 @@
 //! Backup targets: a directory or an S3 bucket.
 //!
 //! Each cluster has its own folder in the target, because a restored cluster reuses revisions for different changes.
-//! Start reading at [`BackupTarget`]. `spool` buffers change logs locally while the target is unavailable.
+//! Start reading at [`BackupTarget`]. `config` says where a target is, `probe` tests the connection to it, and `spool`
+//! buffers change logs locally while it is unavailable.
 
+mod config;
+mod probe;
 mod s3_connector;
 pub(crate) mod spool;
 
 use std::error::Error as _;
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
@@ -20,7 +24,7 @@ use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{
-    GetResultPayload, ObjectStore, ObjectStoreExt as _, RetryConfig, WriteMultipart,
+    GetOptions, GetResultPayload, ObjectStore, ObjectStoreExt as _, RetryConfig, WriteMultipart,
 };
 use tokio::sync::mpsc;
 
@@ -29,13 +33,19 @@ use crate::format::{
     Access, BackupFile, ChangeLog, ChangeLogError, Changes, DecryptionKeys, EncryptionError,
     Encryptor, decode_access_rows, decrypt, decrypt_to,
 };
+pub(crate) use config::S3Account;
+pub use config::{AllowedPaths, S3Config, TargetConfig};
+pub(crate) use s3_connector::parse_roots;
 use s3_connector::{S3ConnectError, S3Connector};
 
-const S3: &str = "s3://";
+pub(crate) const S3: &str = "s3://";
 /// Maximum number of 5 MiB parts in flight per upload.
 const MAX_PARTS_IN_FLIGHT: usize = 2;
 /// Age after which a partial upload is considered abandoned.
 const MAX_UPLOAD_AGE: Duration = Duration::from_secs(24 * 3600);
+
+/// Maximum length of an error message from an S3 server, in characters.
+const MESSAGE_CHARS_MAX: usize = 400;
 
 /// Error accessing a backup target.
 #[derive(Debug, thiserror::Error)]
@@ -51,6 +61,14 @@ pub enum TargetError {
         .0.display()
     )]
     Missing(PathBuf),
+    /// The cluster settings name a directory that the host does not allow.
+    #[error("{}: not under a path that this host allows for backups ({}): choose another directory, or change \
+        backup-allowed-paths in the member's configuration file", dir.display(), list(roots))]
+    NotAllowed { dir: PathBuf, roots: Vec<PathBuf> },
+    #[error("{}: inside the data directory, and would be lost with it: use another disk or host", .0.display())]
+    InDataDir(PathBuf),
+    #[error("{0}: the content read back differs from what was written")]
+    ProbeMismatch(String),
     #[error("{0:?} has no bucket: use s3://BUCKET/PREFIX")]
     NoBucket(String),
     /// An object store request failed.
@@ -72,6 +90,14 @@ pub enum TargetError {
     /// Writing the local copy of a file failed.
     #[error("{}: {cause}", path.display())]
     Copy { path: PathBuf, cause: io::Error },
+}
+
+fn list(paths: &[PathBuf]) -> String {
+    let paths: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
+    if paths.is_empty() {
+        return "none".to_owned();
+    }
+    paths.join(", ")
 }
 
 /// Returns the remedy for an unusable directory.
@@ -97,10 +123,28 @@ fn describe(error: &object_store::Error) -> String {
     let text = error.to_string();
     let message = text.split_once("<Message>").map(|(_, rest)| rest);
     let message = message.and_then(|rest| rest.split_once("</Message>"));
-    match message {
-        Some((message, _)) => message.to_owned(),
-        None => text,
+    let message = message.map_or(&*text, |(message, _)| message);
+    message.chars().take(MESSAGE_CHARS_MAX).collect()
+}
+
+/// Returns the builder of an S3 client. Access keys from the cluster settings are never combined with the environment.
+fn s3_builder(config: Option<&S3Config>) -> AmazonS3Builder {
+    let account = config.and_then(|config| config.account.as_ref());
+    let mut builder = account.map_or_else(AmazonS3Builder::from_env, |account| {
+        AmazonS3Builder::new()
+            .with_access_key_id(&account.access_key)
+            .with_secret_access_key(account.secret_key.as_str())
+    });
+
+    if let Some(endpoint) = account.and_then(|account| account.endpoint.as_ref()) {
+        builder = builder.with_endpoint(endpoint);
     }
+    if let Some(region) = config.and_then(|config| config.region.as_ref()) {
+        builder = builder.with_region(region);
+    }
+    builder.with_http_connector(S3Connector {
+        ca: config.and_then(|config| config.ca.clone()),
+    })
 }
 
 /// The root of a backup target, or one cluster's folder in it.
@@ -116,6 +160,12 @@ pub struct BackupTarget {
 impl BackupTarget {
     /// Opens an existing directory, or `s3://BUCKET/PREFIX` as configured by the `AWS_*` environment variables.
     pub fn open(location: &str) -> Result<Self, TargetError> {
+        Self::open_with(&TargetConfig::from_host(location))
+    }
+
+    /// Opens an existing directory or a bucket.
+    pub fn open_with(config: &TargetConfig) -> Result<Self, TargetError> {
+        let location = config.location.as_str();
         let display_name = location.trim_end_matches('/').to_owned();
         let invalid = |cause| TargetError::Store {
             location: display_name.clone(),
@@ -133,10 +183,9 @@ impl BackupTarget {
                 retry_timeout: Duration::from_secs(20),
                 ..RetryConfig::default()
             };
-            let store = AmazonS3Builder::from_env()
+            let store = s3_builder(config.s3.as_ref())
                 .with_bucket_name(bucket)
                 .with_retry(retry)
-                .with_http_connector(S3Connector)
                 .build()
                 .map_err(invalid)?;
             return Ok(Self {
@@ -147,7 +196,12 @@ impl BackupTarget {
             });
         }
 
-        let directory = fs::canonicalize(location).map_err(|cause| TargetError::Directory {
+        // Checked at every opening, as a symbolic link may have changed.
+        let directory = match &config.allowed {
+            Some(allowed) => allowed.check(FilePath::new(location))?,
+            None => location.into(),
+        };
+        let directory = fs::canonicalize(directory).map_err(|cause| TargetError::Directory {
             dir: location.into(),
             cause,
         })?;
@@ -212,17 +266,23 @@ impl BackupTarget {
 
     /// Lists the backup files in this folder.
     pub async fn list(&self) -> Result<Catalog, TargetError> {
-        let files = self.store.list(Some(&self.folder));
-        let names = files.try_filter_map(|file| {
-            let is_own = file.location.parts_count() == self.folder.parts_count() + 1;
-            let name = file.location.filename().filter(|_| is_own);
-            std::future::ready(Ok(name.and_then(BackupFile::parse)))
-        });
-        let files: Vec<BackupFile> = names
-            .try_collect()
-            .await
-            .map_err(|cause| self.store_error(cause))?;
-        Ok(files.into_iter().collect())
+        let mut catalog = Catalog::default();
+        let mut listing = self.store.list(Some(&self.folder));
+
+        while let Some(listed) = listing.next().await {
+            let listed = listed.map_err(|cause| self.store_error(cause))?;
+            let is_own = listed.location.parts_count() == self.folder.parts_count() + 1;
+            let name = listed.location.filename().filter(|_| is_own);
+            let Some(file) = name.and_then(BackupFile::parse) else {
+                continue;
+            };
+
+            catalog.add(file);
+            if let BackupFile::Snapshot(snapshot) = file {
+                catalog.set_size(snapshot, listed.size);
+            }
+        }
+        Ok(catalog)
     }
 
     /// Writes a small file.
@@ -273,6 +333,30 @@ impl BackupTarget {
             .await
             .map_err(store_error)?;
         response.bytes().await.map_err(store_error)
+    }
+
+    /// Returns the size of a file.
+    pub async fn size(&self, file: BackupFile) -> Result<u64, TargetError> {
+        let metadata = self.store.head(&self.path(file)).await;
+        Ok(metadata.map_err(|cause| self.file_error(file, cause))?.size)
+    }
+
+    /// Reads a part of a file, which must start before its end. Also returns the size of the whole file.
+    pub async fn get_part(
+        &self,
+        file: BackupFile,
+        range: Range<u64>,
+    ) -> Result<(Bytes, u64), TargetError> {
+        let store_error = |cause| self.file_error(file, cause);
+        let options = GetOptions {
+            range: Some(range.into()),
+            ..GetOptions::default()
+        };
+
+        let response = self.store.get_opts(&self.path(file), options).await;
+        let response = response.map_err(store_error)?;
+        let size = response.meta.size;
+        Ok((response.bytes().await.map_err(store_error)?, size))
     }
 
     /// Reads, decrypts and decodes a change log.

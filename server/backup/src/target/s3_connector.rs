@@ -32,7 +32,10 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Opens a new connection for each request, as requests are infrequent.
 #[derive(Debug)]
-pub(crate) struct S3Connector;
+pub(crate) struct S3Connector {
+    /// Root certificates in PEM format, to use instead of those of the host.
+    pub(super) ca: Option<String>,
+}
 
 /// Error connecting to the S3 server.
 #[derive(Debug, thiserror::Error)]
@@ -45,11 +48,14 @@ pub(crate) enum S3ConnectError {
         source: std::io::Error,
     },
     /// The environment has no credentials, and the instance metadata service is unreachable.
-    #[error("no S3 credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")]
+    #[error(
+        "no S3 credentials found: enter the access keys in the backup settings, or set AWS_ACCESS_KEY_ID and \
+         AWS_SECRET_ACCESS_KEY"
+    )]
     NoCredentials,
     #[error(
-        "the certificate of S3 server {host} is signed by an unknown authority: set {CA_FILE} to a PEM file with \
-         its root certificate"
+        "the certificate of S3 server {host} is signed by an unknown authority: enter its root certificate in \
+         the backup settings (backup-s3-ca), or set {CA_FILE} to a PEM file with it"
     )]
     UnknownIssuer { host: String },
     #[error("the certificate of S3 server {host} is invalid: {source}")]
@@ -102,6 +108,15 @@ fn root_store() -> Result<RootCertStore, S3ConnectError> {
     }
 }
 
+/// Parses root certificates in PEM format. Returns `None` if there are none, or if one is invalid.
+pub(crate) fn parse_roots(pem: &str) -> Option<RootCertStore> {
+    let mut root_store = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        root_store.add(certificate.ok()?).ok()?;
+    }
+    (!root_store.is_empty()).then_some(root_store)
+}
+
 fn config_error(error: impl std::error::Error + Send + Sync + 'static) -> object_store::Error {
     object_store::Error::Generic {
         store: "S3",
@@ -115,7 +130,10 @@ impl HttpConnector for S3Connector {
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(config_error)?;
-        let root_store = root_store().map_err(config_error)?;
+        let root_store = match &self.ca {
+            Some(pem) => parse_roots(pem).unwrap_or_else(RootCertStore::empty),
+            None => root_store().map_err(config_error)?,
+        };
         let config = config
             .with_root_certificates(root_store)
             .with_no_client_auth();

@@ -20,6 +20,16 @@ pub const BACKUP_RETENTION: &str = "backup-retention";
 pub const BACKUP_MEMBER: &str = "backup-member";
 /// Public keys for backup encryption.
 pub const BACKUP_PUBLIC_KEYS: &str = "backup-public-keys";
+/// URL of the S3 server.
+pub const BACKUP_S3_ENDPOINT: &str = "backup-s3-endpoint";
+/// Region of the S3 bucket.
+pub const BACKUP_S3_REGION: &str = "backup-s3-region";
+/// ID of the S3 access key.
+pub const BACKUP_S3_ACCESS_KEY: &str = "backup-s3-access-key";
+/// Secret of the S3 access key.
+pub const BACKUP_S3_SECRET_KEY: &str = "backup-s3-secret-key";
+/// Root certificates of the S3 server.
+pub const BACKUP_S3_CA: &str = "backup-s3-ca";
 /// Notification channels, without their credentials.
 pub const NOTIFICATION_CHANNELS: &str = "notification-channels";
 /// Credentials of the notification channels.
@@ -169,6 +179,16 @@ pub const CATALOG: &[SettingDefinition] = &[
         "Member that writes the backups; the leader if unset"),
     SettingDefinition::new(SettingTopic::Backups, BACKUP_PUBLIC_KEYS, "Encryption keys", SettingKind::Text,
         "Public keys for backup encryption, separated by commas"),
+    SettingDefinition::new(SettingTopic::Backups, BACKUP_S3_ENDPOINT, "S3 endpoint", SettingKind::Text,
+        "URL of the S3 server; Amazon S3 if unset. Changing it requires the secret key"),
+    SettingDefinition::new(SettingTopic::Backups, BACKUP_S3_REGION, "S3 region", SettingKind::Text,
+        "Region of the bucket; us-east-1 if unset").validator(s3_region),
+    SettingDefinition::new(SettingTopic::Backups, BACKUP_S3_ACCESS_KEY, "S3 access key", SettingKind::Text,
+        "Access key ID; the IAM role of the host if unset").validator(s3_access_key),
+    SettingDefinition::new(SettingTopic::Backups, BACKUP_S3_SECRET_KEY, "S3 secret key", SettingKind::Text,
+        "Secret access key").secret(),
+    SettingDefinition::new(SettingTopic::Backups, BACKUP_S3_CA, "S3 CA certificate", SettingKind::MultilineText,
+        "Root certificates of the S3 server in PEM format; those of the host if unset"),
     SettingDefinition::new(SettingTopic::Notifications, NOTIFICATION_CHANNELS, "Channels", SettingKind::Json,
         "Webhooks and email recipients that receive alerts"),
     SettingDefinition::new(SettingTopic::Notifications, NOTIFICATION_SECRETS, "Channel credentials", SettingKind::Json,
@@ -192,6 +212,29 @@ fn cluster_name(text: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// Returns `true` if `text` cannot change the host of a URL that it is inserted into.
+fn is_host_safe(text: &str, punctuation: &[u8]) -> bool {
+    text.len() <= 255
+        && text
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || punctuation.contains(&b))
+}
+
+fn s3_region(text: &str) -> Result<(), String> {
+    // "xn--" would start an internationalized label of the host name, which may be invalid.
+    if text.len() > 63 || text.contains("--") || !is_host_safe(text, b"-_") {
+        return Err("expected a region such as eu-central-1".to_owned());
+    }
+    Ok(())
+}
+
+fn s3_access_key(text: &str) -> Result<(), String> {
+    if text.len() > 255 || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err("must be at most 255 ASCII characters, without spaces".to_owned());
+    }
+    Ok(())
+}
+
 fn backup_target(text: &str) -> Result<(), String> {
     let bucket = text
         .strip_prefix("s3://")
@@ -201,6 +244,11 @@ fn backup_target(text: &str) -> Result<(), String> {
         Some(bucket) if bucket.contains('@') => {
             "must not contain credentials; expected s3://BUCKET/PREFIX"
         }
+        Some(bucket) if bucket.starts_with('.') || !is_host_safe(bucket, b"-._") => {
+            "invalid bucket name; expected letters, digits, dots and hyphens"
+        }
+        _ if text.len() > 1024 => "must be at most 1024 bytes long",
+        _ if text.split('/').any(|part| part == "..") => "must not contain \"..\"",
         None if !text.starts_with('/') => "expected an absolute path or s3://BUCKET/PREFIX",
         _ => return Ok(()),
     };

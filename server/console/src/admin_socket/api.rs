@@ -28,6 +28,11 @@ pub fn get<T: DeserializeOwned>(data_dir: &Path, path: &str) -> Result<T, AdminS
     decode(send(data_dir, "GET", path, &[])?)
 }
 
+/// Like [`get`], but returns the body as a stream. It ends early if the member fails while sending it.
+pub fn get_file(data_dir: &Path, path: &str) -> Result<impl Read + use<>, AdminSocketError> {
+    send(data_dir, "GET", path, &[])
+}
+
 /// Like [`get`], but sends a POST request with a JSON body.
 pub fn post<T: DeserializeOwned>(
     data_dir: &Path,

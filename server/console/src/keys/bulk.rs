@@ -385,6 +385,7 @@ const fn audit_action(kind: BulkChangeKind) -> &'static str {
     match kind {
         BulkChangeKind::Delete => "prefix deleted",
         BulkChangeKind::Restore => "prefix restored",
+        BulkChangeKind::RestoreBackup => "keys restored from backup",
         BulkChangeKind::Compare => "file compared",
         BulkChangeKind::Import => "file imported",
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kvorum_backup::BackupService;
 use kvorum_console_api::{BackupReport, LogPage, LogRequest, SettingReport};
 use tokio::sync::watch;
 
@@ -24,6 +25,8 @@ pub struct ProcessInfo {
     pub host: Arc<HostInfo>,
     /// Returns the latest lines of the log. Must not block.
     pub read_log: fn(&LogRequest) -> LogPage,
+    /// The backup service.
+    pub backup_service: BackupService,
     /// Backup status; `None` while this member is not taking backups.
     pub backups: watch::Receiver<Option<BackupReport>>,
 }

@@ -14,6 +14,7 @@ use kvorum_member::{AuthInfo, Error, MemberHandle, RequiredPermission};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::backups::member_requests::BackupRequest;
 use crate::members::process_info::ProcessInfo;
 use crate::members::recovery_report::RecoveryReport;
 use crate::watches::watch_report;
@@ -86,6 +87,8 @@ pub(crate) enum MemberQuery {
     },
     /// Backup status, as a list of at most one `BackupReport`.
     Backups,
+    /// Request to the backup service.
+    Backup(BackupRequest),
     /// The member's notices, as a list of `HealthSummary`. Only earlier versions send this.
     Notices,
     /// The member's contribution to the health checks, as a `MemberHealth`.
@@ -214,6 +217,10 @@ async fn serve_locally(
         }
         MemberQuery::Backups => json(process.backups.borrow().iter().collect::<Vec<_>>()),
         MemberQuery::Notices => json(handle.notices().list()),
+        MemberQuery::Backup(request) => {
+            let response = request.serve(handle, &process.backup_service).await;
+            response.map_err(|error| error.to_string())
+        }
         MemberQuery::Health => json(process.health.local().ok_or("the member is starting")?),
         MemberQuery::Outage => json(process.notifications.outage_report()),
         MemberQuery::Recovery => json(RecoveryReport::new(handle, process)),
@@ -299,6 +306,7 @@ impl ClusterQueries {
 
         let timeout = match query {
             MemberQuery::Leaders => LEADERS_TIMEOUT,
+            MemberQuery::Backup(request) => request.timeout() + QUERY_TIMEOUT,
             MemberQuery::CheckConfig { .. } => CHECK_SETTINGS_TIMEOUT,
             _ => QUERY_TIMEOUT,
         };

@@ -83,6 +83,7 @@ fn process_info() -> ProcessInfo {
         notifications: crate::Notifications::default(),
         host: Arc::default(),
         read_log: echo,
+        backup_service: kvorum_backup::BackupService::default(),
         backups: watch::channel(None).1,
     }
 }

@@ -7,6 +7,10 @@ use axum::extract::State;
 use axum::http::Method;
 use axum::response::Response;
 use axum::routing::{get, post};
+use kvorum_console_api::backups::{
+    BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
+    BackupViewStatus, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
+};
 use kvorum_console_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
     DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
@@ -28,6 +32,7 @@ use kvorum_console_api::{
     UserChange, UsersResponse, WatchReport,
 };
 
+use crate::backups;
 use crate::applications::handlers as applications;
 use crate::health;
 use crate::keys::revisions::{self, RevisionQuery};
@@ -289,6 +294,90 @@ pub(crate) const RULES: &[RouteRule] = &[
         Root,
         || get(process_reports::backups),
         || json::<Vec<MemberReport<Vec<BackupReport>>>>("Backup status of each member"),
+    ),
+    reads(
+        "/admin/v1/backups/overview",
+        Root,
+        || get(backups::handlers::overview),
+        || json::<BackupOverview>("Backup settings, restorable ranges and snapshots"),
+    ),
+    changes(
+        "/admin/v1/backups/test",
+        Root,
+        || post(backups::handlers::test),
+        || {
+            json::<Vec<BackupTestResult>>("Tests a backup target on the members")
+                .body::<BackupTestRequest>()
+        },
+    ),
+    changes(
+        "/admin/v1/backups/snapshot",
+        Root,
+        || post(backups::handlers::snapshot),
+        || json::<Empty>("Requests a backup snapshot").body::<Empty>(),
+    ),
+    reads(
+        "/admin/v1/backups/download",
+        Root,
+        || get(backups::handlers::download),
+        || {
+            file(
+                "Snapshot from the backup target",
+                "application/octet-stream",
+            )
+            .query::<backups::handlers::DownloadQuery>()
+        },
+    ),
+    changes(
+        "/admin/v1/backups/view",
+        Root,
+        || post(backups::browse::open),
+        || {
+            json::<BackupViewRef>("Starts opening the backups at a time or revision")
+                .body::<OpenBackupRequest>()
+        },
+    ),
+    reads(
+        "/admin/v1/backups/view",
+        Root,
+        || get(backups::browse::status),
+        || {
+            json::<BackupViewStatus>("Progress of opening a backup")
+                .query::<backups::browse::ViewQuery>()
+        },
+    ),
+    changes(
+        "/admin/v1/backups/view/close",
+        Root,
+        || post(backups::browse::close),
+        || json::<Empty>("Closes an open backup").body::<BackupViewRef>(),
+    ),
+    reads(
+        "/admin/v1/backups/keys",
+        Root,
+        || get(backups::browse::list),
+        || {
+            json::<BackupListing>("One page of folders and keys in an open backup")
+                .query::<backups::browse::ListQuery>()
+        },
+    ),
+    changes(
+        "/admin/v1/backups/restore/preview",
+        Root,
+        || post(backups::restore::preview),
+        || {
+            json::<RestorePreview>("Compares keys in an open backup with the store")
+                .body::<RestoreKeysRequest>()
+        },
+    ),
+    changes(
+        "/admin/v1/backups/restore",
+        Root,
+        || post(backups::restore::start),
+        || {
+            json::<Option<BulkChange>>("Restores a key or prefix from an open backup")
+                .body::<RestoreKeysRequest>()
+        },
     ),
     reads(
         "/admin/v1/log",

@@ -10,7 +10,7 @@ use clap::Args;
 use kvorum_backup::PrivateKey;
 
 const AFTER_HELP: &str = "\
-Configure the public key on all members with backup-public-keys. Only `kvorum restore` needs the
+Configure the public key on all members with backup-public-keys. Only restores need the
 private key. The key file is compatible with `age`.";
 
 #[derive(Debug, Args)]

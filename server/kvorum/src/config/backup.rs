@@ -73,12 +73,38 @@ pub(super) fn read(
 
     Some(Some(BackupConfig {
         target: place?,
+        allowed_paths: None,
+        s3: None,
         interval: interval?,
         retention: retention?,
         member,
         public_keys: public_keys?,
         auto_restore,
     }))
+}
+
+/// Parses the paths under which the cluster settings may place backups.
+pub(super) fn allowed_paths(
+    parser: &mut ConfigParser,
+    data_dir: Option<&Path>,
+) -> Option<Vec<PathBuf>> {
+    if !parser.is_set(options::BACKUP_ALLOWED_PATHS) {
+        // The packaged systemd unit makes the same paths writable.
+        let data_dir = data_dir?;
+        let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
+        let mut sibling = data_dir.components().as_path().as_os_str().to_owned();
+        sibling.push("-backups");
+        return Some(vec![sibling.into(), "/mnt".into(), "/srv".into()]);
+    }
+
+    parser.read(options::BACKUP_ALLOWED_PATHS, |text| {
+        let paths: Vec<PathBuf> = split(text).map(PathBuf::from).collect();
+        match text {
+            "none" => Ok(Vec::new()),
+            _ if !paths.is_empty() && paths.iter().all(|path| path.is_absolute()) => Ok(paths),
+            _ => Err("expected absolute paths separated by commas, or none".into()),
+        }
+    })
 }
 
 fn public_keys(text: &str) -> Result<Vec<PublicKey>, InvalidValue> {

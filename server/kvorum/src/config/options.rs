@@ -317,6 +317,9 @@ options! {
         BACKUP_PUBLIC_KEYS "backup-public-keys" "KEYS" "Public keys for backup encryption, from `kvorum backup-key`"
             .defaults_to("no encryption").example("age1...")
             .see("[Encryption](backup-and-recovery.md#encrypt-the-backups)");
+        BACKUP_ALLOWED_PATHS "backup-allowed-paths" "PATHS"
+            "Paths under which a backup directory from the cluster settings must lie, or `none`"
+            .defaults_to("/mnt, /srv, and the data directory with -backups appended").example("/mnt/backups");
         AUTO_RESTORE "auto-restore" "BOOL"
             "Restore the latest backup at startup if the data of a single-member cluster is corrupt"
             .default("false")

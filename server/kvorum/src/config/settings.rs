@@ -55,6 +55,8 @@ pub(crate) struct Config {
     pub(crate) limits: ServerLimits,
     pub(crate) auto_compaction: CompactionPolicy,
     pub(crate) backup: Option<BackupConfig>,
+    /// Paths under which the cluster settings may place backups.
+    pub(crate) backup_allowed_paths: Vec<PathBuf>,
     /// HTTP access and JSON gateway.
     pub(crate) access: Access,
     pub(crate) auth: AuthOptions,
@@ -228,6 +230,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
     let limits = limits(parser);
     let auto_compaction = compaction::read(parser);
     let backup = backup::read(parser, data_dir.as_deref());
+    let backup_allowed_paths = backup::allowed_paths(parser, data_dir.as_deref());
     let access = http_access::read(parser);
     let auth = auth::read(parser);
     let timing = timing(parser);
@@ -261,6 +264,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         limits: limits?,
         auto_compaction: auto_compaction?,
         backup: backup?,
+        backup_allowed_paths: backup_allowed_paths?,
         access: access?,
         auth: auth?,
         timing: timing?,

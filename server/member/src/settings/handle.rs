@@ -194,6 +194,12 @@ impl SettingsHandle {
         Ok(update)
     }
 
+    /// Returns the settings of this member as they would be after an update.
+    #[must_use]
+    pub fn preview(&self, update: &PreparedUpdate) -> SettingsView {
+        update.preview(self.view())
+    }
+
     /// Checks whether this member can apply an update.
     ///
     /// # Errors

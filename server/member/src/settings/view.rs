@@ -55,6 +55,14 @@ impl SettingsView {
         self.replicated(name).filter(|_| !self.is_local(name))
     }
 
+    /// Returns `true` if the replicated value differs from the one in `earlier`. A secret that was set again always does.
+    #[must_use]
+    pub fn is_updated(&self, earlier: &Self, name: &str) -> bool {
+        let [old, new] =
+            [earlier, self].map(|view| view.table.get(name).map(|stored| &stored.value));
+        old != new
+    }
+
     /// Returns the names of the secrets that this member's seal key does not open.
     pub(super) fn unreadable(&self) -> impl Iterator<Item = &String> {
         self.table.keys().filter(|name| self.get(name).is_none())

@@ -385,6 +385,7 @@ fn describe(change: &BulkChange) -> String {
     let operation = match change.kind {
         BulkChangeKind::Delete => format!("Deletion of {keys}"),
         BulkChangeKind::Restore => format!("Restore of {keys}"),
+        BulkChangeKind::RestoreBackup => format!("Restore of {keys} from a backup"),
         BulkChangeKind::Compare => "Import preview".to_owned(),
         BulkChangeKind::Import => "Import".to_owned(),
     };

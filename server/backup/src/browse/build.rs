@@ -1,0 +1,313 @@
+//! Builds a [`BackupView`] from a snapshot and the change logs after it.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Read, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use bytes::Bytes;
+use kvorum_etcd_files::bbolt::{ChecksumPolicy, SnapshotItem, read_snapshot};
+use kvorum_proto::mvccpb::KeyValue;
+use kvorum_storage::{ScratchTable, ScratchWriter, StorageError};
+use prost::Message as _;
+
+use super::{BackupView, KeyVersion};
+use crate::catalog::{RestorePlan, RestorePoint};
+use crate::format::{
+    BackupFile, ChangeLog, ChangeLogError, Changes, DecryptionKeys, EncryptionError, decrypt,
+    decrypt_to,
+};
+use crate::offline::temp_file;
+use crate::target::spool::check_free_space;
+
+/// Bytes written between two checks of the free disk space.
+const SPACE_CHECK_BYTES: u64 = 16 << 20;
+
+/// Error building a view.
+#[derive(Debug, thiserror::Error)]
+pub enum ViewError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Snapshot(#[from] StorageError),
+    #[error("{file}: {cause}")]
+    Encryption {
+        file: BackupFile,
+        cause: EncryptionError,
+    },
+    #[error("{file}: {cause}")]
+    Changes {
+        file: BackupFile,
+        cause: ChangeLogError,
+    },
+}
+
+/// The files of a view, and the point at which to stop.
+#[derive(Clone, Debug)]
+pub struct ViewPlan {
+    pub files: RestorePlan,
+    pub point: RestorePoint,
+    /// Oldest revision in the backups. Keys that were deleted by then cannot be restored, and are left out.
+    pub oldest_revision: i64,
+}
+
+/// Contents of the files of a [`ViewPlan`]: the snapshot, then each change log.
+pub trait ViewSource {
+    /// Returns the next part of the current file, or `None` at its end. The call after that starts the next file.
+    fn next_part(&mut self) -> io::Result<Option<Bytes>>;
+
+    /// Returns `true` if the view is no longer needed.
+    fn is_canceled(&self) -> bool;
+}
+
+impl BackupView {
+    /// Builds a view in `dir`.
+    pub fn build(
+        dir: &Path,
+        plan: &ViewPlan,
+        keys: &DecryptionKeys,
+        source: &mut dyn ViewSource,
+    ) -> Result<Self, ViewError> {
+        let snapshot = download_snapshot(dir, plan, keys, source)?;
+        let mut values = TempWriter::new(dir)?;
+
+        let (index, revision) = ScratchTable::build(unlinked_file(dir)?, |index| {
+            let mut writer = ViewWriter {
+                index,
+                values: &mut values,
+                oldest_revision: plan.oldest_revision,
+            };
+            writer.add_snapshot(snapshot, plan, source)?;
+            writer.add_changes(plan, keys, source)
+        })?;
+
+        Ok(Self {
+            index,
+            values: values.finish()?,
+            revision,
+        })
+    }
+}
+
+fn download_snapshot(
+    dir: &Path,
+    plan: &ViewPlan,
+    keys: &DecryptionKeys,
+    source: &mut dyn ViewSource,
+) -> Result<File, ViewError> {
+    let mut output = TempWriter::new(dir)?;
+    let mut input = FileReader::new(source);
+    let file = BackupFile::Snapshot(plan.files.snapshot);
+
+    let decrypted = if file.is_encrypted() {
+        decrypt_to(&mut input, keys, &mut output)?
+    } else {
+        io::copy(&mut input, &mut output).map(|_| Ok(()))?
+    };
+    input.finish()?;
+
+    decrypted.map_err(|cause| ViewError::Encryption { file, cause })?;
+    Ok(output.finish()?)
+}
+
+fn read_changes(
+    changes: Changes,
+    keys: &DecryptionKeys,
+    source: &mut dyn ViewSource,
+) -> Result<ChangeLog, ViewError> {
+    let file = BackupFile::Changes(changes);
+    let mut content = Vec::new();
+    while let Some(part) = source.next_part()? {
+        content.extend_from_slice(&part);
+    }
+
+    let content = if changes.is_encrypted {
+        decrypt(&content, keys).map_err(|cause| ViewError::Encryption { file, cause })?
+    } else {
+        content.into()
+    };
+    ChangeLog::decode(&content, changes).map_err(|cause| ViewError::Changes { file, cause })
+}
+
+struct ViewWriter<'a, 'table, 'dir> {
+    index: &'a mut ScratchWriter<'table>,
+    values: &'a mut TempWriter<'dir>,
+    oldest_revision: i64,
+}
+
+impl ViewWriter<'_, '_, '_> {
+    fn add_snapshot(
+        &mut self,
+        file: File,
+        plan: &ViewPlan,
+        source: &dyn ViewSource,
+    ) -> Result<(), StorageError> {
+        let name = BackupFile::Snapshot(plan.files.snapshot).to_string();
+        let visit = |item| {
+            let added = match item {
+                _ if source.is_canceled() => Err(io::Error::other("canceled")),
+                SnapshotItem::Record {
+                    revision,
+                    tombstone,
+                    kv,
+                } => self.add(revision.main, tombstone, &kv),
+                _ => Ok(()),
+            };
+            added.map_err(|error| StorageError::io(&name, "index", error))
+        };
+        read_snapshot(file, &name, ChecksumPolicy::Required, visit).map(drop)
+    }
+
+    /// Applies the change logs, and returns the last applied revision.
+    fn add_changes(
+        &mut self,
+        plan: &ViewPlan,
+        keys: &DecryptionKeys,
+        source: &mut dyn ViewSource,
+    ) -> Result<i64, ViewError> {
+        let mut applied = plan.files.snapshot.revision;
+        let mut files = plan.files.changes.iter();
+
+        while let Some(file) = files.next() {
+            let log = read_changes(*file, keys, source)?;
+            let end = match files.len() {
+                0 => plan.point.end_in(*file, &log),
+                _ => file.last,
+            };
+
+            // Change logs may overlap each other and the snapshot.
+            for record in log.records {
+                if record.revision.main > applied && record.revision.main <= end {
+                    let kv = KeyValue::decode(record.kv).map_err(io::Error::from)?;
+                    self.add(record.revision.main, record.tombstone, &kv)?;
+                }
+            }
+            applied = applied.max(end);
+        }
+        Ok(applied)
+    }
+
+    fn add(&mut self, revision: i64, is_deleted: bool, kv: &KeyValue) -> io::Result<()> {
+        if !is_deleted {
+            let version = KeyVersion {
+                offset: self.values.written,
+                bytes: kv.value.len() as u64,
+                mod_revision: revision,
+                is_leased: kv.lease != 0,
+                deleted_revision: 0,
+            };
+            self.values.write_all(&kv.value)?;
+            return self.index.insert(&kv.key, &version.encode_to_vec());
+        }
+
+        let previous = self.index.get(&kv.key)?.unwrap_or_default();
+        let previous = KeyVersion::decode(&previous[..])?;
+        // Leased keys are not restored, so their expiry is of no interest.
+        if revision <= self.oldest_revision || previous.is_leased {
+            return self.index.remove(&kv.key);
+        }
+
+        let version = KeyVersion {
+            deleted_revision: revision,
+            ..previous
+        };
+        self.index.insert(&kv.key, &version.encode_to_vec())
+    }
+}
+
+fn unlinked_file(dir: &Path) -> io::Result<File> {
+    let path = temp_file(dir);
+    let mut options = File::options();
+    options.read(true).write(true).create_new(true).mode(0o600);
+
+    let file = options.open(&path)?;
+    fs::remove_file(path)?;
+    Ok(file)
+}
+
+/// Unlinked file that stops growing before it uses the disk space reserved for the member.
+struct TempWriter<'a> {
+    dir: &'a Path,
+    file: BufWriter<File>,
+    written: u64,
+    next_check: u64,
+}
+
+impl<'a> TempWriter<'a> {
+    fn new(dir: &'a Path) -> io::Result<Self> {
+        Ok(Self {
+            dir,
+            file: BufWriter::new(unlinked_file(dir)?),
+            written: 0,
+            next_check: 0,
+        })
+    }
+
+    fn finish(self) -> io::Result<File> {
+        Ok(self.file.into_inner()?)
+    }
+}
+
+impl io::Write for TempWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.written >= self.next_check {
+            check_free_space(self.dir, SPACE_CHECK_BYTES)?;
+            self.next_check = self.written + SPACE_CHECK_BYTES;
+        }
+
+        let length = self.file.write(bytes)?;
+        self.written += length as u64;
+        Ok(length)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+/// Reader of the current file of a source.
+struct FileReader<'a> {
+    source: &'a mut dyn ViewSource,
+    part: Bytes,
+    is_finished: bool,
+    /// Kept for [`Self::finish`], because decryption would report a failed download as corruption.
+    error: Option<io::Error>,
+}
+
+impl<'a> FileReader<'a> {
+    fn new(source: &'a mut dyn ViewSource) -> Self {
+        Self {
+            source,
+            part: Bytes::new(),
+            is_finished: false,
+            error: None,
+        }
+    }
+
+    /// Moves past the end of the file if all of it was read, and returns the error that ended it early, if any.
+    fn finish(mut self) -> io::Result<()> {
+        self.fill();
+        self.error.map_or(Ok(()), Err)
+    }
+
+    fn fill(&mut self) {
+        while self.part.is_empty() && !self.is_finished {
+            match self.source.next_part() {
+                Ok(Some(part)) => self.part = part,
+                ended => {
+                    self.is_finished = true;
+                    self.error = ended.err();
+                }
+            }
+        }
+    }
+}
+
+impl Read for FileReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.fill();
+        let length = buffer.len().min(self.part.len());
+        buffer[..length].copy_from_slice(&self.part.split_to(length));
+        Ok(length)
+    }
+}

@@ -1,0 +1,127 @@
+//! API of the backup service for the console.
+
+use std::io;
+use std::sync::Arc;
+
+use kvorum_console_api::BackupReport;
+use kvorum_console_api::backups::{BackupInventory, BackupState};
+use kvorum_member::MemberHandle;
+use kvorum_member::settings::SettingsView;
+use tokio::sync::watch;
+
+use super::config::HostConfig;
+use super::settings::{self, InvalidSetting};
+use crate::target::{BackupTarget, TargetConfig, TargetError};
+
+/// Reason why this member cannot use backup settings.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    #[error(transparent)]
+    Setting(#[from] InvalidSetting),
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Progress of the next snapshot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum SnapshotState {
+    #[default]
+    Idle,
+    /// An administrator has requested it.
+    Requested,
+    Saving,
+}
+
+/// State that the backup thread shares with the console.
+#[derive(Debug, Default)]
+pub(super) struct Shared {
+    pub(super) host: HostConfig,
+    pub(super) report: watch::Sender<Option<BackupReport>>,
+    /// The cluster's folder and its contents, while this member reports on them.
+    pub(super) folder: watch::Sender<Option<(BackupTarget, BackupInventory)>>,
+    pub(super) snapshot: watch::Sender<SnapshotState>,
+}
+
+/// Backup service of one member. Cheap to clone. It is idle until [`start`](Self::start) is called.
+#[derive(Clone, Debug, Default)]
+pub struct BackupService(pub(super) Arc<Shared>);
+
+impl BackupService {
+    #[must_use]
+    pub fn new(host: HostConfig) -> Self {
+        Self(Arc::new(Shared {
+            host,
+            ..Shared::default()
+        }))
+    }
+
+    #[must_use]
+    pub fn host(&self) -> &HostConfig {
+        &self.0.host
+    }
+
+    /// Subscribes to the status. The value is `None` on members that do not save backups.
+    #[must_use]
+    pub fn subscribe(&self) -> watch::Receiver<Option<BackupReport>> {
+        self.0.report.subscribe()
+    }
+
+    /// Returns the state of the backups without any I/O, if this member saves them or they are paused.
+    #[must_use]
+    pub fn state(&self) -> Option<BackupState> {
+        // Read first, so that a snapshot that is no longer being saved is in the inventory.
+        let is_saving = *self.0.snapshot.borrow() != SnapshotState::Idle;
+        let report = self.0.report.borrow().clone()?;
+
+        let folder = self.0.folder.borrow();
+        Some(BackupState {
+            report,
+            inventory: folder.as_ref().map(|(_, inventory)| inventory.clone()),
+            is_saving,
+        })
+    }
+
+    /// Returns the cluster's folder, if [`state`](Self::state) has an inventory of it.
+    #[must_use]
+    pub fn folder(&self) -> Option<BackupTarget> {
+        let folder = self.0.folder.borrow();
+        folder.as_ref().map(|(folder, _)| folder.clone())
+    }
+
+    /// Requests a snapshot, regardless of the schedule. Returns `false` if this member is not saving backups.
+    #[must_use]
+    pub fn request_snapshot(&self) -> bool {
+        let is_active = self.state().is_some_and(|state| !state.report.is_paused);
+        if is_active {
+            self.0.snapshot.send_replace(SnapshotState::Requested);
+        }
+        is_active
+    }
+
+    /// Checks the settings that would be effective after a change, without any I/O.
+    pub fn validate(
+        &self,
+        handle: &MemberHandle,
+        view: &SettingsView,
+    ) -> Result<(), InvalidSetting> {
+        settings::check(handle, view, self.host()).map(drop)
+    }
+
+    /// Checks the settings that would be effective after a change, and creates a missing directory. Returns the target
+    /// if this member may take backups with them.
+    pub async fn check(
+        &self,
+        handle: &MemberHandle,
+        view: &SettingsView,
+    ) -> Result<Option<TargetConfig>, CheckError> {
+        let Some(config) = settings::check(handle, view, self.host())? else {
+            return Ok(None);
+        };
+
+        let target = config.target_config();
+        let prepared = tokio::task::spawn_blocking(move || target.prepare().map(|()| target));
+        Ok(Some(prepared.await.map_err(io::Error::from)??))
+    }
+}

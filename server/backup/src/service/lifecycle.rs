@@ -1,0 +1,205 @@
+//! Starts, reconfigures and stops the backup task as the settings change.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_console_api::settings::{BACKUP_TO, SettingTopic};
+use kvorum_member::MemberHandle;
+use kvorum_member::settings::SettingsHandle;
+use tokio::sync::{mpsc, watch};
+use tokio::time::MissedTickBehavior;
+use tracing::{error, info, warn};
+
+use super::config::{BackupConfig, HostConfig};
+use super::handle::BackupService;
+use super::{BackupTask, TICK, settings};
+
+/// Timeout for saving the final changes at shutdown.
+const LAST_CHANGES_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout for saving the final changes to the previous target, which may have been replaced because it hangs.
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval between attempts to read invalid settings, whose secrets may not have been readable yet.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Limits the threads that a stalled network share can tie up.
+const MAX_BLOCKING_THREADS: usize = 8;
+
+/// Handle that stops the backup service.
+pub struct Backups {
+    /// Carries two messages: one when shutdown starts, and one when clients can no longer write.
+    stop: mpsc::Sender<()>,
+}
+
+impl Backups {
+    /// Stops starting new work, regardless of later leader changes.
+    pub async fn pause(&self) {
+        let _ = self.stop.send(()).await;
+    }
+
+    /// Saves the final changes, as this may be the last running member. Call it after `pause`, once clients can no
+    /// longer write.
+    pub async fn finish(self) {
+        let _ = self.stop.send(()).await;
+        let result = tokio::time::timeout(LAST_CHANGES_TIMEOUT, self.stop.closed()).await;
+        if result.is_err() {
+            warn!(
+                "timed out saving the final changes; they will be backed up after the next start"
+            );
+        }
+    }
+}
+
+impl BackupService {
+    /// Starts following the settings, and checking changes to them. Must be called within a tokio runtime.
+    ///
+    /// Backups run on their own thread, so that a stalled network share blocks nothing else. It is started when they
+    /// are first configured.
+    #[must_use]
+    pub fn start(&self, handle: MemberHandle) -> Backups {
+        let (stop, mut stopping) = mpsc::channel(2);
+        let service = self.clone();
+        let checked = Arc::new((service.clone(), handle.clone()));
+        // The member owns its checks, so a strong reference to it would keep it alive forever.
+        let weak = Arc::downgrade(&checked);
+
+        handle
+            .settings()
+            .add_check(SettingTopic::Backups, move |view| {
+                let checked = weak.upgrade();
+                async move {
+                    let checked = checked.ok_or("the member is stopping")?;
+                    let result = checked.0.check(&checked.1, &view).await;
+                    result.map(drop).map_err(|error| error.to_string())
+                }
+            });
+
+        tokio::spawn(async move {
+            let mut settings = ConfigWatcher::new(&handle, service.host());
+            let config = tokio::select! {
+                config = settings.next(None) => config,
+                _ = stopping.recv() => return,
+            };
+
+            let task = run(service, handle.clone(), settings, config, stopping);
+            let started = spawn_thread(async move {
+                task.await;
+                drop(checked);
+            });
+            if let Err(error) = started {
+                error!(%error, "failed to start the backup thread");
+                let problem = format!("failed to start a thread: {error}; restart the member");
+                handle.settings().report_failure(BACKUP_TO, Some(problem));
+            }
+        });
+        Backups { stop }
+    }
+}
+
+fn spawn_thread(task: impl Future<Output = ()> + Send + 'static) -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .max_blocking_threads(MAX_BLOCKING_THREADS)
+        .build()?;
+    let thread = std::thread::Builder::new().name("backup".into());
+    thread.spawn(move || runtime.block_on(task)).map(drop)
+}
+
+/// Runs one task for each configuration. A new task resumes from the files in its target, as after a restart.
+async fn run(
+    service: BackupService,
+    handle: MemberHandle,
+    mut settings: ConfigWatcher,
+    mut config: Option<BackupConfig>,
+    mut stopping: mpsc::Receiver<()>,
+) {
+    let last_task = loop {
+        let new_task = |config| BackupTask::new(&service, handle.clone(), config);
+        let mut task = config.clone().map(new_task);
+
+        let next = tokio::select! {
+            next = settings.next(config.as_ref()) => next,
+            () = tick_until_stopped(task.as_mut(), &mut stopping) => break task,
+        };
+        info!(
+            location = next.as_ref().map(|config| config.target.as_str()),
+            is_enabled = next.is_some(),
+            "backup settings changed"
+        );
+
+        if let Some(mut task) = task {
+            // Changes that are not saved in time are still in the store.
+            let _ = tokio::time::timeout(SWITCH_TIMEOUT, task.finish()).await;
+            if next.is_none() {
+                task.discard_spool();
+            }
+        }
+        config = next;
+    };
+
+    if stopping.recv().await.is_some()
+        && let Some(mut task) = last_task
+    {
+        task.finish().await;
+    }
+}
+
+async fn tick_until_stopped(task: Option<&mut BackupTask>, stopping: &mut mpsc::Receiver<()>) {
+    let Some(task) = task else {
+        stopping.recv().await;
+        return;
+    };
+
+    let mut ticks = tokio::time::interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            _ = ticks.tick() => task.tick().await,
+            _ = stopping.recv() => return,
+        }
+    }
+}
+
+/// Follows the backup settings. Invalid ones are reported and otherwise ignored.
+struct ConfigWatcher {
+    settings: SettingsHandle,
+    changes: watch::Receiver<()>,
+    host: HostConfig,
+    /// Setting whose failure is currently reported.
+    failed: Option<&'static str>,
+}
+
+impl ConfigWatcher {
+    fn new(handle: &MemberHandle, host: &HostConfig) -> Self {
+        let settings = handle.settings();
+        Self {
+            changes: settings.subscribe(),
+            settings,
+            host: host.clone(),
+            failed: None,
+        }
+    }
+
+    /// Waits for a valid configuration that differs from `current`.
+    async fn next(&mut self, current: Option<&BackupConfig>) -> Option<BackupConfig> {
+        loop {
+            let read = settings::read(&self.settings.view(), &self.host);
+            let failed = read.as_ref().err().map(|error| error.name);
+            if let Some(name) = self.failed.filter(|name| Some(*name) != failed) {
+                self.settings.report_failure(name, None);
+            }
+            self.failed = failed;
+
+            match read {
+                Ok(config) if config.as_ref() != current => return config,
+                Ok(_) => {
+                    // Cannot fail, as `self.settings` keeps the sender alive.
+                    let _ = self.changes.changed().await;
+                }
+                Err(error) => {
+                    let reason = Some(error.to_string());
+                    self.settings.report_failure(error.name, reason);
+                    let _ = tokio::time::timeout(RETRY_INTERVAL, self.changes.changed()).await;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! Routes that open the backups at one point, list their keys, and close them.
+
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use axum::Extension;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::response::Response;
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use futures_util::{StreamExt as _, stream};
+use kvorum_backup::{
+    BackupFile, BackupView, DecryptionKeys, PrivateKey, RestorePoint, ViewPlan, ViewSource,
+    format_time,
+};
+use kvorum_console_api::backups::{BackupEntry, BackupListing, BackupViewRef, OpenBackupRequest};
+use kvorum_console_api::{ByteString, Empty, ErrorCode, KeyMask, base64};
+use kvorum_member::ConnectionInfo;
+use serde::Deserialize;
+use tokio::sync::mpsc;
+use zeroize::Zeroizing;
+
+use super::source::BackupSource;
+use super::view_slots::OpenView;
+use crate::audit_record::{AuditRecord, record, run_to_completion};
+use crate::error::ApiError;
+use crate::keys::masking::key_mask;
+use crate::login::{Caller, JsonBody};
+use crate::state::{ConsoleState, ConsoleStateExt};
+use crate::store::keys::PREVIEW_BYTES;
+use crate::web::response::{json_response, parameters};
+
+/// Number of folders and keys per page.
+const PAGE_ENTRIES: usize = 100;
+/// Number of files that are requested concurrently, as most change logs are tiny.
+const FILES_IN_FLIGHT: usize = 4;
+
+/// Part of a file, or `None` at its end.
+type Part = Result<Option<Bytes>, ApiError>;
+
+/// Starts opening a backup in the background. Audited, because it reveals deleted keys.
+pub(crate) async fn open(
+    State(console): ConsoleStateExt,
+    Extension(peer): Extension<ConnectionInfo>,
+    Extension(caller): Extension<Caller>,
+    JsonBody(request): JsonBody<OpenBackupRequest>,
+) -> Result<Response, ApiError> {
+    if request.unix_ms.is_some() && request.revision.is_some() {
+        return Err(ApiError::unprocessable(
+            "specify a time or a revision, not both",
+        ));
+    }
+    let key_file = request.private_key.map(|key| Zeroizing::new(key.0));
+    let keys = key_file
+        .map(|text| PrivateKey::parse_file(&text))
+        .transpose();
+    let keys = keys.map_err(|error| ApiError::unprocessable(format!("private key: {error}")))?;
+
+    let source = BackupSource::readable(&console).await?;
+    let plan = source.plan(request.unix_ms, request.revision).await?;
+    if plan.files.is_encrypted() && keys.is_none() {
+        let message = "the backup is encrypted: its private key is required";
+        return Err(ApiError::unprocessable(message));
+    }
+
+    let view = run_to_completion(async move {
+        let attempt = AuditRecord {
+            operation: "backup opened",
+            detail: describe(plan.point),
+        };
+        record(
+            &console.gate,
+            &caller,
+            &peer,
+            attempt,
+            &Ok::<(), ApiError>(()),
+        )
+        .await?;
+
+        let keys = DecryptionKeys::new(keys.unwrap_or_default());
+        start(&console, &caller, source, plan, keys)
+    });
+    Ok(json_response(&BackupViewRef { view: view.await? }))
+}
+
+fn describe(point: RestorePoint) -> String {
+    match point {
+        RestorePoint::Latest => "latest state".to_owned(),
+        RestorePoint::Revision(revision) => format!("at revision {revision}"),
+        RestorePoint::Time(unix_ms) => format!("as of {}", format_time(unix_ms)),
+    }
+}
+
+/// Starts the download and the indexing, and returns the ID of the view. The keys are dropped when they end.
+fn start(
+    console: &ConsoleState,
+    caller: &Caller,
+    source: BackupSource,
+    plan: ViewPlan,
+    keys: DecryptionKeys,
+) -> Result<String, ApiError> {
+    let mut id = [0; 16];
+    getrandom::fill(&mut id)
+        .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+    let id = HEXLOWER.encode(&id);
+    let view = console
+        .backup_views
+        .add(&id, caller.user().unwrap_or_default());
+
+    let (sender, receiver) = mpsc::channel(1);
+    let files = plan.files.files().collect();
+    tokio::spawn(async move {
+        if let Err(error) = download(source, files, &sender).await {
+            let _ = sender.send(Err(error)).await;
+        }
+    });
+
+    let dir = console.backups.host().allowed_paths.data_dir.clone();
+    tokio::task::spawn_blocking(move || {
+        let mut download = Download { receiver, view };
+        let built = BackupView::build(&dir, &plan, &keys, &mut download);
+        let _ = download
+            .view
+            .result
+            .set(built.map_err(|error| error.to_string()));
+    });
+    Ok(id)
+}
+
+/// Sends the parts of all files, until the receiver is dropped.
+async fn download(
+    source: BackupSource,
+    files: Vec<BackupFile>,
+    sender: &mpsc::Sender<Part>,
+) -> Result<(), ApiError> {
+    // Spawned, so that their timeouts do not expire while a large file is being sent.
+    let opener = source.clone();
+    let opened = stream::iter(files).map(move |file| run_to_completion(opener.clone().open(file)));
+    let mut opened = opened.buffered(FILES_IN_FLIGHT);
+
+    while let Some(file) = opened.next().await {
+        let mut parts = pin!(source.clone().parts(file?));
+        loop {
+            let part = parts.next().await.transpose()?;
+            let is_last = part.is_none();
+            if sender.send(Ok(part)).await.is_err() {
+                return Ok(());
+            }
+            if is_last {
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Receiving end of [`download`].
+struct Download {
+    receiver: mpsc::Receiver<Part>,
+    view: Arc<OpenView>,
+}
+
+impl ViewSource for Download {
+    fn next_part(&mut self) -> io::Result<Option<Bytes>> {
+        let part = self.receiver.blocking_recv();
+        let part = part.filter(|_| !self.is_canceled());
+        let part = part.ok_or_else(|| io::Error::other("canceled"))?;
+        let part = part.map_err(|error| io::Error::other(error.message))?;
+
+        let bytes = part.as_ref().map_or(0, |part| part.len() as u64);
+        self.view.read_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(part)
+    }
+
+    fn is_canceled(&self) -> bool {
+        self.view.is_closed.load(Ordering::Relaxed)
+    }
+}
+
+/// Parameters of `/admin/v1/backups/view`.
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ViewQuery {
+    /// ID of the view.
+    view: String,
+}
+
+/// Returns the progress of opening a backup.
+pub(crate) async fn status(
+    State(console): ConsoleStateExt,
+    Extension(caller): Extension<Caller>,
+    query: Result<Query<ViewQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let view = console
+        .backup_views
+        .get(&parameters(query)?.view, caller.user())?;
+    Ok(json_response(&view.status()))
+}
+
+/// Closes a backup, which frees its files.
+pub(crate) async fn close(
+    State(console): ConsoleStateExt,
+    JsonBody(request): JsonBody<BackupViewRef>,
+) -> Response {
+    console.backup_views.close(&request.view);
+    json_response(&Empty {})
+}
+
+/// Parameters of `/admin/v1/backups/keys`.
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ListQuery {
+    /// ID of the view.
+    view: String,
+    /// Prefix of the keys, as URL-safe base64.
+    #[serde(default)]
+    prefix64: String,
+    /// `next_cursor` of the previous page.
+    #[serde(default)]
+    cursor: String,
+}
+
+/// Returns one page of the folders and keys in an open backup.
+pub(crate) async fn list(
+    State(console): ConsoleStateExt,
+    Extension(caller): Extension<Caller>,
+    query: Result<Query<ListQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let query = parameters(query)?;
+    let view = console.backup_views.get(&query.view, caller.user())?;
+    let (Some(prefix), Some(from)) = (
+        base64::decode(&query.prefix64),
+        base64::decode(&query.cursor),
+    ) else {
+        return Err(ApiError::invalid("prefix64 and cursor must be base64"));
+    };
+
+    let mask = key_mask(&console.member);
+    let listing = view.read(move |view| list_page(view, &mask, &prefix, &from));
+    Ok(json_response(&listing.await?))
+}
+
+fn list_page(
+    view: &BackupView,
+    mask: &KeyMask,
+    prefix: &[u8],
+    from: &[u8],
+) -> io::Result<BackupListing> {
+    let (entries, next) = view.list(prefix, from, PAGE_ENTRIES)?;
+    let mut listing = BackupListing {
+        next_cursor: next.as_deref().map(base64::encode_url),
+        ..BackupListing::default()
+    };
+    if from.is_empty() {
+        listing.before_deletion = view.before_deletion(prefix)?;
+    }
+
+    for entry in entries {
+        let shown = entry.version.filter(|_| !mask.is_masked(&entry.key));
+        let start = shown.map(|version| view.value(version, PREVIEW_BYTES + 1));
+        let start = start.transpose()?;
+
+        listing.entries.push(BackupEntry {
+            key: ByteString::new(&entry.key),
+            is_folder: entry.is_folder,
+            keys: entry.keys,
+            deleted_keys: entry.deleted_keys,
+            bytes: entry.bytes,
+            value: start.map(|start| excerpt(&start, PREVIEW_BYTES)),
+        });
+    }
+    Ok(listing)
+}
+
+/// Returns the start of a value as text. Bytes that are not UTF-8 are escaped.
+pub(super) fn excerpt(value: &[u8], bytes_max: usize) -> String {
+    let start = &value[..value.len().min(bytes_max)];
+    let mut text = String::new();
+
+    for chunk in start.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    if start.len() < value.len() {
+        text.push('…');
+    }
+    text
+}

@@ -1,0 +1,285 @@
+//! Routes for the state of the backups, the connection test, and taking and downloading snapshots.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use kvorum_backup::BackupFile;
+use kvorum_console_api::backups::{
+    BackupOverview, BackupSetting, BackupTestRequest, BackupTestResult,
+};
+use kvorum_console_api::settings::{self as catalog, CATALOG, SettingChanges, SettingTopic};
+use kvorum_console_api::{Empty, ErrorCode};
+use kvorum_member::ConnectionInfo;
+use serde::Deserialize;
+
+use super::member_requests::{BackupRequest, TestStep};
+use super::source::{BackupSource, not_running};
+use crate::audit_record::{AuditRecord, record, run_to_completion};
+use crate::error::ApiError;
+use crate::login::{Caller, JsonBody};
+use crate::members::queries::{MemberQuery, QueriedMember};
+use crate::state::{ConsoleState, ConsoleStateExt};
+use crate::store::error::StoreError;
+use crate::web::response::{json_response, parameters};
+
+/// Body size limit of a connection test, which may include a CA bundle.
+const TEST_BYTES_MAX: usize = 64 * 1024;
+
+/// Returns the settings and the state of the backups.
+pub(crate) async fn overview(State(console): ConsoleStateExt) -> Response {
+    let view = console.member.settings().view();
+    let definitions = CATALOG.iter();
+    let definitions = definitions.filter(|definition| definition.topic == SettingTopic::Backups);
+    let settings = definitions.filter_map(|definition| {
+        let value = view.get_or_default(definition.name)?;
+        Some(BackupSetting {
+            name: definition.name.to_owned(),
+            value: if definition.is_secret {
+                String::new()
+            } else {
+                value
+            },
+            is_locked: view.is_local(definition.name),
+        })
+    });
+
+    let host = console.backups.host();
+    let roots = host.allowed_paths.roots.iter();
+    let mut overview = BackupOverview {
+        settings: settings.collect(),
+        allowed_paths: roots.map(|root| root.display().to_string()).collect(),
+        is_s3_from_host: host.defines_s3(&view),
+        members: candidates(&console).map(|member| member.name).collect(),
+        ..BackupOverview::default()
+    };
+
+    if let Some((source, state)) = BackupSource::find(&console).await {
+        overview.member = source.name;
+        overview.state = Some(state);
+    }
+    json_response(&overview)
+}
+
+/// Returns the members that can take backups. One that has never started has no name yet.
+fn candidates(console: &ConsoleState) -> impl Iterator<Item = QueriedMember> {
+    let members = console.members.members().into_iter();
+    members.filter(|member| !member.name.is_empty() && !console.member.is_arbiter(member.id))
+}
+
+/// Tests a target on all members that would take backups. Audited, because members connect to a server of the user's
+/// choice.
+pub(crate) async fn test(
+    State(console): ConsoleStateExt,
+    Extension(peer): Extension<ConnectionInfo>,
+    Extension(caller): Extension<Caller>,
+    JsonBody(request): JsonBody<BackupTestRequest, TEST_BYTES_MAX>,
+) -> Result<Response, ApiError> {
+    let results = run_to_completion(async move {
+        let (detail, results) = run_test(&console, &request.changes).await?;
+
+        let failure = results.iter().find_map(|result| result.error.as_ref());
+        let outcome = failure.map_or(Ok(()), Err);
+        let operation = "backup target tested";
+        let attempt = AuditRecord { operation, detail };
+        record(&console.gate, &caller, &peer, attempt, &outcome).await?;
+        Ok(results)
+    });
+    Ok(json_response(&results.await?))
+}
+
+/// Returns a description of the target, and the results.
+async fn run_test(
+    console: &ConsoleState,
+    changes: &SettingChanges,
+) -> Result<(String, Vec<BackupTestResult>), ApiError> {
+    let settings = console.member.settings();
+    let update = (!changes.0.is_empty()).then(|| settings.prepare(changes));
+    let update = update.transpose()?;
+    let view = update
+        .as_ref()
+        .map_or_else(|| settings.view(), |update| settings.preview(update));
+
+    let target = view.get(catalog::BACKUP_TO);
+    let target = target.ok_or_else(|| ApiError::unprocessable("no backup target is set"))?;
+    let checked = console.backups.validate(&console.member, &view);
+    checked.map_err(|error| ApiError::unprocessable(error.to_string()))?;
+
+    let test = ConnectionTest {
+        console,
+        update: update.map(|update| update.encode()),
+        id: getrandom::u64()
+            .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?,
+    };
+    let chosen = view.get(catalog::BACKUP_MEMBER);
+    let members = candidates(console);
+    let members = members.filter(|member| chosen.as_ref().is_none_or(|name| *name == member.name));
+
+    let description = match view.get(catalog::BACKUP_S3_ENDPOINT) {
+        Some(endpoint) => format!("{target} at {endpoint}"),
+        None => target,
+    };
+
+    let peers = console.member.peers();
+    let is_down = |member: &QueriedMember| {
+        peers
+            .iter()
+            .any(|peer| peer.id == member.id && !peer.is_connected)
+    };
+    let (unreachable, members): (Vec<_>, Vec<_>) = members.partition(is_down);
+    let mut results = test.run(members).await;
+
+    results.extend(unreachable.into_iter().map(|member| BackupTestResult {
+        member: member.name,
+        error: Some("not tested, because the member is unreachable".to_owned()),
+        is_unreachable: true,
+    }));
+    Ok((description, results))
+}
+
+/// Outcome of a test step on one member: whether it would take backups, or an error message.
+type StepResult = Result<bool, String>;
+
+fn first_errors(earlier: Vec<StepResult>, later: Vec<StepResult>) -> Vec<StepResult> {
+    let both = earlier.into_iter().zip(later);
+    both.map(|(earlier, later)| earlier.and(later)).collect()
+}
+
+struct ConnectionTest<'a> {
+    console: &'a ConsoleState,
+    update: Option<String>,
+    id: u64,
+}
+
+impl ConnectionTest<'_> {
+    /// Lets each member write a probe, find the probe of the first one, and delete its own.
+    async fn run(&self, members: Vec<QueriedMember>) -> Vec<BackupTestResult> {
+        let mut results = self.step_all(&members, TestStep::Write).await;
+
+        let first = members
+            .iter()
+            .zip(&results)
+            .find(|(_, result)| **result == Ok(true));
+        if let Some((first, _)) = first {
+            let step = TestStep::Find(first.id.0, first.name.clone());
+            let found = self.step_all(&members, step).await;
+            results = first_errors(results, found);
+        }
+
+        // Also after a failure, which may have occurred after the probe was written.
+        let deleted = self.step_all(&members, TestStep::Delete).await;
+        let results = members.into_iter().zip(first_errors(results, deleted));
+        results
+            .filter(|(_, result)| *result != Ok(false))
+            .map(|(member, result)| BackupTestResult {
+                member: member.name,
+                error: result.err(),
+                is_unreachable: false,
+            })
+            .collect()
+    }
+
+    async fn step_all(&self, members: &[QueriedMember], step: TestStep) -> Vec<StepResult> {
+        let query = MemberQuery::Backup(BackupRequest::Test {
+            update: self.update.clone(),
+            test: self.id,
+            step,
+        });
+
+        let mut queries = Vec::new();
+        for member in members {
+            queries.push(self.console.members.query_one(member.id, query.clone()));
+        }
+        join_all(queries).await
+    }
+}
+
+/// Requests a snapshot from the member that takes the backups. It is saved in the background.
+pub(crate) async fn snapshot(
+    State(console): ConsoleStateExt,
+    Extension(peer): Extension<ConnectionInfo>,
+    Extension(caller): Extension<Caller>,
+    JsonBody(Empty {}): JsonBody<Empty>,
+) -> Result<Response, ApiError> {
+    run_to_completion(async move {
+        let requested = request_snapshot(&console).await;
+        let attempt = AuditRecord {
+            operation: "backup requested",
+            detail: requested.clone().unwrap_or_default(),
+        };
+        record(&console.gate, &caller, &peer, attempt, &requested).await?;
+        requested
+    })
+    .await?;
+    Ok(json_response(&Empty {}))
+}
+
+/// Returns the target of the requested snapshot.
+async fn request_snapshot(console: &Arc<ConsoleState>) -> Result<String, ApiError> {
+    let (source, state) = BackupSource::find(console).await.ok_or_else(not_running)?;
+    let reason = match source.request(BackupRequest::Snapshot).await {
+        Ok(true) => return Ok(state.report.target),
+        Ok(false) => state.report.problem,
+        Err(reason) => Some(reason),
+    };
+
+    let reason = reason.unwrap_or_else(|| "the backup member has changed; try again".to_owned());
+    Err(ApiError::new(ErrorCode::Unavailable, reason))
+}
+
+/// Parameters of `/admin/v1/backups/download`.
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DownloadQuery {
+    /// File name of the snapshot.
+    name: String,
+}
+
+/// Sends a snapshot as it is stored, so an encrypted one stays encrypted. Audited, because it contains all data.
+pub(crate) async fn download(
+    State(console): ConsoleStateExt,
+    Extension(peer): Extension<ConnectionInfo>,
+    Extension(caller): Extension<Caller>,
+    query: Result<Query<DownloadQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let name = parameters(query)?.name;
+    let Some(file @ BackupFile::Snapshot(_)) = BackupFile::parse(&name) else {
+        return Err(ApiError::new(ErrorCode::NotFound, "no such snapshot"));
+    };
+
+    let source = BackupSource::readable(&console).await?;
+    let opened = source.clone().open(file).await;
+    let attempt = AuditRecord {
+        operation: "backup downloaded",
+        detail: name.clone(),
+    };
+    record(&console.gate, &caller, &peer, attempt, &opened).await?;
+
+    let opened = opened?;
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
+        // A shorter body aborts the connection, so a browser cannot mistake a truncated file for a complete one.
+        (header::CONTENT_LENGTH, opened.bytes.to_string()),
+        (
+            header::CONTENT_DISPOSITION,
+            format!("attachment; filename=\"{name}\""),
+        ),
+        (header::CACHE_CONTROL, "no-store".to_owned()),
+    ];
+
+    let stopped = console.feed.stopped();
+    let parts = source.parts(opened).map(move |part| {
+        if !console.gate.should_continue(&caller, &peer) {
+            return Err(StoreError::session_ended());
+        }
+        part.map_err(|error| StoreError::Unavailable(error.message))
+    });
+    Ok((headers, Body::from_stream(parts.take_until(stopped))).into_response())
+}

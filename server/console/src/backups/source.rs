@@ -1,0 +1,163 @@
+//! Reads the backups through the member that takes them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt as _, stream};
+use kvorum_backup::{BackupFile, RestorePlan, ViewPlan};
+use kvorum_console_api::backups::BackupState;
+use kvorum_console_api::{ErrorCode, MemberResponse, base64, parse_hex_id};
+use kvorum_core::MemberId;
+use serde::de::DeserializeOwned;
+
+use super::member_requests::{BackupRequest, FilePart, PlannedFiles, restore_point};
+use crate::error::ApiError;
+use crate::members::queries::MemberQuery;
+use crate::state::ConsoleState;
+
+/// The member that reports on the backups.
+#[derive(Clone)]
+pub(super) struct BackupSource {
+    console: Arc<ConsoleState>,
+    id: MemberId,
+    pub(super) name: String,
+}
+
+/// First part of a file.
+pub(super) struct OpenFile {
+    file: BackupFile,
+    first: Bytes,
+    /// Size of the whole file.
+    pub(super) bytes: u64,
+}
+
+impl BackupSource {
+    /// Finds the member that takes the backups. While they are paused, all members report, and the one that sees the
+    /// latest revision is chosen.
+    pub(super) async fn find(console: &Arc<ConsoleState>) -> Option<(Self, BackupState)> {
+        let query = MemberQuery::Backup(BackupRequest::State);
+        let reports = console
+            .members
+            .query_all::<Option<BackupState>>(query)
+            .await;
+
+        let sources = reports.into_iter().filter_map(|report| {
+            let MemberResponse::Report(Some(state)) = report.response else {
+                return None;
+            };
+            let source = Self {
+                console: Arc::clone(console),
+                id: MemberId(parse_hex_id(&report.member_id)?),
+                name: report.member_name,
+            };
+            Some((source, state, report.is_self))
+        });
+        let best = sources.max_by_key(|(_, BackupState { report, .. }, is_self)| {
+            (!report.is_paused, report.archived_revision, *is_self)
+        });
+        best.map(|(source, state, _)| (source, state))
+    }
+
+    /// Like [`find`](Self::find), but requires that the member has opened the target.
+    pub(super) async fn readable(console: &Arc<ConsoleState>) -> Result<Self, ApiError> {
+        match Self::find(console).await {
+            Some((source, state)) if state.inventory.is_some() => Ok(source),
+            Some((_, state)) => {
+                let problem = state.report.problem;
+                let problem = problem.as_deref().unwrap_or("not connected yet; try again");
+                let message = format!("failed to read the backup target: {problem}");
+                Err(ApiError::new(ErrorCode::Unavailable, message))
+            }
+            None => Err(not_running()),
+        }
+    }
+
+    pub(super) async fn request<T: DeserializeOwned>(
+        &self,
+        request: BackupRequest,
+    ) -> Result<T, String> {
+        let query = MemberQuery::Backup(request);
+        self.console.members.query_one(self.id, query).await
+    }
+
+    /// Selects the files for a time or a revision.
+    pub(super) async fn plan(
+        &self,
+        unix_ms: Option<i64>,
+        revision: Option<i64>,
+    ) -> Result<ViewPlan, ApiError> {
+        let planned = self
+            .request(BackupRequest::Plan { unix_ms, revision })
+            .await;
+        let planned: PlannedFiles = planned.map_err(ApiError::unprocessable)?;
+        let invalid = || ApiError::new(ErrorCode::Internal, "invalid list of backup files");
+
+        let mut files = planned.files.iter().map(|name| BackupFile::parse(name));
+        let Some(Some(BackupFile::Snapshot(snapshot))) = files.next() else {
+            return Err(invalid());
+        };
+        let changes = files.map(|file| match file {
+            Some(BackupFile::Changes(file)) => Ok(file),
+            _ => Err(invalid()),
+        });
+
+        Ok(ViewPlan {
+            files: RestorePlan {
+                snapshot,
+                changes: changes.collect::<Result<_, _>>()?,
+            },
+            point: restore_point(unix_ms, revision),
+            oldest_revision: planned.oldest_revision,
+        })
+    }
+
+    /// Reads the first part of a file.
+    pub(super) async fn open(self, file: BackupFile) -> Result<OpenFile, ApiError> {
+        let (first, bytes) = self.read(file, 0).await?;
+        Ok(OpenFile { file, first, bytes })
+    }
+
+    /// Returns all parts of a file.
+    pub(super) fn parts(
+        self,
+        open: OpenFile,
+    ) -> impl Stream<Item = Result<Bytes, ApiError>> + Send {
+        let OpenFile { file, first, bytes } = open;
+        let rest = stream::try_unfold(first.len() as u64, move |offset| {
+            let source = self.clone();
+            async move {
+                if offset >= bytes {
+                    return Ok(None);
+                }
+                let (part, _) = source.read(file, offset).await?;
+                let next = offset + part.len() as u64;
+                Ok(Some((part, next)))
+            }
+        });
+        stream::iter([Ok(first)]).chain(rest)
+    }
+
+    async fn read(&self, file: BackupFile, offset: u64) -> Result<(Bytes, u64), ApiError> {
+        let failed = |reason: &str| {
+            let message = format!(
+                "failed to read the backup through member {}: {reason}",
+                self.name
+            );
+            ApiError::new(ErrorCode::Unavailable, message)
+        };
+        let file = file.to_string();
+
+        let part = self.request(BackupRequest::Read { file, offset }).await;
+        let part: FilePart = part.map_err(|reason| failed(&reason))?;
+        let content = base64::decode(&part.base64).filter(|content| !content.is_empty());
+        let content = content.ok_or_else(|| failed("invalid response"))?;
+        Ok((content.into(), part.file_bytes))
+    }
+}
+
+pub(super) fn not_running() -> ApiError {
+    ApiError::new(
+        ErrorCode::Conflict,
+        "no reachable member is taking backups: set them up on the Backups page, or with `kvorum config set`",
+    )
+}

@@ -1,0 +1,276 @@
+//! `kvorum backup browse` and `kvorum backup restore-keys`.
+
+use std::ffi::OsString;
+use std::fmt::Write as _;
+use std::io::{self, IsTerminal as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use clap::{Args, value_parser};
+use kvorum_backup::parse_time;
+use kvorum_console::admin_socket::{get, post};
+use kvorum_console_api::backups::{
+    BackupEntry, BackupListing, BackupViewRef, BackupViewStatus, OpenBackupRequest, RestoreAction,
+    RestoreKeysRequest, RestorePreview,
+};
+use kvorum_console_api::{BulkChange, BulkChangeState, ByteString, Empty, Secret, base64, format};
+
+use super::POLL_INTERVAL;
+use crate::commands::endpoint::LocalMember;
+use crate::commands::output::escape::escape_for_terminal;
+use crate::commands::print;
+
+const RESTORE_HELP: &str = "\
+Shows a preview and asks for confirmation. Without a terminal, nothing is written unless --yes is
+given. A key that changes after the preview is never overwritten. Keys that are not in the backup
+are kept, and keys that had a lease are skipped.";
+
+/// Point in the backups.
+#[derive(Debug, Args)]
+struct PointArgs {
+    /// Time, such as "2026-12-01 14:05"; append Z for UTC [default: latest]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "at_revision")]
+    at: Option<i64>,
+    /// Revision
+    #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
+    at_revision: Option<i64>,
+    /// File with one or more private keys for encrypted backups
+    #[arg(long, value_name = "FILE")]
+    private_key: Option<PathBuf>,
+    #[command(flatten)]
+    member: LocalMember,
+}
+
+/// Backup that is open on the local member. Dropping it closes the backup.
+struct View {
+    data_dir: PathBuf,
+    id: String,
+    revision: i64,
+}
+
+impl PointArgs {
+    fn open(&self) -> Result<View> {
+        let key = self.private_key.as_ref().map(|file| {
+            std::fs::read_to_string(file)
+                .with_context(|| format!("failed to read {}", file.display()))
+        });
+        let request = OpenBackupRequest {
+            unix_ms: self.at,
+            revision: self.at_revision,
+            private_key: key.transpose()?.map(Secret),
+        };
+
+        let data_dir = self.member.data_dir();
+        let opened: BackupViewRef = post(&data_dir, "/admin/v1/backups/view", &request)?;
+        let mut view = View {
+            data_dir,
+            id: opened.view,
+            revision: 0,
+        };
+
+        let url = format!("/admin/v1/backups/view?view={}", view.id);
+        view.revision = loop {
+            let status: BackupViewStatus = get(&view.data_dir, &url)?;
+            match (status.revision, status.error) {
+                (Some(revision), _) => break revision,
+                (_, Some(error)) => {
+                    bail!("failed to open the backup: {}", escape_for_terminal(&error))
+                }
+                _ => std::thread::sleep(POLL_INTERVAL),
+            }
+        };
+        Ok(view)
+    }
+}
+
+impl Drop for View {
+    fn drop(&mut self) {
+        let view = self.id.clone();
+        // The member also closes it once it is idle.
+        let _ = post::<Empty>(
+            &self.data_dir,
+            "/admin/v1/backups/view/close",
+            &BackupViewRef { view },
+        );
+    }
+}
+
+fn printable(key: &ByteString) -> String {
+    match &key.text {
+        Some(text) => escape_for_terminal(text),
+        None => key.bytes().escape_ascii().to_string(),
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct BrowseArgs {
+    /// Prefix of the keys [default: all]
+    prefix: Option<OsString>,
+    #[command(flatten)]
+    point: PointArgs,
+}
+
+impl BrowseArgs {
+    pub(super) fn run(self) -> Result<String> {
+        let view = self.point.open()?;
+        let prefix = base64::encode_url(self.prefix.unwrap_or_default().as_bytes());
+        print(&format!("Backup at revision {}:\n", view.revision));
+
+        let mut cursor = Some(String::new());
+        let mut before_deletion = None;
+        while let Some(from) = cursor {
+            let url = format!(
+                "/admin/v1/backups/keys?view={}&prefix64={prefix}&cursor={from}",
+                view.id
+            );
+            let page: BackupListing = get(&view.data_dir, &url)?;
+            print(&page.entries.iter().map(describe_entry).collect::<String>());
+
+            before_deletion = before_deletion.or(page.before_deletion);
+            cursor = page.next_cursor;
+        }
+
+        Ok(before_deletion.map_or_else(String::new, |revision| {
+            format!("To see the deleted keys, use --at-revision {revision}\n")
+        }))
+    }
+}
+
+fn describe_entry(entry: &BackupEntry) -> String {
+    let keys = format::plural(entry.keys, "key", "keys");
+    let content = match &entry.value {
+        _ if entry.is_folder && entry.deleted_keys > 0 => {
+            format!("({keys}, {} deleted)", format::count(entry.deleted_keys))
+        }
+        _ if entry.is_folder => format!("({keys})"),
+        _ if entry.keys == 0 => "(deleted)".to_owned(),
+        Some(value) => escape_for_terminal(value),
+        None => "(masked)".to_owned(),
+    };
+    format!("{}\t{content}\n", printable(&entry.key))
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = RESTORE_HELP)]
+pub(crate) struct RestoreKeysArgs {
+    /// Key, or prefix with --prefix
+    key: OsString,
+    /// Restore all keys that start with KEY
+    #[arg(long)]
+    prefix: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    point: PointArgs,
+}
+
+impl RestoreKeysArgs {
+    pub(super) fn run(self) -> Result<String> {
+        let view = self.point.open()?;
+        let mut request = RestoreKeysRequest {
+            view: view.id.clone(),
+            key: ByteString::new(self.key.as_bytes()),
+            is_prefix: self.prefix,
+            seen_revision: 0,
+        };
+        let preview: RestorePreview = post(
+            &view.data_dir,
+            "/admin/v1/backups/restore/preview",
+            &request,
+        )?;
+        print(&describe_preview(&preview, view.revision)?);
+
+        if preview.create + preview.overwrite == 0 {
+            return Ok("Nothing to restore.\n".to_owned());
+        }
+        if !self.yes && !confirm()? {
+            return Ok(
+                "Nothing was written. To restore without confirmation, add --yes.\n".to_owned(),
+            );
+        }
+
+        request.seen_revision = preview.seen_revision;
+        let started: BulkChange = post(&view.data_dir, "/admin/v1/backups/restore", &request)?;
+        loop {
+            let change: BulkChange = get(&view.data_dir, "/admin/v1/keys/bulk")?;
+            ensure!(
+                change.number == started.number,
+                "the restore has ended; the audit log has its result"
+            );
+            if change.state != BulkChangeState::Running {
+                return describe_result(&change);
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+fn confirm() -> Result<bool> {
+    if !io::stdin().is_terminal() {
+        return Ok(false);
+    }
+
+    eprint!("Restore these keys? [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
+}
+
+fn describe_preview(preview: &RestorePreview, revision: i64) -> Result<String> {
+    let mut text = String::new();
+    let listed = preview
+        .keys
+        .iter()
+        .filter(|key| key.action != RestoreAction::Unchanged);
+    for key in listed.clone() {
+        writeln!(text, "{:<13}  {}", key.action.label(), printable(&key.key))?;
+    }
+
+    let RestorePreview {
+        create,
+        overwrite,
+        unchanged,
+        leased,
+        ..
+    } = preview;
+    let omitted = (create + overwrite + leased).saturating_sub(listed.count() as u64);
+    if omitted > 0 {
+        writeln!(
+            text,
+            "and {}",
+            format::plural(omitted, "more key", "more keys")
+        )?;
+    }
+    writeln!(
+        text,
+        "From revision {revision}: {create} to create, {overwrite} to overwrite, {unchanged} unchanged, {leased} \
+         skipped (leased)."
+    )?;
+    Ok(text)
+}
+
+fn describe_result(change: &BulkChange) -> Result<String> {
+    let counts = format!(
+        "{} created, {} overwritten",
+        change.created, change.replaced
+    );
+    match change.state {
+        BulkChangeState::Failed => bail!(
+            "the restore failed ({counts}): {}",
+            escape_for_terminal(&change.error)
+        ),
+        BulkChangeState::Stopped => bail!("the restore was stopped ({counts})"),
+        _ => {}
+    }
+
+    let keys: Vec<String> = change.keys.iter().map(printable).collect();
+    ensure!(
+        change.skipped == 0,
+        "{counts}; skipped {} that changed after the preview:\n  {}",
+        format::plural(change.skipped, "key", "keys"),
+        keys.join("\n  ")
+    );
+    Ok(format!("Restored: {counts}.\n"))
+}

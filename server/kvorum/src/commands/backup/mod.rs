@@ -1,0 +1,234 @@
+//! `kvorum backup`: shows, tests and takes the backups of a running cluster. `keys` reads and restores keys from them.
+
+mod keys;
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use clap::Subcommand;
+use kvorum_backup::format_time;
+use kvorum_console::admin_socket;
+use kvorum_console_api::backups::{
+    BackupOverview, BackupSnapshot, BackupState, BackupTestRequest, BackupTestResult,
+};
+use kvorum_console_api::settings::BACKUP_TO;
+use kvorum_console_api::{Empty, format};
+
+use super::endpoint::LocalMember;
+use super::output::escape::escape_for_terminal;
+
+/// Interval between requests for the progress of an operation.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Show the restorable time range and the snapshots
+    List(LocalMember),
+    /// Take a snapshot now, and wait until it is verified
+    Now(LocalMember),
+    /// Write, read and delete a file in the backup target on every member that may take backups
+    Test(LocalMember),
+    /// Copy a snapshot from the backup target; an encrypted one stays encrypted
+    Download {
+        /// Name from `kvorum backup list`
+        snapshot: String,
+        /// Output file; must not exist
+        file: PathBuf,
+        #[command(flatten)]
+        member: LocalMember,
+    },
+    /// List the folders and keys at any time or revision in the backups
+    Browse(keys::BrowseArgs),
+    /// Restore a key or a prefix from the backups into the running cluster
+    RestoreKeys(keys::RestoreKeysArgs),
+}
+
+impl BackupCommand {
+    pub(super) fn run(self) -> Result<String> {
+        match self {
+            Self::List(member) => list(&member.data_dir()),
+            Self::Now(member) => back_up(&member.data_dir()),
+            Self::Test(member) => test(&member.data_dir()),
+            Self::Download {
+                snapshot,
+                file,
+                member,
+            } => download(&member.data_dir(), &snapshot, &file),
+            Self::Browse(args) => args.run(),
+            Self::RestoreKeys(args) => args.run(),
+        }
+    }
+}
+
+/// Returns the member that reports on the backups, and their state.
+fn state(data_dir: &Path) -> Result<(String, BackupState)> {
+    let overview: BackupOverview = admin_socket::get(data_dir, "/admin/v1/backups/overview")?;
+    let is_configured = overview.setting(BACKUP_TO).is_some();
+
+    match overview.state {
+        Some(state) => Ok((overview.member, state)),
+        None if is_configured => {
+            bail!("no reachable member is taking backups: check `kvorum status`")
+        }
+        None => bail!(
+            "backups are not configured: set {BACKUP_TO} with `kvorum config set`, or in the console"
+        ),
+    }
+}
+
+fn snapshots(state: &BackupState) -> &[BackupSnapshot] {
+    state
+        .inventory
+        .as_ref()
+        .map_or(&[], |inventory| &inventory.snapshots)
+}
+
+fn list(data_dir: &Path) -> Result<String> {
+    let (member, state) = state(data_dir)?;
+    let problem = state.report.problem.as_deref().map(escape_for_terminal);
+    let Some(inventory) = &state.inventory else {
+        let problem = problem.as_deref().unwrap_or("not connected yet; try again");
+        bail!("failed to read the backup target: {problem}");
+    };
+
+    let mut text = format!(
+        "Target:     {}\nMember:     {}\n",
+        escape_for_terminal(&inventory.folder),
+        escape_for_terminal(&member)
+    );
+    if let Some(problem) = problem {
+        writeln!(text, "Problem:    {problem}")?;
+    }
+    for range in &inventory.ranges {
+        let (from, to) = (
+            format_time(range.from_unix_ms),
+            format_time(range.to_unix_ms),
+        );
+        let (first, last) = (range.from_revision, range.to_revision);
+        writeln!(
+            text,
+            "Restorable: {from} to {to} (revisions {first} to {last})"
+        )?;
+    }
+
+    writeln!(
+        text,
+        "\n{:<20}  {:>12}  {:>9}  {:<8}  NAME",
+        "TIME", "REVISION", "SIZE", "VERIFIED"
+    )?;
+    for snapshot in &inventory.snapshots {
+        let time = format_time(snapshot.unix_ms);
+        let size = snapshot.bytes.map(format::bytes).unwrap_or_default();
+        let verified = if snapshot.is_verified { "yes" } else { "no" };
+        writeln!(
+            text,
+            "{time:<20}  {:>12}  {size:>9}  {verified:<8}  {}",
+            snapshot.revision, snapshot.name
+        )?;
+    }
+
+    let older = inventory
+        .snapshot_count
+        .saturating_sub(inventory.snapshots.len() as u64);
+    if older > 0 {
+        writeln!(
+            text,
+            "and {}",
+            format::plural(older, "older snapshot", "older snapshots")
+        )?;
+    }
+    Ok(text)
+}
+
+fn back_up(data_dir: &Path) -> Result<String> {
+    let (_, before) = state(data_dir)?;
+    let Empty {} = admin_socket::post(data_dir, "/admin/v1/backups/snapshot", &Empty {})?;
+
+    let after = loop {
+        let (_, state) = state(data_dir)?;
+        if !state.is_saving {
+            break state;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    };
+
+    let is_new =
+        |snapshot: &&BackupSnapshot| snapshot.is_verified && !snapshots(&before).contains(snapshot);
+    let Some(snapshot) = snapshots(&after).iter().find(is_new) else {
+        let problem = after.report.problem.as_deref();
+        let problem =
+            problem.unwrap_or("the backup member or its settings have changed; try again");
+        bail!(
+            "failed to take a snapshot: {}",
+            escape_for_terminal(problem)
+        );
+    };
+    Ok(format!(
+        "Saved and verified {} at revision {}.\n",
+        snapshot.name, snapshot.revision
+    ))
+}
+
+fn test(data_dir: &Path) -> Result<String> {
+    let request = BackupTestRequest::default();
+    let results: Vec<BackupTestResult> =
+        admin_socket::post(data_dir, "/admin/v1/backups/test", &request)?;
+
+    let mut text = String::new();
+    for result in &results {
+        let line = format!(
+            "{}: {}",
+            result.member,
+            result.error.as_deref().unwrap_or("ok")
+        );
+        writeln!(text, "{}", escape_for_terminal(&line))?;
+    }
+
+    ensure!(
+        !results.is_empty(),
+        "no member can take backups: check backup-member"
+    );
+    let has_passed = results.iter().all(|result| result.error.is_none());
+    ensure!(
+        has_passed,
+        "the connection test failed\n{}",
+        text.trim_end()
+    );
+    Ok(text)
+}
+
+fn download(data_dir: &Path, name: &str, path: &Path) -> Result<String> {
+    let (_, state) = state(data_dir)?;
+    let snapshot = snapshots(&state)
+        .iter()
+        .find(|snapshot| snapshot.name == name);
+    let snapshot = snapshot.context("no such snapshot: use a name from `kvorum backup list`")?;
+
+    let mut options = File::options();
+    let file = options.write(true).create_new(true).mode(0o600).open(path);
+    let mut file = file.with_context(|| format!("failed to create {}", path.display()))?;
+
+    let mut copy = || {
+        let url = format!("/admin/v1/backups/download?name={name}");
+        let bytes = io::copy(&mut admin_socket::get_file(data_dir, &url)?, &mut file)?;
+        ensure!(
+            snapshot.bytes.is_none_or(|size| size == bytes),
+            "the download was interrupted"
+        );
+        file.sync_all()?;
+        Ok(format!(
+            "Wrote {} to {}.\n",
+            format::bytes(bytes),
+            path.display()
+        ))
+    };
+    copy().inspect_err(|_: &anyhow::Error| {
+        // An incomplete file could be mistaken for a snapshot.
+        let _ = fs::remove_file(path);
+    })
+}
