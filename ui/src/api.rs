@@ -1,5 +1,6 @@
 //! HTTP client of the console: one typed function per route, and the event stream.
 
+pub(crate) mod backups;
 mod health;
 mod leases;
 mod maintenance;
@@ -34,7 +35,7 @@ use crate::polling::use_hidden;
 
 pub(crate) use health::{dismiss_advice, set_quota};
 pub(crate) use leases::{grant_lease, leases, locks, renew_lease, revoke_lease};
-pub(crate) use maintenance::{backups, check_snapshot, clear_alarm, compact, compactions};
+pub(crate) use maintenance::{check_snapshot, clear_alarm, compact, compactions};
 pub(crate) use members::{change_member, log, member_processes, settings};
 pub(crate) use metrics::{
     disk_reports, leader_changes, metrics_history, prefix_usage, slow_requests, traffic,

@@ -1,16 +1,9 @@
-//! Compaction, alarm, backup and snapshot requests.
+//! Compaction, alarm and snapshot requests.
 
-use kvorum_console_api::{
-    Alarm, BackupReport, CompactRequest, CompactionPlan, Empty, MemberReport, SnapshotSummary,
-};
+use kvorum_console_api::{Alarm, CompactRequest, CompactionPlan, Empty, SnapshotSummary};
 use web_sys::File;
 
 use super::{ApiError, get, post, post_body};
-
-/// Returns each member's backup status.
-pub(crate) async fn backups() -> Result<Vec<MemberReport<Vec<BackupReport>>>, ApiError> {
-    get("/admin/v1/backups").await
-}
 
 /// Returns the available compaction plans, including one that retains `keep` revisions.
 pub(crate) async fn compactions(keep: u64) -> Result<Vec<CompactionPlan>, ApiError> {

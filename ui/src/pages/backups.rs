@@ -1,15 +1,146 @@
-//! Backups page.
+//! Backups page: setup, status and snapshots, and browsing and restoring keys.
 
+mod browse;
+mod restore;
+mod setup;
+mod status;
+mod url;
+
+use std::sync::Arc;
+
+use kvorum_console_api::backups::BackupOverview;
+use kvorum_console_api::settings::BACKUP_TO;
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 
-use crate::components::PageHeader;
+use crate::api::{self, ApiError};
+use crate::components::{
+    ConfirmContext, ConfirmDialog, DataTables, FormError, PageHeader, PolledView, PrimaryLink,
+};
+use crate::last_response::{self, use_polled_value};
+use crate::polling::poll_while_mounted;
+use crate::query::use_query;
+use url::BrowseUrl;
+
+const POLL_MS: u32 = 2000;
+/// The snapshot table is also refreshed whenever the inventory changes.
+const TABLE_POLL_MS: u32 = 60_000;
+const SETUP: &str = "/backups?setup=1";
+
+type Overview = Memo<Option<Arc<BackupOverview>>>;
+
+/// Returns a memo of one aspect of the overview.
+fn select<T>(overview: Overview, read: fn(&BackupOverview) -> T) -> Memo<T>
+where
+    T: Default + PartialEq + Send + Sync + 'static,
+{
+    Memo::new(move |_| overview.with(|overview| overview.as_deref().map(read).unwrap_or_default()))
+}
 
 #[component]
 pub(crate) fn BackupsPage() -> impl IntoView {
+    let refresh = RwSignal::new(0);
+    poll_while_mounted(refresh, POLL_MS);
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| api::backups::overview());
+    let status = last_response::status(state);
+    let overview = last_response::response(state);
+
+    let confirm = ConfirmContext::provide();
+    confirm.open_on_query("setup", move || {
+        overview.get().map(|overview| setup::form(overview).into())
+    });
+
+    let query = use_query();
+    let url = Memo::new(move |_| query.with(BrowseUrl::parse).unwrap_or_default());
+    let is_browsing = Memo::new(move |_| query.with(BrowseUrl::parse).is_some());
+    let is_configured = select(overview, |overview| {
+        overview.state.is_some() || overview.setting(BACKUP_TO).is_some()
+    });
+    let is_encrypted = select(overview, status::has_encrypted_files);
+
+    let content = move || match (is_browsing.get(), is_configured.get()) {
+        (true, _) => untrack(|| browse::browser(url, is_encrypted)),
+        (false, true) => untrack(|| summary(overview, confirm)),
+        (false, false) => not_configured(),
+    };
+    let failure = RwSignal::new(None);
+    let actions = move || match (is_browsing.get(), is_configured.get()) {
+        (true, _) => view! { <a class="button" href="/backups">"Close backup"</a> }.into_any(),
+        (false, true) => untrack(|| actions(overview, refresh, failure)),
+        (false, false) => ().into_any(),
+    };
+
     view! {
-        <div class="page">
-            <PageHeader title="Backups" help="Backup target, snapshots and restores."/>
+        <div class="page backups">
+            <PageHeader title="Backups" help="Snapshots and a continuous log of changes, from which any point in time can be restored.">
+                {actions}
+            </PageHeader>
+            <FormError failure/>
+            <PolledView status refresh lines=6>{content}</PolledView>
+            <ConfirmDialog confirm refresh/>
         </div>
+    }
+    .into_any()
+}
+
+fn not_configured() -> AnyView {
+    view! {
+        <div class="notice">
+            <h2>"Backups are off"</h2>
+            <p>"Choose a directory or an S3 bucket. The cluster then saves a daily snapshot, and every change within seconds."</p>
+            <PrimaryLink label="Set up backups" href=SETUP/>
+        </div>
+    }
+    .into_any()
+}
+
+fn actions(
+    overview: Overview,
+    refresh: RwSignal<u32>,
+    failure: RwSignal<Option<ApiError>>,
+) -> AnyView {
+    let is_saving = select(overview, |overview| {
+        overview.state.as_ref().is_some_and(|state| state.is_saving)
+    });
+    let is_requesting = RwSignal::new(false);
+    let is_busy = move || is_saving.get() || is_requesting.get();
+
+    let back_up = move |_| {
+        is_requesting.set(true);
+        spawn_local(async move {
+            let result = api::backups::request_snapshot().await;
+            let _ = failure.try_set(result.err());
+            let _ = refresh.try_update(|count| *count += 1);
+            let _ = is_requesting.try_set(false);
+        });
+    };
+
+    view! {
+        <a class="button" href=BrowseUrl::default().href()>"Browse and restore keys"</a>
+        <button class="primary" disabled=is_busy on:click=back_up>
+            {move || if is_busy() { "Backing up…" } else { "Back up now" }}
+        </button>
+    }
+    .into_any()
+}
+
+fn summary(overview: Overview, confirm: ConfirmContext) -> AnyView {
+    // Changes when a snapshot is added, verified or deleted.
+    let params = select(overview, |overview| {
+        let inventory = status::inventory(overview);
+        let newest = inventory.and_then(|inventory| inventory.snapshots.first());
+        let newest = newest.map(|snapshot| format!("{} {}", snapshot.name, snapshot.is_verified));
+        format!(
+            "{} {}",
+            inventory.map_or(0, |inventory| inventory.snapshot_count),
+            newest.unwrap_or_default()
+        )
+    });
+
+    view! {
+        {status::tiles(overview)}
+        {status::target(overview, confirm)}
+        <DataTables params fetch=status::fetch_snapshots refresh_ms=TABLE_POLL_MS refresh=RwSignal::new(0) confirm/>
     }
     .into_any()
 }

@@ -1,6 +1,5 @@
 //! Maintenance page: alarms, storage usage, compaction, backups, snapshots and restore instructions.
 
-mod backups;
 mod restore;
 mod snapshots;
 mod tables;
@@ -43,7 +42,6 @@ pub(crate) fn MaintenancePage() -> impl IntoView {
             let params = Memo::new(|_| String::new());
             view! {
                 <Snapshots/>
-                <DataTables params fetch=backups::fetch refresh_ms=FAST_POLL_MS refresh=RwSignal::new(0) confirm/>
                 <DataTables params fetch=restore::fetch refresh_ms=SLOW_POLL_MS refresh=RwSignal::new(0) confirm/>
             }
             .into_any()

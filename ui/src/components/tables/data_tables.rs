@@ -321,7 +321,11 @@ fn cell(cell: Cell, column: &'static str) -> AnyView {
             view! { <td class="wrap" data-column=column><a href=href>{text}</a></td> }.into_any()
         }
         Cell::Links(links, note) => {
-            let link = |(text, href): (String, String)| view! { <a href=href>{text}</a>" " };
+            let link = |(text, href): (String, String)| {
+                // The router must leave a file from the API to the browser.
+                let download = href.starts_with("/admin/").then_some("");
+                view! { <a href=href download=download>{text}</a>" " }
+            };
             let links = links.into_iter().map(link).collect_view();
             view! { <td class="wrap" data-column=column>{links}<span class="muted small">{note}</span></td> }
                 .into_any()

@@ -1,0 +1,328 @@
+//! Dialogs that set up backups and turn them off.
+
+use std::sync::Arc;
+
+use kvorum_console_api::backups::BackupOverview;
+use kvorum_console_api::settings::{
+    BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ACCESS_KEY,
+    BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TO,
+    SettingChanges,
+};
+
+use crate::api::{self, ApiError};
+use crate::components::{Confirmation, Form, FormField, FormOutcome, FormValues};
+
+const S3_SCHEME: &str = "s3://";
+const S3_SETTINGS: [&str; 5] = [
+    BACKUP_S3_ENDPOINT,
+    BACKUP_S3_REGION,
+    BACKUP_S3_ACCESS_KEY,
+    BACKUP_S3_SECRET_KEY,
+    BACKUP_S3_CA,
+];
+/// Settings that have no effect on the connection to the target.
+const POLICY_SETTINGS: [&str; 3] = [BACKUP_INTERVAL, BACKUP_RETENTION, BACKUP_PUBLIC_KEYS];
+
+/// Fields that together make up `backup-to`. All others are named after their setting.
+const KIND: &str = "kind";
+const DIRECTORY: &str = "directory";
+const BUCKET: &str = "bucket";
+const FOLDER: &str = "folder";
+
+fn value<'a>(overview: &'a BackupOverview, name: &str) -> &'a str {
+    overview.setting(name).map_or("", |setting| &setting.value)
+}
+
+fn is_locked(overview: &BackupOverview, name: &str) -> bool {
+    overview
+        .setting(name)
+        .is_some_and(|setting| setting.is_locked)
+}
+
+pub(super) fn form(overview: Arc<BackupOverview>) -> Form {
+    let title = overview
+        .setting(BACKUP_TO)
+        .map_or("Set up backups", |_| "Backup settings");
+    let mut fields = target_fields(&overview);
+    fields.extend(policy_fields(&overview));
+
+    let locked = overview.settings.iter().filter(|setting| setting.is_locked);
+    let locked: Vec<&str> = locked.map(|setting| setting.name.as_str()).collect();
+    if !locked.is_empty() {
+        let note = format!(
+            "Locked by this member's file, environment or flags: {}.",
+            locked.join(", ")
+        );
+        fields.insert(0, FormField::note(&note));
+    }
+
+    let tested = Arc::clone(&overview);
+    Form::new(title, "Save", fields, move |values| {
+        save(changes(&overview, &values))
+    })
+    .secondary("Test connection", move |values| {
+        test(changes(&tested, &values))
+    })
+}
+
+fn target_fields(overview: &BackupOverview) -> Vec<FormField> {
+    if is_locked(overview, BACKUP_TO) {
+        return Vec::new();
+    }
+
+    let target = value(overview, BACKUP_TO);
+    let s3 = target.strip_prefix(S3_SCHEME);
+    let (bucket, folder) = s3.map_or(("", ""), |path| path.split_once('/').unwrap_or((path, "")));
+    let suggested = overview.allowed_paths.first().map_or("", String::as_str);
+    let (kind, directory) = match (s3, target) {
+        (Some(_), _) | (_, "") => (BUCKET, suggested),
+        _ => (DIRECTORY, target),
+    };
+    let allowed = match overview.allowed_paths.as_slice() {
+        [] => "This host allows no backup directory (backup-allowed-paths).".to_owned(),
+        paths => format!(
+            "Must be in {}. Use another disk than the data's, ideally a network share.",
+            paths.join(", ")
+        ),
+    };
+
+    let mut s3_fields = vec![
+        FormField::text(BUCKET, "Bucket").value(bucket),
+        FormField::text(FOLDER, "Path prefix")
+            .value(folder)
+            .optional(),
+    ];
+    s3_fields.extend(connection_fields(overview));
+
+    let mut fields = vec![
+        FormField::select(
+            KIND,
+            "Target type",
+            &[(BUCKET, "S3 bucket"), (DIRECTORY, "Directory")],
+        )
+        .value(kind),
+        FormField::text(DIRECTORY, "Directory")
+            .value(directory)
+            .hint(&allowed)
+            .shown_if(KIND, &[DIRECTORY]),
+    ];
+    fields.extend(
+        s3_fields
+            .into_iter()
+            .map(|field| field.shown_if(KIND, &[BUCKET])),
+    );
+    fields
+}
+
+fn connection_fields(overview: &BackupOverview) -> Vec<FormField> {
+    if overview.is_s3_from_host {
+        return vec![FormField::note(
+            "The endpoint and the keys are locked by the member's AWS_* environment variables.",
+        )];
+    }
+
+    let text = |name, label| {
+        FormField::text(name, label)
+            .value(value(overview, name))
+            .optional()
+    };
+    let secret_hint = match overview.setting(BACKUP_S3_SECRET_KEY) {
+        Some(_) => "Leave empty to keep the stored key. A new endpoint requires it again.",
+        None => "Stored encrypted and never shown again.",
+    };
+    vec![
+        text(BACKUP_S3_ENDPOINT, "Endpoint")
+            .placeholder("https://s3.example.com")
+            .hint("Leave empty for Amazon S3."),
+        text(BACKUP_S3_REGION, "Region").placeholder("us-east-1"),
+        text(BACKUP_S3_ACCESS_KEY, "Access key")
+            .hint("On AWS, leave empty to use the host's role."),
+        FormField::password(BACKUP_S3_SECRET_KEY, "Secret key")
+            .optional()
+            .hint(secret_hint),
+        FormField::multiline(BACKUP_S3_CA, "CA certificate")
+            .value(value(overview, BACKUP_S3_CA))
+            .optional()
+            .hint("PEM. Only for a server with a private CA."),
+    ]
+}
+
+fn policy_fields(overview: &BackupOverview) -> Vec<FormField> {
+    let mut members = vec![("", "The leader")];
+    members.extend(
+        overview
+            .members
+            .iter()
+            .map(|name| (name.as_str(), name.as_str())),
+    );
+
+    let fields = [
+        (
+            BACKUP_INTERVAL,
+            FormField::text(BACKUP_INTERVAL, "Snapshot interval").hint("Such as 6h or 1d."),
+        ),
+        (
+            BACKUP_RETENTION,
+            FormField::text(BACKUP_RETENTION, "Retention").hint("Older backups are deleted."),
+        ),
+        (
+            BACKUP_MEMBER,
+            FormField::select(BACKUP_MEMBER, "Backup member", &members)
+                .hint("Choose one if the directory is not shared."),
+        ),
+        (
+            BACKUP_PUBLIC_KEYS,
+            FormField::text(BACKUP_PUBLIC_KEYS, "Encryption public key")
+                .optional()
+                .placeholder("age1…")
+                .hint("From kvorum backup-key or age-keygen."),
+        ),
+    ];
+    let unlocked = fields
+        .into_iter()
+        .filter(|(name, _)| !is_locked(overview, name));
+    unlocked
+        .map(|(name, field)| field.value(value(overview, name)))
+        .collect()
+}
+
+/// Returns the settings that the form changes. A field that is empty or hidden unsets its setting.
+fn changes(overview: &BackupOverview, values: &FormValues) -> SettingChanges {
+    let input = |name: &str| values.get(name).trim();
+    let target = match input(KIND) {
+        BUCKET => {
+            let bucket = input(BUCKET).trim_start_matches(S3_SCHEME);
+            let url = format!("{S3_SCHEME}{bucket}/{}", input(FOLDER).trim_matches('/'));
+            url.trim_end_matches('/').to_owned()
+        }
+        _ => input(DIRECTORY).to_owned(),
+    };
+
+    let s3 = S3_SETTINGS
+        .into_iter()
+        .filter(|_| !overview.is_s3_from_host);
+    let mut changes = SettingChanges::default();
+    for name in [BACKUP_TO, BACKUP_MEMBER]
+        .into_iter()
+        .chain(POLICY_SETTINGS)
+        .chain(s3)
+    {
+        let new = if name == BACKUP_TO {
+            &target
+        } else {
+            input(name)
+        };
+        // The stored secret is not known here. It is removed together with its access key.
+        let drops_secret = name == BACKUP_S3_SECRET_KEY
+            && overview.setting(name).is_some()
+            && input(BACKUP_S3_ACCESS_KEY).is_empty();
+
+        if !is_locked(overview, name) && (new != value(overview, name).trim() || drops_secret) {
+            changes
+                .0
+                .insert(name.to_owned(), (!new.is_empty()).then(|| new.to_owned()));
+        }
+    }
+    changes
+}
+
+/// Returns a summary if the test passes on all reachable members, and otherwise the first failure.
+async fn test(changes: SettingChanges) -> Result<String, ApiError> {
+    let mut passed = Vec::new();
+    let mut skipped = String::new();
+    for result in api::backups::test(changes).await? {
+        match result.error {
+            None => passed.push(result.member),
+            Some(_) if result.is_unreachable => {
+                skipped += &format!(" {} is unreachable and was not tested.", result.member)
+            }
+            Some(error) => {
+                let message = format!(
+                    "connection test failed on member {}: {error}",
+                    result.member
+                );
+                return Err(ApiError::invalid_input(&message));
+            }
+        }
+    }
+
+    if passed.is_empty() {
+        return Err(ApiError::invalid_input(
+            "no reachable member can take these backups",
+        ));
+    }
+    Ok(format!(
+        "Connection test passed on {}.{skipped}",
+        passed.join(", ")
+    ))
+}
+
+async fn save(changes: SettingChanges) -> Result<FormOutcome, ApiError> {
+    if changes
+        .0
+        .keys()
+        .any(|name| !POLICY_SETTINGS.contains(&name.as_str()))
+    {
+        test(changes.clone()).await?;
+    }
+
+    api::backups::configure(changes).await?;
+    Ok(FormOutcome::Close)
+}
+
+pub(super) fn turn_off() -> Confirmation {
+    let names = || [BACKUP_TO].into_iter().chain(S3_SETTINGS);
+    Confirmation::new(
+        "Turn off backups?".to_owned(),
+        "Later changes will not be backed up, and stored S3 keys are deleted. The files in the target are kept."
+            .to_owned(),
+        "Turn off backups",
+        format!("kvorum config unset {}", names().collect::<Vec<_>>().join(" ")),
+        move || api::backups::configure(names().fold(SettingChanges::default(), SettingChanges::unset)),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_console_api::backups::BackupSetting;
+
+    use super::*;
+
+    #[test]
+    fn keeps_stored_secret_until_its_access_key_is_removed() {
+        let setting = |(name, value): (&str, &str)| BackupSetting {
+            name: name.to_owned(),
+            value: value.to_owned(),
+            is_locked: false,
+        };
+        let stored = [
+            (BACKUP_TO, "s3://b"),
+            (BACKUP_S3_ACCESS_KEY, "id"),
+            (BACKUP_S3_SECRET_KEY, ""),
+        ];
+        let overview = BackupOverview {
+            settings: stored.map(setting).into(),
+            ..BackupOverview::default()
+        };
+
+        let moved = FormValues::of(&[
+            (KIND, BUCKET),
+            (BUCKET, "b"),
+            (FOLDER, "/x/"),
+            (BACKUP_S3_ACCESS_KEY, "id"),
+        ]);
+        assert_eq!(
+            changes(&overview, &moved),
+            SettingChanges::default().set(BACKUP_TO, "s3://b/x")
+        );
+
+        let local = FormValues::of(&[(KIND, DIRECTORY), (DIRECTORY, "/mnt/b")]);
+        let expected = SettingChanges::default().set(BACKUP_TO, "/mnt/b");
+        assert_eq!(
+            changes(&overview, &local),
+            expected
+                .unset(BACKUP_S3_ACCESS_KEY)
+                .unset(BACKUP_S3_SECRET_KEY)
+        );
+    }
+}

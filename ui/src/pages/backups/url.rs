@@ -1,0 +1,69 @@
+//! The point of the backups and the folder that are being browsed, as kept in the URL.
+
+use kvorum_console_api::base64;
+
+use crate::keys_url::escape;
+use crate::query::Query;
+
+/// Point in the backups.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Point {
+    #[default]
+    Latest,
+    Revision(i64),
+    /// Unix milliseconds.
+    Time(i64),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct BrowseUrl {
+    pub(super) point: Point,
+    pub(super) prefix: Vec<u8>,
+    /// Empty on the first page.
+    pub(super) cursor: String,
+}
+
+impl BrowseUrl {
+    /// Returns `None` if the URL is not that of a backup.
+    pub(super) fn parse(query: &Query) -> Option<Self> {
+        query.get("browse")?;
+        let number = |name| query.get(name)?.parse().ok();
+        let point = number("rev")
+            .map(Point::Revision)
+            .or(number("time").map(Point::Time));
+        let prefix = query.get("prefix64").and_then(|text| base64::decode(&text));
+
+        Some(Self {
+            point: point.unwrap_or_default(),
+            prefix: prefix.unwrap_or_default(),
+            cursor: query.get("cursor").unwrap_or_default(),
+        })
+    }
+
+    pub(super) fn href(&self) -> String {
+        let mut href = "/backups?browse=1".to_owned();
+        match self.point {
+            Point::Latest => {}
+            Point::Revision(revision) => href += &format!("&rev={revision}"),
+            Point::Time(unix_ms) => href += &format!("&time={unix_ms}"),
+        }
+
+        if !self.prefix.is_empty() {
+            href += &format!("&prefix64={}", base64::encode_url(&self.prefix));
+        }
+        if !self.cursor.is_empty() {
+            href += &format!("&cursor={}", escape(&self.cursor));
+        }
+        href
+    }
+}
+
+/// Returns the URL of the first page of a folder.
+pub(super) fn href(point: Point, prefix: &[u8]) -> String {
+    let url = BrowseUrl {
+        point,
+        prefix: prefix.to_vec(),
+        cursor: String::new(),
+    };
+    url.href()
+}
