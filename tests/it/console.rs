@@ -3,6 +3,7 @@
 //! Start with this file: it has the HTTP client and the tests of login, the setup link and password reset.
 
 mod acme;
+mod backups;
 mod certificate;
 mod certificate_files;
 mod cluster;

@@ -11,14 +11,14 @@ use super::{Browser, PASSWORD, admin_socket_request, code_of};
 use crate::support::compare::{delete, get, put};
 use crate::support::rpc::Rpc;
 
-struct Member {
-    server: Server,
-    data_dir: PathBuf,
+pub(super) struct Member {
+    pub(super) server: Server,
+    pub(super) data_dir: PathBuf,
     console: String,
 }
 
 /// Starts three members, each with one optional extra flag.
-fn start(dir: &TestDir, flags: [&str; 3]) -> Vec<Member> {
+pub(super) fn start(dir: &TestDir, flags: [&str; 3]) -> Vec<Member> {
     let ports = [(); 3].map(|()| free_ports::<3>());
     let named = ports.iter().enumerate();
     let initial: Vec<String> = named
@@ -95,7 +95,7 @@ impl Member {
     }
 
     /// Sets the password of root.
-    fn sign_up(&self) -> Browser {
+    pub(super) fn sign_up(&self) -> Browser {
         let code = until(|| {
             let response = admin_socket_request(&self.data_dir, &json!({"do": "login_link"}));
             response["link"]["url"]
