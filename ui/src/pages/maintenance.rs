@@ -1,4 +1,4 @@
-//! Maintenance page: alarms, storage usage, compaction, backups, snapshots and restore instructions.
+//! Maintenance page: alarms, storage usage, compaction, snapshots and restore instructions.
 
 mod restore;
 mod snapshots;
@@ -13,7 +13,7 @@ use crate::live_context::use_live;
 use crate::query::use_query;
 use snapshots::Snapshots;
 
-/// Polling interval for alarms and backups.
+/// Polling interval for alarms.
 const FAST_POLL_MS: u32 = 10_000;
 /// Polling interval for expensive requests, such as those that scan all keys.
 const SLOW_POLL_MS: u32 = 60_000;

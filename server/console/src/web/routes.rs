@@ -7,13 +7,13 @@ use axum::extract::State;
 use axum::http::Method;
 use axum::response::Response;
 use axum::routing::{get, post};
-use kvorum_console_api::backups::{
-    BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
-    BackupViewStatus, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
-};
 use kvorum_console_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
     DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
+};
+use kvorum_console_api::backups::{
+    BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
+    BackupViewStatus, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
 };
 use kvorum_console_api::health::{DismissAdviceRequest, HealthCheck};
 use kvorum_console_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
@@ -32,8 +32,8 @@ use kvorum_console_api::{
     UserChange, UsersResponse, WatchReport,
 };
 
-use crate::backups;
 use crate::applications::handlers as applications;
+use crate::backups;
 use crate::health;
 use crate::keys::revisions::{self, RevisionQuery};
 use crate::keys::{bulk, changes, deletions, export, import, reads, search};
