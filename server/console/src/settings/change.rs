@@ -38,11 +38,10 @@ pub(crate) async fn update(
     let (console, caller, peer) = (Arc::clone(console), caller.clone(), peer.clone());
     run_to_completion(async move {
         // The checks must see the latest settings. Without a quorum, this also fails before any of them runs.
-        console
-            .member
-            .read_barrier()
-            .await
-            .map_err(StoreError::from)?;
+        console.member.read_barrier().await.map_err(|error| {
+            let message = format!("failed to reach a quorum ({error}); nothing was changed, check that most members are online");
+            ApiError::new(ErrorCode::Unavailable, message)
+        })?;
 
         // The state machine audits a successful change.
         let result = attempt(&console, &author, &changes).await;

@@ -28,7 +28,7 @@ use crate::settings::view::SettingsView;
 /// Time limit for all checks of one update on one member.
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
-const UNREADABLE_SECRET: &str = "failed to decrypt the secret: copy pki/seal.key from another member and restart this one, or set the secret again";
+const UNREADABLE_SECRET: &str = "failed to decrypt the secret: if other members can, copy their pki/seal.key and restart this one; otherwise set the secret again";
 
 /// Requester of a change.
 #[derive(Clone, Debug)]
