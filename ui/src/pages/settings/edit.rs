@@ -5,7 +5,7 @@ use kvorum_console_api::settings::{
     SettingDefinition, SettingKind, SettingTopic,
 };
 
-use crate::api;
+use crate::api::{self, ApiError};
 use crate::components::{Form, FormField, FormOutcome, FormValues};
 use crate::text::bytes::shell_word;
 
@@ -68,13 +68,25 @@ fn form(
     let submit = move |values: FormValues| {
         let changes = changes(&initial, &values);
         async move {
-            api::update_cluster_config(changes).await?;
+            api::update_cluster_config(changes)
+                .await
+                .map_err(with_labels)?;
             Ok(FormOutcome::Close)
         }
     };
     Form::new(title, "Save", fields, submit)
         .text("Changes take effect on all members without a restart. An empty field uses the default.")
         .command(move |values| command(&changes(&for_command, values)))
+}
+
+/// Replaces the name of the rejected setting in an error with the label of its field.
+fn with_labels(mut error: ApiError) -> ApiError {
+    for SettingDefinition { name, label, .. } in CATALOG {
+        error.message = error
+            .message
+            .replacen(&format!("{name}:"), &format!("{label}:"), 1);
+    }
+    error
 }
 
 fn field(

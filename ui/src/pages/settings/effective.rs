@@ -142,7 +142,7 @@ impl ClusterSetting<'_> {
         TableRow {
             id: first.name.clone(),
             cells: vec![
-                Cell::Text(first.name.clone(), first.help.clone()),
+                Cell::Text(first.name.clone(), first.help.replace('`', "")),
                 value,
                 Cell::Text(self.describe(|setting| &setting.source), self.default()),
             ],
