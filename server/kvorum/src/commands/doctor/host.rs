@@ -119,16 +119,25 @@ fn cluster(report: &StatusReport) -> Vec<Finding> {
         verdict: if passes { Ok(text) } else { Err(anyhow!(text)) },
     };
 
-    let health = &report.health;
-    let summary = format!("{}: {}", health.title, health.reason);
-    let mut findings = vec![finding(
-        "cluster",
-        health.severity == Severity::Good,
-        summary,
-    )];
-
     let checks = needing_attention(&report.overview.checks).filter(|check| !check.is_dismissed);
-    findings.extend(checks.map(|check| {
+    let checks: Vec<_> = checks.collect();
+
+    // Otherwise the summary repeats the first check.
+    let mut findings = Vec::new();
+    if checks
+        .iter()
+        .all(|check| check.severity == CheckSeverity::Advice)
+    {
+        let health = &report.health;
+        let summary = format!("{}: {}", health.title, health.reason);
+        findings.push(finding(
+            "cluster",
+            health.severity == Severity::Good,
+            summary,
+        ));
+    }
+
+    findings.extend(checks.into_iter().map(|check| {
         let text = describe_check(check, report.overview.now.unix_ms);
         finding(
             check.name.as_str(),
