@@ -68,12 +68,20 @@ impl ClusterInput<'_> {
 pub(super) struct ClusterChecks {
     tracker: Tracker,
     backups: BackupChecks,
+    /// Names of the members at the previous evaluation.
+    members: Vec<String>,
 }
 
 impl ClusterChecks {
     /// Returns all checks that do not pass, most urgent first.
     pub(super) fn evaluate(&mut self, input: &ClusterInput<'_>) -> Vec<HealthCheck> {
         let overview = input.overview;
+        let members: Vec<_> = overview.members.iter().map(member_label).collect();
+        for member in members.iter().filter(|name| !self.members.contains(name)) {
+            self.tracker.add_subject(member);
+        }
+        self.members = members;
+
         let mut results = member_results(input);
         results.extend(clock_offset(input));
 

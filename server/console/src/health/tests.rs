@@ -123,6 +123,18 @@ fn unreachable_member_keeps_last_known_value() {
 }
 
 #[test]
+fn new_member_has_no_last_known_value() {
+    let mut cluster = Cluster::new();
+    let joining = cluster.overview.members.pop().expect("a member");
+    cluster.evaluate();
+
+    cluster.overview.members.push(joining);
+    cluster.reports[2].checks = vec![HealthCheck::unknown(CheckName::SlowDisk)];
+    cluster.evaluate();
+    assert_eq!(cluster.check(CheckName::SlowDisk).evaluated_unix_ms, None);
+}
+
+#[test]
 fn lost_quorum_is_one_alert_and_resolves_nothing() {
     let mut cluster = Cluster::new();
     cluster.reports[0].db_size = 90;

@@ -28,6 +28,12 @@ impl Tracker {
         }
     }
 
+    /// Records that the previous evaluation did not include `subject`, so none of its checks has passed yet.
+    pub(super) fn add_subject(&mut self, subject: &str) {
+        let unknown = CheckName::ALL.map(|name| HealthCheck::unknown(name).about(subject));
+        self.checks.extend(unknown);
+    }
+
     /// Completes the results of an evaluation, and returns them most urgent first. `results` has the failing and the
     /// unknown checks; all others have passed.
     pub(super) fn update(&mut self, results: Vec<HealthCheck>, now_ms: u64) -> Vec<HealthCheck> {
