@@ -145,7 +145,7 @@ fn Item(state: Attention, name: CheckName, subject: String) -> impl IntoView {
                         {move || severity.get().as_str()}
                     </span>
                 </p>
-                <p>{move || check.with(|check| check.detail.clone())}</p>
+                <p>{move || check.with(|check| detail_view(&check.detail))}</p>
                 <p class="small muted">
                     {move || (severity.get() != CheckSeverity::Advice).then(time)}
                     <a href=format!("/manual/health-checks#{}", name.as_str()) rel="external">"About this check"</a>
@@ -159,6 +159,18 @@ fn Item(state: Attention, name: CheckName, subject: String) -> impl IntoView {
             </div>
         </li>
     }
+}
+
+/// Shows the parts of a text that are in backticks as code.
+fn detail_view(detail: &str) -> Vec<AnyView> {
+    let part = |(index, text): (usize, &str)| {
+        let text = text.to_owned();
+        match index % 2 {
+            0 => text.into_any(),
+            _ => view! { <code>{text}</code> }.into_any(),
+        }
+    };
+    detail.split('`').enumerate().map(part).collect()
 }
 
 /// Number of checks that passed before they became unknown, and the age of that result.
