@@ -196,9 +196,6 @@ pub(crate) fn top_without_outliers<'a>(
     time: TimeRange,
     unit: Unit,
 ) -> Option<f64> {
-    /// A line needs this many values for one of them to be an outlier, and has one more for each `VALUES_PER_OUTLIER`.
-    const VALUES_MIN: usize = 8;
-    const VALUES_PER_OUTLIER: usize = 100;
     /// Outliers are clipped only if the highest exceeds the lower top by this factor.
     const FACTOR: f64 = 3.0;
 
@@ -208,11 +205,10 @@ pub(crate) fn top_without_outliers<'a>(
         let mut values: Vec<f64> = visible.filter_map(|(_, value)| *value).collect();
         highest = values.iter().copied().fold(highest, f64::max);
 
-        if values.len() >= VALUES_MIN {
-            for _ in 0..=values.len() / VALUES_PER_OUTLIER {
-                if let Some(outlier) = values.iter_mut().max_by(|a, b| a.total_cmp(b)) {
-                    *outlier = 0.0;
-                }
+        // The highest three values plus 1 % may be outliers, but no more than one in eight.
+        for _ in 0..(3 + values.len() / 100).min(values.len() / 8) {
+            if let Some(outlier) = values.iter_mut().max_by(|a, b| a.total_cmp(b)) {
+                *outlier = 0.0;
             }
         }
 

@@ -78,7 +78,7 @@ pub(crate) fn ticks(
             fraction: range.fraction(unix_ms),
             label,
         })
-        .filter(|tick| (0.04..0.96).contains(&tick.fraction))
+        .filter(|tick| (0.04..0.93).contains(&tick.fraction))
         .collect()
 }
 
