@@ -1,4 +1,4 @@
-// Creates, edits, compares, restores and deletes keys. Requires a signed-in administrator.
+// Creates, edits, masks, compares, restores and deletes keys. Requires a signed-in administrator.
 
 import { check, expect } from "./checks.mjs";
 
@@ -98,6 +98,7 @@ export async function checkEditing(browser, base, capture) {
     const key = "shop/hostile";
     for (const [content, add] of [
       [HOSTILE, "x"],
+      ["a\r\nb\nc\r", "x"],
       ["\0\u00ff", " 0a"],
     ]) {
       await write(key, content);
@@ -110,6 +111,68 @@ export async function checkEditing(browser, base, capture) {
       expect(saved === content + (add === "x" ? "x" : "\n"), JSON.stringify(saved));
     }
     expect((await page.title()) !== "1", "a value ran as a script");
+  });
+
+  await check("indents compact JSON for editing only, and attaches a new lease", async () => {
+    const key = "shop/compact";
+    await write(key, '{"limit":1.50,"open":true}');
+    await page.goto(`${base}/keys?key=${key}&edit=1`);
+    await panel.locator(".code-editor .json-key").first().waitFor();
+    await value.fill((await value.inputValue()).replace('\n  "open": true', '\n  "open": false'));
+    await page.getByLabel("Lease", { exact: true }).selectOption("new");
+    await page.getByLabel("TTL (seconds)").fill("900");
+    const auditResult = await capture("key-lease");
+    await button("Review").click();
+    await button("Save").click();
+    await link("Edit").waitFor();
+    const saved = await read(key);
+    expect(text(saved) === '{"limit":1.50,"open":false}', text(saved));
+    expect(saved.row.lease !== "", "no lease is attached");
+    await page.request.post(`${base}/admin/v1/leases/revoke`, {
+      headers: { origin: base, "x-kvorum": "1" },
+      data: { id: saved.row.lease },
+    });
+    return auditResult;
+  });
+
+  await check("masks a prefix until a value is revealed, and keeps no draft of it", async () => {
+    const key = "shop/vault/password";
+    await write(key, "hunter2");
+    await page.goto(`${base}/keys?prefix=shop/vault/&key=${key}`);
+    await button("Masked prefixes").click();
+    await page.getByLabel("Prefixes", { exact: true }).fill("shop/vault/");
+    await button("Save").click();
+    await button("Reveal").waitFor();
+    await page.waitForFunction(() => !document.body.innerText.includes("hunter2"));
+    const auditResult = await capture("key-masked");
+    await button("Reveal").click();
+    await link("Edit").click();
+    await value.fill((await value.inputValue()) + "!");
+    await button("Review").click();
+    const drafts = await page.evaluate(() => JSON.stringify({ ...sessionStorage }));
+    expect(!drafts.includes("hunter2"), "the draft is stored");
+    await button("Save").click();
+    await panel.getByRole("region", { name: "Value" }).getByText("hunter2!").waitFor();
+    await button("Hide").click();
+    await button("Reveal").waitFor();
+    return auditResult;
+  });
+
+  await check("shows the keys as of an earlier revision", async () => {
+    const key = "shop/past";
+    const revision = await write(key, "earlier");
+    await write(key, "later");
+    await page.goto(`${base}/keys?key=${key}`);
+    await button("View as of…").click();
+    await page.getByLabel("Go back to").selectOption("revision");
+    await page.getByLabel("Revision", { exact: true }).fill(String(revision));
+    await button("View").click();
+    await page.getByText("Viewing keys as of revision").waitFor();
+    await panel.getByRole("region", { name: "Value" }).getByText("earlier").waitFor();
+    const auditResult = await capture("key-past");
+    await link("Go to latest").click();
+    await panel.getByRole("region", { name: "Value" }).getByText("later").waitFor();
+    return auditResult;
   });
 
   await check("deletes a key and keeps its history", async () => {
