@@ -170,7 +170,7 @@ pub(super) fn PastBanner() -> impl IntoView {
             None => view! {
                 <span>
                     "Viewing keys as of revision "<b>{format::signed(revision)}</b><WriteTime revision/>
-                    ". This view is read-only."
+                    ". Later changes are not shown."
                 </span>
                 <a href=move || href(None) class="button">"Go to latest"</a>
             }
