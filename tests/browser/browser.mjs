@@ -64,7 +64,7 @@ export class Browser {
   #listen(base) {
     const record = (message) => this.#quiet || this.errors.push(message);
     this.page.on("console", (message) => {
-      if (["error", "warning"].includes(message.type())) record(`console: ${message.text()}`);
+      if (["error", "warning"].includes(message.type())) record(`console: ${message.text()} ${message.location().url}`);
     });
     this.page.on("pageerror", (error) => record(`page: ${error.message}`));
     this.page.on("request", (request) => {

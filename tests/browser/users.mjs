@@ -33,7 +33,7 @@ export async function checkUsers(browser, base, capture) {
     await button("Grant permission").click();
     await field("Scope").selectOption("Single key");
     await field("Key").fill("notice");
-    await field("Access").selectOption("Read only");
+    await dialog.getByLabel("Access", { exact: true }).selectOption("Read only");
     await confirm("Grant permission", "etcdctl role grant-permission tour read notice");
     await page.getByRole("cell", { name: "notice", exact: true }).waitFor();
     notes.push(await capture("users-role"));

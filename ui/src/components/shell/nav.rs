@@ -24,7 +24,7 @@ pub(crate) fn Nav() -> impl IntoView {
         view! {
             <div class="nav-section">
                 {heading.map(|heading| view! { <p aria-hidden="true">{heading}</p> })}
-                <ul aria-label=heading>{move || links(section)}</ul>
+                <ul aria-label=heading.map(|heading| format!("{heading} pages"))>{move || links(section)}</ul>
             </div>
         }
     };
