@@ -1,7 +1,7 @@
 //! Text and JSON of a notification.
 
 use kvorum_console_api::format;
-use kvorum_console_api::health::CheckSeverity;
+use kvorum_console_api::health::{CheckName, CheckSeverity};
 use kvorum_console_api::notifications::{AlertChange, AlertEvent, Notification};
 use serde_json::{Value, json};
 
@@ -80,8 +80,12 @@ impl Message<'_> {
                 .collect(),
         };
 
+        let is_outage = changes.first().is_some_and(|change| {
+            change.check == CheckName::Quorum.as_str() && change.event != AlertEvent::Resolved
+        });
+        let page = if is_outage { "/recovery" } else { "" };
         let link = self.origin.console_url.as_ref();
-        let link = link.map(|url| format!("\n{url}")).unwrap_or_default();
+        let link = link.map(|url| format!("\n{url}{page}")).unwrap_or_default();
         paragraphs.push(format!(
             "Reported by member {member} at {}.{link}",
             moment(*unix_ms)
