@@ -19,6 +19,10 @@ pub(crate) fn ConnectPage() -> impl IntoView {
     let params = Memo::new(|_| String::new());
     let state = last_response::response(use_polled_value(params, refresh, |_| api::applications()));
 
+    confirm.open_on_query("add", move || {
+        state.get().map(|state| forms::create(&state).into())
+    });
+
     let open = move |_| {
         if let Some(state) = state.get_untracked() {
             confirm.open(forms::create(&state));

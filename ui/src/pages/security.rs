@@ -64,7 +64,7 @@ pub(crate) fn SecurityPage() -> impl IntoView {
 
     let primary = move || {
         let (label, href) = match selected.get() {
-            CERTIFICATES => ("Connect an application", "/connect".to_owned()),
+            CERTIFICATES => ("Connect an application", "/connect?add=1".to_owned()),
             TOKENS => ("Create token", format!("{TOKENS}&add=1")),
             ACCOUNT if has_password.get() => ("Change password", format!("{ACCOUNT}&password=1")),
             _ => return None,

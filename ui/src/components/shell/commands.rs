@@ -63,6 +63,11 @@ const ACTIONS: &[Action] = &[
 
 /// Actions that require the root role.
 const ROOT_ACTIONS: &[Action] = &[
+    (
+        "New application",
+        "/connect?add=1",
+        "add create connect issue client certificate",
+    ),
     ("Add member", "/members?add=1", "new join node server scale"),
     (
         "Set up backups",
