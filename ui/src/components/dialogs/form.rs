@@ -244,7 +244,6 @@ pub(crate) struct Form {
     pub(super) submit: Handler<FormOutcome>,
     pub(super) secondary: Option<(&'static str, Handler<String>)>,
     pub(super) command: Option<Command>,
-    pub(super) is_destructive: bool,
     pub(super) keeps_draft: bool,
 }
 
@@ -267,7 +266,6 @@ impl Form {
             submit: Arc::new(move |values| Box::pin(submit(values))),
             secondary: None,
             command: None,
-            is_destructive: false,
             keeps_draft: false,
         }
     }
@@ -298,12 +296,6 @@ impl Form {
         command: impl Fn(&FormValues) -> String + Send + Sync + 'static,
     ) -> Self {
         self.command = Some(Arc::new(command));
-        self
-    }
-
-    /// Makes the submit button red.
-    pub(crate) fn destructive(mut self) -> Self {
-        self.is_destructive = true;
         self
     }
 

@@ -110,7 +110,7 @@ pub(super) fn form_view(
             <div class="form-buttons" aria-busy=move || busy.get().to_string()>
                 {secondary_button(&form, element, values, progress)}
                 <button type="button" on:click=move |_| confirm.close()>"Cancel"</button>
-                <button class="primary" class:danger=form.is_destructive type="submit" disabled=busy>
+                <button class="primary" type="submit" disabled=busy>
                     {submit_label}
                 </button>
             </div>
