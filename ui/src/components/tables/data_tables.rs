@@ -140,7 +140,7 @@ pub(crate) fn table_card(
     });
 
     let header = Memo::new(move |_| {
-        let header = |table: &DataTable| (table.columns, table.rows.len() > 1);
+        let header = |table: &DataTable| (table.columns, is_sortable(table));
         table.with(|table| table.as_ref().map(header).unwrap_or_default())
     });
     let columns = move || {
@@ -189,6 +189,12 @@ pub(crate) fn table_card(
         </section>
     }
     .into_any()
+}
+
+/// Returns `true` if a table has several rows, unless they are commands that must run in the given order.
+fn is_sortable(table: &DataTable) -> bool {
+    let mut cells = table.rows.iter().flat_map(|row| &row.cells);
+    table.rows.len() > 1 && !cells.any(|cell| matches!(cell, Cell::Command(_)))
 }
 
 fn filter_input(title: Memo<String>, filter: RwSignal<String>) -> AnyView {
