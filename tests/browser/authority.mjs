@@ -128,7 +128,7 @@ await check("revokes and reinstates a certificate", async () => {
 });
 
 await check("rotates the root CA after typed confirmation", async () => {
-  await tab("Certificate authority").click();
+  await tab("Cluster CA").click();
   const authority = card("Certificate authority");
   const before = await authority.locator("dd code").nth(1).getAttribute("title");
   const domain = await authority.locator("dd code").first().innerText();

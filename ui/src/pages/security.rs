@@ -29,7 +29,7 @@ const ACCOUNT: &str = "/security?view=account";
 const VIEWS: &[(&str, &str)] = &[
     ("Certificates", CERTIFICATES),
     ("Join tokens", TOKENS),
-    ("Certificate authority", AUTHORITY),
+    ("Cluster CA", AUTHORITY),
     ("Account", ACCOUNT),
 ];
 
