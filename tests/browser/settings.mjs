@@ -30,8 +30,10 @@ export async function checkSettings(browser, base, capture) {
     await button("Edit settings").click();
     await field("Cluster name").fill("production");
     await field("History retention").fill("soon");
-    await button("Save").click();
-    await dialog.getByText("must be a duration").waitFor();
+    await browser.expectingErrors(async () => {
+      await button("Save").click();
+      await dialog.getByText("must be a duration").waitFor();
+    });
     await field("History retention").fill("");
     await dialog.getByText("kvorum config set cluster-name=production").waitFor();
     const notes = [await capture("settings-edit")];
