@@ -51,6 +51,27 @@ fn pages_are_accessible() {
 
 #[test]
 #[ignore = "slow tier"]
+fn restores_prefix_from_backup() {
+    let Some(scripts) = Scripts::install() else {
+        return;
+    };
+
+    let [dir, backups] = ["browser-backups", "browser-backups-target"].map(TestDir::new);
+    let allowed = format!("--backup-allowed-paths={}", backups.path().display());
+    let member = ServerOptions::new(&dir).flag(LOGIN).flag(&allowed).start();
+    scripts.seed(&member);
+    let key_file = backups.path().join("backup.key");
+    run(Command::new(kvorum_bin()).arg("backup-key").arg(&key_file));
+
+    run(scripts
+        .node("backups.mjs")
+        .arg(setup_link(&member))
+        .arg(screenshots())
+        .arg(key_file));
+}
+
+#[test]
+#[ignore = "slow tier"]
 fn setup_and_login() {
     let Some(scripts) = Scripts::install() else {
         return;
