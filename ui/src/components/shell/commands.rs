@@ -76,7 +76,7 @@ const ROOT_ACTIONS: &[Action] = &[
     ),
     (
         "Restore keys from a backup",
-        "/backups",
+        "/backups?browse=1",
         "undelete recover prefix",
     ),
     (

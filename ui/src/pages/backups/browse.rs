@@ -252,8 +252,11 @@ fn listing(
         restore,
     };
     let page = use_async_value(url, RwSignal::new(0), move |url: BrowseUrl| {
-        let view = listed.view.get_value();
+        // The request is deferred, so a change of the point may have disposed of this listing.
+        let view = listed.view.try_get_value();
         async move {
+            let view = view.ok_or_else(|| ApiError::invalid_input("the backup has been closed"))?;
+
             Ok((
                 api::backups::keys(&view, &url.prefix, &url.cursor).await?,
                 url,
@@ -371,7 +374,7 @@ fn row(entry: &BackupEntry, url: &BrowseUrl, listed: Listed) -> AnyView {
     view! {
         <tr>
             <td class="wrap">{name}</td>
-            <td class="wrap muted">{note}{value.map(|value| view! { <code>{value}</code> })}</td>
+            <td class="backup-value muted">{note}{value.map(|value| view! { <code>{value}</code> })}</td>
             <td class="backup-size">{exists.then(|| format::bytes(entry.bytes))}</td>
             <td class="number">{exists.then(|| listed.restore_button("Restore", &key, entry.is_folder))}</td>
         </tr>

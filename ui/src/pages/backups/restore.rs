@@ -212,7 +212,7 @@ fn preview_row(key: &RestorePreviewKey) -> AnyView {
             None => view! { <span class="muted">{if exists { "Masked" } else { "–" }}</span> }
                 .into_any(),
         };
-        view! { <td class="wrap" data-column=column>{content}</td> }
+        view! { <td class="backup-value" data-column=column>{content}</td> }
     };
 
     view! {
