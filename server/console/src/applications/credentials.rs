@@ -42,8 +42,8 @@ fn to_pem<'a>(certificates: impl IntoIterator<Item = &'a Bytes>) -> String {
     certificates_to_pem(&certificates.collect::<Vec<_>>())
 }
 
-/// Generates a key and has the cluster CA certify it. The application's latest certificate counts as replaced, but stays
-/// valid.
+/// Generates a key and has the cluster CA certify it. The application's latest certificate counts as replaced, so it
+/// stays valid but can no longer be renewed.
 pub(super) async fn issue_certificate(
     member: &MemberHandle,
     name: &str,

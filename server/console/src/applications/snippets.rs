@@ -65,7 +65,7 @@ fn etcdctl(connection: &Connection<'_>) -> Snippet {
     let prefix = shell_quote(connection.prefix);
 
     let code = code(&[
-        (true, &format!("export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={urls}")),
+        (true, &format!("export ETCDCTL_ENDPOINTS={urls}")),
         (connection.endpoints.has_tls(), "export ETCDCTL_CACERT=\"$PWD/ca.crt\""),
         (connection.has_certificate(), &format!("export ETCDCTL_CERT=\"$PWD/{name}.crt\" ETCDCTL_KEY=\"$PWD/{name}.key\"")),
         (connection.has_password, &format!("export ETCDCTL_USER={name} ETCDCTL_PASSWORD=\"$(cat {name}.password)\"")),
@@ -134,10 +134,13 @@ fn python(connection: &Connection<'_>) -> Snippet {
         (true, &format!("client = Client(\n    [Endpoint(host, port, {security}) for host, port in members],")),
         (connection.has_password, &format!("    user=\"{name}\",\n    password=open(\"{name}.password\").read(),")),
         (true, "    timeout=10,\n    failover=True,\n)\n"),
+        (connection.has_password && !has_tls, "client.call_credentials = None  # They require TLS; the token is also sent as metadata."),
         (!connection.is_read_only, &format!("client.put({key}, \"hello\")")),
         (true, &format!("value, _ = client.get({key})\nprint(value)")),
     ]);
-    snippet("Python", "Requires `pip install etcd-sdk-python protobuf`.", code)
+    let note = "Requires `pip install etcd-sdk-python protobuf`. This client switches to another member only after a \
+                request has failed, so retry failed requests.";
+    snippet("Python", note, code)
 }
 
 #[rustfmt::skip]
