@@ -98,6 +98,13 @@ fn describe_backup(situation: &Situation) -> String {
     let Some(target) = &situation.backup_target else {
         return "Backups are not configured.".to_owned();
     };
+    if situation
+        .survivors()
+        .all(|survivor| survivor.member.status.is_arbiter)
+    {
+        return format!("Unknown, because an arbiter does not read the backups in {target}.");
+    }
+
     let mut survivors = situation.survivors();
     let problem = survivors.find_map(|survivor| survivor.report.backup.as_ref()?.problem.as_ref());
     let problem = problem.map_or_else(String::new, |problem| format!(" ({problem})"));
@@ -172,7 +179,7 @@ fn warnings(situation: &Situation) -> Vec<String> {
         let omitted = &survivor.report.launch.omitted_settings;
         if !omitted.is_empty() {
             warnings.push(format!(
-                "The commands for {} omit secret settings. Add them yourself: {}.",
+                "The commands on {} omit credentials. Add these settings or variables yourself: {}.",
                 survivor.member.name(),
                 omitted.join(", ")
             ));
@@ -233,14 +240,15 @@ fn restore(situation: &Situation) -> Option<RecoveryOption> {
             "at least {}",
             format::plural(count, "revision", "revisions")
         ),
-        _ => "none that a reachable member has applied".to_owned(),
+        _ => "none are known".to_owned(),
     };
 
     Some(RecoveryOption {
         action: RecoveryAction::Restore,
         title: "Restore the newest backup".to_owned(),
         loss: format!(
-            "All writes after revision {} ({known}), and the audit log. {NEW_CLUSTER_EFFECTS}",
+            "All writes after revision {} ({known}), the cluster settings and the audit log. \
+             {NEW_CLUSTER_EFFECTS}",
             format::signed(backup.archived_revision)
         ),
         steps: steps::restore(situation, host, backup),

@@ -95,6 +95,11 @@ pub(super) fn restore(
     let mut steps = stop_all(situation, host);
     steps.push(restore_step(situation, host, backup));
     steps.extend(start_and_grow(situation, host));
+    steps.push(manual_step(
+        "any member",
+        "Set up backups, notifications and the other cluster settings again, in the console or with `kvorum config set`. \
+         Backups do not contain them.",
+    ));
     steps
 }
 
@@ -159,19 +164,19 @@ fn start_and_grow(situation: &Situation, first: Survivor<'_>) -> Vec<RecoverySte
     let shell = first.shell();
     let (text, mut commands) = shell.start();
     let health = shell.kvorum(&format!(
-        "ctl endpoint health --data-dir {}",
+        "get health --keys-only --data-dir {}",
         shell.data_dir()
     ));
     commands.push(format!("until {health}; do sleep 1; done"));
     let mut steps = vec![first.step(
-        format!("{text} It accepts writes once it is healthy."),
+        format!("{text} The last command waits until it serves clients."),
         commands,
     )];
 
-    // An arbiter comes last, because it is useful only as the third vote.
+    // Survivors come first, because they are ready, and an arbiter last, because it is useful only as the third vote.
     let mut others: Vec<&Participant> = situation.members.iter().collect();
     others.retain(|other| !other.is(first.member));
-    others.sort_by_key(|other| other.status.is_arbiter);
+    others.sort_by_key(|other| (other.status.is_arbiter, other.report.is_none()));
     for other in others {
         if situation.has_ca {
             steps.extend(join_with_token(situation, first, other));
@@ -218,7 +223,11 @@ fn join_with_token(
     let shell = survivor.shell();
     let mut commands = shell.move_data(&shell.old_dir(&situation.cluster_id));
     commands.push(shell.kvorum(&format!("join TOKEN {flags}")));
-    commands.extend(shell.start().1);
+    for command in shell.start().1 {
+        if !commands.contains(&command) {
+            commands.push(command);
+        }
+    }
     let text = "Move the old data aside, join the new cluster and start the member. Replace TOKEN with the token from \
                 the previous step.";
     [create, survivor.step(text, commands)]

@@ -45,7 +45,8 @@ fn launch(settings: &Config) -> Launch {
     }
 
     // A service gets these variables from its unit again.
-    if matches!(launch.supervisor, Supervisor::Shell { .. }) {
+    let has_s3_credentials = env::var_os("AWS_ACCESS_KEY_ID").is_some();
+    if has_s3_credentials && matches!(launch.supervisor, Supervisor::Shell { .. }) {
         let names = variables().map(|(name, _)| name);
         let s3_variables = names.filter(|name| name.starts_with("AWS_"));
         launch.omitted_settings.extend(s3_variables);
