@@ -86,6 +86,10 @@ async fn level_1_data_dir_keeps_level_until_finalized() {
     });
     assert!(status.contains(env!("CARGO_PKG_VERSION")), "{status}");
 
+    let set_name = ["config", "set", "cluster-name=upgraded"];
+    let rejected = text(&run_cli(&options.data_dir, &set_name));
+    assert!(rejected.contains("require feature level 5"), "{rejected}");
+
     let finalized = run(
         &options.data_dir,
         &["upgrade", "--finalize", "--endpoints", &server.url()],
@@ -94,6 +98,7 @@ async fn level_1_data_dir_keeps_level_until_finalized() {
         finalized.contains(&format!("from 1 to {level}")),
         "{finalized}"
     );
+    run(&options.data_dir, &set_name);
 
     server.kill();
     let _server = options.start();

@@ -19,7 +19,7 @@ fn config(member: &Member) -> Value {
 /// Returns the quota that a member enforces.
 fn quota(member: &Member) -> Option<u64> {
     let response = admin_socket_request(&member.data_dir, &json!({"do": "status"}));
-    response["status"]["overview"]["store"]["quota"].as_u64()
+    response["status"]["store"]["quota"].as_u64()
 }
 
 fn assert_no_secret(dir: &Path) {
