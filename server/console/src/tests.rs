@@ -588,7 +588,6 @@ async fn status_change_sends_overview_with_visible_checks() {
         }
 
         if is_visible {
-            console.member.add_admin("root", harness::PASSWORD).await;
             console.member.enable_auth().await;
             let notices = console.member.handle.notices();
             notices.set(NoticeKind::Clock, Some("skewed".into()));
