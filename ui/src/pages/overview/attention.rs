@@ -3,7 +3,7 @@
 use kvorum_console_api::health::{
     CheckName, CheckRemedy, CheckSeverity, HealthCheck, needing_attention,
 };
-use kvorum_console_api::{format, space};
+use kvorum_console_api::{Overview, format, space};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -55,17 +55,27 @@ impl Attention {
     }
 }
 
+/// Returns the checks, without those that "Next steps" covers while the store is empty.
+fn shown_checks(overview: &Overview) -> Vec<HealthCheck> {
+    let mut checks = overview.checks.clone();
+    if overview.now.store.keys == 0 {
+        checks.retain(|check| {
+            !matches!(
+                check.name,
+                CheckName::NoBackups | CheckName::NoNotifications
+            )
+        });
+    }
+
+    checks
+}
+
 #[component]
 pub(super) fn NeedsAttention() -> impl IntoView {
     let live = use_live().live;
     let state = Attention {
         checks: Memo::new(move |_| {
-            live.with(|live| {
-                live.overview
-                    .as_ref()
-                    .map(|overview| overview.checks.clone())
-            })
-            .unwrap_or_default()
+            live.with(|live| live.overview.as_ref().map(shown_checks).unwrap_or_default())
         }),
         confirm: ConfirmContext::provide(),
         failure: RwSignal::new(None),
@@ -181,6 +191,9 @@ fn UnknownNote(checks: Memo<Vec<HealthCheck>>) -> impl IntoView {
             let passed = checks
                 .iter()
                 .filter(|check| check.known_severity().is_none());
+            // Without a quorum, these are part of its check.
+            let passed = passed
+                .filter(|check| !matches!(check.name, CheckName::NoLeader | CheckName::MemberDown));
             let times = passed.filter_map(|check| check.evaluated_unix_ms);
             Some((times.clone().count() as u64, times.min()?))
         })
