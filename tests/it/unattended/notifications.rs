@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::cluster::members::Cluster;
 
 /// With this election timeout, a lost quorum is reported after 3 s.
-const FLAGS: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=300"];
+const FLAGS: [&str; 2] = ["--heartbeat-interval=50ms", "--election-timeout=300ms"];
 /// Longer than a restarted member would take to report the outage again.
 const REPEAT_WINDOW: Duration = Duration::from_secs(6);
 
