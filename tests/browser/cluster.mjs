@@ -12,7 +12,8 @@ import { promisify } from "node:util";
 const CONSOLE_PORT = 2382;
 
 export class Cluster {
-  #dir = mkdtempSync(join(tmpdir(), "kvorum-cluster-"));
+  /** Temporary directory, which is deleted at exit. */
+  dir = mkdtempSync(join(tmpdir(), "kvorum-cluster-"));
   #children = new Set();
   #members = new Map();
 
@@ -24,21 +25,21 @@ export class Cluster {
     names.forEach((name, index) => {
       const address = `${this.net}.${index + 1}`;
       const own = {
-        "data-dir": join(this.#dir, name),
+        "data-dir": join(this.dir, name),
         name,
         advertise: address,
         "listen-console-url": `https://${address}:${CONSOLE_PORT}`,
         "listen-metrics-urls": "none",
       };
       const lines = Object.entries({ ...own, ...settings }).map(([key, value]) => `${key} = ${JSON.stringify(value)}`);
-      const config = join(this.#dir, `${name}.toml`);
+      const config = join(this.dir, `${name}.toml`);
       writeFileSync(config, lines.join("\n"));
       const log = createWriteStream(join(out, `member-${name}.log`));
       this.#members.set(name, { address, config, log, dir: own["data-dir"] });
     });
     process.once("exit", () => {
       for (const child of this.#children) child.kill("SIGKILL");
-      rmSync(this.#dir, { recursive: true, force: true, maxRetries: 5 });
+      rmSync(this.dir, { recursive: true, force: true, maxRetries: 5 });
     });
     // Without a handler, a signal would terminate this process but leave the members running.
     for (const signal of ["SIGHUP", "SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
@@ -73,13 +74,13 @@ export class Cluster {
   /** Returns a client with a certificate for this user, issued by the first member. */
   async client(user) {
     const [{ dir }] = this.#members.values();
-    await run(this.binary, ["cert", "client", user, "--data-dir", dir, "--out-dir", this.#dir]);
+    await run(this.binary, ["cert", "client", user, "--data-dir", dir, "--out-dir", this.dir]);
     const endpoints = [...this.#members.values()].map(({ address }) => `https://${address}:2379`);
     const flags = {
       endpoints,
-      cacert: join(this.#dir, "ca.crt"),
-      cert: join(this.#dir, `${user}.crt`),
-      key: join(this.#dir, `${user}.key`),
+      cacert: join(this.dir, "ca.crt"),
+      cert: join(this.dir, `${user}.crt`),
+      key: join(this.dir, `${user}.key`),
       "command-timeout": "60s",
     };
     const common = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
@@ -88,6 +89,21 @@ export class Cluster {
       /** Starts a process that watches a prefix, and returns it. */
       watch: (prefix) => this.#spawn("etcdctl", [...common, "watch", "--prefix", prefix], "ignore"),
     };
+  }
+
+  /** Starts an S3 server with one bucket, and returns how to reach it. */
+  async startS3() {
+    const address = `${this.net}.253:9000`;
+    const s3 = { endpoint: `http://${address}`, bucket: "backups", accessKey: "kvorum", secretKey: "test-secret-key" };
+    const settings = [`MINIO_ROOT_USER=${s3.accessKey}`, `MINIO_ROOT_PASSWORD=${s3.secretKey}`, "MINIO_BROWSER=off", "MINIO_UPDATE=off"];
+    const flags = ["--address", address, "--certs-dir", join(this.dir, "s3-certs"), join(this.dir, "s3")];
+    this.#spawn("env", [...settings, "minio", "server", ...flags], "ignore");
+
+    const retries = ["--fail", "--retry", "60", "--retry-delay", "1", "--retry-all-errors"];
+    const signature = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", `${s3.accessKey}:${s3.secretKey}`];
+    const request = ["-X", "PUT", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", `${s3.endpoint}/${s3.bucket}`];
+    await run("curl", [...retries, ...signature, ...request]);
+    return s3;
   }
 
   /** Starts a TCP load balancer that forwards to the first reachable console, and returns its URL. */

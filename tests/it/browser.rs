@@ -126,6 +126,20 @@ fn cluster_walkthrough() {
         .arg(screenshots()));
 }
 
+/// The script starts the members and an S3 server itself.
+#[test]
+#[ignore = "slow tier"]
+fn setup_and_incident_without_shell() {
+    let Some((scripts, _)) = Scripts::install().zip(program_or_skip("minio")) else {
+        return;
+    };
+
+    run(scripts
+        .node("operations.mjs")
+        .arg(kvorum_bin())
+        .arg(screenshots()));
+}
+
 /// A copy of `tests/browser` with its npm packages, which keeps those out of the working tree.
 struct Scripts {
     dir: PathBuf,

@@ -1,0 +1,234 @@
+// An administrator's first day and first incident, without a shell: names the cluster, sets up backups to S3 and a
+// webhook, connects an application, resolves a quota warning, finds a busy client, and loses two of three members.
+//
+//   node tests/browser/operations.mjs path/to/kvorum target/browser
+//
+// Starts the members and an S3 server on their own loopback addresses. Requires `npm ci` in this directory, Chromium,
+// curl, etcdctl and minio.
+
+import { EventEmitter, once } from "node:events";
+import { mkdirSync } from "node:fs";
+import { createServer } from "node:http";
+import { join, resolve } from "node:path";
+import { json } from "node:stream/consumers";
+import { audit } from "./audit.mjs";
+import { Browser } from "./browser.mjs";
+import { check, expect, finish } from "./checks.mjs";
+import { Cluster, run } from "./cluster.mjs";
+
+const [binary, out] = process.argv.slice(2);
+if (!binary || !out) {
+  console.error("usage: node operations.mjs KVORUM OUT_DIR");
+  process.exit(2);
+}
+mkdirSync(join(out, "operations"), { recursive: true });
+const PASSWORD = "vier gelbe Kähne";
+const QUOTA_MIB = 20;
+
+const cluster = new Cluster(resolve(binary), ["a", "b", "c"], {}, join(out, "operations"));
+const [started, s3] = await Promise.all([cluster.start("a", "/setup#"), cluster.startS3()]);
+const link = JSON.parse(started).url;
+let base = new URL(link).origin;
+const browser = await Browser.launch(base);
+const { page } = browser;
+
+const notifications = [];
+const arrivals = new EventEmitter();
+const webhook = createServer(async (request, response) => {
+  notifications.push(await json(request));
+  response.end();
+  arrivals.emit("notification");
+});
+await once(webhook.listen(0, "127.0.0.1"), "listening");
+
+/** Resolves to the first notification that satisfies `matches`. Fails after one minute. */
+async function notification(matches) {
+  const signal = AbortSignal.timeout(60_000);
+  while (!notifications.some(matches)) await once(arrivals, "notification", { signal });
+  return notifications.find(matches);
+}
+const reports = (name, event) => (sent) => sent.checks.some((check) => check.name === name && check.event === event);
+
+const dialog = page.getByRole("dialog");
+const field = (name) => page.getByLabel(name, { exact: true });
+const button = (name, scope = page) => scope.getByRole("button", { name, exact: true });
+const attention = page.getByRole("region", { name: "Needs attention" });
+
+function step(name, screenshot, body) {
+  return check(name, async () => {
+    try {
+      return await body();
+    } finally {
+      await page.screenshot({ path: join(out, "operations", `${screenshot}.png`), fullPage: true });
+    }
+  });
+}
+
+async function open(name, path) {
+  await page.goto(base + path);
+  await page.getByRole("heading", { level: 1, name, exact: true }).waitFor();
+}
+
+async function submit(label) {
+  await button(label, dialog).click();
+  await dialog.waitFor({ state: "hidden" });
+}
+
+async function signIn() {
+  await field("User").fill("root");
+  await field("Password").fill(PASSWORD);
+  await button("Sign in").click();
+}
+
+await step("lists the next steps of an empty cluster", "first", async () => {
+  await page.goto(link);
+  await field("New password").fill(PASSWORD);
+  await field("Confirm password").fill(PASSWORD);
+  await button("Save and sign in").click();
+  await page.getByRole("heading", { name: "Next steps" }).waitFor();
+});
+
+await step("names the cluster and sets its quota", "settings", async () => {
+  await open("Settings", "/settings");
+  await button("Edit settings").click();
+  await field("Cluster name").fill("harbor");
+  await dialog.getByLabel(/quota/i).fill(`${QUOTA_MIB}MiB`);
+  await submit("Save");
+  await page.getByRole("banner").getByText("harbor").waitFor();
+});
+
+await step("adds two members", "members", async () => {
+  for (const name of ["b", "c"]) {
+    await open("Members", "/members?add=1");
+    await button("Generate join command").click();
+    await cluster.join(name, await page.getByText(/^kvorum join kv1/).innerText());
+    await cluster.start(name);
+  }
+  await open("Members", "/members");
+  await page.getByText("3 of 3 voters online; one failure is tolerated.").waitFor();
+});
+
+await step("backs up to S3", "backups", async () => {
+  await open("Backups", "/backups");
+  await button("Set up backups").first().click();
+  await field("Target type").selectOption({ label: "S3 bucket" });
+  await field("Bucket").fill(s3.bucket);
+  await field("Endpoint").fill(s3.endpoint);
+  await field("Access key").fill(s3.accessKey);
+  await field("Secret key").fill(s3.secretKey);
+  await button("Test connection").click();
+  await dialog.getByText(/^Connection test passed/).waitFor();
+  await submit("Save");
+  await page.getByRole("row").getByText("Verified", { exact: true }).waitFor();
+});
+
+await step("tests and saves a webhook", "webhook", async () => {
+  await open("Notifications", "/notifications");
+  await button("Add channel").click();
+  await field("Name").fill("on-call");
+  await field("URL").fill(`http://127.0.0.1:${webhook.address().port}/hook`);
+  await button("Send test").click();
+  const test = await notification((sent) => sent.status === "test");
+  expect(test.cluster === "harbor", JSON.stringify(test));
+  await submit("Save");
+});
+
+/** Runs a shell command with the downloaded credentials, in the environment that the etcdctl snippet sets up. */
+let asApplication;
+await step("connects an application whose snippet works", "connect", async () => {
+  await open("Connect an application", "/connect");
+  await button("New application").click();
+  await field("Name").fill("billing");
+  await field("Key prefix").fill("/billing/");
+  await field("Turn on authentication").check();
+  await button("Create", dialog).click();
+
+  const [download] = await Promise.all([page.waitForEvent("download"), dialog.getByText(/^Download /).click()]);
+  const archive = join(cluster.dir, download.suggestedFilename());
+  await download.saveAs(archive);
+  await run("tar", ["-xf", archive, "-C", cluster.dir]);
+
+  const snippet = await dialog.locator("pre").filter({ hasText: "ETCDCTL_ENDPOINTS" }).innerText();
+  const shell = (script, input) => run("sh", ["-ec", `cd "$0"\n${script}`, join(cluster.dir, "billing")], input);
+  const output = await shell(snippet);
+  expect(output.includes("hello"), output);
+
+  const exports = snippet.split("\n").filter((line) => line.startsWith("export "));
+  asApplication = (command, input) => shell([...exports, command].join("\n"), input);
+  const denied = await asApplication("etcdctl put /other x").catch((error) => error.message);
+  expect(denied.includes("permission denied"), denied);
+});
+
+await step("notifies within a minute at 85 % of the quota", "quota", async () => {
+  for (let written = 0; written < QUOTA_MIB * 0.85; written++) {
+    await asApplication(`etcdctl put /billing/invoices/${written}`, "x".repeat(1 << 20));
+  }
+  const filled = Date.now();
+  await open("Overview", "/");
+  await notification(reports("quota", "firing"));
+  await attention.getByText("Quota nearly full").waitFor();
+  return `${Date.now() - filled} ms, ${await audit(page)}`;
+});
+
+await step("resolves the warning with the offered button", "resolved", async () => {
+  await attention.getByRole("button", { name: /^Raise quota/ }).click();
+  await submit("Raise quota");
+  const fixed = Date.now();
+  await notification(reports("quota", "resolved"));
+  await page.getByLabel("Health").getByText("Healthy").waitFor();
+  return `${Date.now() - fixed} ms`;
+});
+
+await step("finds the client that causes a load spike", "clients", async () => {
+  await asApplication("for i in $(seq 8); do etcdctl get --prefix /billing/invoices/ --limit=3 >/dev/null; done");
+  await open("Clients", "/clients");
+  const busiest = page.getByRole("region", { name: "Top clients" }).locator("tbody tr").first();
+  await busiest.filter({ hasText: /^billing.*MiB.*Range \/billing\/invoices\// }).waitFor();
+});
+
+await check("no browser errors", async () => {
+  const errors = [...browser.errors, ...(await browser.violations())];
+  expect(errors.length === 0, errors.join("\n"));
+});
+
+// From here on, connection errors are expected.
+await browser.expectingErrors(async () => {
+  const before = notifications.length;
+  const killed_s = Math.floor(Date.now() / 1000);
+
+  await step("links to the other consoles when its member dies", "failover", async () => {
+    await Promise.all(["a", "b"].map((name) => cluster.stop(name, "SIGKILL")));
+    await page.getByRole("link", { name: "Open c" }).click();
+    await signIn();
+    await page.getByRole("heading", { level: 1, name: "Clients" }).waitFor();
+    base = new URL(page.url()).origin;
+  });
+
+  await step("zooms into the last minute of a dead member", "zoomed", async () => {
+    await open("Metrics", `/metrics?from=${killed_s - 60}&to=${killed_s}`);
+    const memory = page.getByRole("img", { name: /^Memory.* a: .*max .*MiB/ });
+    await memory.scrollIntoViewIfNeeded();
+    const { x, y, width, height } = await memory.boundingBox();
+    await page.mouse.move(x + width * 0.4, y + height / 2);
+    await page.mouse.down();
+    await page.mouse.move(x + width * 0.95, y + height / 2, { steps: 4 });
+    await page.mouse.up();
+    await page.waitForURL((url) => Number(url.searchParams.get("from")) > killed_s - 45);
+    await memory.waitFor();
+  });
+
+  await step("sends one notification without a quorum, and offers recovery", "recovery", async () => {
+    await notification(reports("quorum", "firing"));
+    await open("Overview", "/");
+    await attention.getByRole("link", { name: /recovery/i }).click();
+    await page.getByRole("group", { name: "Options" }).getByRole("button", { name: /^Recover/ }).click();
+    await page.getByText(/recover --force-single/).waitFor();
+
+    const sent = notifications.slice(before);
+    expect(sent.length === 1, JSON.stringify(sent));
+    return audit(page);
+  });
+});
+
+await browser.close();
+finish("operations", out);
