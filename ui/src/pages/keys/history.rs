@@ -101,12 +101,13 @@ fn entry(url: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl IntoV
         ChangeKind::Delete => ("delete", "deleted".to_owned(), String::new()),
     };
 
+    let title = text.clone();
     view! {
         <li data-kind=kind>
             <a href=href prop:replace=true data-noscroll="" class="row" aria-current=current>
                 <b>{format::signed(mod_revision)}</b>
                 <span class="event-type">{action}</span>
-                <span class="preview">{text}</span>
+                <span class="preview" title=title>{text}</span>
                 {version.unix_s.map(|unix_s| view! { <Timestamp unix_ms=unix_s * 1000/> })}
             </a>
             <a
