@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use kvorum_console_api::KUBERNETES_PREFIX;
+
 /// Shown instead of a masked value.
 pub(crate) const MASKED: &str = "•••••• masked";
 
@@ -118,6 +120,11 @@ pub(crate) fn hex_dump(bytes: &[u8]) -> String {
     }
 
     dump
+}
+
+/// Returns `true` if a key is under the default prefix of kube-apiserver.
+pub(crate) fn is_kubernetes_key(key: &[u8]) -> bool {
+    key.starts_with(KUBERNETES_PREFIX)
 }
 
 /// Returns the part of a key after the prefix it is listed under.

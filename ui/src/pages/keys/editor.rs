@@ -1,6 +1,6 @@
 //! Key editor. It shows a diff before saving, and both sides of a write conflict.
 
-use kvorum_console_api::{ByteString, ErrorCode, KUBERNETES_PREFIX, PutKeyRequest, format};
+use kvorum_console_api::{ByteString, ErrorCode, PutKeyRequest, format};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -22,7 +22,7 @@ use crate::components::{
     CommandLine, ErrorView, Field, FormError, Icon, IconName, Skeleton, SubmitButton,
 };
 use crate::keys_url::KeysUrl;
-use crate::text::bytes;
+use crate::text::bytes::{self, is_kubernetes_key};
 use crate::text::value_text::{self, InvalidHex, Notation};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -51,11 +51,6 @@ struct EditorState {
     step: RwSignal<EditorStep>,
     busy: RwSignal<bool>,
     failure: RwSignal<Option<ApiError>>,
-}
-
-/// Returns `true` if a key is under the default prefix of kube-apiserver.
-pub(super) fn is_kubernetes_key(key: &[u8]) -> bool {
-    key.starts_with(KUBERNETES_PREFIX)
 }
 
 /// Editor for the selected key or a new key.

@@ -4,7 +4,6 @@ use kvorum_console_api::{KeyDetail, KeySummary, format};
 use leptos::prelude::*;
 
 use super::KeysContext;
-use super::editor::is_kubernetes_key;
 use super::history::HistorySection;
 use super::masking::MaskedValue;
 use super::value::ValueSection;
@@ -16,7 +15,7 @@ use crate::components::{
     ConfirmContext, Confirmation, CopyButton, ErrorView, Icon, IconName, Skeleton,
 };
 use crate::keys_url::KeysUrl;
-use crate::text::bytes;
+use crate::text::bytes::{self, is_kubernetes_key};
 
 /// The fetched key, or `None` if it does not exist.
 type FetchedKey = AsyncValue<Option<KeyDetail>>;

@@ -5,12 +5,11 @@ use leptos::prelude::*;
 use serde::{Deserialize, Serialize};
 
 use super::KeysContext;
-use super::editor::is_kubernetes_key;
 use crate::api::{self, ApiError};
 use crate::async_value::use_async_value;
 use crate::components::{Diff, ErrorView, Skeleton};
 use crate::keys_url::KeysUrl;
-use crate::text::bytes;
+use crate::text::bytes::{self, is_kubernetes_key};
 use crate::text::value_text::Notation;
 
 /// Key and revision of the displayed version, and whether the user has revealed it.
