@@ -2,6 +2,7 @@
 //!
 //! Start reading at [`harness`].
 
+mod applications;
 mod attacks;
 mod bulk_changes;
 mod ca;

@@ -145,9 +145,9 @@ pub(super) fn auth_warning(member: &MemberHandle) -> Option<String> {
 }
 
 /// Changes users and roles on behalf of an administrator.
-pub(super) struct Accounts<'a> {
-    pub(super) member: &'a MemberHandle,
-    pub(super) caller: AuthInfo,
+pub(crate) struct Accounts<'a> {
+    pub(crate) member: &'a MemberHandle,
+    pub(crate) caller: AuthInfo,
 }
 
 impl Accounts<'_> {
@@ -206,7 +206,7 @@ impl Accounts<'_> {
     /// Creates the role and the user, and then awaits `finish`. If a step fails, the earlier ones are undone.
     ///
     /// Adding a role or user fails if it exists, so nothing that this call did not create is modified.
-    pub(super) async fn create<T>(
+    pub(crate) async fn create<T>(
         &self,
         name: &str,
         permission: Permission,

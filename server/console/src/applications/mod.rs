@@ -2,7 +2,7 @@
 //!
 //! An application has no state of its own: it is the role `app:NAME` and the user `NAME`. Start reading at [`handlers`].
 
-mod accounts;
+pub(crate) mod accounts;
 mod credentials;
 mod endpoints;
 pub(crate) mod handlers;
