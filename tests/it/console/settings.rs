@@ -1,13 +1,12 @@
 //! `kvorum config` on a cluster with its own CA: overrides, secrets, new members, restarts and recovery.
 
 use std::fs;
-use std::path::Path;
 
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use super::admin_socket_request;
+use super::{admin_socket_request, is_stored};
 use crate::ca::{Member, MemberFlags, join, run_cli, text, token_of};
 
 const SECRET: &str = "canary-8f3a";
@@ -19,20 +18,7 @@ fn config(member: &Member) -> Value {
 /// Returns the quota that a member enforces.
 fn quota(member: &Member) -> Option<u64> {
     let response = admin_socket_request(&member.data_dir, &json!({"do": "status"}));
-    response["status"]["store"]["quota"].as_u64()
-}
-
-fn assert_no_secret(dir: &Path) {
-    for entry in fs::read_dir(dir).expect("a directory") {
-        let path = entry.expect("a directory entry").path();
-        if path.is_dir() {
-            assert_no_secret(&path);
-        } else if path.is_file() {
-            let content = fs::read(&path).expect("a readable file");
-            let is_leaked = String::from_utf8_lossy(&content).contains(SECRET);
-            assert!(!is_leaked, "{} contains the secret", path.display());
-        }
-    }
+    response["status"]["now"]["store"]["quota"].as_u64()
 }
 
 #[test]
@@ -106,7 +92,11 @@ fn settings_reach_new_members_and_survive_recovery() {
     for output in [listed.to_string(), a.server.log(), b.server.log()] {
         assert!(!output.contains(SECRET), "{output}");
     }
-    assert_no_secret(&a.data_dir);
+    assert!(!is_stored(&a.data_dir, SECRET));
+    assert!(
+        is_stored(&a.data_dir, "128MiB"),
+        "other values are readable"
+    );
 
     let recovered = run_cli(
         &a.data_dir,
