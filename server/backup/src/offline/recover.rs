@@ -162,17 +162,27 @@ fn check_options(
              that one, or its additional entries are lost"
         )));
     }
-    if files.voters == [files.identity.member_id] {
+
+    // After a crash, the change that added a second voter may be in the log only.
+    let has_member_changes = files
+        .entries
+        .iter()
+        .any(|entry| entry.kind != EntryKind::Normal);
+    if files.voters == [files.identity.member_id] && !has_member_changes {
         return Err(rejected(
             "this member is the only voter of its cluster: there is nothing to recover; start it normally",
         ));
     }
 
     if options.known_last.is_empty() && !options.sole_survivor {
+        let voters = if has_member_changes {
+            "this cluster may have other voters".to_owned()
+        } else {
+            format!("this cluster has {} voters", files.voters.len())
+        };
         return Err(rejected(format!(
-            "this cluster has {} voters. Run `kvorum recover inspect --data-dir …` on every other voter with a readable \
-             disk, and pass the output with --known-last; if there is none, add --sole-survivor",
-            files.voters.len()
+            "{voters}. Run `kvorum recover inspect --data-dir …` on every other voter with a readable disk, and pass the \
+             output with --known-last; if there is none, add --sole-survivor"
         )));
     }
     if options.bump_revision < 0 {
