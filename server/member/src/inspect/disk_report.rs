@@ -13,6 +13,9 @@ use crate::inspect::inspector::Inspector;
 const WINDOW_S: u64 = 6 * 3600;
 /// Minimum history needed for an estimate, in seconds.
 const RECORDED_MIN_S: u64 = 600;
+/// Recent growth must have lasted for this many spans of this length, in seconds, so that a burst does not count.
+const RECENT_SPANS: u32 = 4;
+const RECENT_SPAN_S: u64 = 300;
 /// A value counts as low if it exceeds the minimum by at most this fraction of the range, or of the maximum.
 const LOW_SHARE: f64 = 0.1;
 const LOW_SHARE_OF_MAX: f64 = 0.01;
@@ -47,7 +50,7 @@ impl Inspector {
         let quota = bytes(status.quota);
         let growth = growth_per_s(&points, |point| point.db_size as f64);
         let used = |point: &HistoryPoint| disk_size.saturating_sub(point.disk_free) as f64;
-        let shrinkage = growth_per_s(&points, used);
+        let shrinkage = fastest_growth_per_s(&points, used);
 
         DiskReport {
             data_dir: dir.display().to_string(),
@@ -80,6 +83,34 @@ pub(crate) fn file_bytes(path: &Path) -> u64 {
             .sum(),
         Err(_) => fs::metadata(path).map(used).unwrap_or_default(),
     }
+}
+
+/// Returns the long-term or the recent growth, whichever is faster. After hours without growth, the long-term estimate
+/// alone would notice a disk that fills within two hours only in the last minutes.
+fn fastest_growth_per_s(
+    points: &[HistoryPoint],
+    value: impl Fn(&HistoryPoint) -> f64 + Copy,
+) -> Option<f64> {
+    let long_term = growth_per_s(points, value)?;
+    let recent = recent_growth_per_s(points, value);
+    Some(recent.map_or(long_term, |recent| recent.max(long_term)))
+}
+
+/// Returns the slowest growth per second among the recent spans; `None` if the history is too short.
+fn recent_growth_per_s(
+    points: &[HistoryPoint],
+    value: impl Fn(&HistoryPoint) -> f64,
+) -> Option<f64> {
+    let mut end = points.last()?;
+    let mut slowest = f64::INFINITY;
+    for _ in 0..RECENT_SPANS {
+        let start_s = end.unix_s.checked_sub(RECENT_SPAN_S)?;
+        let start = points.iter().rfind(|point| point.unix_s <= start_s)?;
+        slowest = slowest.min((value(end) - value(start)) / (end.unix_s - start.unix_s) as f64);
+        end = start;
+    }
+
+    Some(slowest)
 }
 
 /// Estimates a value's growth per second by linear regression, as etcd's alert rules do. Returns `None` if the history
@@ -156,6 +187,17 @@ mod tests {
         assert!(full.abs_diff(10_000) < 10, "{full} s");
         assert_eq!(full_in_s(1_000_000, growth(|_| 5000)), None);
         assert_eq!(growth_per_s(&points(|n| n)[..5], |_| 1.0), None);
+    }
+
+    #[test]
+    fn recent_growth_counts_once_it_lasts() {
+        let growth = |bytes: fn(u64) -> u64| {
+            fastest_growth_per_s(&points(bytes), |point| point.db_size as f64).expect("known")
+        };
+        let lasting = growth(|n| 6000 * n.saturating_sub(39));
+        assert!((lasting - 100.0).abs() < 1.0, "{lasting}");
+        let burst = growth(|n| 6000 * n.saturating_sub(49));
+        assert!(burst < 10.0, "{burst}");
     }
 
     #[test]
