@@ -48,6 +48,17 @@ impl BackupChecks {
         let reports = input.reporting();
         let reports = reports.filter_map(|(_, report)| report.backups.as_ref());
         let report = reports.max_by_key(|report| (!report.is_paused, report.verified_unix_ms));
+
+        // A member of an earlier version takes backups without reporting them.
+        let members = input.overview.members.iter();
+        let reachable = members.filter(|member| member.unreachable_since_unix_ms.is_none());
+        if report.is_none_or(|report| report.is_paused)
+            && input.reporting().count() < reachable.count()
+        {
+            self.failing_since_ms = None;
+            return Some(HealthCheck::unknown(name));
+        }
+
         let problem = report.map_or(
             Some("no running member is taking backups; check backup-to and backup-member"),
             |report| report.problem.as_deref(),

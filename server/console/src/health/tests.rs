@@ -20,7 +20,7 @@ const MINUTE_MS: u64 = 60_000;
 /// Healthy cluster of `a`, `b` and `c`, as its leader `a` sees it.
 struct Cluster {
     overview: Overview,
-    reports: [MemberHealth; 3],
+    reports: Vec<MemberHealth>,
     checks: ClusterChecks,
 }
 
@@ -47,7 +47,7 @@ impl Cluster {
         };
         Self {
             overview,
-            reports: std::array::from_fn(|_| report.clone()),
+            reports: vec![report; 3],
             checks: ClusterChecks::default(),
         }
     }
@@ -227,6 +227,21 @@ fn tolerates_upgrades_and_brief_backup_failures() {
 
     cluster.overview.now.unix_ms += 24 * 60 * MINUTE_MS;
     assert_eq!(cluster.evaluate(), ["Mixed versions", "Backups failing"]);
+}
+
+#[test]
+fn backups_are_unknown_while_running_member_does_not_report() {
+    let mut cluster = Cluster::new();
+    cluster.reports[0].has_backup_target = true;
+    cluster.reports.pop();
+    for _ in 0..7 {
+        assert!(cluster.evaluate().is_empty());
+    }
+
+    cluster.set_reachable(2, false);
+    cluster.evaluate();
+    cluster.overview.now.unix_ms += 5 * MINUTE_MS;
+    assert_eq!(cluster.evaluate(), ["Member down", "Backups failing"]);
 }
 
 #[test]
