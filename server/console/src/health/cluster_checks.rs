@@ -35,6 +35,8 @@ pub(super) struct ClusterInput<'a> {
     pub(super) reports: &'a [MemberReport<MemberHealth>],
     /// Description of the wrong clocks, if there are any.
     pub(super) clock_notice: Option<String>,
+    /// Description of the users whose last certificate is about to expire, if there are any.
+    pub(super) last_certificates: Option<String>,
     /// True if a notification channel is configured.
     pub(super) has_channels: bool,
     /// Names of the checks whose advice is dismissed.
@@ -136,8 +138,17 @@ fn member_results(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
         }
         merged
     });
-    results.extend(merged.map(|check| check.about("")));
+    let merged = merged.map(|check| check.about(""));
+    results.extend(merged.or_else(|| unused_certificates(input)));
     results
+}
+
+/// Only advice, because the client may be retired as well as idle.
+fn unused_certificates(input: &ClusterInput<'_>) -> Option<HealthCheck> {
+    let name = CheckName::ClientCertificate;
+    let detail = input.last_certificates.clone()?;
+    let check = HealthCheck::new(name, Advice, "Unused certificate expires", detail);
+    Some(check.with_remedy(link("View certificates", "/security")))
 }
 
 fn clock_offset(input: &ClusterInput<'_>) -> Option<HealthCheck> {

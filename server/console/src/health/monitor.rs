@@ -80,6 +80,7 @@ async fn evaluate_cluster(
                 overview: &reader.overview(),
                 reports: &reports.members,
                 clock_notice: handle.notices().get(NoticeKind::Clock),
+                last_certificates: handle.describe_last_certificates(),
                 has_channels: has_channels(handle),
                 dismissed: handle.settings().view().list(DISMISSED_ADVICE),
             };

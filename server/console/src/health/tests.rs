@@ -73,6 +73,7 @@ impl Cluster {
             overview: &self.overview,
             reports: &reports,
             clock_notice: None,
+            last_certificates: Some("nightly".into()),
             has_channels: true,
             dismissed: Vec::new(),
         });
@@ -242,6 +243,21 @@ fn backups_are_unknown_while_running_member_does_not_report() {
     cluster.evaluate();
     cluster.overview.now.unix_ms += 5 * MINUTE_MS;
     assert_eq!(cluster.evaluate(), ["Member down", "Backups failing"]);
+}
+
+#[test]
+fn advice_about_unused_certificate_does_not_hide_warning() {
+    let name = CheckName::ClientCertificate;
+    let mut cluster = Cluster::new();
+    cluster.evaluate();
+    assert_eq!(cluster.check(name).severity, Advice);
+
+    let in_use = HealthCheck::new(name, Warning, "In use", String::new());
+    cluster.reports[1].checks.push(in_use);
+    assert_eq!(cluster.evaluate(), ["In use"]);
+
+    cluster.set_reachable(1, false);
+    assert_eq!(cluster.evaluate(), ["Member down", "In use"]);
 }
 
 #[test]

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use prometheus::GaugeVec;
 
 use super::managed::MANAGED_ISSUER;
+use crate::handle::MemberHandle;
 
 const DAY_S: i64 = 24 * 3600;
 /// Maximum number of tracked serials; equal to the capacity of the CA's certificate table.
@@ -24,6 +25,8 @@ const WARNING_S: i64 = 14 * DAY_S;
 const RELOAD_S: i64 = 60;
 /// Maximum number of users in the warning.
 const NAMED_MAX: usize = 5;
+const REMEDY: &str = "Run `kvorum cert renew` or reissue the application's credentials, and reload the client. Revoke \
+                      a certificate that is no longer needed.";
 
 /// Last use of a certificate, in Unix seconds.
 #[derive(Clone, Copy, Debug)]
@@ -104,22 +107,10 @@ impl SeenCertificates {
             .values()
             .filter(|entry| expires_soon(entry, now_s))
             .collect();
-        let names = expiring.iter().take(NAMED_MAX).map(|entry| {
-            format!(
-                "{} ({})",
-                entry.subject,
-                format::moment(entry.not_after_unix_s * 1000)
-            )
-        });
-        let mut names: Vec<String> = names.collect();
-        if expiring.len() > NAMED_MAX {
-            names.push(format!("{} more", expiring.len() - NAMED_MAX));
-        }
-
-        (!names.is_empty()).then(|| {
-            let names = names.join(", ");
-            format!("Client certificates in use expire soon: {names}. Run `kvorum cert renew`, and reload the clients.")
-        })
+        let names = list(&expiring, now_s)?;
+        Some(format!(
+            "Client certificates that were used in the last day expire soon or have expired: {names}. {REMEDY}"
+        ))
     }
 
     /// Returns each user's earliest-expiring certificate in use, and evicts unused entries.
@@ -162,6 +153,59 @@ impl SeenCertificates {
     }
 }
 
+impl MemberHandle {
+    /// Describes the users whose last client certificate expires within a day, whether or not it is in use.
+    #[must_use]
+    pub fn describe_last_certificates(&self) -> Option<String> {
+        describe_last(&self.ca().state(), self.time().now_s())
+    }
+}
+
+fn describe_last(ca_state: &CaState, now_s: i64) -> Option<String> {
+    let valid = ca_state.certificates.values().filter(|entry| {
+        entry.not_after_unix_s > now_s
+            && self_issuer(entry).is_none()
+            && !ca_state.is_serial_revoked(&entry.serial)
+            && !ca_state.is_user_revoked(&entry.subject)
+    });
+    let is_due = |entry: &CertificateEntry| {
+        entry.not_after_unix_s - now_s < DAY_S && expires_soon(entry, now_s)
+    };
+
+    let due = valid.clone().filter(|entry| is_due(entry));
+    let mut due: BTreeMap<_, _> = due.map(|entry| (&entry.subject, entry)).collect();
+    if due.is_empty() {
+        return None;
+    }
+    for entry in valid.filter(|entry| !is_due(entry)) {
+        due.remove(&entry.subject);
+    }
+
+    let due: Vec<_> = due.into_values().collect();
+    let names = list(&due, now_s)?;
+    Some(format!(
+        "Client certificates that no running member has seen recently expire within a day: {names}. {REMEDY}"
+    ))
+}
+
+/// Names the users and expiry times of certificates; `None` if there are none.
+fn list(entries: &[&CertificateEntry], now_s: i64) -> Option<String> {
+    let describe = |entry: &&CertificateEntry| {
+        let moment = format::moment(entry.not_after_unix_s * 1000);
+        if entry.not_after_unix_s < now_s {
+            format!("{} (expired {moment})", entry.subject)
+        } else {
+            format!("{} ({moment})", entry.subject)
+        }
+    };
+
+    let mut names: Vec<String> = entries.iter().take(NAMED_MAX).map(describe).collect();
+    if entries.len() > NAMED_MAX {
+        names.push(format!("{} more", entries.len() - NAMED_MAX));
+    }
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
 /// Returns `true` if a certificate warrants a warning. Automatically renewed ones do only once renewal is overdue.
 fn expires_soon(entry: &CertificateEntry, now_s: i64) -> bool {
     let is_automatic = entry.issued_by == MANAGED_ISSUER || first_serial(entry) != entry.serial;
@@ -171,4 +215,37 @@ fn expires_soon(entry: &CertificateEntry, now_s: i64) -> bool {
         WARNING_S
     };
     entry.not_after_unix_s - now_s < warning_s
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_only_users_without_a_lasting_certificate() {
+        let now_s = 100 * DAY_S;
+        let mut ca_state = CaState::default();
+        for (serial, subject, remaining_s, issued_by) in [
+            (1_u8, "nightly", 7200, "root"),
+            (2, "renewed", 7200, "root"),
+            (3, "renewed", 90 * DAY_S, "root"),
+            (4, "automatic", 7200, MANAGED_ISSUER),
+            (5, "retired", -60, "root"),
+            (6, "later", 2 * DAY_S, "root"),
+        ] {
+            let entry = CertificateEntry {
+                serial: vec![serial].into(),
+                subject: subject.into(),
+                issued_unix_s: now_s - 600,
+                not_after_unix_s: now_s + remaining_s,
+                issued_by: issued_by.into(),
+                ..CertificateEntry::default()
+            };
+            ca_state.certificates.insert(entry.serial.clone(), entry);
+        }
+
+        let text = describe_last(&ca_state, now_s).expect("one is due");
+        let expected = format!(": nightly ({}). ", format::moment((now_s + 7200) * 1000));
+        assert!(text.contains(&expected), "{text}");
+    }
 }
