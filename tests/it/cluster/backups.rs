@@ -227,6 +227,7 @@ async fn restore(dir: &TestDir, target: &Path, revision: i64) -> Vec<KeyValue> {
 
     let errors = String::from_utf8_lossy(&restored.stderr);
     assert!(restored.status.success(), "revision {revision}: {errors}");
+    assert!(String::from_utf8_lossy(&restored.stdout).contains("no cluster settings"));
     let member = options.start();
     let rpc = Rpc::connect(&member.url())
         .await

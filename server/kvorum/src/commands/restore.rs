@@ -146,7 +146,9 @@ fn describe(restored: &RestoredCluster, point: RestorePoint, data_dir: &Path) ->
     format!(
         "Restored {state} from {folder} into {}: {} changes, {} leases\n\
          {access}{}\
-         Now at revision {} in the new cluster {:x}.\n",
+         Now at revision {} in the new cluster {:x}.\n\
+         Backups contain no cluster settings. If you set up backups, notifications, the quota or masked prefixes in the \
+         console or with `kvorum config set`, set them up again.\n",
         data_dir.display(),
         member.records,
         member.leases,
