@@ -52,7 +52,8 @@ pub(crate) async fn key(
         record_reveal(&console, &caller, &peer, kv).await?;
     }
 
-    Ok(json_response(&json_views::view(at, &mask, is_revealed)))
+    let view = blocking(move || Ok(json_views::view(at, &mask, is_revealed))).await?;
+    Ok(json_response(&view))
 }
 
 async fn record_reveal(

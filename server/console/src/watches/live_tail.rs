@@ -20,6 +20,7 @@ use crate::keys::masking::key_mask;
 use crate::keys::value_text;
 use crate::login::Caller;
 use crate::state::{ConsoleStateExt, event_stream};
+use crate::store::keys::blocking;
 use crate::web::query::TailQuery;
 use crate::web::response::parameters;
 
@@ -96,7 +97,10 @@ async fn collect(
                 idle_ticks += 1;
                 if !pending.events.is_empty() || idle_ticks > IDLE_TICKS_MAX {
                     idle_ticks = 0;
-                    slot.send(std::mem::take(&mut pending).into_message(&key_mask(&member)));
+                    // Decoding can take long, and the main thread also runs the compaction and pings systemd.
+                    let (batch, mask) = (std::mem::take(&mut pending), key_mask(&member));
+                    let Ok(message) = blocking(move || Ok(batch.into_message(&mask))).await else { return };
+                    slot.send(message);
                 }
             }
         }

@@ -7,6 +7,10 @@ use crate::store::keys::HEAD_BYTES;
 
 /// Size of the largest objects that are compared, in bytes.
 const COMPARED_BYTES_MAX: usize = 64 * 1024;
+/// Number of nodes from which an object is not compared. One message of the live tail decodes up to 100 objects.
+const COMPARED_NODES_MAX: usize = 5000;
+/// Length at which the path of a field is truncated, in bytes.
+const PATH_BYTES_MAX: usize = 200;
 /// Maximum number of changed fields that are named.
 const FIELDS_MAX: usize = 4;
 /// Maximum length of a value that is shown next to its field, in bytes.
@@ -36,7 +40,13 @@ pub(crate) fn describe(head: &[u8]) -> Option<String> {
 pub(crate) fn describe_change(before: Option<&[u8]>, after: &[u8]) -> Option<String> {
     let decode = |value: &[u8]| {
         let object = value.strip_prefix(kubernetes::MAGIC)?;
-        (object.len() <= COMPARED_BYTES_MAX).then(|| kubernetes::object(object, &mut Budget::new()))
+        let mut budget = Budget {
+            nodes: COMPARED_NODES_MAX,
+            ..Budget::new()
+        };
+        let is_small = object.len() <= COMPARED_BYTES_MAX;
+        let node = is_small.then(|| kubernetes::object(object, &mut budget));
+        node.filter(|_| budget.nodes > 0)
     };
 
     let mut fields = Vec::new();
@@ -65,6 +75,11 @@ fn compare(path: &str, before: Option<&Node>, after: Option<&Node>, fields: &mut
     }
 
     match (before, after) {
+        // Every child would copy the path.
+        _ if path.len() > PATH_BYTES_MAX => {
+            let start = &path[..path.floor_char_boundary(PATH_BYTES_MAX)];
+            fields.push(format!("{start}…"));
+        }
         (Some(Node::Map(before)), Some(Node::Map(after))) => {
             let (before, after) = (by_name(before), by_name(after));
             let removed = before.keys().filter(|name| !after.contains_key(*name));

@@ -176,6 +176,28 @@ fn describes_objects_and_their_changes() {
 }
 
 #[test]
+fn bounds_comparison_of_hostile_objects() {
+    let describe_edit = |object: &dyn Fn(&str) -> Vec<u8>| {
+        let [before, after] = ["a", "b"].map(|text| stored("v1", "Pod", object(text)));
+        describe_change(Some(&before), &after).expect("a description")
+    };
+
+    let many_containers =
+        |text: &str| field(2, [field(3, text), field(2, "").repeat(15_000)].concat());
+    assert_eq!(describe_edit(&many_containers), "Pod (v1)");
+
+    let long_label = |text: &str| {
+        let label = [field(1, "ä".repeat(10_000)), field(2, text)].concat();
+        field(1, field(11, label))
+    };
+    let text = describe_edit(&long_label);
+    assert!(
+        text.starts_with("metadata.labels.ä") && text.len() < 300,
+        "{text}"
+    );
+}
+
+#[test]
 fn renders_corrupt_objects_partially() {
     let intact = stored("v1", "Pod", pod());
     for end in 0..intact.len() {
