@@ -85,7 +85,7 @@ export async function checkLogs(browser, base, capture) {
   await check("filters and exports the audit log", async () => {
     await link("Audit log").click();
     const used = page.getByRole("cell", { name: /setup link used/ });
-    const granted = page.getByRole("cell", { name: /lease granted/ });
+    const granted = page.getByRole("cell", { name: /lease granted/ }).first();
     await granted.waitFor();
     const notes = [await capture("audit"), await narrow("audit")];
     await field("Filter").fill("LINK used");
