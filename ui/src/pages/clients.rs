@@ -4,9 +4,10 @@ use kvorum_console_api::{TrafficEntry, TrafficRates, TrafficReport, format};
 use leptos::prelude::*;
 
 use crate::api;
+use crate::auth::use_auth;
 use crate::components::{
-    Cell, ConfirmContext, DataTable, DataTables, LinkTab, LinkTabs, PageHeader, TableRow,
-    TablesFuture,
+    Cell, ConfirmContext, DataTable, DataTables, EmptyView, LinkTab, LinkTabs, PageHeader,
+    TableRow, TablesFuture,
 };
 use crate::keys_url::KeysUrl;
 use crate::query::use_query;
@@ -41,12 +42,18 @@ pub(crate) fn ClientsPage() -> impl IntoView {
     });
 
     let confirm = ConfirmContext::provide();
+    let body = if use_auth().can_read_all() {
+        view! { <DataTables params=span fetch refresh_ms=REFRESH_MS refresh=RwSignal::new(0) confirm filterable=true/> }.into_any()
+    } else {
+        view! { <EmptyView title="Permission denied" text="Traffic reveals key names, so it requires read access to all keys."/> }.into_any()
+    };
+
     view! {
         <div class="page clients">
             <PageHeader title="Clients" help="The busiest clients and key prefixes of the whole cluster.">
                 <LinkTabs label="Time range" choices/>
             </PageHeader>
-            <DataTables params=span fetch refresh_ms=REFRESH_MS refresh=RwSignal::new(0) confirm filterable=true/>
+            {body}
         </div>
     }
     .into_any()
