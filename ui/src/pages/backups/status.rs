@@ -82,9 +82,15 @@ fn tile_texts(overview: &BackupOverview, now_ms: u64) -> [(&'static str, String,
     let range = inventory(overview).and_then(|inventory| inventory.ranges.last());
     let moment = |unix_ms, revision| {
         let (day, time) = local_time(unix_ms);
+        let is_today = day == local_time(now_ms.cast_signed()).0;
+        let (value, note) = if is_today {
+            (time, "today".to_owned())
+        } else {
+            (day, time)
+        };
         (
-            time,
-            format!("{day}, revision {}", format::signed(revision)),
+            value,
+            format!("{note}, revision {}", format::signed(revision)),
         )
     };
     let from = range.map_or_else(unknown, |range| {
