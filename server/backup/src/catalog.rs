@@ -42,12 +42,6 @@ pub struct RestorePlan {
 }
 
 impl RestorePlan {
-    /// Returns all files, in the order in which they are applied.
-    pub fn files(&self) -> impl Iterator<Item = BackupFile> {
-        let changes = self.changes.iter().copied().map(BackupFile::Changes);
-        std::iter::once(BackupFile::Snapshot(self.snapshot)).chain(changes)
-    }
-
     /// Returns `true` if a private key is needed.
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
@@ -125,6 +119,11 @@ impl Catalog {
             BackupFile::Changes(file) => self.changes.remove(&file),
             BackupFile::Access(file) => self.access.remove(&file),
         };
+    }
+
+    /// Returns the change logs, ordered by their first revision.
+    pub(crate) fn changes(&self) -> impl DoubleEndedIterator<Item = Changes> {
+        self.changes.iter().copied()
     }
 
     /// Records the file size of a snapshot.

@@ -11,8 +11,8 @@ use kvorum_proto::mvccpb::KeyValue;
 use kvorum_storage::{ScratchTable, ScratchWriter, StorageError};
 use prost::Message as _;
 
-use super::{BackupView, KeyVersion};
-use crate::catalog::{RestorePlan, RestorePoint};
+use super::{BackupView, KeyVersion, SUPERSEDED};
+use crate::catalog::{Catalog, RestorePlan, RestorePoint};
 use crate::format::{
     BackupFile, ChangeLog, ChangeLogError, Changes, DecryptionKeys, EncryptionError, decrypt,
     decrypt_to,
@@ -22,6 +22,9 @@ use crate::target::spool::check_free_space;
 
 /// Bytes written between two checks of the free disk space.
 const SPACE_CHECK_BYTES: u64 = 16 << 20;
+
+/// Number of change logs before the snapshot that are searched for deletions.
+const EARLIER_FILES: usize = 100;
 
 /// Error building a view.
 #[derive(Debug, thiserror::Error)]
@@ -49,9 +52,45 @@ pub struct ViewPlan {
     pub point: RestorePoint,
     /// Oldest revision in the backups. Keys that were deleted by then cannot be restored, and are left out.
     pub oldest_revision: i64,
+    /// The last change logs before the snapshot. They have the deletions that a compaction removed from it.
+    pub earlier: Vec<Changes>,
 }
 
-/// Contents of the files of a [`ViewPlan`]: the snapshot, then each change log.
+impl ViewPlan {
+    /// Completes the result of [`Catalog::plan`] for `point`.
+    #[must_use]
+    pub fn new(catalog: &Catalog, files: RestorePlan, point: RestorePoint) -> Self {
+        let oldest_revision = catalog
+            .ranges()
+            .first()
+            .map_or(0, |range| range.from_revision);
+        let is_earlier =
+            |file: &Changes| file.last > oldest_revision && file.first <= files.snapshot.revision;
+        let mut earlier: Vec<Changes> = catalog
+            .changes()
+            .rev()
+            .filter(is_earlier)
+            .take(EARLIER_FILES)
+            .collect();
+        earlier.reverse();
+
+        Self {
+            files,
+            point,
+            oldest_revision,
+            earlier,
+        }
+    }
+
+    /// Returns all files, in the order in which they are read.
+    pub fn files(&self) -> impl Iterator<Item = BackupFile> {
+        let changes = self.earlier.iter().chain(&self.files.changes).copied();
+        std::iter::once(BackupFile::Snapshot(self.files.snapshot))
+            .chain(changes.map(BackupFile::Changes))
+    }
+}
+
+/// Contents of [`ViewPlan::files`].
 pub trait ViewSource {
     /// Returns the next part of the current file, or `None` at its end. The call after that starts the next file.
     fn next_part(&mut self) -> io::Result<Option<Bytes>>;
@@ -77,6 +116,7 @@ impl BackupView {
                 values: &mut values,
                 oldest_revision: plan.oldest_revision,
             };
+            writer.add_earlier(plan, keys, source)?;
             writer.add_snapshot(snapshot, plan, source)?;
             writer.add_changes(plan, keys, source)
         })?;
@@ -136,6 +176,47 @@ struct ViewWriter<'a, 'table, 'dir> {
 }
 
 impl ViewWriter<'_, '_, '_> {
+    /// Records the deletions before the snapshot. Which keys exist is left to the snapshot.
+    fn add_earlier(
+        &mut self,
+        plan: &ViewPlan,
+        keys: &DecryptionKeys,
+        source: &mut dyn ViewSource,
+    ) -> io::Result<()> {
+        let mut applied = 0;
+        for file in &plan.earlier {
+            let log = match read_changes(*file, keys, source) {
+                Ok(log) => log,
+                Err(ViewError::Io(error)) => return Err(error),
+                // The view is correct without this file, which may need another key.
+                Err(_) => continue,
+            };
+
+            let revisions = applied + 1..=plan.files.snapshot.revision;
+            for record in log
+                .records
+                .into_iter()
+                .filter(|record| revisions.contains(&record.revision.main))
+            {
+                let kv = KeyValue::decode(record.kv)?;
+                if record.tombstone {
+                    self.add(record.revision.main, true, &kv)?;
+                    continue;
+                }
+
+                let version = KeyVersion {
+                    mod_revision: record.revision.main,
+                    is_leased: kv.lease != 0,
+                    deleted_revision: SUPERSEDED,
+                    ..KeyVersion::default()
+                };
+                self.index.insert(&kv.key, &version.encode_to_vec())?;
+            }
+            applied = applied.max(file.last);
+        }
+        Ok(())
+    }
+
     fn add_snapshot(
         &mut self,
         file: File,

@@ -19,6 +19,9 @@ pub use build::{ViewError, ViewPlan, ViewSource};
 /// Separator of folders.
 const DELIMITER: u8 = b'/';
 
+/// `deleted_revision` of a version from before the snapshot. If it remains, the key was deleted at an unknown revision.
+const SUPERSEDED: i64 = -1;
+
 /// Last version of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct KeyVersion {
@@ -181,7 +184,12 @@ impl BackupView {
             if !key.starts_with(prefix) {
                 return Ok(ControlFlow::Break(()));
             }
-            Ok(visit(key, KeyVersion::decode(row)?))
+
+            let version = KeyVersion::decode(row)?;
+            Ok(match version.deleted_revision {
+                SUPERSEDED => ControlFlow::Continue(()),
+                _ => visit(key, version),
+            })
         })
     }
 }

@@ -395,12 +395,8 @@ fn assert_view_matches(
     expected: &[KeyValue],
 ) {
     let point = RestorePoint::Revision(revision);
-    let plan = ViewPlan {
-        files: files.plan(point).expect("is archived"),
-        point,
-        oldest_revision: 0,
-    };
-    let parts = plan.files.files().flat_map(|file| {
+    let plan = ViewPlan::new(files, files.plan(point).expect("is archived"), point);
+    let parts = plan.files().flat_map(|file| {
         let mut content = Bytes::from(fs::read(fixture.folder.location(file)).expect("exists"));
         [Some(content.split_to(20)), Some(content), None]
     });

@@ -111,7 +111,7 @@ fn start(
         .add(&id, caller.user().unwrap_or_default());
 
     let (sender, receiver) = mpsc::channel(1);
-    let files = plan.files.files().collect();
+    let files = plan.files().collect();
     tokio::spawn(async move {
         if let Err(error) = download(source, files, &sender).await {
             let _ = sender.send(Err(error)).await;

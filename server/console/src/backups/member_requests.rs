@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kvorum_backup::{
     BackupFile, BackupService, BackupTarget, CheckError, PlanError, RestorePoint, TargetError,
+    ViewPlan,
 };
 use kvorum_console_api::base64;
 use kvorum_member::MemberHandle;
@@ -60,6 +61,8 @@ pub(crate) enum TestStep {
 pub(super) struct PlannedFiles {
     /// Names of the snapshot and the change logs.
     pub(super) files: Vec<String>,
+    /// Number of change logs at the start that precede the snapshot.
+    pub(super) earlier_files: usize,
     /// Oldest revision in the backups.
     pub(super) oldest_revision: i64,
 }
@@ -162,10 +165,11 @@ async fn plan(
         PlanError::Gap { first, last } => BackupRequestError::Gap(first, last),
         error => error.into(),
     })?;
-    let ranges = catalog.ranges();
+    let plan = ViewPlan::new(&catalog, plan, point);
     Ok(PlannedFiles {
         files: plan.files().map(|file| file.to_string()).collect(),
-        oldest_revision: ranges.first().map_or(0, |range| range.from_revision),
+        earlier_files: plan.earlier.len(),
+        oldest_revision: plan.oldest_revision,
     })
 }
 

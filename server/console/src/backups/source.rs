@@ -96,12 +96,16 @@ impl BackupSource {
         let Some(Some(BackupFile::Snapshot(snapshot))) = files.next() else {
             return Err(invalid());
         };
-        let changes = files.map(|file| match file {
+        let mut changes = files.map(|file| match file {
             Some(BackupFile::Changes(file)) => Ok(file),
             _ => Err(invalid()),
         });
 
         Ok(ViewPlan {
+            earlier: changes
+                .by_ref()
+                .take(planned.earlier_files)
+                .collect::<Result<_, _>>()?,
             files: RestorePlan {
                 snapshot,
                 changes: changes.collect::<Result<_, _>>()?,
