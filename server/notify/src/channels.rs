@@ -427,22 +427,25 @@ mod tests {
             ),
         ] {
             let mut channels = Channels::default();
-            channels.save(request(kind, url, token)).unwrap();
+            channels
+                .save(request(kind, url, token))
+                .expect("the channel is valid");
             let (list, secrets) = (channels.channels_setting(), channels.secrets_setting());
             assert!(
                 !format!("{list:?} {channels:?}").contains("s3cret"),
                 "{url}"
             );
 
-            let parsed = Channels::parse(list.as_deref(), secrets.as_deref()).unwrap();
-            let target = parsed.target("ops").unwrap();
+            let parsed =
+                Channels::parse(list.as_deref(), secrets.as_deref()).expect("the settings parse");
+            let target = parsed.target("ops").expect("the channel exists");
             assert_eq!(target.url.0, url);
             assert_eq!(target.secret.map(|secret| secret.0).as_deref(), token);
         }
 
         let mut channels = Channels::default();
         let plain = request(ChannelKind::Webhook, "http://[::1]:80/hook", None);
-        channels.save(plain).unwrap();
+        channels.save(plain).expect("the channel is valid");
         assert_eq!(channels.secrets_setting(), None);
     }
 
@@ -450,7 +453,7 @@ mod tests {
     fn token_is_never_sent_to_another_server() {
         let mut channels = Channels::default();
         let first = request(ChannelKind::Webhook, "https://a.example/1", Some("token"));
-        channels.save(first).unwrap();
+        channels.save(first).expect("the channel is valid");
         let edit = |url| SaveChannelRequest {
             replace: true,
             ..request(ChannelKind::Webhook, url, None)
@@ -463,15 +466,24 @@ mod tests {
         ] {
             assert_eq!(channels.save(edit(url)), Err(ChannelError::ServerChanged));
         }
-        channels.save(edit("https://a.example/2")).unwrap();
-        assert!(channels.target("ops").unwrap().secret.is_some());
+        channels
+            .save(edit("https://a.example/2"))
+            .expect("the server is the same");
+        assert!(
+            channels
+                .target("ops")
+                .expect("the channel exists")
+                .secret
+                .is_some()
+        );
 
         // The list can also be changed as a setting.
         let list = channels
             .channels_setting()
-            .unwrap()
+            .expect("the channel exists")
             .replace("a.example", "b.example");
-        let moved = Channels::parse(Some(&list), channels.secrets_setting().as_deref()).unwrap();
+        let moved = Channels::parse(Some(&list), channels.secrets_setting().as_deref())
+            .expect("the settings parse");
         assert_eq!(
             moved.target("ops"),
             Err(ChannelError::CredentialsUnavailable)

@@ -94,7 +94,7 @@ impl Cluster {
         let member = &mut self.members[index];
         member.set_saved(self.record.clone());
         if let Some(ledger) = member.to_save(role).filter(|_| !self.is_disk_full) {
-            self.record = Ledger::decode(&ledger.encode()).unwrap();
+            self.record = Ledger::decode(&ledger.encode()).expect("the record decodes");
             self.writes += 1;
             member.set_saved(self.record.clone());
         }
@@ -156,8 +156,10 @@ fn damps_flapping() {
 
 #[test]
 fn retries_without_writing_and_delivers_without_disk_space() {
-    let mut cluster = Cluster::default();
-    cluster.is_link_down = true;
+    let mut cluster = Cluster {
+        is_link_down: true,
+        ..Cluster::default()
+    };
     assert_eq!(cluster.set_quota(Some(Warning), 1000), []);
     assert_eq!(cluster.writes, 2);
 
@@ -193,8 +195,10 @@ fn reports_loss_of_quorum_once() {
 
 #[test]
 fn record_stays_within_its_size_limit() {
-    let mut cluster = Cluster::default();
-    cluster.is_link_down = true;
+    let mut cluster = Cluster {
+        is_link_down: true,
+        ..Cluster::default()
+    };
     for round in 0..2 {
         let large = |index| HealthCheck {
             subject: format!("{round}-{index}{}", "ü".repeat(200)),

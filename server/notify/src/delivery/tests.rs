@@ -16,32 +16,38 @@ async fn converse(
     request: impl FnOnce(u16) -> SaveChannelRequest,
     script: &[(&str, &str)],
 ) -> (Option<String>, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let mut channels = Channels::default();
     channels
-        .save(request(listener.local_addr().unwrap().port()))
-        .unwrap();
-    let target = channels.target("ops").unwrap();
+        .save(request(listener.local_addr().expect("bound").port()))
+        .expect("the channel is valid");
+    let target = channels.target("ops").expect("the channel exists");
 
     let server = async {
-        let (mut socket, _) = listener.accept().await.unwrap();
+        let (mut socket, _) = listener.accept().await.expect("the client connects");
         let mut read = Vec::new();
         for (awaited, reply) in script {
             while !String::from_utf8_lossy(&read).contains(awaited) {
                 assert_ne!(
-                    socket.read_buf(&mut read).await.unwrap(),
+                    socket
+                        .read_buf(&mut read)
+                        .await
+                        .expect("the connection is open"),
                     0,
                     "no {awaited:?}"
                 );
             }
-            socket.write_all(reply.as_bytes()).await.unwrap();
+            socket
+                .write_all(reply.as_bytes())
+                .await
+                .expect("the connection is open");
         }
         if script.is_empty() {
             tokio::time::pause();
         }
 
         let _reset = socket.read_to_end(&mut read).await;
-        String::from_utf8(read).unwrap()
+        String::from_utf8(read).expect("the request is text")
     };
 
     let origin = Origin {
@@ -119,7 +125,7 @@ async fn http_failures_reveal_no_credentials() {
         ("s3cret\r\n\r\n", "HTTP request failed"),
     ] {
         let (error, _) = converse(http(ChannelKind::Slack), &[("Reported by", response)]).await;
-        let error = error.unwrap();
+        let error = error.expect("the delivery fails");
         assert!(
             error.contains(expected) && !error.contains("s3cret"),
             "{error}"
@@ -130,7 +136,10 @@ async fn http_failures_reveal_no_credentials() {
 #[tokio::test]
 async fn hanging_server_times_out() {
     let (error, _) = converse(http(ChannelKind::Webhook), &[]).await;
-    assert_eq!(error.unwrap(), "no response within 15 s");
+    assert_eq!(
+        error.expect("the delivery fails"),
+        "no response within 15 s"
+    );
 }
 
 #[tokio::test]
@@ -154,13 +163,17 @@ async fn sends_email_and_protects_the_password() {
     let error = converse(smtp(SmtpSecurity::None), &rejected)
         .await
         .0
-        .unwrap();
+        .expect("the delivery fails");
     assert!(
         error.contains("code 535") && !error.contains("s3cret"),
         "{error}"
     );
 
     let (error, read) = converse(smtp(SmtpSecurity::Starttls), &greeting).await;
-    assert!(error.unwrap().contains("STARTTLS is not offered"));
+    assert!(
+        error
+            .expect("the delivery fails")
+            .contains("STARTTLS is not offered")
+    );
     assert!(!read.contains("AUTH"), "{read}");
 }
