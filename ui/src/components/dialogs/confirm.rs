@@ -1,5 +1,8 @@
 //! A page's dialog, which shows a confirmation, a form or the result of a form.
 
+pub(super) mod form;
+mod form_view;
+
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,7 +13,7 @@ use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::{use_location, use_navigate};
 
-use super::form_view::{draft_key, form_view};
+use self::form_view::{draft_key, form_view};
 use crate::api::ApiError;
 use crate::charts::chart_span::replace_parameters;
 use crate::components::{CommandLine, Dialog, Field, Form, FormError};

@@ -1,12 +1,14 @@
 //! Declarative tables. All administration pages share one component and one response type, which keeps the bundle
 //! small.
 
+mod row_order;
+
 use std::future::Future;
 use std::pin::Pin;
 
 use leptos::prelude::*;
 
-use super::row_order::{Sort, visible_ids};
+use self::row_order::{Sort, visible_ids};
 use crate::api::ApiError;
 use crate::auth::use_auth;
 use crate::components::{
