@@ -8,6 +8,10 @@ use crate::{MetricsSample, Overview};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "one event per second, which is serialized immediately"
+)]
 pub enum OverviewEvent {
     /// Complete state, which replaces all earlier data.
     Full {

@@ -6,7 +6,7 @@ pub use traffic::{TrafficEntry, TrafficRates, TrafficReport};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ByteString, LatencyQuantiles, MemberReport};
+use crate::{ByteString, MemberReport};
 
 /// Metrics of all members over a time span.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -406,4 +406,14 @@ pub struct PrefixUsage {
     pub versions: u64,
     /// Estimated size, in bytes.
     pub bytes: u64,
+}
+
+/// Quantiles of a latency, in milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct LatencyQuantiles {
+    /// Median.
+    pub p50_ms: f64,
+    /// 99th percentile.
+    pub p99_ms: f64,
 }

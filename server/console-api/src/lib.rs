@@ -53,9 +53,10 @@ pub use ca::{
 pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;
 pub use history::{
-    ClientOrigin, CommitStages, DiskReport, ErrorRate, HistoryPoint, HistoryResponse, LeaderChange,
-    LeaderChangeCause, NetworkRates, PrefixUsage, RequestRates, RoundTrip, STATUS_CODE_NAMES,
-    SlowRequest, TrafficEntry, TrafficRates, TrafficReport, UnreachableMember,
+    ClientOrigin, CommitStages, DiskReport, ErrorRate, HistoryPoint, HistoryResponse,
+    LatencyQuantiles, LeaderChange, LeaderChangeCause, NetworkRates, PrefixUsage, RequestRates,
+    RoundTrip, STATUS_CODE_NAMES, SlowRequest, TrafficEntry, TrafficRates, TrafficReport,
+    UnreachableMember,
 };
 pub use keys::mask::{KUBERNETES_PREFIX, KeyMask};
 pub use keys::{
@@ -71,12 +72,12 @@ pub use login::{
     AuditEvent, AuditPage, ChangePasswordRequest, Empty, LoginRequest, Secret, SessionState,
     SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
 };
-pub use maintenance::{CompactRequest, CompactionPlan, HistoryRetention, SnapshotSummary};
+pub use maintenance::{Alarm, CompactRequest, CompactionPlan, HistoryRetention, SnapshotSummary};
 pub use member_report::{MemberReport, MemberResponse};
 pub use members::{ChangeMemberRequest, MemberAction, MemberProcess};
 pub use overview::{
-    Alarm, ClusterActivity, FeatureLevelStatus, LatencyQuantiles, MemberIdentity, MemberRole,
-    MemberStatus, MetricsSample, Overview, RaftStatus, StoreStatus,
+    ClusterActivity, FeatureLevelStatus, MemberIdentity, MemberRole, MemberStatus, MetricsSample,
+    Overview, RaftStatus, StoreStatus,
 };
 pub use settings::SettingReport;
 pub use users::{

@@ -54,3 +54,15 @@ pub struct SnapshotSummary {
     /// Hash of the contents, as `etcdutl snapshot status` shows it.
     pub hash: String,
 }
+
+/// Active alarm.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Alarm {
+    /// etcd's name of the alarm: `NOSPACE` or `CORRUPT`.
+    #[cfg_attr(feature = "openapi", schema(pattern = "^(NOSPACE|CORRUPT)$"))]
+    pub kind: String,
+    /// ID of the member that raised the alarm, 16 hexadecimal digits.
+    #[cfg_attr(feature = "openapi", schema(pattern = "^0*[0-9a-fA-F]{1,16}$"))]
+    pub member_id: String,
+}

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::assessment::check::HealthCheck;
+use crate::{Alarm, ErrorRate, LatencyQuantiles, RequestRates};
 
 /// Data of the Overview page, without the history of the charts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -128,18 +129,6 @@ pub enum MemberRole {
     Learner,
 }
 
-/// Active alarm.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Alarm {
-    /// etcd's name of the alarm: `NOSPACE` or `CORRUPT`.
-    #[cfg_attr(feature = "openapi", schema(pattern = "^(NOSPACE|CORRUPT)$"))]
-    pub kind: String,
-    /// ID of the member that raised the alarm, 16 hexadecimal digits.
-    #[cfg_attr(feature = "openapi", schema(pattern = "^0*[0-9a-fA-F]{1,16}$"))]
-    pub member_id: String,
-}
-
 /// Metrics of one second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -176,11 +165,11 @@ pub struct ClusterActivity {
     /// Number of members included. Unreachable members and those of older versions are not.
     pub members: u32,
     /// Successful requests per second.
-    pub requests: crate::RequestRates,
+    pub requests: RequestRates,
     /// Failed requests per second.
     pub errors_per_s: f64,
     /// Most frequent status code of the failed requests.
-    pub top_error: Option<crate::ErrorRate>,
+    pub top_error: Option<ErrorRate>,
     /// Number of watchers.
     pub watchers: u64,
 }
@@ -201,14 +190,4 @@ pub struct StoreStatus {
     pub db_size_in_use: u64,
     /// Size above which writes are rejected, in bytes; 0 for no limit.
     pub quota: u64,
-}
-
-/// Quantiles of a latency, in milliseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct LatencyQuantiles {
-    /// Median.
-    pub p50_ms: f64,
-    /// 99th percentile.
-    pub p99_ms: f64,
 }

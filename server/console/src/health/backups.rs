@@ -4,7 +4,7 @@ use kvorum_console_api::format;
 use kvorum_console_api::health::CheckSeverity::{Advice, Warning};
 use kvorum_console_api::health::{CheckName, HealthCheck};
 
-use super::cluster_checks::ClusterInput;
+use super::cluster_input::ClusterInput;
 use super::tracker::link;
 
 /// Time for which backups may fail without a warning, in milliseconds. Covers a leader change or a brief outage.

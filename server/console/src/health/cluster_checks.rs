@@ -3,11 +3,11 @@
 use kvorum_console_api::health::CheckSeverity::{Advice, Unknown, Warning};
 use kvorum_console_api::health::{CheckName, HealthCheck, member_label};
 use kvorum_console_api::quorum::Quorum;
-use kvorum_console_api::{MemberReport, MemberStatus, Overview};
 
 use super::backups::BackupChecks;
+use super::cluster_input::ClusterInput;
 use super::member_checks::FAILOVER_WINDOW_MS;
-use super::member_health::{MEMBER_CHECKS, MemberHealth};
+use super::member_health::MEMBER_CHECKS;
 use super::tracker::{Tracker, link};
 use super::{availability, space};
 
@@ -28,42 +28,6 @@ const NEED_QUORUM: [CheckName; 10] = [
     CheckName::NoBackups,
     CheckName::NoNotifications,
 ];
-
-/// Everything that an evaluation reads.
-pub(super) struct ClusterInput<'a> {
-    pub(super) overview: &'a Overview,
-    pub(super) reports: &'a [MemberReport<MemberHealth>],
-    /// Description of the wrong clocks, if there are any.
-    pub(super) clock_notice: Option<String>,
-    /// Description of the users whose last certificate is about to expire, if there are any.
-    pub(super) last_certificates: Option<String>,
-    /// True if a notification channel is configured.
-    pub(super) has_channels: bool,
-    /// Names of the checks whose advice is dismissed.
-    pub(super) dismissed: Vec<String>,
-}
-
-impl ClusterInput<'_> {
-    /// Returns the report of a member; `None` if it is unreachable or has not sent one.
-    fn report(&self, member: &MemberStatus) -> Option<&MemberHealth> {
-        let mut reports = self.reports.iter();
-        let report = reports.find(|report| report.member_id == member.id)?;
-        report
-            .report()
-            .filter(|_| member.unreachable_since_unix_ms.is_none())
-    }
-
-    /// Returns the members that have reported, with their reports.
-    pub(super) fn reporting(&self) -> impl Iterator<Item = (&MemberStatus, &MemberHealth)> {
-        let members = self.overview.members.iter();
-        members.filter_map(|member| Some((member, self.report(member)?)))
-    }
-
-    /// Returns `true` if every member has reported.
-    pub(super) fn is_complete(&self) -> bool {
-        self.reporting().count() == self.overview.members.len()
-    }
-}
 
 /// Evaluator of the cluster's checks.
 #[derive(Debug, Default)]

@@ -7,6 +7,7 @@
 mod availability;
 mod backups;
 mod cluster_checks;
+mod cluster_input;
 mod error_rate;
 pub(crate) mod handlers;
 mod member_checks;

@@ -10,7 +10,8 @@ use kvorum_member::{MemberHandle, NoticeKind};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::cluster_checks::{ClusterChecks, ClusterInput};
+use super::cluster_checks::ClusterChecks;
+use super::cluster_input::ClusterInput;
 use super::member_checks::MemberChecks;
 use super::member_health::MemberHealth;
 use crate::members::process_info::ProcessInfo;

@@ -5,7 +5,7 @@ use kvorum_console_api::health::{CheckName, CheckRemedy, HealthCheck, member_lab
 use kvorum_console_api::space::has_headroom;
 use kvorum_console_api::{Alarm, CompactRequest, MemberStatus, format};
 
-use super::cluster_checks::ClusterInput;
+use super::cluster_input::ClusterInput;
 use super::member_health::MemberHealth;
 use super::tracker::{Tracker, link};
 

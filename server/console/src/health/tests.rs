@@ -9,7 +9,8 @@ use kvorum_console_api::{
     LeaderChangeCause, MemberReport, MemberResponse, MemberStatus, Overview, RequestRates,
 };
 
-use super::cluster_checks::{ClusterChecks, ClusterInput};
+use super::cluster_checks::ClusterChecks;
+use super::cluster_input::ClusterInput;
 use super::error_rate::error_rate;
 use super::member_checks::{count_failovers, slow_disk};
 use super::member_health::MemberHealth;

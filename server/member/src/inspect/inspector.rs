@@ -1,9 +1,11 @@
 //! The console's view of a member, separate from the request API in [`MemberHandle`].
 
+use kvorum_console_api::TrafficReport;
 use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 
 use crate::handle::MemberHandle;
+use crate::inspect::traffic::TrafficRecorder;
 use crate::kv::history::{KeyVersion, StoreHistory};
 
 /// Reports and administrative operations that only the console needs. Cheap to create and clone.
@@ -20,9 +22,29 @@ impl MemberHandle {
             handle: self.clone(),
         }
     }
+
+    /// Creates a recorder whose counts appear in [`Inspector::traffic`]. It lives as long as the member.
+    #[must_use]
+    pub fn new_traffic_recorder(&self) -> TrafficRecorder {
+        let recorder = TrafficRecorder::new();
+        self.shared.traffic.lock().push(recorder.clone());
+        recorder
+    }
 }
 
 impl Inspector {
+    /// Returns the busiest clients and prefixes of this member. The span is shortened by up to 30 seconds, to the start
+    /// of an interval.
+    #[must_use]
+    pub fn traffic(&self, span_s: u64) -> TrafficReport {
+        let recorders = self.handle.shared.traffic.lock().clone();
+        TrafficReport::sum(
+            recorders
+                .iter()
+                .flat_map(|recorder| recorder.reports(span_s)),
+        )
+    }
+
     /// Returns all retained changes of a key, including deletions, oldest first.
     ///
     /// # Errors

@@ -12,8 +12,6 @@ use std::time::{Duration, Instant};
 use kvorum_console_api::TrafficReport;
 use parking_lot::Mutex;
 
-use crate::handle::MemberHandle;
-use crate::inspect::inspector::Inspector;
 use top_table::{Counts, Row, TopTable};
 
 /// Length of one interval of the history, in seconds.
@@ -51,6 +49,15 @@ pub struct TrafficSample<'a> {
 pub struct TrafficRecorder(Arc<Mutex<Traffic>>);
 
 impl TrafficRecorder {
+    pub(super) fn new() -> Self {
+        Self(Arc::new(Mutex::new(Traffic::new(Instant::now()))))
+    }
+
+    /// Returns reports whose sum is the average over the last `span_s` seconds.
+    pub(super) fn reports(&self, span_s: u64) -> Vec<TrafficReport> {
+        self.0.lock().reports(span_s, Instant::now())
+    }
+
     /// Counts a sample. `now` must not decrease by more than the duration of a call.
     pub fn record(&self, sample: &TrafficSample<'_>, now: Instant) {
         self.0.lock().record(sample, now);
@@ -173,29 +180,6 @@ fn prefix_of(key: &[u8]) -> &[u8] {
 
 fn truncate(text: &[u8]) -> &[u8] {
     text.get(..TEXT_BYTES_MAX).unwrap_or(text)
-}
-
-impl MemberHandle {
-    /// Creates a recorder whose counts appear in [`Inspector::traffic`]. It lives as long as the member.
-    #[must_use]
-    pub fn new_traffic_recorder(&self) -> TrafficRecorder {
-        let recorder = TrafficRecorder(Arc::new(Mutex::new(Traffic::new(Instant::now()))));
-        self.shared.traffic.lock().push(recorder.clone());
-        recorder
-    }
-}
-
-impl Inspector {
-    /// Returns the busiest clients and prefixes of this member. The span is shortened by up to 30 seconds, to the start
-    /// of an interval.
-    #[must_use]
-    pub fn traffic(&self, span_s: u64) -> TrafficReport {
-        let recorders = self.handle.shared.traffic.lock().clone();
-        let reports = recorders
-            .iter()
-            .flat_map(|recorder| recorder.0.lock().reports(span_s, Instant::now()));
-        TrafficReport::sum(reports)
-    }
 }
 
 #[cfg(test)]

@@ -1,12 +1,10 @@
 //! Counters of client requests for the metrics history.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kvorum_console_api::{RequestRates, STATUS_CODE_NAMES};
 
-use crate::handle::MemberHandle;
 use crate::metrics::latency::LatencyHistogram;
 use crate::metrics::recorder::SecondTotals;
 
@@ -81,19 +79,5 @@ impl RequestCounters {
         }
 
         second.read.add(&self.read_latency.take());
-    }
-}
-
-impl MemberHandle {
-    /// Creates the request counters of one I/O thread. They feed the metrics history until the member stops.
-    #[must_use]
-    pub fn new_request_counters(&self) -> Arc<RequestCounters> {
-        let counters = Arc::default();
-        self.shared
-            .metrics
-            .requests
-            .lock()
-            .push(Arc::clone(&counters));
-        counters
     }
 }

@@ -7,9 +7,22 @@ use prometheus::proto::MetricFamily;
 
 use crate::handle::MemberHandle;
 use crate::metrics::collector::{MetricsSnapshot, WatchCounts};
+use crate::metrics::requests::RequestCounters;
 use crate::runtime::replica_channel::ReplicaChannel;
 
 impl MemberHandle {
+    /// Creates the request counters of one I/O thread. They feed the metrics history until the member stops.
+    #[must_use]
+    pub fn new_request_counters(&self) -> Arc<RequestCounters> {
+        let counters = Arc::default();
+        self.shared
+            .metrics
+            .requests
+            .lock()
+            .push(Arc::clone(&counters));
+        counters
+    }
+
     /// Returns the registry for the metrics of other crates; `gather` returns them with the member's own.
     #[must_use]
     pub fn registry(&self) -> &prometheus::Registry {

@@ -14,5 +14,6 @@ pub(crate) mod response_stream;
 pub(crate) mod response_writer;
 pub(crate) mod server_streaming;
 pub(crate) mod slow_request;
+pub(crate) mod stream_traffic;
 pub(crate) mod traffic;
 pub(crate) mod unary;

@@ -9,7 +9,7 @@ use crate::error::Status;
 use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, decode_streamed, encode_message};
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_writer::{EncodedResponse, LargeCall};
-use crate::grpc::traffic::StreamTraffic;
+use crate::grpc::stream_traffic::StreamTraffic;
 use crate::listener::connection_info::ConnectionInfo;
 use crate::metrics::ByteMetrics;
 use crate::route::Route;

@@ -25,7 +25,7 @@ use crate::grpc::framing::FrameBuf;
 use crate::grpc::message_stream::{MessageStream, RequestBody};
 use crate::grpc::metadata::Metadata;
 use crate::grpc::response_stream::ResponseStream;
-use crate::grpc::traffic::StreamTraffic;
+use crate::grpc::stream_traffic::StreamTraffic;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 use crate::listener::calls::Watchdog;
 use crate::listener::connection_info::ConnectionInfo;
