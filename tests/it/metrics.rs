@@ -269,7 +269,9 @@ async fn packaged_alerts_and_dashboard_use_existing_metrics() {
     let server = options
         .flag(format!("--backup-to={}", backups.display()))
         .start();
-    let exported = scrape_until(&server.address(), |text| text.contains("certificate=")).await;
+    let has_started =
+        |text: &str| text.contains("certificate=") && text.contains("kvorum_backup_waiting_files");
+    let exported = scrape_until(&server.address(), has_started).await;
     let is_known = |name: &str| {
         let family = name.strip_suffix("_bucket").unwrap_or(name);
         listed().iter().any(|row| row.name == family)
