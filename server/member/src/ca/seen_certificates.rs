@@ -105,6 +105,7 @@ impl SeenCertificates {
 
         let expiring: Vec<_> = in_use
             .values()
+            .copied()
             .filter(|entry| expires_soon(entry, now_s))
             .collect();
         let names = list(&expiring, now_s)?;
