@@ -40,7 +40,15 @@ pub(crate) fn RecoveryPage() -> impl IntoView {
         Some(view! { <a class="button" href=href download="recovery-plan.txt">"Download plan"</a> })
     };
     let summary = move || plan.get().map(|plan| summary(&plan));
-    let options = move || followed.get().map(|plan| options(plan, choice));
+    let is_resolved = Memo::new(move |_| plan.get().is_some_and(|plan| plan.options.is_empty()));
+    let options = move || {
+        let plan = followed.get()?;
+        if is_resolved.get() {
+            remaining_steps(&plan, choice.get())
+        } else {
+            Some(options(plan, choice))
+        }
+    };
 
     view! {
         <div class="page recovery">
@@ -143,6 +151,20 @@ fn options(plan: Arc<RecoveryPlan>, choice: RwSignal<Option<RecoveryAction>>) ->
 
     view! { <div class="recovery-options" role="group" aria-label="Options">{cards}</div>{steps} }
         .into_any()
+}
+
+/// Shows the steps that formed the new cluster, because the other members may still have to rejoin.
+fn remaining_steps(plan: &RecoveryPlan, choice: Option<RecoveryAction>) -> Option<AnyView> {
+    let chosen = plan
+        .options
+        .iter()
+        .find(|option| Some(option.action) == choice);
+    let option = chosen.or(plan.options.first())?;
+    let note = [
+        "The new cluster is running. Continue with the steps that add the other members."
+            .to_owned(),
+    ];
+    (option.action != RecoveryAction::Wait).then(|| steps(option, &note))
 }
 
 fn steps(option: &RecoveryOption, warnings: &[String]) -> AnyView {
