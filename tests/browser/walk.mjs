@@ -201,7 +201,7 @@ await step("keeps updating with the remaining members", "11-degraded", async () 
   await page.getByText(/^b has been unreachable for \d+ s; one more failure stops writes/).waitFor();
   const leaders = await page.locator(".members").getByText("Leader", { exact: true }).count();
   expect(leaders === 1, `expected one leader, found ${leaders}`);
-  await page.getByText("No data from b: the member is unreachable.").waitFor();
+  await page.getByText(/^No data from b.*: the member is unreachable\./).waitFor();
   const { revision } = JSON.parse(await reports.put(KEY, "limit: 50\n")).header;
   await revisionShown(revision).waitFor();
 });
