@@ -24,7 +24,7 @@ const ENDPOINT_BYTES_MAX: usize = 1024;
 
 /// Setting whose value cannot be used. The message quotes no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{name}: {reason}")]
+#[error("setting {name}: {reason}")]
 pub struct InvalidSetting {
     pub(super) name: &'static str,
     reason: String,
