@@ -136,7 +136,7 @@ fn three_hosts_form_tls_cluster() {
     }
 }
 
-/// Returns the host's listeners that respond to a plaintext request.
+/// Returns the host's listeners that respond to a plaintext request with anything but a redirect to HTTPS.
 fn plaintext_listeners(network: &Network, host: usize) -> Vec<String> {
     let mut command = network.on(host, "ss");
     command.args(["-ltnH"]);
@@ -162,7 +162,8 @@ fn plaintext_listeners(network: &Network, host: usize) -> Vec<String> {
 
         let mut command = network.on(host, "bash");
         command.args(["-c", &script]);
-        String::from_utf8_lossy(&run(command).stdout).contains("HTTP/1.")
+        let response = String::from_utf8_lossy(&run(command).stdout).into_owned();
+        response.contains("HTTP/1.") && !response.contains("Location: https://")
     };
 
     let mut plain: Vec<String> = addresses

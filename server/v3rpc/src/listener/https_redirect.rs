@@ -16,7 +16,7 @@ async fn redirect(method: Method, uri: Uri, headers: HeaderMap) -> Response {
     let path = uri.path_and_query().map(PathAndQuery::as_str);
     let path = path.filter(|path| path.starts_with('/')).unwrap_or("/");
 
-    match host {
+    let response = match host {
         // Temporary, because browsers would remember a permanent one after TLS is turned off. Other methods get an
         // error, so that a script that sends passwords in the clear is noticed.
         Some(host) if method.is_safe() => {
@@ -27,5 +27,8 @@ async fn redirect(method: Method, uri: Uri, headers: HeaderMap) -> Response {
             "this port requires TLS: use https://\n",
         )
             .into_response(),
-    }
+    };
+
+    // An idle connection would occupy one of the console's few permits.
+    ([(header::CONNECTION, "close")], response).into_response()
 }
