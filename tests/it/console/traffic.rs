@@ -53,7 +53,7 @@ async fn lists_client_with_large_ranges_first() {
 
     let mut top = Command::new(kvorum_bin());
     top.args(["top", "--clients", "-n1", "--data-dir"])
-        .arg(dir.path());
+        .arg(options(&dir).data_dir);
     let output = top.output().expect("kvorum starts");
     let text = String::from_utf8_lossy(&output.stdout);
     let first_row = text.lines().nth(1).unwrap_or_default();
