@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{Server, ServerOptions, TestDir};
+use kvorum_tests::process::{Server, ServerOptions, TestDir, kvorum_bin};
 use kvorum_tests::skip::skip;
 use tonic::{Code, Status};
 
@@ -120,6 +120,21 @@ async fn recovers_from_full_disk_without_restart() {
             "{}",
             member.log()
         );
+
+        if round == 0 {
+            until_async(async || {
+                let mut status = Command::new(kvorum_bin());
+                status
+                    .args(["status", "--data-dir"])
+                    .arg(disk.join("member"));
+                let output = status.output().expect("kvorum starts");
+                let is_reported = String::from_utf8_lossy(&output.stdout).contains("Disk full");
+                (is_reported && !output.status.success())
+                    .then_some(())
+                    .ok_or(output)
+            })
+            .await;
+        }
 
         // Reads and operations that free space still work.
         let all = pb::RangeRequest {
