@@ -382,6 +382,17 @@ fn start_backups(
     let handle = member
         .spawn_handle()
         .map_err(|error| system_error("start a thread", &error))?;
+    if settings
+        .backup
+        .as_ref()
+        .is_some_and(|backup| backup.auto_restore)
+    {
+        tokio::spawn(auto_restore::keep_settings(
+            handle.clone(),
+            settings.data_dir.clone(),
+        ));
+    }
+
     Ok((Some(service.start(handle)), service))
 }
 

@@ -62,6 +62,17 @@ fn restores_backup_only_if_enabled() {
     fs::create_dir(&target).expect("creates");
     site.flags = vec![format!("--backup-to={}", target.display())];
     site.create_cluster(1, |_| Some("auto".into()));
+    site.power_off(&[1]);
+    site.start_with(1, &["--auto-restore=true"]);
+    site.wait_serving(&[1]);
+    site.run_ok(1, &["config", "set", "cluster-name=harbor"]);
+    site.until(|| {
+        let copy = fs::read_to_string(data_dir.join("backup/settings")).unwrap_or_default();
+        copy.lines()
+            .nth(1)
+            .map(drop)
+            .ok_or_else(|| "the settings have no copy yet".to_owned())
+    });
 
     let exit_code = |site: &mut Site, flags| {
         site.start_with(1, flags);
@@ -106,6 +117,9 @@ fn restores_backup_only_if_enabled() {
 
         site.wait_output(1, &["status"], |status| {
             status.contains("Restored from backup")
+        });
+        site.wait_output(1, &["config", "get", "cluster-name"], |name| {
+            name.trim() == "harbor"
         });
         fs::remove_file(data_dir.join("restore-report")).expect("exists");
 

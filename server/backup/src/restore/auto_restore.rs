@@ -6,10 +6,15 @@
 //! | Path | Content |
 //! |---|---|
 //! | `backup/source` | name of the cluster's folder in the backup target; exists only while there is one member |
-//! | `corrupt/restoring/` | restore in progress; discarded after a crash |
-//! | `corrupt/restored/` | complete restore, whose files are being swapped in; resumed after a crash |
-//! | `corrupt/` | the corrupt files |
+//! | `backup/settings` | copy of the cluster settings, which backups omit |
+//! | `damaged/restoring/` | restore in progress; discarded after a crash |
+//! | `damaged/restored/` | complete restore, whose files are being swapped in; resumed after a crash |
+//! | `damaged/` | the corrupt files |
 //! | `restore-report` | what was lost; shown by `kvorum status` until the file is removed |
+
+mod settings_copy;
+
+pub use settings_copy::keep_settings;
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

@@ -100,6 +100,17 @@ async fn any_reachable_member_can_reject_a_change() {
     let config: ClusterConfig = browser.get(CONFIG).await.json();
     assert_eq!(config.failures("cluster-name"), [("c", "broken")]);
 
+    let on_a = console.member.handle.settings();
+    on_a.report_failure("log-level", Some("broken".to_owned()));
+    wait_until("a health check reports the failure", async || {
+        let overview: Overview = browser.get("/admin/v1/overview").await.json();
+        overview
+            .checks
+            .iter()
+            .any(|check| check.title == "Setting not applied" && check.subject == "a")
+    })
+    .await;
+
     let tables = console.member.handle.console();
     let events = tables
         .events(u64::MAX)
@@ -146,6 +157,15 @@ async fn quota_and_compaction_change_without_restart() {
         &browser.post(CONFIG, changes).await,
         ErrorCode::Unprocessable,
         "number of revisions",
+    );
+
+    let hours = json!({"changes": {"auto-compaction-retention": "24"}});
+    assert_eq!(browser.post(CONFIG, hours).await.status, StatusCode::OK);
+    let mode = json!({"changes": {"auto-compaction-mode": "revision"}});
+    assert_error(
+        &browser.post(CONFIG, mode).await,
+        ErrorCode::Unprocessable,
+        "change both together",
     );
 
     let request = PutRequest {

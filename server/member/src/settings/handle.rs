@@ -8,14 +8,16 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use kvorum_console_api::format;
 use kvorum_console_api::settings::{
-    self as catalog, AUTO_COMPACTION_RETENTION, CATALOG, ClusterSetting, LocalSetting,
-    MemberConfig, QUOTA_BACKEND_BYTES, SettingChanges, SettingDefinition, SettingFailure,
-    SettingTopic,
+    self as catalog, AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, CATALOG, ClusterSetting,
+    LocalSetting, MemberConfig, QUOTA_BACKEND_BYTES, SettingChanges, SettingDefinition,
+    SettingFailure, SettingTopic,
 };
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::console::RECORD_BYTES_MAX;
 use kvorum_core::feature_level::FeatureLevel;
-use kvorum_proto::kvorumpb::{RecordPut, SettingsUpdate, cluster_setting::Value, console_op::Op};
+use kvorum_proto::kvorumpb::{
+    self, RecordPut, SettingsUpdate, cluster_setting::Value, console_op::Op,
+};
 use tokio::sync::watch;
 
 use crate::handle::MemberHandle;
@@ -121,6 +123,22 @@ impl SettingsHandle {
         CATALOG.iter().map(describe).collect()
     }
 
+    /// Returns an update that sets all replicated values, for a cluster with the same seal key.
+    #[must_use]
+    pub fn export(&self) -> PreparedUpdate {
+        let table = self.view().table;
+        let settings = table.iter().map(|(name, stored)| kvorumpb::ClusterSetting {
+            name: name.clone(),
+            value: stored.value.clone(),
+            ..kvorumpb::ClusterSetting::default()
+        });
+
+        PreparedUpdate(SettingsUpdate {
+            settings: settings.collect(),
+            ..SettingsUpdate::default()
+        })
+    }
+
     /// Returns the settings that this member overrides or failed to apply, without secrets.
     #[must_use]
     pub fn member_config(&self) -> MemberConfig {
@@ -189,6 +207,23 @@ impl SettingsHandle {
             self.state()
                 .compaction_of(&view)
                 .map_err(invalid(AUTO_COMPACTION_RETENTION))?;
+        }
+
+        // A retention of 24 hours must not silently become 24 revisions.
+        let mut current = self.view();
+        current.local = Arc::default();
+        let keeps_retention = current.get(AUTO_COMPACTION_RETENTION).is_some()
+            && !changes.0.contains_key(AUTO_COMPACTION_RETENTION);
+        if keeps_retention
+            && view.get_or_default(AUTO_COMPACTION_MODE)
+                != current.get_or_default(AUTO_COMPACTION_MODE)
+        {
+            return Err(SettingsError::Invalid {
+                name: AUTO_COMPACTION_MODE,
+                reason: format!(
+                    "the mode is the unit of {AUTO_COMPACTION_RETENTION}; change both together"
+                ),
+            });
         }
 
         Ok(update)

@@ -42,6 +42,12 @@ impl PreparedUpdate {
         Ok(Self(update))
     }
 
+    /// Returns `true` if the update changes nothing.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.settings.is_empty()
+    }
+
     /// Encodes the update for another member.
     #[must_use]
     pub fn encode(&self) -> String {
