@@ -61,10 +61,10 @@ fn restores_backup_only_if_enabled() {
     let data_dir = site.data_dir(1);
     fs::create_dir(&target).expect("creates");
     site.flags = vec![format!("--backup-to={}", target.display())];
+    site.flags.push("--auto-restore=true".to_owned());
     site.create_cluster(1, |_| Some("auto".into()));
-    site.power_off(&[1]);
-    site.start_with(1, &["--auto-restore=true"]);
-    site.wait_serving(&[1]);
+    site.flags.pop();
+
     site.run_ok(1, &["config", "set", "cluster-name=harbor"]);
     site.until(|| {
         let copy = fs::read_to_string(data_dir.join("backup/settings")).unwrap_or_default();

@@ -64,6 +64,26 @@ async fn offered_remedy_resolves_quota_warning() {
 }
 
 #[tokio::test]
+async fn reports_setting_while_it_is_not_applied() {
+    let mut console = TestConsole::before_setup().await;
+    console.member.monitor_health();
+    let browser = console.sign_up_ada().await;
+    let settings = console.member.handle.settings();
+
+    settings.report_failure("log-level", Some("broken".to_owned()));
+    let check = find(&browser, CheckName::SettingNotApplied).await;
+    assert!(
+        check
+            .expect("a warning")
+            .detail
+            .contains("log-level: broken")
+    );
+
+    settings.report_failure("log-level", None);
+    assert_eq!(find(&browser, CheckName::SettingNotApplied).await, None);
+}
+
+#[tokio::test]
 async fn only_root_sees_sensitive_checks_and_dismisses_advice() {
     let mut console = TestConsole::before_setup().await;
     console.member.monitor_health();

@@ -100,17 +100,6 @@ async fn any_reachable_member_can_reject_a_change() {
     let config: ClusterConfig = browser.get(CONFIG).await.json();
     assert_eq!(config.failures("cluster-name"), [("c", "broken")]);
 
-    let on_a = console.member.handle.settings();
-    on_a.report_failure("log-level", Some("broken".to_owned()));
-    wait_until("a health check reports the failure", async || {
-        let overview: Overview = browser.get("/admin/v1/overview").await.json();
-        overview
-            .checks
-            .iter()
-            .any(|check| check.title == "Setting not applied" && check.subject == "a")
-    })
-    .await;
-
     let tables = console.member.handle.console();
     let events = tables
         .events(u64::MAX)
