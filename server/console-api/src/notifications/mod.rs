@@ -67,6 +67,7 @@ pub struct EmailSettings {
     /// Host name or address of the server.
     pub host: String,
     /// Port of the server.
+    #[cfg_attr(feature = "openapi", schema(maximum = 65535))]
     pub port: u16,
     /// Encryption of the connection.
     pub security: SmtpSecurity,
