@@ -10,6 +10,8 @@ use crate::commands::status::columns;
 
 /// Number of rows of each table, so that both fit on a screen.
 const ROWS: usize = 10;
+/// Longer prefixes are cut, because binary keys would make the table wider than a screen.
+const PREFIX_CHARS_MAX: usize = 40;
 
 pub(super) fn tables(data_dir: &Path) -> Result<String, AdminSocketError> {
     let report: TrafficReport = admin_socket::get(data_dir, "/admin/v1/traffic?span_s=60")?;
@@ -70,9 +72,13 @@ fn client(entry: &TrafficEntry) -> String {
 }
 
 fn prefix(entry: &TrafficEntry) -> String {
-    let prefix = entry.prefix.as_ref();
-    prefix.map_or_else(
-        || "-".to_owned(),
-        |prefix| escape_for_terminal(&String::from_utf8_lossy(&prefix.bytes())),
-    )
+    let Some(prefix) = &entry.prefix else {
+        return "-".to_owned();
+    };
+
+    let text = escape_for_terminal(&String::from_utf8_lossy(&prefix.bytes()));
+    match text.char_indices().nth(PREFIX_CHARS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    }
 }
