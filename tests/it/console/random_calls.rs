@@ -39,7 +39,9 @@ const NUMBERS: [i64; 9] = [-1, 0, 1, 2, 3, 4, 5, 6, 99_999];
 /// These routes could end the session or lock the user out. They have their own tests.
 const EXCLUDED_ROUTES: [&str; 4] = ["/login", "/logout", "/password", "/setup"];
 /// Cluster-wide metrics. They are open to all users and vary with time and host.
-const METRIC_ROUTES: [&str; 6] = ["overview", "history", "leaders", "slow", "disk", "members"];
+const METRIC_ROUTES: [&str; 7] = [
+    "overview", "health", "history", "leaders", "slow", "disk", "members",
+];
 
 /// Seeded random numbers.
 struct Rng(u64);
