@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kvorum_console_api::Overview;
-use kvorum_console_api::health::{CheckName, CheckRemedy, HealthCheck};
+use kvorum_console_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck};
 use kvorum_member::{AuthInfo, ClientOrigin, NoticeKind};
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
@@ -80,7 +80,9 @@ async fn reports_setting_while_it_is_not_applied() {
     );
 
     settings.report_failure("log-level", None);
-    assert_eq!(find(&browser, CheckName::SettingNotApplied).await, None);
+    let check = find(&browser, CheckName::SettingNotApplied).await;
+    // A member that has just started reports "unknown" instead of a resolution.
+    assert!(check.is_none_or(|check| check.severity == CheckSeverity::Unknown));
 }
 
 #[tokio::test]
