@@ -1,13 +1,15 @@
 #!/bin/sh
 # Installs a Debian package ($1) on three fresh hosts, which systemd boots in containers below a directory ($2). Forms
 # a cluster as the manual describes. Then cuts the power of one host, upgrades all, and purges one.
+# Finally restores the cluster from its backups, and recovers it from a lost quorum.
 set -eu
 package=$1 dir=$2 network=10.77.23 bridge=br-kvorum
 base=$dir/base
 
 mkdir -p "$dir"
-if [ ! -e "$base/etc/hostname" ]; then
-    debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,iproute2,curl bookworm "$base"
+if [ ! -e "$base/usr/bin/sudo" ]; then
+    rm -rf "$base"
+    debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,iproute2,curl,sudo bookworm "$base"
 fi
 
 # Prints the PID of a host's systemd.
@@ -111,3 +113,9 @@ mv "$dir/c/var/lib/kvorum" "$dir/c/var/lib/kvorum.old"
 boot c
 on c "$(on a 'kvorum token create')"
 echo 'machines: restored the lost cluster from its backups, and joined it again'
+
+cut_power c
+on a 'until kvorum recover --plan >/root/plan && grep -q force-single /root/plan; do sleep 0.2; done'
+on a "$(on a 'sed -n "/^== Recover/,/^== Restore/s/^      //p" /root/plan')"
+on a "systemctl is-active kvorum; $request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
+echo 'machines: recovered from a lost quorum with the printed commands'

@@ -146,10 +146,14 @@ fn supervisor(data_dir: &str) -> Supervisor {
 
 /// Returns the systemd service named in the text of `/proc/self/cgroup`.
 fn service_in(cgroups: &str) -> Option<Supervisor> {
-    let mut lines = cgroups.lines();
-    let path = lines.find(|line| line.starts_with("0::") || line.contains(":name=systemd:"))?;
-    let (parents, unit) = path.rsplit_once('/')?;
-    unit.ends_with(".service").then(|| Supervisor::Systemd {
+    // A container sees its host's hierarchies too, so the one that its systemd manages may be either.
+    let lines = cgroups.lines();
+    let paths = lines.filter(|line| line.starts_with("0::") || line.contains(":name=systemd:"));
+    let (parents, unit) = paths
+        .filter_map(|path| path.rsplit_once('/'))
+        .find(|(_, unit)| unit.ends_with(".service"))?;
+
+    Some(Supervisor::Systemd {
         unit: unit.to_owned(),
         is_user_unit: parents.contains("/user@"),
     })
@@ -181,6 +185,10 @@ mod tests {
             (
                 "0::/user.slice/user@7.service/app.slice/shell.scope\n",
                 None,
+            ),
+            (
+                "9:name=systemd:/\n0::/system.slice/a.service\n",
+                service("a.service", false),
             ),
             ("0::/\n", None),
         ] {
