@@ -45,6 +45,7 @@ install() {
 cut_power() {
     kill -9 "$(init_of "$1")"
     wait "$(cat "$dir/$1.pid")" || true
+    rm "$dir/$1.pid"
 }
 
 cleanup() {
