@@ -40,9 +40,9 @@ fn main() -> io::Result<()> {
     code.push_str("];\nconst MANUAL: &[Asset] = &[\n");
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     let manual = out.join("manual");
-    fs::create_dir_all(&manual)?;
     for (name, bytes) in manual::files(&from_manifest("../../assets"))? {
         let path = manual.join(&name);
+        fs::create_dir_all(path.parent().unwrap_or(&manual))?;
         fs::write(&path, &bytes)?;
         compress(&bytes, &path)?;
         code.push_str(&asset(&name, &path)?);

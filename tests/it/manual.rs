@@ -47,18 +47,25 @@ fn manual_dir() -> PathBuf {
     repo_path("assets/manual")
 }
 
-/// All pages as name and text, in alphabetical order.
+/// All pages as relative path and text, in alphabetical order.
 fn pages() -> Vec<(String, String)> {
-    let entries = fs::read_dir(manual_dir()).expect("the manual is in the repository");
-    let mut pages: Vec<_> = entries
-        .map(|entry| entry.expect("the directory is readable").path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "md"))
-        .map(|path| {
-            let name = path.file_name().expect("an entry has a name");
-            let text = fs::read_to_string(&path).expect("a page is UTF-8 text");
-            (name.to_string_lossy().into_owned(), text)
-        })
-        .collect();
+    let mut pages = Vec::new();
+    let mut folders = vec![String::new()];
+    while let Some(folder) = folders.pop() {
+        let entries = fs::read_dir(manual_dir().join(&folder));
+        for entry in entries.expect("the manual is in the repository") {
+            let entry = entry.expect("the directory is readable");
+            let name = format!("{folder}{}", entry.file_name().display());
+            let path = entry.path();
+            if path.is_dir() {
+                folders.push(format!("{name}/"));
+            } else if path.extension().is_some_and(|extension| extension == "md") {
+                let text = fs::read_to_string(&path).expect("a page is UTF-8 text");
+                pages.push((name, text));
+            }
+        }
+    }
+
     pages.sort();
     pages
 }
@@ -87,7 +94,8 @@ fn run_script(dir: &Path, page: &str, script: &str, path: &OsStr) -> ExitStatus 
     fs::create_dir_all(&bin).expect("the test directory is writable");
     let kvorum = kvorum_bin().canonicalize().expect("kvorum is built");
     symlink(kvorum, bin.join("kvorum")).expect("the link is new");
-    fs::write(dir.join(page), script).expect("the test directory is writable");
+    let script_path = dir.join(page.replace('/', "-"));
+    fs::write(&script_path, script).expect("the test directory is writable");
 
     let output = File::create(dir.join("output")).expect("the test directory is writable");
     let stderr = output.try_clone().expect("a file can be duplicated");
@@ -97,7 +105,7 @@ fn run_script(dir: &Path, page: &str, script: &str, path: &OsStr) -> ExitStatus 
         .args(["--signal=KILL", TIMEOUT_S])
         .args(["unshare", "-rnpf", "--kill-child", "bash", "-c", RUNNER])
         .arg("bash")
-        .args([dir.join("commands"), dir.join(page)])
+        .args([dir.join("commands"), script_path])
         .current_dir(&home)
         .env_clear()
         .env("HOME", &home)
@@ -167,6 +175,24 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
     parts.filter_map(|part| part.split_once(')').map(|(target, _)| target))
 }
 
+/// Returns the path in the manual that the relative link `target` on `page` points to.
+fn resolve(page: &str, target: &str) -> String {
+    if target.is_empty() {
+        return page.to_owned();
+    }
+
+    let mut parts: Vec<&str> = page.split('/').collect();
+    parts.pop();
+    for part in target.split('/') {
+        if part == ".." {
+            assert!(parts.pop().is_some(), "{page}: {target} leaves the manual");
+        } else {
+            parts.push(part);
+        }
+    }
+    parts.join("/")
+}
+
 /// Returns the anchors that GitHub generates from a page's headings.
 fn anchors(text: &str) -> Vec<String> {
     let headings = text.lines().filter_map(|line| line.strip_prefix('#'));
@@ -193,8 +219,7 @@ fn pages_are_indexed_and_links_resolve() {
         );
         for link in links(text).filter(|link| !link.starts_with("https://")) {
             let (name, anchor) = link.split_once('#').unwrap_or((link, ""));
-            let target = if name.is_empty() { page } else { name };
-            let Some((_, target)) = find(target) else {
+            let Some((_, target)) = find(&resolve(page, name)) else {
                 panic!("{page}: {link} points to a missing page");
             };
             assert!(

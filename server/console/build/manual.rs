@@ -49,13 +49,9 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     }
 
     let mut pages = Vec::new();
-    for entry in fs::read_dir(assets.join("manual"))? {
-        let path = entry?.path();
-        let name = path
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
+    let sources = assets.join("manual");
+    for name in file_names(&sources)? {
+        let path = sources.join(&name);
         match name.strip_suffix(".md") {
             Some(name) => pages.push(render(name, &fs::read_to_string(&path)?)),
             None => files.push((name, fs::read(&path)?)),
@@ -95,6 +91,22 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     Ok(files)
 }
 
+/// Returns the paths of all files below `dir`, relative to it.
+fn file_names(dir: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if entry.file_type()?.is_dir() {
+            let nested = file_names(&entry.path())?;
+            names.extend(nested.iter().map(|file| format!("{name}/{file}")));
+        } else {
+            names.push(name);
+        }
+    }
+    Ok(names)
+}
+
 /// Renders the page at `index` into the shared template.
 fn fill(template: &str, pages: &[Page], index: usize, notice: &str) -> Vec<u8> {
     let page = &pages[index];
@@ -109,10 +121,7 @@ fn fill(template: &str, pages: &[Page], index: usize, notice: &str) -> Vec<u8> {
         } else {
             &other.title
         };
-        format!(
-            "<a href=\"{}\"{current}>{text}</a>",
-            link_url(&format!("{}.md", other.name))
-        )
+        format!("<a href=\"{}\"{current}>{text}</a>", page_url(&other.name))
     };
 
     let item = |link: String| format!("<li>{link}</li>\n");
@@ -141,7 +150,10 @@ fn fill(template: &str, pages: &[Page], index: usize, notice: &str) -> Vec<u8> {
 
 fn render(name: &str, markdown: &str) -> Page {
     let options = Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH | Options::ENABLE_GFM;
-    let mut renderer = Renderer::default();
+    let mut renderer = Renderer {
+        page: name,
+        ..Renderer::default()
+    };
     let events = Parser::new_ext(markdown, options)
         .flat_map(|event| renderer.convert(event))
         .collect::<Vec<_>>();
@@ -163,6 +175,8 @@ fn render(name: &str, markdown: &str) -> Page {
 /// Extends the plain HTML with self-linking headings, rewritten internal links and responsive tables.
 #[derive(Default)]
 struct Renderer<'a> {
+    /// Path of the page in the manual, which its links are relative to.
+    page: &'a str,
     title: String,
     sections: Vec<(String, String)>,
     /// Number of times each heading ID has been used.
@@ -190,7 +204,7 @@ impl<'a> Renderer<'a> {
                 title,
                 id,
             }) => {
-                let dest_url = link_url(&dest_url).into();
+                let dest_url = link_url(self.page, &dest_url).into();
                 Event::Start(Tag::Link {
                     link_type,
                     dest_url,
@@ -204,7 +218,7 @@ impl<'a> Renderer<'a> {
                 title,
                 id,
             }) => {
-                let dest_url = link_url(&dest_url).into();
+                let dest_url = link_url(self.page, &dest_url).into();
                 Event::Start(Tag::Image {
                     link_type,
                     dest_url,
@@ -345,14 +359,32 @@ impl Table {
     }
 }
 
-/// Returns the URL for a link target. Pages and images of the manual are served under `/manual`.
-fn link_url(target: &str) -> String {
+/// Returns the URL for the target of a link on `page`. Pages and images of the manual are served under `/manual`.
+fn link_url(page: &str, target: &str) -> String {
     let (file, section) = target.split_at(target.find('#').unwrap_or(target.len()));
-    match file.strip_suffix(".md") {
-        _ if file.is_empty() || file.contains(':') => target.to_owned(),
-        Some("index") => format!("/manual{section}"),
-        Some(page) => format!("/manual/{page}{section}"),
-        None => format!("/manual/{target}"),
+    if file.is_empty() || file.contains(':') {
+        return target.to_owned();
+    }
+
+    let mut parts: Vec<&str> = page.split('/').collect();
+    parts.pop();
+    for part in file.split('/') {
+        if part == ".." {
+            parts.pop();
+        } else {
+            parts.push(part);
+        }
+    }
+
+    let path = parts.join("/");
+    page_url(path.strip_suffix(".md").unwrap_or(&path)) + section
+}
+
+/// Returns the URL of a page or file of the manual.
+fn page_url(name: &str) -> String {
+    match name {
+        "index" => "/manual".to_owned(),
+        _ => format!("/manual/{name}"),
     }
 }
 

@@ -11,14 +11,22 @@ const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../assets/manual")
 
 /// Returns the paths of all pages.
 fn pages() -> Vec<String> {
-    let entries = std::fs::read_dir(MANUAL).expect("the manual is in the repository");
-    let names = entries.map(|entry| entry.expect("the directory is readable").file_name());
-    let names = names.filter_map(|name| name.to_str()?.strip_suffix(".md").map(str::to_owned));
-    let pages = names.map(|name| match name.as_str() {
-        "index" => "/manual".to_owned(),
-        name => format!("/manual/{name}"),
-    });
-    pages.collect()
+    let mut pages = Vec::new();
+    let mut folders = vec![String::new()];
+    while let Some(folder) = folders.pop() {
+        let entries = std::fs::read_dir(format!("{MANUAL}{folder}"));
+        for entry in entries.expect("the manual is in the repository") {
+            let entry = entry.expect("the directory is readable");
+            let name = format!("{folder}/{}", entry.file_name().display());
+            match name.strip_suffix(".md") {
+                Some("/index") => pages.push("/manual".to_owned()),
+                Some(page) => pages.push(format!("/manual{page}")),
+                None if entry.path().is_dir() => folders.push(name),
+                None => {}
+            }
+        }
+    }
+    pages
 }
 
 async fn html(console: &TestConsole, path: &str) -> String {
