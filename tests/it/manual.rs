@@ -2,6 +2,12 @@
 //!
 //! All fenced `sh` blocks of a page run as one script, in a separate network namespace where the default ports are
 //! free. Blocks in other languages (`console`, `go`, `toml`) are not run.
+//!
+//! Two additions keep the test's mechanics out of what the reader sees:
+//!
+//! - A line `<!-- test: COMMAND -->` runs a hidden command, usually one of the functions in [`RUNNER`].
+//! - A block marked `sh server` holds one command that the reader leaves running in a terminal. It runs in the
+//!   background.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -33,10 +39,21 @@ const PROGRAMS: [&str; 4] = ["curl", "ip", "timeout", "unshare"];
 const TIMEOUT_S: &str = "300";
 
 /// Runs a page. `$1` receives each command before it runs, `$2` is the script.
+///
+/// Hidden commands can use these functions:
+///
+/// - `retry COMMAND` repeats a command until it succeeds, for about 30 seconds.
+/// - `wait_ready [URL]` waits until the URL, by default the local member's `/readyz`, responds with success.
+/// - `start_member [FLAGS]` starts the member that a how-to guide assumes, and points `KVORUM_DATA_DIR` to it.
+/// - `stop_server` stops the page's first background job, and returns its exit status.
 const RUNNER: &str = r#"
 exec 9>"$1"
 BASH_XTRACEFD=9 PS4='line $LINENO: '
 ip link set lo up
+retry() { for _ in {1..150}; do "$@" && return; sleep 0.2; done; "$@"; }
+wait_ready() { retry curl -fs "${1:-http://127.0.0.1:2381/readyz}"; }
+start_member() { export KVORUM_DATA_DIR=~/kvorum; kvorum "$@" & wait_ready; }
+stop_server() { kill %1 && wait %1; }
 set -eEux -o pipefail
 trap 'echo "line $LINENO: $BASH_COMMAND" >&9' ERR
 . "$2"
@@ -70,17 +87,33 @@ fn pages() -> Vec<(String, String)> {
     pages
 }
 
-/// Extracts the `sh` blocks and blanks all other lines, so that line numbers in errors match the page.
+/// Returns the command of a `<!-- test: COMMAND -->` line.
+fn hidden_command(line: &str) -> Option<&str> {
+    line.trim()
+        .strip_prefix("<!-- test: ")?
+        .strip_suffix(" -->")
+}
+
+/// Extracts the `sh` blocks and hidden commands. Blanks all other lines, so that line numbers in errors match the page.
 fn script_of(page: &str) -> String {
     let mut fence = None;
     let lines = page.lines().map(|line| {
         // Blocks in lists are indented.
         let language = line.trim_start().strip_prefix("```");
         match (fence, language) {
+            (None, Some("sh server")) => {
+                fence = language;
+                return "{ exec \\";
+            }
+            (Some("sh server"), Some(_)) => {
+                fence = None;
+                return "} &";
+            }
             (Some(_), Some(_)) => fence = None,
-            (None, Some(language)) => fence = Some(language),
-            (Some("sh"), None) => return line,
-            _ => {}
+            (None, Some(_)) => fence = language,
+            (Some("sh" | "sh server"), None) => return line,
+            (None, None) => return hidden_command(line).unwrap_or_default(),
+            (Some(_), None) => {}
         }
         ""
     });
