@@ -31,6 +31,15 @@ struct Page {
     body: String,
     /// ID and text of the second-level headings.
     sections: Vec<(String, String)>,
+    passages: Vec<Passage>,
+}
+
+/// Plain text from one heading to the next, which is one search result.
+struct Passage {
+    /// ID of the heading; empty for the page's title.
+    id: String,
+    heading: String,
+    text: String,
 }
 
 /// Returns the name and content of every file of the manual.
@@ -44,7 +53,7 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
         ]
         .concat(),
     )];
-    for name in ["theme.js", "icon.svg"] {
+    for name in ["theme.js", "search.js", "icon.svg"] {
         files.push((name.to_owned(), fs::read(assets.join(name))?));
     }
 
@@ -87,8 +96,38 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
         files.push(("404.html".to_owned(), fill(&template, &pages, 0, notice)));
     }
 
+    files.push(("search.tsv".to_owned(), search_index(&pages).into_bytes()));
     files.sort();
     Ok(files)
+}
+
+/// Returns the index for `search.js`: one line per passage with its URL, page, heading and text, separated by tabs.
+fn search_index(pages: &[Page]) -> String {
+    let collapse = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let mut index = String::new();
+    for page in pages.iter().filter(|page| page.name != "index") {
+        let title = page
+            .passages
+            .first()
+            .map_or("", |first| first.heading.as_str());
+        for passage in &page.passages {
+            let mut url = page_url(&page.name);
+            if !passage.id.is_empty() {
+                url.push('#');
+                url.push_str(&passage.id);
+            }
+
+            let fields = [
+                url.as_str(),
+                title,
+                passage.heading.as_str(),
+                passage.text.as_str(),
+            ];
+            index.push_str(&fields.map(collapse).join("\t"));
+            index.push('\n');
+        }
+    }
+    index
 }
 
 /// Returns the paths of all files below `dir`, relative to it.
@@ -169,6 +208,7 @@ fn render(name: &str, markdown: &str) -> Page {
         },
         body,
         sections: renderer.sections,
+        passages: renderer.passages,
     }
 }
 
@@ -179,6 +219,7 @@ struct Renderer<'a> {
     page: &'a str,
     title: String,
     sections: Vec<(String, String)>,
+    passages: Vec<Passage>,
     /// Number of times each heading ID has been used.
     ids: HashMap<String, usize>,
     /// Events of the current heading, buffered because its ID depends on the full text.
@@ -197,6 +238,8 @@ struct Table {
 
 impl<'a> Renderer<'a> {
     fn convert(&mut self, event: Event<'a>) -> Vec<Event<'a>> {
+        self.collect_text(&event);
+
         let event = match event {
             Event::Start(Tag::Link {
                 link_type,
@@ -246,11 +289,35 @@ impl<'a> Renderer<'a> {
         vec![self.table.convert(event)]
     }
 
+    /// Appends the text of `event` to the current passage.
+    fn collect_text(&mut self, event: &Event<'_>) {
+        if self.heading.is_none()
+            && let Some(passage) = self.passages.last_mut()
+        {
+            match event {
+                Event::Start(Tag::Paragraph | Tag::Item | Tag::TableCell | Tag::CodeBlock(_)) => {
+                    passage.text.push(' ')
+                }
+                other => passage.text.push_str(&event_text(other)),
+            }
+        }
+    }
+
     fn heading(&mut self, level: usize) -> Vec<Event<'a>> {
         let events = self.heading.take().unwrap_or_default();
         let text: String = events.iter().map(event_text).collect();
         let id = self.unique_id(&text);
         let escaped = escape(&text);
+        self.passages.push(Passage {
+            id: if level == 1 {
+                String::new()
+            } else {
+                id.clone()
+            },
+            heading: text,
+            text: String::new(),
+        });
+
         match level {
             1 => self.title.clone_from(&escaped),
             2 => self.sections.push((id.clone(), escaped)),

@@ -95,6 +95,36 @@ async fn internal_links_resolve() {
 }
 
 #[tokio::test]
+async fn search_index_covers_every_page() {
+    let console = TestConsole::before_setup().await;
+    let index = html(&console, "/manual/search.tsv").await;
+    let rows: Vec<Vec<&str>> = index
+        .lines()
+        .map(|line| line.split('\t').collect())
+        .collect();
+    assert!(rows.iter().all(|row| row.len() == 4));
+
+    for path in pages().iter().filter(|path| *path != "/manual") {
+        assert!(rows.iter().any(|row| row[0] == path.as_str()), "{path}");
+
+        let page = html(&console, path).await;
+        let ids = values(&page, " id");
+        let prefix = format!("{path}#");
+        for id in rows
+            .iter()
+            .filter_map(|row| row[0].strip_prefix(prefix.as_str()))
+        {
+            assert!(ids.contains(&id), "{prefix}{id}");
+        }
+    }
+
+    let is_setting = |row: &Vec<&str>| {
+        row[0].starts_with("/manual/settings#") && row[3].contains(" max-txn-ops 128 ")
+    };
+    assert!(rows.iter().any(is_setting), "table cells are indexed");
+}
+
+#[tokio::test]
 async fn unknown_page_lists_available_pages() {
     let console = console().await;
     for path in ["/manual/nothing", "/manual/a/b", "/manual/../x"] {
