@@ -21,7 +21,8 @@ use crate::workspace::{Workspace, create_empty_dir, execute, remove_dir, write};
 pub(crate) use architecture::Architecture;
 use container_image::Image;
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// Version of the workspace in `Cargo.toml`.
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Packaging tools. Their versions are pinned because they affect the bytes of the packages.
 const CARGO_DEB: (&str, &str) = ("cargo-deb", "3.8.0");
 const CARGO_GENERATE_RPM: (&str, &str) = ("cargo-generate-rpm", "0.21.1");
@@ -62,7 +63,13 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
         Some(binary) => binary.clone(),
         None => build_binary(repo, &Architecture::named(&options.arch)?)?,
     };
-    let architecture = Architecture::of(&binary)?;
+
+    package(repo, &binary).map(drop)
+}
+
+/// Packages a static binary, and returns the directory with the packages.
+pub(crate) fn package(repo: &Workspace, binary: &Path) -> Result<PathBuf> {
+    let architecture = Architecture::of(binary)?;
     let tools = [CARGO_DEB, CARGO_GENERATE_RPM, CARGO_CYCLONEDX]
         .map(|tool| install::cargo_tool(repo, tool));
     let [cargo_deb, cargo_generate_rpm, cargo_cyclonedx] = tools;
@@ -72,7 +79,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     // The packaging tools expect the binary in this directory.
     let build = out.join(architecture.target);
     let files = build.join("release");
-    stage_files(repo, &binary, &files)?;
+    stage_files(repo, binary, &files)?;
 
     let epoch = source_date_epoch(repo)?;
     let target = ["--target", architecture.target];
@@ -91,7 +98,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     rpm.args(["--package=server/kvorum", "--auto-req=no"]);
     execute(rpm.args(target).arg("--output").arg(&out))?;
 
-    let name = format!("kvorum-{VERSION}-{}", architecture.name);
+    let name = file_stem(&architecture);
     let sbom = out.join(format!("{name}.cdx.json"));
     let mut cyclonedx = pack(cargo_cyclonedx?);
     cyclonedx.arg("cyclonedx").args(target);
@@ -114,10 +121,20 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
 
     remove_dir(&build)?;
 
-    let sums = "sha256sum -- kvorum* > SHA256SUMS && cat SHA256SUMS";
-    execute(Command::new("sh").args(["-c", sums]).current_dir(&out))?;
+    write_checksums(&out)?;
     eprintln!("packages: {}", out.display());
-    Ok(())
+    Ok(out)
+}
+
+/// Returns the name of the tarball without its extension, which is also the name of the directory in it.
+pub(crate) fn file_stem(architecture: &Architecture) -> String {
+    format!("kvorum-{VERSION}-{}", architecture.name)
+}
+
+/// Writes and prints `SHA256SUMS` for the packages in a directory.
+pub(crate) fn write_checksums(dir: &Path) -> Result<()> {
+    let sums = "sha256sum -- kvorum* > SHA256SUMS && cat SHA256SUMS";
+    execute(Command::new("sh").args(["-c", sums]).current_dir(dir))
 }
 
 /// Builds console and server as a release ships them, and returns the path of the static binary.

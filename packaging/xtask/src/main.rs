@@ -9,6 +9,7 @@ mod fuzz;
 mod install;
 mod kubernetes_schema;
 mod machines;
+mod release;
 mod run;
 mod test;
 mod workspace;
@@ -33,6 +34,8 @@ enum Task {
     Build,
     /// Build the static binary, the Debian and RPM packages, a tarball and container images in target/packages
     Dist(dist::Options),
+    /// Test, build and collect the packages of a release for both architectures; does not tag or publish
+    Release(release::Options),
     /// Test the Debian package on three hosts in containers: cluster setup, power loss, upgrade
     Machines,
     /// Fuzz the parsers of untrusted input
@@ -72,6 +75,7 @@ fn perform(task: Task) -> Result<()> {
         Task::Test(options) => test::run(&repo, &options),
         Task::Build => build::server(&repo).map(|path| eprintln!("built {}", path.display())),
         Task::Dist(options) => dist::run(&repo, &options),
+        Task::Release(options) => release::run(&repo, &options),
         Task::Machines => machines::run(&repo),
         Task::Fuzz(options) => fuzz::run(&repo, &options),
         Task::KubernetesSchema(options) => kubernetes_schema::run(&repo, &options),

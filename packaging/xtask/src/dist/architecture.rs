@@ -18,7 +18,7 @@ const MUSL_GCC: Tool = Tool::debian("musl-gcc", "musl-tools");
 #[derive(Debug)]
 pub(crate) struct Architecture {
     /// Name in Rust, in RPM packages and in file names.
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// Name in container images and in Debian.
     pub(super) image_name: &'static str,
     /// Always musl: even a statically linked glibc loads the host's NSS modules to resolve a name, and crashes on them.
@@ -45,9 +45,12 @@ const AARCH64: Architecture = Architecture {
 };
 
 impl Architecture {
+    /// All architectures that have packages.
+    pub(crate) const ALL: [Self; 2] = [X86_64, AARCH64];
+
     /// Returns the architecture with this name in Rust.
     pub(super) fn named(name: &str) -> Result<Self> {
-        [X86_64, AARCH64]
+        Self::ALL
             .into_iter()
             .find(|known| known.name == name)
             .with_context(|| format!("no packages for {name:?}: use x86_64 or aarch64"))
@@ -71,7 +74,7 @@ impl Architecture {
     }
 
     /// Creates a command that runs a binary of this architecture, in an emulator if the host needs one.
-    pub(super) fn command(&self, repo: &Workspace, binary: &Path) -> Result<Command> {
+    pub(crate) fn command(&self, repo: &Workspace, binary: &Path) -> Result<Command> {
         if self.is_native() {
             return Ok(Command::new(binary));
         }
