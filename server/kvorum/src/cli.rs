@@ -1,5 +1,7 @@
 //! Top-level command line. The subcommands other than `serve` are defined in [`crate::commands`].
 
+mod help;
+
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -76,7 +78,7 @@ pub(crate) fn parse() -> CliCommand {
 
 fn try_parse(args: impl Iterator<Item = OsString>) -> Result<CliCommand, clap::Error> {
     let mut args = join_bool_values(args);
-    let mut command = command();
+    let mut command = help::group_commands(command());
     let help_all = format!("--{HELP_ALL}");
     if let Some(arg) = args.iter_mut().find(|arg| **arg == *help_all) {
         *arg = "--help".into();
@@ -133,11 +135,15 @@ pub(crate) fn write_man_pages(dir: &Path) -> Result<()> {
         .with_context(|| format!("failed to write man pages to {}", dir.display()))
 }
 
-/// Adds etcdctl's commands for help and completions only: `main` dispatches them before this parser runs.
+/// Adds etcdctl's commands and `etcd` for help and completions only: `main` dispatches them before this parser runs.
 fn command() -> clap::Command {
+    let etcd = clap::Command::new("etcd")
+        .about("Run a member with etcd's flags, environment variables and configuration file")
+        .after_help("Run `kvorum etcd --help` for the flags.");
+
     // List them after kvorum's own commands.
-    let ctl = commands::ctl::commands().into_iter();
-    Cli::command().subcommands(ctl.map(|command| command.display_order(100)))
+    let others = commands::ctl::commands().into_iter().chain([etcd]);
+    Cli::command().subcommands(others.map(|command| command.display_order(100)))
 }
 
 #[cfg(test)]
@@ -158,6 +164,35 @@ mod tests {
     #[test]
     fn command_definition_is_valid() {
         command().debug_assert();
+    }
+
+    #[test]
+    fn help_lists_every_command_once() {
+        let help = parse_args(&["kvorum", "--help"])
+            .expect_err("help")
+            .to_string();
+        assert!(help.contains("Get started:\n  init "), "{help}");
+
+        for subcommand in command()
+            .get_subcommands()
+            .filter(|found| !found.is_hide_set())
+        {
+            let start = format!("\n  {}  ", subcommand.get_name());
+            let count = help.matches(&start).count();
+            assert_eq!(count, 1, "add {start:?} to one group in cli/help.rs");
+        }
+    }
+
+    #[test]
+    fn every_etcdctl_command_works_without_prefix() {
+        let command = command();
+        let ctl = command.find_subcommand("ctl").expect("is defined");
+        for name in ctl.get_subcommands().map(clap::Command::get_name) {
+            let is_own = command.find_subcommand(name).is_some();
+            let is_shortcut = commands::ctl::UNLISTED_SHORTCUTS.contains(&name);
+            // `completion` is for the name etcdctl; kvorum has `completions`.
+            assert!(is_own != is_shortcut || name == "completion", "{name}");
+        }
     }
 
     #[test]

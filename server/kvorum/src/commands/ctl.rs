@@ -14,6 +14,26 @@ use crate::error_chain::error_chain;
 const ETCDCTL: &str = "etcdctl";
 /// Commands that are also available without the `ctl` prefix.
 const SHORTCUTS: [&str; 5] = ["get", "put", "del", "watch", "shadow"];
+/// Like [`SHORTCUTS`], but without their own line in the help, completions or man pages.
+pub(crate) const UNLISTED_SHORTCUTS: [&str; 15] = [
+    "alarm",
+    "auth",
+    "check",
+    "compaction",
+    "defrag",
+    "downgrade",
+    "elect",
+    "endpoint",
+    "lease",
+    "lock",
+    "make-mirror",
+    "move-leader",
+    "role",
+    "txn",
+    "user",
+];
+/// Abbreviation of `compaction` that etcd's documentation uses. etcdctl's parser accepts it as a prefix.
+const COMPACT: &str = "compact";
 
 /// Returns the command line definitions, for help and completions.
 pub(crate) fn commands() -> Vec<Command> {
@@ -43,7 +63,10 @@ fn ctl_args(mut args: Vec<OsString>) -> Option<Vec<OsString>> {
     let command = args.get(1)?.to_str()?;
     if command == "ctl" {
         args.splice(..2, ["kvorum ctl".into()]);
-    } else if SHORTCUTS.contains(&command) {
+    } else if SHORTCUTS.contains(&command)
+        || UNLISTED_SHORTCUTS.contains(&command)
+        || command == COMPACT
+    {
         args[0] = "kvorum".into();
     } else {
         return None;
@@ -62,6 +85,8 @@ mod tests {
             ("/usr/bin/etcdctl member list", Some("etcdctl|member|list")),
             ("./kvorum ctl get a", Some("kvorum ctl|get|a")),
             ("kvorum get a", Some("kvorum|get|a")),
+            ("kvorum user list", Some("kvorum|user|list")),
+            ("kvorum compact 5", Some("kvorum|compact|5")),
             ("kvorum member list", None),
             ("kvorum", None),
         ] {
