@@ -31,6 +31,7 @@ mod sources;
 mod tests;
 mod traces;
 mod url;
+mod user_dir;
 
 pub(crate) use certificates::tls::{TlsFilePaths, check_leaf, names_in};
 pub(crate) use error::{ConfigError, InvalidValue};
@@ -43,12 +44,14 @@ pub(crate) use saved_address::{
 };
 pub(crate) use saved_name::default_name;
 pub(crate) use settings::{ClientAddress, Config, EtcdSettings};
-use sources::MergedConfig;
+use sources::{ConfigSource, MergedConfig, RawValue};
 pub(crate) use traces::TraceConfig;
 pub(crate) use units::days;
 
 use kvorum_member::settings::values as units;
 pub(crate) use url::{ListenUrl, Scheme, UnixUrl};
+use user_dir::Selection;
+pub(crate) use user_dir::default_data_dir;
 
 /// Names and raw values of the settings specified on the command line.
 pub(crate) type Flags = Vec<(&'static str, String)>;
@@ -58,11 +61,32 @@ pub(crate) fn read(
     flags: Flags,
     environment: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<Config, Vec<ConfigError>> {
-    let mut merged = sources::merge(flags, environment)?;
+    read_selecting(flags, environment, Selection::Existing)
+}
+
+/// Like [`read`], but for the start of a member, which may create an ordinary user's default data directory.
+pub(crate) fn read_for_start(
+    flags: Flags,
+    environment: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<Config, Vec<ConfigError>> {
+    read_selecting(flags, environment, Selection::ExistingOrNew)
+}
+
+fn read_selecting(
+    flags: Flags,
+    environment: impl Iterator<Item = (OsString, OsString)>,
+    selection: Selection,
+) -> Result<Config, Vec<ConfigError>> {
+    let environment: Vec<_> = environment.collect();
+    let mut merged = sources::merge(flags, environment.iter().cloned())?;
     if let Some(given) = merged.get_mut(options::DATA_DIR) {
         given.value = member_data_dir(Path::new(&given.value))
             .display()
             .to_string();
+    } else if let Some(dir) = user_dir::find(&environment, selection) {
+        let value = dir.display().to_string();
+        let source = ConfigSource::UserDefault;
+        merged.insert(options::DATA_DIR, RawValue { value, source });
     }
 
     let mut problems = certificates::key_file_mode::find_problems(&merged);

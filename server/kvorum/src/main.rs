@@ -52,7 +52,7 @@ fn main() -> ExitCode {
 fn run(command: CliCommand) -> ProcessExit {
     match command {
         CliCommand::Serve(args) => {
-            let read = || config::read(args.settings.flags.clone(), std::env::vars_os());
+            let read = || config::read_for_start(args.settings.flags.clone(), std::env::vars_os());
             serve(&read, args.existing)
         }
         CliCommand::Other(command) => command.run(),

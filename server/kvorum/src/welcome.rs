@@ -8,7 +8,7 @@ use kvorum_console::admin_socket::{self, LoginLink};
 use kvorum_member::MemberHandle;
 use kvorum_pki::{secret_files, shell_quote};
 
-use crate::config::{Config, DATA_DIR_DEFAULT};
+use crate::config::{Config, default_data_dir};
 use crate::data_dir::files::PKI;
 use crate::listeners::AdvertisedUrls;
 use crate::member_pki::own_endpoints;
@@ -28,9 +28,10 @@ pub(crate) async fn print(
     };
     // Use standard error, like the log, because standard output may be piped elsewhere.
     eprintln!(
-        "\nkvorum {} is running as member {:?}. Press Ctrl-C to stop.\n{}",
+        "\nkvorum {} is running as member {:?}. Press Ctrl-C to stop.\nData directory: {}\n{}",
         env!("CARGO_PKG_VERSION"),
         handle.identity().name,
+        absolute(&settings.data_dir),
         next_steps(settings, urls, setup_link.is_some(), link.as_ref())
     );
 }
@@ -45,7 +46,7 @@ pub(crate) fn next_steps(
     let mut text = String::new();
     let mut step = |title: &str, line: &str| text.push_str(&format!("\n{title}\n  {line}\n"));
     let program = program();
-    let data_dir = if settings.data_dir == Path::new(DATA_DIR_DEFAULT) {
+    let data_dir = if settings.data_dir == default_data_dir() {
         String::new()
     } else {
         format!(" --data-dir {}", shell_quote(&absolute(&settings.data_dir)))
@@ -80,7 +81,14 @@ pub(crate) fn next_steps(
     }
 
     if !settings.is_arbiter {
-        step("Write a key:", &etcdctl(settings, urls, "put hello world"));
+        step(
+            "Write a key:",
+            &format!("{program} put hello world{data_dir}"),
+        );
+        step(
+            "Or with etcdctl:",
+            &etcdctl(settings, urls, "put hello world"),
+        );
     }
     step(
         "Check the cluster status:",

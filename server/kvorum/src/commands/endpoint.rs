@@ -10,7 +10,7 @@ use kvorum_ctl::{CallError, Client, Endpoint, EndpointOptions, RpcResult};
 use kvorum_pki::secret_files::{ADMIN_CRT, ADMIN_KEY, CA_PEM};
 
 use super::member_dir_parser;
-use crate::config::DATA_DIR_DEFAULT;
+use crate::config::default_data_dir;
 use crate::data_dir::etcd::member_data_dir;
 use crate::data_dir::files::PKI;
 use crate::member_pki::ENDPOINTS;
@@ -22,7 +22,7 @@ const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 /// Selects the member that runs on this host.
 #[derive(Debug, Args)]
 pub(crate) struct LocalMember {
-    /// Data directory of the local member [default: $KVORUM_DATA_DIR or /var/lib/kvorum]
+    /// Data directory of the local member [default: $KVORUM_DATA_DIR, ~/.local/state/kvorum or /var/lib/kvorum]
     #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
     data_dir: Option<PathBuf>,
 }
@@ -40,7 +40,7 @@ pub(crate) struct EndpointArgs {
     #[arg(long, value_name = "URLS")]
     pub(super) endpoints: Option<String>,
     /// Data directory of the local member, whose admin certificate is used unless one is specified [default:
-    /// $KVORUM_DATA_DIR or /var/lib/kvorum]
+    /// $KVORUM_DATA_DIR, ~/.local/state/kvorum or /var/lib/kvorum]
     #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
     data_dir: Option<PathBuf>,
     /// CA certificates for verifying the members (PEM)
@@ -103,7 +103,7 @@ pub(super) fn data_dir_or_default(explicit: Option<&PathBuf>) -> PathBuf {
     explicit
         .map(|dir| member_data_dir(dir))
         .or_else(|| variable().map(|dir| member_data_dir(Path::new(&dir))))
-        .unwrap_or_else(|| PathBuf::from(DATA_DIR_DEFAULT))
+        .unwrap_or_else(default_data_dir)
 }
 
 /// Warns if a response shows the last known state of a member without a quorum.

@@ -60,7 +60,9 @@ impl Config {
         let mut flags = Vec::new();
         for (name, given) in &self.given {
             let flag = match &given.source {
-                ConfigSource::Flag(_) | ConfigSource::Variable(_) => (*name, given.value.clone()),
+                ConfigSource::Flag(_) | ConfigSource::Variable(_) | ConfigSource::UserDefault => {
+                    (*name, given.value.clone())
+                }
                 ConfigSource::File(path, _) => (options::CONFIG.name, path.display().to_string()),
                 _ => continue,
             };

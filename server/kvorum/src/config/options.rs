@@ -152,7 +152,7 @@ macro_rules! options {
 
 options! {
     "Member and data" {
-        DATA_DIR "data-dir" "DIR" "Path to the data directory"
+        DATA_DIR "data-dir" "DIR" "Path to the data directory; `~/.local/state/kvorum` for an ordinary user"
             .default(DATA_DIR_DEFAULT).common().per_member();
         NAME "name" "NAME" "Human-readable name of this member"
             .defaults_to("previous name, or host name").example("node1").common().per_member();

@@ -1,7 +1,7 @@
 //! Parses the merged settings into a validated [`Config`].
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ use super::saved_address::SavedAddress;
 use super::sources::MergedConfig;
 use super::traces::{self, TraceConfig};
 use super::url::{ListenUrl, Scheme, UnixUrl};
+use super::user_dir::is_writable;
 use super::{auth, compaction, http_access, options, units};
 use crate::config::certificates::ca::{self, CaConfig};
 use crate::config::certificates::{acme, plaintext, tls, tls_policy};
@@ -335,15 +336,6 @@ fn data_dir(parser: &mut ConfigParser) -> Option<PathBuf> {
         return None;
     }
     Some(path)
-}
-
-fn is_writable(path: &Path) -> bool {
-    let writable = |path: &Path| rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok();
-    if path.exists() {
-        writable(path)
-    } else {
-        path.parent().is_some_and(writable)
-    }
 }
 
 fn listen(

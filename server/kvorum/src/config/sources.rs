@@ -22,6 +22,8 @@ pub(crate) enum ConfigSource {
     Default,
     /// etcd's default, used in etcd mode where it differs from kvorum's.
     EtcdDefault,
+    /// Default data directory of an ordinary user.
+    UserDefault,
 }
 
 impl fmt::Display for ConfigSource {
@@ -33,6 +35,7 @@ impl fmt::Display for ConfigSource {
             Self::Saved(path) => write!(f, "file {}, saved by an earlier start", path.display()),
             Self::Default => f.write_str("default"),
             Self::EtcdDefault => f.write_str("etcd default"),
+            Self::UserDefault => f.write_str("default for this user"),
         }
     }
 }
