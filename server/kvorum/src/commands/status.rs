@@ -1,4 +1,6 @@
-//! `kvorum status`: cluster and member health as seen by the local member.
+//! `kvorum status`: cluster and member health as seen by the local member, or the status of remote endpoints.
+
+mod remote;
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -7,20 +9,24 @@ use kvorum_console::admin_socket::{self, StatusReport};
 use kvorum_console_api::health::{
     CheckSeverity, HealthCheck, Severity, member_label, needing_attention,
 };
-use kvorum_console_api::{BackupReport, MemberRole, MemberStatus, Overview, RaftStatus, format};
+use kvorum_console_api::{
+    BackupReport, MemberRole, MemberStatus, Overview, RaftStatus, StoreStatus, format,
+};
 
-use super::endpoint::LocalMember;
-use super::{print, service};
+use super::endpoint::EndpointArgs;
+use super::{block_on, print, service};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::exit::ProcessExit;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit code: 0 if healthy or there is only advice, 1 on a warning or critical check, 7 if the local member is unreachable."
+    after_help = "Exit code: 0 if healthy or there is only advice, 1 on a warning or critical check, 7 if the local member is unreachable.\n\n\
+                  With --endpoints, shows the role, size, quota and alarms of each endpoint instead of the health checks.\n\
+                  Exit code: 1 if an endpoint fails, has no leader or reports an alarm, 7 if all requests fail."
 )]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
-    member: LocalMember,
+    cluster: EndpointArgs,
     /// Print the full status as JSON
     #[arg(long)]
     json: bool,
@@ -28,7 +34,11 @@ pub(crate) struct StatusArgs {
 
 impl StatusArgs {
     pub(super) fn run(self) -> Result<ProcessExit> {
-        let report = match admin_socket::status(&self.member.data_dir()) {
+        if self.cluster.has_endpoints() {
+            return block_on(remote::run(&self.cluster, self.json));
+        }
+
+        let report = match admin_socket::status(&self.cluster.data_dir()) {
             Ok(report) => report,
             // A failed service explains more than the socket error does.
             Err(error) => match service::failure() {
@@ -63,9 +73,10 @@ fn describe(report: &StatusReport) -> String {
     );
 
     format!(
-        "{}\n{}\n{}{}\n{}",
+        "{}\n{}\n{}\n{}{}\n{}",
         describe_health(report),
         columns(&rows),
+        describe_size(&report.overview.now.store),
         describe_election_timeout(&report.overview.raft),
         describe_feature_level(&report.overview),
         report
@@ -130,6 +141,18 @@ pub(super) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
     };
     rows.iter().map(line).collect()
+}
+
+fn describe_size(store: &StoreStatus) -> String {
+    let size = format::bytes(store.db_size);
+    let in_use = format::bytes(store.db_size_in_use);
+    match store.quota {
+        0 => format!("Size {size} ({in_use} in use), no quota"),
+        quota => format!(
+            "Size {size} ({in_use} in use), quota {}",
+            format::bytes(quota)
+        ),
+    }
 }
 
 fn describe_election_timeout(raft: &RaftStatus) -> String {
