@@ -24,8 +24,8 @@ fn line_of(through: &Member, name: &str) -> String {
     let list = text(&through.run_cli(&["member", "list"]));
     let line = list
         .lines()
-        .find(|line| line.contains(&format!(", {name}, ")));
-    line.unwrap_or_default().to_owned()
+        .find(|line| line.contains(&format!(" {name} ")));
+    crate::support::single_spaced(line.unwrap_or_default())
 }
 
 /// Waits until a member's line in `kvorum member list` has this ending, and returns the line.
@@ -61,7 +61,7 @@ async fn joins_by_token_and_is_recovered_as_data_member() {
 
     let flags = MemberFlags::new(&dir, "c");
     let mut c = join_as("arbiter", &a, &flags);
-    wait_listed(&a, "c", ", , false, arbiter");
+    wait_listed(&a, "c", " - arbiter");
     wait_status(&c, "one failure is tolerated");
     wait_status(&c, " arbiter ");
 
@@ -95,7 +95,7 @@ async fn joins_by_token_and_is_recovered_as_data_member() {
     );
     assert!(recovered.status.success(), "{}", text(&recovered));
     let c = flags.start();
-    wait_listed(&c, "c", &format!("{}, false", c.client_url));
+    wait_listed(&c, "c", &format!("{} voter", c.client_url));
     let found = until_async(async || {
         let admin = Files::admin(&c).connect(address(&c)).await;
         let admin = admin.map_err(|error| error.to_string())?;
@@ -114,15 +114,15 @@ fn corrupt_arbiter_replaces_itself_as_arbiter() {
     let a = MemberFlags::new(&dir, "a").start();
     a.wait_for_ca();
     let _b = join_as("member", &a, &MemberFlags::new(&dir, "b"));
-    wait_listed(&a, "b", "false");
+    wait_listed(&a, "b", "voter");
     let flags = MemberFlags::new(&dir, "c");
     let mut c = join_as("arbiter", &a, &flags);
-    let before = wait_listed(&a, "c", ", , false, arbiter");
+    let before = wait_listed(&a, "c", " - arbiter");
 
     assert!(c.server.terminate().success());
     fs::write(c.data_dir.join("rebuild"), "5eed5eed5eed5eed 0 0\na test\n").expect("written");
     let c = flags.start();
-    assert_ne!(wait_listed(&a, "c", ", , false, arbiter"), before);
+    assert_ne!(wait_listed(&a, "c", " - arbiter"), before);
     assert!(TcpStream::connect(address(&c)).is_err());
 }
 

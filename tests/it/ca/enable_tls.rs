@@ -207,9 +207,9 @@ fn id(member: &Member, name: &str) -> String {
     let list = text(&run_cli(&member.data_dir, &["member", "list"]));
     let line = list
         .lines()
-        .find(|line| line.contains(&format!(", {name}, ")));
+        .find(|line| line.contains(&format!(" {name} ")));
     let line = line.unwrap_or_else(|| panic!("{name} is not in {list}"));
-    line.split(',').next().expect("a member ID").to_owned()
+    line.split(' ').next().expect("a member ID").to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]

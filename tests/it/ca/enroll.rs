@@ -101,9 +101,9 @@ async fn join_writes_all_client_files() {
         assert_eq!(assert_success(&received), "k\nv\n");
     }
 
-    let list = member.run_ok(&["cert", "list"]);
+    let list = crate::support::single_spaced(&member.run_ok(&["cert", "list"]));
     let id = token.split('.').nth(1).expect("kv1.ID.…");
-    let line = list.lines().find(|line| line.contains(", client, app, "));
+    let line = list.lines().find(|line| line.contains(" client app "));
     let line = line.unwrap_or_else(|| panic!("not listed: {list}"));
     assert!(line.ends_with(&format!("token {id}")), "{line}");
 
@@ -202,8 +202,8 @@ fn admin_token_grants_admin_access() {
     let list = with(&["token", "list"]);
     assert!(list.contains(", admin, boss, used "), "{list}");
 
-    let list = with(&["cert", "list"]);
-    assert!(list.contains(", admin, boss, valid, "), "{list}");
+    let list = crate::support::single_spaced(&with(&["cert", "list"]));
+    assert!(list.contains(" admin boss valid "), "{list}");
 
     // A client must not be able to escalate by creating an admin token.
     let app = client_token(&member, "client", "app");

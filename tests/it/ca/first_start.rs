@@ -100,8 +100,8 @@ fn issues_and_renews_client_certificate() {
         assert_ne!(read(&cert), old_cert);
     }
 
-    let list = member.run_ok(&["cert", "list"]);
-    assert!(list.contains(", client, app, valid, "), "{list}");
+    let list = crate::support::single_spaced(&member.run_ok(&["cert", "list"]));
+    assert!(list.contains(" client app valid "), "{list}");
 
     // A client certificate does not grant admin access.
     let member_flags = ["token", "create", "--endpoints", &member.client_url];

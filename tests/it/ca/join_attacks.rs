@@ -169,7 +169,7 @@ impl JoinAttackSetup {
 
     fn members(&self) -> usize {
         let list = self.member.run_ok(&["member", "list"]);
-        list.lines().count()
+        list.lines().skip(1).count()
     }
 }
 
@@ -280,14 +280,10 @@ fn token_admits_exactly_one_host() {
     setup.member.run_ok(&["token", "revoke", id]);
     rejections.record("revoked", &token, &join(&token, &setup.host("c")));
 
-    let list = setup.member.run_ok(&["member", "list"]);
-    let id = list
-        .split(',')
-        .next()
-        .expect("a member ID")
-        .trim()
-        .to_owned();
-    let token = setup.token(&["--role", "rejoin", "--member", &id]);
+    let list = setup.member.run_ok(&["member", "list", "--json"]);
+    let list: serde_json::Value = serde_json::from_str(&list).expect("valid JSON");
+    let id = list["members"][0]["id"].as_str().expect("a member ID");
+    let token = setup.token(&["--role", "rejoin", "--member", id]);
     rejections.record("another purpose", &token, &join(&token, &setup.host("c")));
 
     assert_eq!(setup.members(), 2, "an unexpected member joined");
@@ -379,9 +375,11 @@ fn concurrent_joins_with_one_token_admit_one() {
 
         // Free the learner slot for the next round.
         let list = setup.member.run_ok(&["member", "list"]);
-        let learner = list.lines().find(|line| line.trim_end().ends_with("true"));
+        let learner = list
+            .lines()
+            .find(|line| line.trim_end().ends_with("learner"));
         let id = learner
-            .and_then(|line| line.split(',').next())
+            .and_then(|line| line.split(' ').next())
             .expect("one learner joined");
         setup.member.run_ok(&["member", "remove", id.trim()]);
     }

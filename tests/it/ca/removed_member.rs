@@ -135,13 +135,13 @@ async fn wait_for_ca_status(member: &Member, part: &str) -> String {
 async fn remove_third(cluster: &TestCluster) -> String {
     let own = cluster.members[2].run_cli(&["member", "list"]);
     let own = text(&own);
-    let line = own.lines().find(|line| line.contains(", c, "));
-    let id = line.and_then(|line| line.split(',').next());
+    let line = own.lines().find(|line| line.contains(" c "));
+    let id = line.and_then(|line| line.split(' ').next());
     let id = id.unwrap_or_else(|| panic!("{own}")).to_owned();
 
     // Retry: a member that has just started does not count as healthy yet.
     until_async(async || {
-        let output = cluster.members[0].run_cli(&["member", "remove", &id]);
+        let output = cluster.members[0].run_cli(&["member", "remove", "c"]);
         output.status.success().then_some(()).ok_or(text(&output))
     })
     .await;

@@ -18,7 +18,7 @@ fn line_of(cluster: &TestCluster, name: &str) -> String {
     let list = text(&cluster.members[0].run_cli(&["member", "list"]));
     let found = list
         .lines()
-        .find(|line| line.contains(&format!(", {name}, ")));
+        .find(|line| line.contains(&format!(" {name} ")));
     found.unwrap_or_default().to_owned()
 }
 
@@ -32,7 +32,7 @@ async fn rebuilt_member_gets_new_certificates() {
     root.call(put("k", "before")).await.expect("served");
 
     let before = line_of(&cluster, "c");
-    let id = before.split(',').next().expect("a member ID").to_owned();
+    let id = before.split(' ').next().expect("a member ID").to_owned();
     let own = Files::admin(&cluster.members[2]);
     let old_admin = own.state();
     let copy = Files {
@@ -55,7 +55,7 @@ async fn rebuilt_member_gets_new_certificates() {
     until_async(async || {
         let now = line_of(&cluster, "c");
         let is_new = !now.is_empty() && !now.starts_with(&id);
-        let is_healed = is_new && now.ends_with("false") && own.state() != old_admin;
+        let is_healed = is_new && now.ends_with("voter") && own.state() != old_admin;
         is_healed.then_some(()).ok_or((&before, now))
     })
     .await;

@@ -42,7 +42,7 @@ impl TestCluster {
             let status = text(&status);
             let list = text(&list);
             let nodes = status.lines().filter(|line| line.starts_with("member "));
-            let voters = list.lines().filter(|line| line.ends_with("false"));
+            let voters = list.lines().filter(|line| line.ends_with("voter"));
             let is_settled =
                 nodes.count() == count && voters.count() == count && self.have_admins();
             is_settled.then_some(()).ok_or((status, list))

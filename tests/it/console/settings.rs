@@ -64,7 +64,7 @@ fn settings_reach_new_members_and_survive_recovery() {
     b.server.wait_log(|line| line.contains("changed log level"));
     until(|| {
         let list = a.run_ok(&["member", "list"]);
-        let voters = list.lines().filter(|line| line.ends_with("false"));
+        let voters = list.lines().filter(|line| line.ends_with("voter"));
         (voters.count() == 2).then_some(()).ok_or(list)
     });
 

@@ -12,8 +12,10 @@ use crate::support::network::address;
 fn wait_settled(site: &Site, addresses: [&str; 3]) {
     for (host, address) in MEMBERS.into_iter().zip(addresses) {
         site.until(|| site.put(APP, address));
-        let row = format!("m{host}, https://{address}:2380, https://{address}:2379,");
-        site.wait_output(1, &["member", "list"], |list| list.contains(&row));
+        let row = format!("m{host} started https://{address}:2380 https://{address}:2379 ");
+        site.wait_output(1, &["member", "list"], |list| {
+            crate::support::single_spaced(list).contains(&row)
+        });
         for other in MEMBERS {
             site.until(|| {
                 let endpoints =

@@ -118,7 +118,7 @@ fn rules_fire_only_on_faults() {
     site.issue("short", &["--ttl=1d"]);
     site.put("short", &address(1)).expect("valid");
     site.run_ok(1, &["put", "large", &"x".repeat(80_000)]);
-    let list = site.run_ok(1, &["member", "list"]);
+    let list = site.run_ok(1, &["ctl", "member", "list"]);
     let ids = list.lines().filter_map(|line| line.split(',').next());
     for id in ids.cycle().take(7) {
         site.eventually(

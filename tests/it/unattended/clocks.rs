@@ -51,7 +51,7 @@ fn removed_member_stays_rejected_after_downtime() {
     let id = list
         .lines()
         .find(|line| line.contains("m3"))
-        .and_then(|line| line.split(',').next());
+        .and_then(|line| line.split(' ').next());
     site.power_off(&[3]);
     site.eventually(1, &["member", "remove", id.expect("listed")]);
 

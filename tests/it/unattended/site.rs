@@ -67,7 +67,7 @@ impl Site {
 
             self.start_with(host, &flags);
             self.wait_output(1, &["member", "list"], |list| {
-                list.matches(", false").count() == host
+                list.matches(" voter").count() == host
             });
         }
         self.issue(APP, &["--managed"]);

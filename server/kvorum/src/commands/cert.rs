@@ -18,10 +18,12 @@ use kvorum_proto::kvorumpb::{
     CertificateListRequest, RevokeCertificateRequest, revocation, revoke_certificate_request,
 };
 use rustls::pki_types::CertificateDer;
+use serde_json::{Value, json};
 
 use super::block_on;
 use super::endpoint::{EndpointArgs, warn_if_stale};
 use super::member::client_urls;
+use super::status::columns;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
 use crate::error_chain::error_chain;
@@ -48,8 +50,14 @@ pub(crate) enum CertCommand {
     /// Renew a client certificate, or all certificates in --out-dir that are due
     #[command(after_help = RENEW_HELP)]
     Renew(RenewArgs),
-    /// List certificates (serial, type, subject, status, expiry, issuer)
-    List(EndpointArgs),
+    /// List certificates and revoked users
+    List {
+        /// Print the list as JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
     /// Revoke a certificate and its renewals, or all of a user's, and close their connections
     Revoke {
         /// Allow a serial number or user that `kvorum cert list` does not show, such as a password-only user
@@ -141,7 +149,7 @@ impl CertCommand {
                 }
                 _ => renew::run(&args),
             },
-            Self::List(cluster) => block_on(list(&cluster)),
+            Self::List { json, cluster } => block_on(list(&cluster, json)),
             Self::Revoke { unlisted, args } => block_on(revoke(&args, unlisted)),
             Self::Unrevoke(args) => block_on(unrevoke(&args)),
         }
@@ -268,7 +276,7 @@ pub(super) fn certificates(der: Vec<impl Into<Vec<u8>>>) -> Vec<CertificateDer<'
         .collect()
 }
 
-async fn list(cluster: &EndpointArgs) -> Result<String> {
+async fn list(cluster: &EndpointArgs, is_json: bool) -> Result<String> {
     let list = cluster
         .call(async |client| {
             client
@@ -283,40 +291,77 @@ async fn list(cluster: &EndpointArgs) -> Result<String> {
     warn_if_stale(list.is_stale);
 
     let statuses = CertificateStatuses::new(&list, status.stage(), time::now());
-    let mut lines: String = list
-        .certificates
+    let entries = list.certificates.iter();
+    let entries = entries.map(|certificate| (certificate, statuses.describe(certificate)));
+    let revoked_users = list
+        .revocations
         .iter()
-        .map(|certificate| format_entry(certificate, statuses.describe(certificate)))
-        .collect();
+        .filter_map(|entry| match &entry.subject {
+            Some(revocation::Subject::User(user)) => Some((
+                user,
+                time::format_utc(entry.since_unix_s),
+                &entry.revoked_by,
+            )),
+            _ => None,
+        });
 
-    for revocation in &list.revocations {
-        if let Some(revocation::Subject::User(user)) = &revocation.subject {
-            lines.push_str(&format!(
-                "user {}: revoked at {} by {}\n",
-                escape_for_terminal(user),
-                time::format_utc(revocation.since_unix_s),
-                escape_for_terminal(&revocation.revoked_by)
-            ));
-        }
+    if is_json {
+        let certificates: Vec<Value> = entries.map(entry_json).collect();
+        let users: Vec<Value> = revoked_users
+            .map(|(user, at, by)| json!({ "user": user, "revoked_at": at, "revoked_by": by }))
+            .collect();
+        let list = json!({ "certificates": certificates, "revoked_users": users });
+        return Ok(format!("{list:#}\n"));
     }
 
-    Ok(lines)
+    let header = [
+        "SERIAL",
+        "TYPE",
+        "SUBJECT",
+        "STATUS",
+        "EXPIRES",
+        "ISSUED BY",
+    ];
+    let mut rows = vec![header.map(str::to_owned)];
+    rows.extend(entries.map(entry_row));
+
+    let mut text = columns(&rows);
+    for (user, at, by) in revoked_users {
+        text += &escape_for_terminal(&format!("user {user}: revoked at {at} by {by}"));
+        text.push('\n');
+    }
+    Ok(text)
 }
 
-fn format_entry(certificate: &CertificateEntry, state: &str) -> String {
-    let kind = match certificate.kind() {
+fn kind_name(certificate: &CertificateEntry) -> &'static str {
+    match certificate.kind() {
         CertificateKind::Node => "member",
         CertificateKind::Client => "client",
         CertificateKind::Admin => "admin",
         CertificateKind::Unspecified => "unknown",
-    };
-    format!(
-        "{}, {kind}, {}, {state}, {}, {}\n",
-        Serial::from_bytes(&certificate.serial),
+    }
+}
+
+fn entry_row((certificate, status): (&CertificateEntry, &str)) -> [String; 6] {
+    [
+        Serial::from_bytes(&certificate.serial).to_string(),
+        kind_name(certificate).to_owned(),
         escape_for_terminal(&certificate.subject),
+        status.to_owned(),
         time::format_utc(certificate.not_after_unix_s),
-        escape_for_terminal(&certificate.issued_by)
-    )
+        escape_for_terminal(&certificate.issued_by),
+    ]
+}
+
+fn entry_json((certificate, status): (&CertificateEntry, &str)) -> Value {
+    json!({
+        "serial": Serial::from_bytes(&certificate.serial).to_string(),
+        "type": kind_name(certificate),
+        "subject": certificate.subject,
+        "status": status,
+        "expires": time::format_utc(certificate.not_after_unix_s),
+        "issued_by": certificate.issued_by,
+    })
 }
 
 async fn revoke(args: &RevokeArgs, allow_unlisted: bool) -> Result<String> {

@@ -11,8 +11,11 @@ use kvorum_proto::etcdserverpb::{
 use kvorum_proto::kvorumpb::{
     AddArbiterRequest, CaStatusRequest, ListArbitersRequest, ReplaceMemberRequest,
 };
+use serde_json::{Value, json};
 
 use super::endpoint::{EndpointArgs, LocalMember, split_list, warn_if_stale};
+use super::output::escape::escape_for_terminal;
+use super::status::columns;
 
 const REPLACE_HELP: &str = "\
 The old member's ID is never reused. The new member starts as a learner and is promoted
@@ -25,8 +28,14 @@ is still at its old address, or if the members use DNS names.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MemberCommand {
-    /// List members (ID, status, name, peer URLs, client URLs, is learner); arbiters are marked
-    List(EndpointArgs),
+    /// List members
+    List {
+        /// Print the members as JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
     /// Add a member and print the settings to start it with
     Add(AddArgs),
     /// Atomically replace a member that has lost its data
@@ -86,9 +95,8 @@ pub(crate) struct ReplaceArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct Target {
-    /// Member ID, as shown by `kvorum member list`
-    #[arg(value_parser = parse_id)]
-    id: u64,
+    /// Member name or ID, as shown by `kvorum member list`
+    member: String,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -100,17 +108,42 @@ fn parse_move(text: &str) -> Result<(String, String)> {
     Ok((name.to_owned(), host.to_owned()))
 }
 
-pub(super) fn parse_id(text: &str) -> Result<u64> {
-    u64::from_str_radix(text, 16).context("expected a hexadecimal member ID")
+/// Returns the ID of the member with this name or ID.
+pub(super) async fn resolve_id(cluster: &EndpointArgs, name_or_id: &str) -> Result<u64> {
+    // The local view is also available without a quorum.
+    find_id(&members(cluster, false).await?, name_or_id)
+}
+
+fn find_id(members: &[Member], name_or_id: &str) -> Result<u64> {
+    let id = u64::from_str_radix(name_or_id, 16).ok();
+    // A member that has not started yet has an empty name.
+    let has_name = |member: &Member| !member.name.is_empty() && member.name == name_or_id;
+    let mut found = members
+        .iter()
+        .filter(|member| has_name(member) || Some(member.id) == id);
+
+    match (found.next(), found.next()) {
+        (Some(member), None) => Ok(member.id),
+        (Some(first), Some(second)) => bail!(
+            "{name_or_id:?} matches members {:x} and {:x}; specify the ID",
+            first.id,
+            second.id
+        ),
+        // The local view may lack a new member, so the cluster decides about an unknown ID.
+        (None, _) => id.with_context(|| {
+            format!("unknown member {name_or_id:?}\n`kvorum member list` shows the names and IDs")
+        }),
+    }
 }
 
 impl MemberCommand {
     pub(super) async fn run(self) -> Result<String> {
         match self {
-            Self::List(cluster) => list(&cluster).await,
+            Self::List { json, cluster } => list(&cluster, json).await,
             Self::Add(args) => add(&args).await,
             Self::Replace(args) => replace(&args).await,
-            Self::Remove(Target { id, cluster }) => {
+            Self::Remove(Target { member, cluster }) => {
+                let id = resolve_id(&cluster, &member).await?;
                 let request = MemberRemoveRequest { id };
                 cluster
                     .call(async |client| client.cluster().member_remove(request).await)
@@ -119,7 +152,8 @@ impl MemberCommand {
                     "member {id:x} is removed permanently and stops automatically\n"
                 ))
             }
-            Self::Promote(Target { id, cluster }) => {
+            Self::Promote(Target { member, cluster }) => {
+                let id = resolve_id(&cluster, &member).await?;
                 let request = MemberPromoteRequest { id };
                 cluster
                     .call(async |client| client.cluster().member_promote(request).await)
@@ -141,7 +175,7 @@ impl MemberCommand {
     }
 }
 
-async fn list(cluster: &EndpointArgs) -> Result<String> {
+async fn list(cluster: &EndpointArgs, is_json: bool) -> Result<String> {
     // Without a quorum, fall back to the member's local view.
     let members = match members(cluster, true).await {
         Ok(members) => members,
@@ -151,8 +185,11 @@ async fn list(cluster: &EndpointArgs) -> Result<String> {
     };
 
     let arbiters = arbiters(cluster).await;
-    let line = |member: &Member| format_member(member, arbiters.contains(&member.id));
-    Ok(members.iter().map(line).collect())
+    Ok(if is_json {
+        format_json(&members, &arbiters)
+    } else {
+        format_table(&members, &arbiters)
+    })
 }
 
 /// Returns the IDs of the arbiters. etcd and older members have none, and respond with an error.
@@ -236,8 +273,8 @@ async fn add(args: &AddArgs) -> Result<String> {
 }
 
 async fn replace(args: &ReplaceArgs) -> Result<String> {
-    let old = args.old.id;
     let cluster = &args.old.cluster;
+    let old = resolve_id(cluster, &args.old.member).await?;
     let create = token_command(arbiters(cluster).await.contains(&old));
     let alternative = format!(
         "run `kvorum member remove {old:x}`, then `{create}`, which prints the command to run on the new host"
@@ -260,7 +297,7 @@ async fn replace(args: &ReplaceArgs) -> Result<String> {
 }
 
 async fn update(target: &Target, peer_urls: Vec<String>) -> Result<String> {
-    let id = target.id;
+    let id = resolve_id(&target.cluster, &target.member).await?;
     let output = format!("member {id:x} now has peer URLs {}\n", peer_urls.join(","));
     let request = MemberUpdateRequest {
         id,
@@ -273,22 +310,49 @@ async fn update(target: &Target, peer_urls: Vec<String>) -> Result<String> {
     Ok(output)
 }
 
-/// Formats a member like etcdctl, with an additional column for an arbiter.
-fn format_member(member: &Member, is_arbiter: bool) -> String {
-    let state = if member.name.is_empty() {
-        "unstarted"
-    } else {
-        "started"
+fn format_table(members: &[Member], arbiters: &[u64]) -> String {
+    let cell = |text: &str| escape_for_terminal(if text.is_empty() { "-" } else { text });
+    let row = |member: &Member| {
+        let status = if member.name.is_empty() {
+            "unstarted"
+        } else {
+            "started"
+        };
+        let role = match (arbiters.contains(&member.id), member.is_learner) {
+            (false, false) => "voter",
+            (false, true) => "learner",
+            (true, false) => "arbiter",
+            (true, true) => "arbiter (learner)",
+        };
+        [
+            format!("{:x}", member.id),
+            cell(&member.name),
+            status.to_owned(),
+            cell(&member.peer_ur_ls.join(",")),
+            cell(&member.client_ur_ls.join(",")),
+            role.to_owned(),
+        ]
     };
-    format!(
-        "{:x}, {state}, {}, {}, {}, {}{}\n",
-        member.id,
-        member.name,
-        member.peer_ur_ls.join(","),
-        member.client_ur_ls.join(","),
-        member.is_learner,
-        if is_arbiter { ", arbiter" } else { "" }
-    )
+
+    let header = ["ID", "NAME", "STATUS", "PEER URLS", "CLIENT URLS", "ROLE"];
+    let mut rows = vec![header.map(str::to_owned)];
+    rows.extend(members.iter().map(row));
+    columns(&rows)
+}
+
+fn format_json(members: &[Member], arbiters: &[u64]) -> String {
+    let entry = |member: &Member| {
+        json!({
+            "id": format!("{:x}", member.id),
+            "name": member.name,
+            "peer_urls": member.peer_ur_ls,
+            "client_urls": member.client_ur_ls,
+            "is_learner": member.is_learner,
+            "is_arbiter": arbiters.contains(&member.id),
+        })
+    };
+    let members: Vec<Value> = members.iter().map(entry).collect();
+    format!("{:#}\n", json!({ "members": members }))
 }
 
 fn start_instructions(name: &str, id: u64, members: &[Member]) -> String {
@@ -342,17 +406,30 @@ mod tests {
         assert!(output.contains(expected), "{output}");
         assert!(output.contains("--initial-advertise-peer-urls https://b:2380\n"));
         assert_eq!(
-            format_member(&members[0], false),
-            "a, started, a, https://a:2380, , false\n"
+            format_table(&members[..2], &[11]),
+            "ID  NAME  STATUS     PEER URLS       CLIENT URLS  ROLE\n\
+             a   a     started    https://a:2380  -            voter\n\
+             b   -     unstarted  https://b:2380  -            arbiter\n"
         );
     }
 
     #[test]
-    fn rejects_non_hex_id() {
-        let command = MemberCommand::augment_subcommands(clap::Command::new("member"));
-        let error = command
-            .try_get_matches_from(["member", "remove", "xyz"])
-            .expect_err("invalid ID");
-        assert!(error.to_string().contains("hexadecimal"), "{error}");
+    fn finds_member_by_name_or_id() {
+        let members =
+            [(0x1f, "web"), (0x2f, "db"), (0x3f, "1f"), (0x4f, "")].map(|(id, name)| Member {
+                id,
+                name: name.into(),
+                ..Default::default()
+            });
+        for (text, expected) in [
+            ("web", Some(0x1f)),
+            ("db", Some(0x2f)),
+            ("4f", Some(0x4f)),
+            ("1f", None),
+            ("xyz", None),
+            ("", None),
+        ] {
+            assert_eq!(find_id(&members, text).ok(), expected, "{text}");
+        }
     }
 }

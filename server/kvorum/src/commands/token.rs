@@ -34,9 +34,9 @@ pub(crate) struct CreateArgs {
     /// Restrict the token to this member name; for --role client and admin, the user name
     #[arg(long, required_if_eq_any = [("role", "client"), ("role", "admin")])]
     name: Option<String>,
-    /// Member ID, for --role rejoin
-    #[arg(long, value_name = "ID", value_parser = super::member::parse_id, required_if_eq("role", "rejoin"))]
-    member: Option<u64>,
+    /// Member name or ID, for --role rejoin
+    #[arg(long, required_if_eq("role", "rejoin"))]
+    member: Option<String>,
     /// Token lifetime, up to 24h [default: 30m, or 10m for --role admin]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = time::parse_lifetime)]
     ttl: Option<i64>,
@@ -104,11 +104,15 @@ async fn create(args: CreateArgs) -> Result<String> {
         check_file_name(&name)?;
     }
 
+    let member_id = match &args.member {
+        Some(member) => super::member::resolve_id(&args.cluster, member).await?,
+        None => 0,
+    };
     let request = TokenCreateRequest {
         role: args.role.to_proto().into(),
         name,
         ttl_s: args.ttl.unwrap_or_default(),
-        member_id: args.member.unwrap_or_default(),
+        member_id,
     };
     let response = args
         .cluster
