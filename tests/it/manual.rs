@@ -20,7 +20,7 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 9] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 12] = [
     "contributing.md",
     "differences-from-etcd.md",
     "guarantees.md",
@@ -28,6 +28,9 @@ const PAGES_WITHOUT_COMMANDS: [&str; 9] = [
     "index.md",
     "keys.md",
     "performance.md",
+    "project/compatibility.md",
+    "project/releasing.md",
+    "project/security-policy.md",
     "small-hardware.md",
     "unattended-operation.md",
 ];
