@@ -30,8 +30,8 @@ pub struct GlobalFlags {
     /// Client URLs of members; the first reachable one is used [default: the member on this host]
     #[arg(long, global = true, value_name = "URLS", value_delimiter = ',')]
     pub(crate) endpoints: Vec<String>,
-    /// Data directory of the local member, which provides the default URLs and certificate [default: $KVORUM_DATA_DIR
-    /// or /var/lib/kvorum]
+    /// Data directory of the local member, which provides the default URLs and certificate [default: $KVORUM_DATA_DIR,
+    /// ~/.local/state/kvorum or /var/lib/kvorum]
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// PEM root certificates for verifying the members
