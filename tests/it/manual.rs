@@ -250,8 +250,8 @@ fn pages_are_indexed_and_links_resolve() {
     let (_, index) = find("index.md").expect("the manual has an index");
     for (page, text) in &pages {
         assert!(
-            page == "index.md" || links(index).any(|link| link == page),
-            "{page} is not linked from index.md"
+            page == "index.md" || links(index).filter(|link| *link == page.as_str()).count() == 1,
+            "{page} must be linked from index.md exactly once"
         );
         for link in links(text).filter(|link| !link.starts_with("https://")) {
             let (name, anchor) = link.split_once('#').unwrap_or((link, ""));

@@ -7,20 +7,6 @@ use std::path::Path;
 
 use pulldown_cmark::{Alignment, CodeBlockKind, CowStr, Event, Options, Parser, Tag, TagEnd, html};
 
-/// Reading order of the pages. Others follow by name.
-const ORDER: [&str; 11] = [
-    "index",
-    "install",
-    "first-cluster",
-    "clients",
-    "security",
-    "backup-and-recovery",
-    "monitoring",
-    "settings",
-    "differences-from-etcd",
-    "performance",
-    "contributing",
-];
 /// Tables with more columns scroll sideways on a phone; others show each row as a block.
 const COLUMNS_MAX: usize = 4;
 
@@ -67,11 +53,13 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
         }
     }
 
-    let position = |page: &Page| {
-        ORDER
-            .iter()
-            .position(|name| *name == page.name)
-            .unwrap_or(ORDER.len())
+    // The index defines the reading order: it comes first, and the other pages follow as it links to them.
+    let contents = fs::read_to_string(sources.join("index.md"))?;
+    let position = |page: &Page| match page.name.as_str() {
+        "index" => 0,
+        name => contents
+            .find(&format!("]({name}.md)"))
+            .unwrap_or(usize::MAX),
     };
     pages.sort_by(|a, b| (position(a), &a.name).cmp(&(position(b), &b.name)));
 
@@ -155,7 +143,7 @@ fn fill(template: &str, pages: &[Page], index: usize, notice: &str) -> Vec<u8> {
         } else {
             ""
         };
-        let text = if other.name == ORDER[0] {
+        let text = if other.name == "index" {
             "Contents"
         } else {
             &other.title
