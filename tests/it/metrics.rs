@@ -5,6 +5,8 @@
 mod list;
 pub(crate) mod text;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::{
     process::{ServerOptions, TestDir, start_etcd},
@@ -255,8 +257,8 @@ async fn mixin_series_exist_at_startup() {
     assert!(missing.is_empty(), "{missing:#?}");
 }
 
-#[tokio::test]
-async fn packaged_alerts_and_dashboard_use_existing_metrics() {
+/// Starts a member with TLS and backups, which exports the most metrics, and returns a scrape.
+async fn scrape_with_all_features() -> String {
     let dir = TestDir::new("metrics-monitoring");
     let options = ServerOptions {
         // With TLS, the certificate expiry metrics are exported.
@@ -269,9 +271,46 @@ async fn packaged_alerts_and_dashboard_use_existing_metrics() {
     let server = options
         .flag(format!("--backup-to={}", backups.display()))
         .start();
-    let has_started =
-        |text: &str| text.contains("certificate=") && text.contains("kvorum_backup_waiting_files");
-    let exported = scrape_until(&server.address(), has_started).await;
+    let has_started = |text: &str| {
+        text.contains("certificate=")
+            && text.contains("kvorum_health_check_status")
+            && text.contains("kvorum_backup_waiting_files")
+    };
+    scrape_until(&server.address(), has_started).await
+}
+
+#[tokio::test]
+async fn manual_lists_every_metric() {
+    let path = kvorum_tests::process::repo_path("assets/manual/metrics.md");
+    let page = std::fs::read_to_string(path).expect("a page of the manual");
+    let rows = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
+    let documented: BTreeMap<&str, &str> = rows.collect();
+
+    let exported = scrape_with_all_features().await;
+    let types = exported
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
+    let mut expected = BTreeSet::from(["kvorum_client_certificate_expiry_seconds"]);
+    for (name, kind) in types {
+        let cell = format!("| {kind} |");
+        let row = documented.get(name);
+        assert!(
+            row.is_some_and(|row| row.contains(&cell)),
+            "metrics.md lacks the {kind} {name}"
+        );
+        expected.insert(name);
+    }
+
+    expected.extend(listed().iter().map(|row| row.name));
+    expected.remove("etcd_server_go_version");
+    assert_eq!(documented.into_keys().collect::<BTreeSet<_>>(), expected);
+}
+
+#[tokio::test]
+async fn packaged_alerts_and_dashboard_use_existing_metrics() {
+    let exported = scrape_with_all_features().await;
     let is_known = |name: &str| {
         let family = name.strip_suffix("_bucket").unwrap_or(name);
         listed().iter().any(|row| row.name == family)
