@@ -20,13 +20,20 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 12] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 19] = [
     "contributing.md",
     "differences-from-etcd.md",
     "guarantees.md",
+    "guides/arbiter.md",
+    "guides/containers.md",
+    "guides/disk-encryption.md",
+    "guides/kubernetes.md",
+    "guides/production-checklist.md",
+    "guides/sizing.md",
     "health-checks.md",
     "index.md",
     "keys.md",
+    "metrics.md",
     "performance.md",
     "project/compatibility.md",
     "project/releasing.md",
