@@ -192,6 +192,15 @@ await check("manual is linked and accessible in both themes", async () => {
   return notes.join("; ");
 });
 
+await check("manual is searchable by keyboard", async () => {
+  await page.goto(`${base}/manual`);
+  await page.keyboard.press("/");
+  await page.keyboard.type("production checklist");
+  await page.getByRole("search").getByRole("link", { name: "Production checklist" }).first().waitFor();
+  await page.keyboard.press("Enter");
+  await heading("Production checklist").waitFor();
+});
+
 await check("fits a narrow window", async () => {
   await page.setViewportSize({ width: 400, height: 800 });
   const manual = ["", "/settings", "/performance"].map((name) => `${base}/manual${name}`);
