@@ -12,6 +12,7 @@ mod cluster_config;
 mod connect;
 mod convert;
 pub(crate) mod ctl;
+mod demo;
 mod doctor;
 mod endpoint;
 pub(crate) mod etcd;
@@ -51,6 +52,8 @@ pub(crate) enum Command {
     Init(init::InitArgs),
     /// Join this host to a cluster with a token from `kvorum token create`
     Join(join::JoinArgs),
+    /// Run a temporary three-member cluster with sample data on this host
+    Demo(demo::DemoArgs),
     /// Manage join tokens
     #[command(subcommand)]
     Token(token::TokenCommand),
@@ -116,6 +119,7 @@ impl Command {
         match self {
             Self::Init(args) => report(args.run()),
             Self::Join(args) => report(args.run()),
+            Self::Demo(args) => report(args.run()),
             Self::Token(command) => report(block_on(command.run())),
             Self::Status(args) => exit_code(args.run()),
             Self::Top(args) => exit_code(args.run()),

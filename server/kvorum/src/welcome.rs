@@ -171,7 +171,7 @@ fn this_host() -> String {
 }
 
 /// Returns the command for invoking this binary: `kvorum` if `PATH` resolves to it, and its full path otherwise.
-fn program() -> String {
+pub(crate) fn program() -> String {
     let Ok(own) = env::current_exe() else {
         return PROGRAM.to_owned();
     };

@@ -1,4 +1,6 @@
-//! Guided tasks whose printed commands must work as printed: connecting an application, and recovering from quorum loss.
+//! Guided tasks whose printed commands must work as printed: the demo, connecting an application, recovering from
+//! quorum loss, and collecting a support bundle.
 
 mod connect;
+mod demo;
 mod recovery;

@@ -1,0 +1,148 @@
+//! Sample data, and simulated services that read, write, watch and hold leases.
+
+use std::convert::Infallible;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Result;
+use bytes::Bytes;
+use kvorum_ctl::{Client, EndpointOptions};
+use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
+use kvorum_proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest, WatchCreateRequest,
+    WatchRequest,
+};
+use tokio_stream::StreamExt as _;
+
+use crate::commands::endpoint::find_endpoints;
+
+const SAMPLE_DATA: [(&str, &str); 9] = [
+    ("/config/api/rate-limit", "500"),
+    ("/config/checkout/currency", "EUR"),
+    (
+        "/config/database",
+        r#"{"host":"db.example.com","port":5432,"pool_size":20}"#,
+    ),
+    ("/config/log-level", "info"),
+    ("/config/search/index", "shards: 4\nreplicas: 2"),
+    ("/features/dark-mode", r#"{"enabled":true}"#),
+    (
+        "/features/new-checkout",
+        r#"{"enabled":true,"rollout_percent":25}"#,
+    ),
+    (
+        "/routes/api.example.com",
+        r#"{"service":"api","timeout":"5s"}"#,
+    ),
+    (
+        "/routes/shop.example.com",
+        r#"{"service":"checkout","timeout":"30s"}"#,
+    ),
+];
+
+const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+const LEASE_TTL_S: i64 = 30;
+/// Number of writes between two keep-alives.
+const WRITES_PER_KEEP_ALIVE: u64 = 10;
+
+pub(super) async fn load_sample_data(data_dir: &Path) -> Result<()> {
+    let client = connect(data_dir).await?;
+    for (key, value) in SAMPLE_DATA {
+        put(&client, key, value, 0).await?;
+    }
+    Ok(())
+}
+
+/// Acts as a service that is connected to the member in `data_dir`.
+pub(super) async fn simulate(data_dir: &Path, service: &str) -> Infallible {
+    loop {
+        // Errors are expected while the user experiments with the cluster, so reconnect silently.
+        if let Ok(client) = connect(data_dir).await {
+            let _ = tokio::try_join!(
+                work(&client, service),
+                watch(&client, "/config"),
+                watch(&client, "/stats"),
+            );
+        }
+        tokio::time::sleep(RECONNECT_DELAY).await;
+    }
+}
+
+/// Returns a client that has completed one request.
+async fn connect(data_dir: &Path) -> Result<Client> {
+    let endpoints = find_endpoints(&EndpointOptions {
+        data_dir: Some(data_dir.to_owned()),
+        ..EndpointOptions::default()
+    })?;
+
+    let client = kvorum_ctl::call(&endpoints, async |client: Client| {
+        let response = client.kv().range(range("/config")).await;
+        response.map(|response| response.map(|_| client))
+    });
+    Ok(client.await?)
+}
+
+/// Registers the service under a lease, then reads its configuration and updates a counter.
+async fn work(client: &Client, service: &str) -> Result<()> {
+    let request = LeaseGrantRequest {
+        ttl: LEASE_TTL_S,
+        id: 0,
+    };
+    let id = client.lease().lease_grant(request).await?.into_inner().id;
+    let address = format!(r#"{{"address":"{service}.example.com:8080"}}"#);
+    put(client, &format!("/services/{service}"), &address, id).await?;
+
+    let counter = format!("/stats/{service}/requests");
+    let mut count = 0_u64;
+    loop {
+        count += 1;
+        client.kv().range(range("/config")).await?;
+        put(client, &counter, &count.to_string(), 0).await?;
+
+        if count.is_multiple_of(WRITES_PER_KEEP_ALIVE) {
+            let requests = tokio_stream::once(LeaseKeepAliveRequest { id });
+            let response = client.lease().lease_keep_alive(requests).await?;
+            let renewed = response.into_inner().message().await?;
+            anyhow::ensure!(renewed.is_some_and(|lease| lease.ttl > 0), "lease expired");
+        }
+        tokio::time::sleep(REQUEST_INTERVAL).await;
+    }
+}
+
+/// Watches the keys under `folder` and discards the events.
+async fn watch(client: &Client, folder: &str) -> Result<()> {
+    let RangeRequest { key, range_end, .. } = range(folder);
+    let request = WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest {
+            key,
+            range_end,
+            ..WatchCreateRequest::default()
+        })),
+    };
+
+    let requests = tokio_stream::once(request).chain(tokio_stream::pending());
+    let mut responses = client.watch().watch(requests).await?.into_inner();
+    while responses.message().await?.is_some() {}
+    Ok(())
+}
+
+async fn put(client: &Client, key: &str, value: &str, lease: i64) -> Result<()> {
+    let request = PutRequest {
+        key: Bytes::from(key.to_owned()),
+        value: Bytes::from(value.to_owned()),
+        lease,
+        ..PutRequest::default()
+    };
+    client.kv().put(request).await?;
+    Ok(())
+}
+
+/// Selects the keys under `folder`. In ASCII, `0` follows `/`.
+fn range(folder: &str) -> RangeRequest {
+    RangeRequest {
+        key: Bytes::from(format!("{folder}/")),
+        range_end: Bytes::from(format!("{folder}0")),
+        ..RangeRequest::default()
+    }
+}
