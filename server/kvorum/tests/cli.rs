@@ -185,7 +185,7 @@ fn doctor_exits_with_1_on_failed_check() {
     );
     assert_eq!(text.lines().count(), 13, "{text}");
     assert!(text.contains("FAIL 2.1 "), "{text}");
-    assert!(text.contains("PASS 2.3 "), "{text}");
+    assert!(text.contains("SKIP 2.3 "), "{text}");
 
     let (code, text) = run(kvorum(&["doctor", "--cis", "--max-txn-ops", "x"]));
     assert_eq!(code, Some(2), "{text}");

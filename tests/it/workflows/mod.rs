@@ -4,3 +4,4 @@
 mod connect;
 mod demo;
 mod recovery;
+mod support_bundle;

@@ -1,6 +1,7 @@
 //! `kvorum doctor`: checks the host, the cluster and the certificates, and audits a member against the CIS benchmark.
 //! It is read-only and works without a running member.
 
+mod bundle;
 mod cis;
 mod config_match;
 mod expiry;
@@ -21,6 +22,7 @@ use crate::config::CONFIG;
 use crate::data_dir::files::MEMBER;
 use crate::exit::ProcessExit;
 use cis::CheckInput;
+use finding::{Finding, Outcome};
 
 /// First line of the report. The settings of a running member cannot be read, so they may differ from those checked.
 const HEADER: &str = "checked with the settings passed to this command (flags, KVORUM_ variables, --config); they must \
@@ -31,7 +33,13 @@ Checks the disk, clock, ports or cluster health, certificates and CIS benchmark,
 per check. Nothing is modified. As root, it checks the installed service; otherwise, pass the
 member's settings (flags, environment variables or --config).
 
-Exit code: 0 if all checks pass, 1 if any fails, 2 if the settings are invalid.";
+A check that does not apply or cannot run is marked SKIP.
+
+A support bundle contains the version, host facts, these findings, cluster status, health checks,
+settings, metrics and recent log messages. It includes member names, addresses and file paths, but no
+keys, values or secrets; error texts and most log fields are omitted, because they can quote them.
+
+Exit code: 0 if no check fails, 1 if any fails, 2 if the settings are invalid.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
@@ -42,6 +50,9 @@ pub(crate) struct DoctorArgs {
     /// Check only certificate expiry; a certificate fails with less than a sixth of its lifetime left
     #[arg(long)]
     certificates: bool,
+    /// Also write a support archive (.tar.gz) without keys, values or secrets to this new file
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<PathBuf>,
     /// Kubernetes CA certificates (PEM)
     #[arg(
         long,
@@ -79,29 +90,50 @@ impl DoctorArgs {
 
         let all = !self.cis && !self.certificates;
         let has_member = settings.data_dir.join(MEMBER).exists();
-        let mut findings = Vec::new();
-        if all {
-            findings.extend(host::check(&settings));
-        }
+        let host = if all {
+            host::check(&settings)
+        } else {
+            Vec::new()
+        };
+
+        // Checks of local files, whose details are only paths, modes and dates.
+        let mut files = Vec::new();
         if all && has_member || self.certificates {
-            findings.extend(expiry::check(&settings, time::now()));
+            for finding in expiry::check(&settings, time::now()) {
+                files.push((finding.to_string(), Outcome::of(&finding.verdict)));
+            }
         }
-
-        let mut lines: Vec<_> = findings
-            .iter()
-            .map(|finding| (finding.to_string(), finding.verdict.is_err()))
-            .collect();
         if all && has_member || self.cis {
-            let results = cis::check(&input);
-            lines.extend(
-                results
-                    .iter()
-                    .map(|result| (result.to_string(), result.verdict.is_err())),
-            );
+            for result in cis::check(&input) {
+                files.push((result.to_string(), Outcome::of(&result.verdict)));
+            }
         }
 
+        let format_lines = |format: fn(&Finding) -> String| -> Vec<(String, Outcome)> {
+            let host = host
+                .iter()
+                .map(|finding| (format(finding), Outcome::of(&finding.verdict)));
+            host.chain(files.iter().cloned()).collect()
+        };
+        let lines = format_lines(Finding::to_string);
         print(&report(&lines));
-        if lines.iter().any(|(_, has_failed)| *has_failed) {
+
+        if let Some(path) = &self.bundle {
+            let missing = bundle::write(
+                path,
+                &settings,
+                report(&format_lines(bundle::filter_finding)),
+            )?;
+            print(&format!("wrote the support bundle to {}\n", path.display()));
+            if !missing.is_empty() {
+                let missing = missing.join(", ");
+                print(&format!(
+                    "not included, because the member did not respond: {missing}\n"
+                ));
+            }
+        }
+
+        if lines.iter().any(|(_, outcome)| *outcome == Outcome::Fail) {
             Ok(ProcessExit::CheckFailed)
         } else {
             Ok(ProcessExit::Success)
@@ -109,13 +141,24 @@ impl DoctorArgs {
     }
 }
 
-/// Formats the report from pairs of a line and whether its check failed.
-fn report(lines: &[(String, bool)]) -> String {
-    let failed = lines.iter().filter(|(_, has_failed)| *has_failed).count();
+/// Formats the report from pairs of a line and the outcome of its check.
+fn report(lines: &[(String, Outcome)]) -> String {
+    let count = |wanted: Outcome| {
+        lines
+            .iter()
+            .filter(|(_, outcome)| *outcome == wanted)
+            .count()
+    };
     let body: String = lines.iter().map(|(line, _)| format!("{line}\n")).collect();
-    let summary = match failed {
-        0 => format!("all {} checks passed", lines.len()),
-        _ => format!("{failed} of {} checks failed", lines.len()),
+    let passed = count(Outcome::Pass);
+    let summary = match (count(Outcome::Fail), count(Outcome::Skip)) {
+        (0, 0) => format!("all {passed} checks passed"),
+        (0, skipped) => format!("{passed} checks passed, {skipped} skipped"),
+        (failed, 0) => format!("{failed} of {} checks failed", passed + failed),
+        (failed, skipped) => format!(
+            "{failed} of {} checks failed, {skipped} skipped",
+            passed + failed
+        ),
     };
     format!("{HEADER}\n{body}{summary}\n")
 }

@@ -11,7 +11,7 @@ use kvorum_pki::shell_quote;
 use x509_parser::pem::Pem;
 
 use super::config_match::check_settings_match;
-use super::finding::{Verdict, outcome};
+use super::finding::{Verdict, outcome, skip};
 use crate::config::{Config, ListenUrl, Scheme, TlsFilePaths, check_leaf};
 use crate::host::file_owner::{OTHERS, group, mode, user};
 
@@ -89,7 +89,7 @@ pub(super) fn check(input: &CheckInput<'_>) -> Vec<CheckResult> {
         result(
             "2.3",
             "no self-signed certificates for clients",
-            Ok(not_self_signed.to_owned()),
+            skip(not_self_signed),
         ),
         result(
             "2.4",
@@ -100,7 +100,7 @@ pub(super) fn check(input: &CheckInput<'_>) -> Vec<CheckResult> {
         result(
             "2.6",
             "no self-signed certificates for peers",
-            Ok(not_self_signed.to_owned()),
+            skip(not_self_signed),
         ),
         result("2.7", "a dedicated CA is used", dedicated_ca(input)),
     ]
@@ -117,7 +117,7 @@ fn quoted(path: &Path) -> String {
 
 fn config_mode(input: &CheckInput<'_>) -> Verdict {
     let Some(path) = &input.config else {
-        return Ok("no config file is used".into());
+        return skip("no config file is used");
     };
 
     let name = path.display();
@@ -135,7 +135,7 @@ fn config_mode(input: &CheckInput<'_>) -> Verdict {
 
 fn config_owner(input: &CheckInput<'_>) -> Verdict {
     let Some(path) = &input.config else {
-        return Ok("no config file is used".into());
+        return skip("no config file is used");
     };
 
     let name = path.display();
@@ -273,7 +273,7 @@ fn client_auth(input: &CheckInput<'_>) -> Verdict {
 
 fn no_peers(settings: &Config) -> Verdict {
     check_settings_match(settings)?;
-    Ok("no peer listener is configured".into())
+    skip("no peer listener is configured")
 }
 
 fn peer_certificate(input: &CheckInput<'_>) -> Verdict {
@@ -331,7 +331,7 @@ fn dedicated_ca(input: &CheckInput<'_>) -> Verdict {
     let ours: Vec<_> = authorities.iter().map(read).collect::<Result<_, _>>()?;
     let kubernetes = &input.kubernetes_ca;
     if !kubernetes.exists() {
-        return Ok(format!(
+        return skip(format!(
             "{}; not compared, because {} does not exist",
             first.display(),
             kubernetes.display()

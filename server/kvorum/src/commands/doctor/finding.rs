@@ -4,8 +4,42 @@ use std::fmt;
 
 use crate::error_chain::error_chain;
 
-/// What a passed check found, or the problem and its remedy.
+/// What a passed check found, or the problem and its remedy, or [`Skipped`].
 pub(super) type Verdict = anyhow::Result<String>;
+
+/// Reason why a check does not apply or cannot run. It neither passes nor fails.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Skipped(String);
+
+pub(super) fn skip(reason: impl Into<String>) -> Verdict {
+    Err(Skipped(reason.into()).into())
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Pass,
+    Fail,
+    Skip,
+}
+
+impl Outcome {
+    pub(super) fn of(verdict: &Verdict) -> Self {
+        match verdict {
+            Ok(_) => Self::Pass,
+            Err(error) if error.is::<Skipped>() => Self::Skip,
+            Err(_) => Self::Fail,
+        }
+    }
+
+    pub(super) const fn label(self) -> &'static str {
+        match self {
+            Self::Pass => "PASS",
+            Self::Fail => "FAIL",
+            Self::Skip => "SKIP",
+        }
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Finding {
@@ -21,10 +55,11 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Returns `PASS` or `FAIL`, and the details.
+/// Returns `PASS`, `FAIL` or `SKIP`, and the details.
 pub(super) fn outcome(verdict: &Verdict) -> (&'static str, String) {
-    match verdict {
-        Ok(detail) => ("PASS", detail.clone()),
-        Err(error) => ("FAIL", error_chain(error)),
-    }
+    let detail = match verdict {
+        Ok(detail) => detail.clone(),
+        Err(error) => error_chain(error),
+    };
+    (Outcome::of(verdict).label(), detail)
 }

@@ -11,7 +11,7 @@ use kvorum_console::admin_socket::{self, AdminSocketError, StatusReport};
 use kvorum_console_api::BackupReport;
 use kvorum_console_api::health::{CheckSeverity, Severity, needing_attention};
 
-use super::finding::{Finding, Verdict};
+use super::finding::{Finding, Verdict, skip};
 use crate::commands::service::{check_ports, failure};
 use crate::commands::status::describe_check;
 use crate::config::Config;
@@ -108,7 +108,7 @@ fn clock() -> Verdict {
     match output.as_ref().map(|output| output.stdout.trim_ascii()) {
         Ok(b"yes") => Ok("synchronized".to_owned()),
         Ok(b"no") => bail!("not synchronized; run `timedatectl set-ntp true` or install chrony"),
-        _ => Ok("skipped; timedatectl is unavailable".to_owned()),
+        _ => skip("timedatectl is unavailable"),
     }
 }
 

@@ -8,6 +8,7 @@ use kvorum_tests::skip::skip;
 
 use super::cis::{CheckInput, check};
 use super::expiry;
+use super::finding::{Outcome, Skipped};
 use crate::config;
 use crate::error_chain::error_chain;
 
@@ -92,6 +93,7 @@ impl TempDir {
             let number = line.number;
             line.verdict
                 .err()
+                .filter(|reason| !reason.is::<Skipped>())
                 .map(|reason| (number, error_chain(&reason)))
         });
 
@@ -289,8 +291,9 @@ fn expiring_certificate_fails() {
 #[test]
 fn report_has_header_and_summary() {
     let lines = [
-        ("PASS 2.1".to_owned(), false),
-        ("FAIL 2.2".to_owned(), true),
+        ("PASS 2.1".to_owned(), Outcome::Pass),
+        ("FAIL 2.2".to_owned(), Outcome::Fail),
+        ("SKIP 2.3".to_owned(), Outcome::Skip),
     ];
     let report = super::report(&lines);
     let mut output = report.lines();
@@ -301,7 +304,12 @@ fn report_has_header_and_summary() {
     );
     assert_eq!(
         output.collect::<Vec<_>>(),
-        ["PASS 2.1", "FAIL 2.2", "1 of 2 checks failed"]
+        [
+            "PASS 2.1",
+            "FAIL 2.2",
+            "SKIP 2.3",
+            "1 of 2 checks failed, 1 skipped"
+        ]
     );
     assert!(super::report(&lines[..1]).ends_with("\nall 1 checks passed\n"));
 }

@@ -1,0 +1,65 @@
+//! `kvorum doctor --bundle`: the archive is useful, private, and free of planted secrets.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use kvorum_tests::process::{TestDir, free_port, kvorum_bin};
+
+use crate::ca::{MemberFlags, text, token_of};
+
+#[test]
+fn bundle_contains_no_keys_values_or_secrets() {
+    let dir = TestDir::new("bundle");
+    let mut flags = MemberFlags::new(&dir, "a");
+    flags.extra_flags = vec![
+        "--initial-cluster-token=canary-token".to_owned(),
+        "--log-level=debug".to_owned(),
+    ];
+    let member = flags.start_listening(&[("--listen-console-url", free_port())]);
+    member.wait_for_ca();
+
+    member.run_ok(&["put", "/canary-key", "canary-value"]);
+    member.run_ok(&["ctl", "user", "add", "canary-user:canary-password"]);
+    let webhook = format!("http://127.0.0.1:{}/canary-webhook", free_port());
+    member.run_ok(&["notify", "add", "canary-channel", "--webhook", &webhook]);
+    let failed = member.run_cli(&["notify", "test", "canary-channel"]);
+    assert!(!failed.status.success(), "{}", text(&failed));
+    let link = member.run_ok(&["admin", "login-link"]);
+    let link_secret = link.split(['#', '\n']).nth(1).expect("a link");
+    let token = member.run_ok(&["token", "create"]);
+    let log = member.run_ok(&["logs"]);
+    assert!(log.contains("canary"), "no canary reached the log: {log}");
+
+    let path = dir.path().join("support.tar.gz");
+    let doctor = || {
+        let mut command = Command::new(kvorum_bin());
+        command.args(["doctor", "--bundle"]).arg(&path);
+        text(&command.args(flags.settings()).output().expect("starts"))
+    };
+    let report = doctor();
+    assert!(report.contains("SKIP 1.1.7 "), "{report}");
+    assert!(!report.contains("not included"), "{report}");
+    let mode = fs::metadata(&path).expect("written").permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
+    assert!(doctor().contains("failed to create"));
+
+    let content = Command::new("tar").arg("-xzOf").arg(&path).output();
+    let content = text(&content.expect("tar starts"));
+    for expected in [
+        "\"kernel\"",
+        "median fsync latency",
+        "\"leader_id\"",
+        "\"checks\"",
+        "\"log-level\": \"debug\"",
+        "etcd_server_has_leader 1",
+        "leader elected",
+    ] {
+        assert!(content.contains(expected), "{expected}: {content}");
+    }
+
+    let token_parts = token_of(&token).split('.').skip(1).take(2);
+    for secret in token_parts.chain(["canary", "PRIVATE KEY", link_secret]) {
+        assert!(!content.contains(secret), "{secret}: {content}");
+    }
+}
