@@ -28,8 +28,13 @@ fn bundle_contains_no_keys_values_or_secrets() {
     let link = member.run_ok(&["admin", "login-link"]);
     let link_secret = link.split(['#', '\n']).nth(1).expect("a link");
     let token = member.run_ok(&["token", "create"]);
-    let log = member.run_ok(&["logs"]);
-    assert!(log.contains("canary"), "no canary reached the log: {log}");
+
+    // The backup target is a setting, part of the status, a finding and a log field.
+    let target = dir.path().join("a-backups/canary-target");
+    member.run_ok(&["config", "set", "backup-to", &target.to_string_lossy()]);
+    member
+        .server
+        .wait_log(|line| line.contains("canary-target"));
 
     let path = dir.path().join("support.tar.gz");
     let doctor = || {

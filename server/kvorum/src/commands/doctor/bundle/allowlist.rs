@@ -37,7 +37,7 @@ const SETTINGS: [&str; 7] = [
 ];
 
 /// Metric labels whose values clients cannot choose.
-const LABELS: [&str; 23] = [
+const LABELS: [&str; 25] = [
     "API",
     "From",
     "Local",
@@ -45,6 +45,7 @@ const LABELS: [&str; 23] = [
     "To",
     "Type",
     "alarm_type",
+    "certificate",
     "check",
     "cluster_version",
     "code",
@@ -61,6 +62,7 @@ const LABELS: [&str; 23] = [
     "status",
     "success",
     "type",
+    "version",
 ];
 
 /// Our own crates, which put variable text into log fields. Libraries put it into the message.
