@@ -35,7 +35,7 @@ case "${1:-}" in
     chgrp kvorum "$config"
     reload
     if systemctl --quiet is-active kvorum 2>/dev/null; then
-        echo 'The previous kvorum version is still running. Restart one member at a time: systemctl restart kvorum'
+        echo 'The previous kvorum version is still running. Install this version on every member, then run on one of them: kvorum upgrade'
     else
         echo 'kvorum is installed. To create a cluster, run: kvorum init. To join one, run "kvorum token create" on a member, then run the printed command here.'
     fi

@@ -31,6 +31,7 @@ mod settings;
 mod state;
 mod store;
 mod time;
+mod upgrade;
 mod users;
 mod watches;
 mod web;
@@ -42,6 +43,8 @@ pub use members::host_info::{ClientTls, HostInfo, Launch, Supervisor};
 pub use members::process_info::ProcessInfo;
 pub use members::queries::serve_queries;
 pub use notifications::shared::Notifications;
+pub use upgrade::executable::{BuildInfo, Executable};
+pub use upgrade::plan::{BinaryState, RestartMemberRequest, UpgradeMember, UpgradePlan};
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -76,7 +76,7 @@ pub(crate) enum Command {
     /// Manage notifications about health checks (run on a member's host as root or the service user)
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
-    /// Finalize a rolling upgrade
+    /// Restart the members into a newly installed version
     Upgrade(upgrade::UpgradeArgs),
     /// Print the revision that the store had at a time, for use with `get --rev`
     RevisionAt(revision_at::RevisionAtArgs),
@@ -129,7 +129,7 @@ impl Command {
             Self::Member(command) => report(block_on(command.run())),
             Self::Config(command) => report(command.run()),
             Self::Notify(command) => report(command.run()),
-            Self::Upgrade(args) => report(block_on(args.run())),
+            Self::Upgrade(args) => report(args.run()),
             Self::RevisionAt(args) => report(args.run()),
             Self::Admin(command) => report(command.run()),
             Self::Connect(args) => report(args.run()),

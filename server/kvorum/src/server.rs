@@ -1,12 +1,13 @@
 //! Member lifecycle: bind, start, serve, drain, close.
 
 use std::io;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_backup::{BackupService, Backups, auto_restore};
-use kvorum_console::{ProcessInfo, admin_socket};
+use kvorum_console::{Executable, ProcessInfo, admin_socket};
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::peer::Peers;
 use kvorum_member::{
@@ -70,6 +71,7 @@ pub(crate) fn run(mut settings: Config, read: ReadSettings<'_>) -> ProcessExit {
 }
 
 fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyExit> {
+    let executable = Arc::new(Executable::current());
     prepare_auto_restore(&settings)?;
     let runtime = runtime().map_err(|error| system_error("start the async runtime", &error))?;
     let listeners = bind(&settings)?;
@@ -129,6 +131,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
             console_url: console_server::console_url(&urls, console_certificate.as_ref()),
             notifications: kvorum_console::Notifications::default(),
             host: launch::host_info(&settings).into(),
+            executable: Arc::clone(&executable),
             read_log: logging::read_recent,
             backups: backup_service.subscribe(),
             backup_service,
@@ -145,6 +148,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
             backups,
             signals,
             hangup,
+            executable,
             live,
         };
         let exit = running.until_stopped(&urls, &settings).await;
@@ -455,6 +459,7 @@ struct RunningServer<'a> {
     signals: Signals,
     /// SIGHUP, which triggers a reload.
     hangup: Signal,
+    executable: Arc<Executable>,
     live: LiveSettings<'a>,
 }
 
@@ -465,6 +470,8 @@ enum ServerEvent {
     Ended(kvorum_member::ExitReason),
     /// The host's address or the member's role has changed.
     Restart,
+    /// A rolling upgrade has requested a restart into the binary at this path.
+    Upgrade(PathBuf),
     /// The member is still not ready.
     SlowStart,
 }
@@ -550,6 +557,7 @@ impl RunningServer<'_> {
                     }
                     ServerEvent::Restart
                 }
+                path = self.executable.restart_requested() => ServerEvent::Upgrade(path),
                 reason = self.member.wait_exit() => ServerEvent::Ended(reason),
                 () = &mut slow_start, if !announced && !is_slow => ServerEvent::SlowStart,
             };
@@ -568,6 +576,12 @@ impl RunningServer<'_> {
                 ServerEvent::Restart => {
                     return Ok(match self.drain().await {
                         Drained::Completely => process::restart(),
+                        Drained::UntilSignal => ProcessExit::Success,
+                    });
+                }
+                ServerEvent::Upgrade(path) => {
+                    return Ok(match self.drain().await {
+                        Drained::Completely => process::restart_into(&path),
                         Drained::UntilSignal => ProcessExit::Success,
                     });
                 }

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use super::host_info::HostInfo;
 use crate::health::results::HealthResults;
 use crate::notifications::shared::Notifications;
+use crate::upgrade::executable::Executable;
 
 /// Settings, log and backup status of this process.
 #[derive(Clone, Debug)]
@@ -23,6 +24,8 @@ pub struct ProcessInfo {
     pub notifications: Notifications,
     /// How the process was started, and how it authenticates clients.
     pub host: Arc<HostInfo>,
+    /// The binary of this process, for rolling upgrades.
+    pub executable: Arc<Executable>,
     /// Returns the latest lines of the log. Must not block.
     pub read_log: fn(&LogRequest) -> LogPage,
     /// The backup service.

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::backups::member_requests::BackupRequest;
 use crate::members::process_info::ProcessInfo;
 use crate::members::recovery_report::RecoveryReport;
+use crate::upgrade::executable::PROBE_TIMEOUT;
 use crate::watches::watch_report;
 
 /// Timeout for another member's response.
@@ -26,6 +27,9 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 const LEADERS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Longer timeout for checking settings, which may connect to other servers.
 const CHECK_SETTINGS_TIMEOUT: Duration = CHECK_TIMEOUT.saturating_add(QUERY_TIMEOUT);
+
+/// Start of the error with which a member rejects a query of a later version.
+pub(crate) const UNKNOWN_QUERY: &str = "unknown query";
 
 /// Query to one member. Sent between members as JSON, so variant and field names must stay stable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -99,6 +103,10 @@ pub(crate) enum MemberQuery {
     Recovery,
     /// Recent log lines, as a `LogPage`.
     Log(LogRequest),
+    /// The installed binary and the member's health, as an `UpgradeReport`.
+    Upgrade,
+    /// Drains the member and executes the installed binary. The sender has checked the quorum.
+    Restart,
     /// Transfers leadership. Only the leader can serve this. The response is a `Result` with an [`Error`] code.
     TransferLeadership {
         /// ID of the new leader.
@@ -149,7 +157,7 @@ pub async fn serve_queries(handle: MemberHandle, process: ProcessInfo) {
         tokio::spawn(async move {
             let response: QueryResult = match serde_json::from_slice(&incoming.query) {
                 Ok(query) => serve_locally(&handle, &process, query).await,
-                Err(error) => Err(format!("unknown query ({error})")),
+                Err(error) => Err(format!("{UNKNOWN_QUERY} ({error})")),
             };
             match serde_json::to_vec(&response) {
                 Ok(body) => incoming.respond(body),
@@ -225,6 +233,11 @@ async fn serve_locally(
         MemberQuery::Outage => json(process.notifications.outage_report()),
         MemberQuery::Recovery => json(RecoveryReport::new(handle, process)),
         MemberQuery::Log(request) => json((process.read_log)(&request)),
+        MemberQuery::Upgrade => json(process.executable.report(handle).await),
+        MemberQuery::Restart => {
+            process.executable.request_restart(handle).await?;
+            json(())
+        }
         MemberQuery::TransferLeadership { to, by } => {
             let moved = handle
                 .cluster()
@@ -308,6 +321,7 @@ impl ClusterQueries {
             MemberQuery::Leaders => LEADERS_TIMEOUT,
             MemberQuery::Backup(request) => request.timeout() + QUERY_TIMEOUT,
             MemberQuery::CheckConfig { .. } => CHECK_SETTINGS_TIMEOUT,
+            MemberQuery::Upgrade | MemberQuery::Restart => PROBE_TIMEOUT + QUERY_TIMEOUT,
             _ => QUERY_TIMEOUT,
         };
         let query = serde_json::to_vec(query).map_err(|error| error.to_string())?;

@@ -82,6 +82,7 @@ fn process_info() -> ProcessInfo {
         settings: watch::channel(Arc::from([SettingReport::default()])).1,
         notifications: crate::Notifications::default(),
         host: Arc::default(),
+        executable: Arc::default(),
         read_log: echo,
         backup_service: kvorum_backup::BackupService::default(),
         backups: watch::channel(None).1,

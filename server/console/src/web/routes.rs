@@ -50,6 +50,8 @@ use crate::metrics::traffic::{self, TrafficQuery};
 use crate::notifications::handlers as notifications;
 use crate::recovery::handlers as recovery;
 use crate::state::{ConsoleState, ConsoleStateExt};
+use crate::upgrade::handlers as upgrade;
+use crate::upgrade::plan::{RestartMemberRequest, UpgradePlan};
 use crate::watches::{list, live_tail};
 use crate::web::query::{
     AccessQuery, ImportQuery, KeyQuery, KeysQuery, PrefixQuery, SearchQuery, TailQuery, ValueQuery,
@@ -267,6 +269,21 @@ pub(crate) const RULES: &[RouteRule] = &[
         Root,
         || post(members::handlers::transfer_leadership),
         || json::<Empty>("Transfers leadership to a member").body::<ChangeMemberRequest>(),
+    ),
+    reads(
+        "/admin/v1/upgrade",
+        Root,
+        || get(upgrade::plan),
+        || json::<UpgradePlan>("Installed binary and health of each member, in restart order"),
+    ),
+    changes(
+        "/admin/v1/upgrade/restart",
+        Root,
+        || post(upgrade::restart),
+        || {
+            json::<Empty>("Restarts the next member of a rolling upgrade")
+                .body::<RestartMemberRequest>()
+        },
     ),
     reads(
         "/admin/v1/config",

@@ -172,6 +172,15 @@ pub(crate) fn restart() -> ProcessExit {
     ProcessExit::DiskFailed
 }
 
+/// Replaces this process with the binary at `path`, or with the running binary if that fails. The PID and the
+/// environment stay the same, so systemd keeps accepting its notifications.
+pub(crate) fn restart_into(path: &Path) -> ProcessExit {
+    logging::flush();
+    let error = command_for(path).env_remove(CORRUPTION_VARIABLE).exec();
+    error!(%error, path = %path.display(), "failed to execute the installed binary; restarting the running one");
+    restart()
+}
+
 /// Replaces this process. Returns only if that fails.
 fn exec(command: &mut Command) {
     // Queued log lines would be lost by the exec.
@@ -187,6 +196,11 @@ fn current_command() -> Command {
         .ok()
         .filter(|path| path.exists())
         .unwrap_or_else(|| "/proc/self/exe".into());
+    command_for(&program)
+}
+
+/// Returns a command that runs `program` with the arguments of this process.
+fn command_for(program: &Path) -> Command {
     let mut command = Command::new(program);
     let mut args = std::env::args_os();
     if let Some(name) = args.next() {

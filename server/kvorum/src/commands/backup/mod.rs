@@ -145,7 +145,7 @@ fn list(data_dir: &Path) -> Result<String> {
     Ok(text)
 }
 
-fn back_up(data_dir: &Path) -> Result<String> {
+pub(super) fn back_up(data_dir: &Path) -> Result<String> {
     let (_, before) = state(data_dir)?;
     let Empty {} = admin_socket::post(data_dir, "/admin/v1/backups/snapshot", &Empty {})?;
 

@@ -1,0 +1,204 @@
+//! The binary of this process: detects that its file was replaced, checks the new file, and requests the restart.
+
+use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use kvorum_core::feature_level::{FeatureLevel, SupportedLevels};
+use kvorum_member::MemberHandle;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+use super::plan::BinaryState;
+
+/// Time for the installed binary to describe itself.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const PROBE_BYTES_MAX: u64 = 4096;
+/// A member that cannot serve a linearizable read in this time has not caught up.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// Lets the response to a restart request leave before the member drains.
+const RESTART_DELAY: Duration = Duration::from_millis(100);
+
+/// Output of `kvorum upgrade --describe-binary`. Other versions parse it, so the field names must stay stable.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct BuildInfo {
+    version: String,
+    feature_level_min: u32,
+    feature_level_max: u32,
+}
+
+impl BuildInfo {
+    /// Describes this build.
+    #[must_use]
+    pub fn this_build() -> Self {
+        Self {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            feature_level_min: SupportedLevels::THIS_BUILD.min.0,
+            feature_level_max: SupportedLevels::THIS_BUILD.max.0,
+        }
+    }
+}
+
+/// Response to `MemberQuery::Upgrade`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct UpgradeReport {
+    pub(crate) version: String,
+    pub(crate) binary: BinaryState,
+    pub(crate) is_healthy: bool,
+}
+
+/// The file that this process was started from. The default has no file and never restarts.
+#[derive(Debug, Default)]
+pub struct Executable {
+    path: Option<PathBuf>,
+    /// Device and inode of the running file; `None` if it had already been replaced at startup.
+    running: Option<(u64, u64)>,
+    is_restarting: AtomicBool,
+    restart: Notify,
+}
+
+impl Executable {
+    /// Records the file of this process. Call this at startup, before the file can be moved.
+    #[must_use]
+    pub fn current() -> Self {
+        let Ok(path) = std::env::current_exe() else {
+            return Self::default();
+        };
+
+        // Linux appends this to the path of an unlinked file.
+        let original = path
+            .to_str()
+            .and_then(|path| path.strip_suffix(" (deleted)"));
+        Self {
+            running: file_id(&path).ok(),
+            path: Some(original.map_or_else(|| path.clone(), PathBuf::from)),
+            ..Self::default()
+        }
+    }
+
+    /// Waits for a restart request, and returns the path to execute.
+    pub async fn restart_requested(&self) -> PathBuf {
+        self.restart.notified().await;
+        self.path.clone().unwrap_or_default()
+    }
+
+    /// Reports the installed binary, and whether the member has caught up with the leader.
+    pub(crate) async fn report(self: &Arc<Self>, handle: &MemberHandle) -> UpgradeReport {
+        let read = tokio::time::timeout(READ_TIMEOUT, handle.read_barrier());
+        let (binary, read) = tokio::join!(self.state(handle), read);
+        let is_restarting = self.is_restarting.load(Ordering::SeqCst);
+
+        UpgradeReport {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            binary: if is_restarting {
+                BinaryState::Restarting
+            } else {
+                binary
+            },
+            is_healthy: !is_restarting && handle.is_ready() && matches!(read, Ok(Ok(()))),
+        }
+    }
+
+    /// Checks the installed binary again and schedules the restart. The error is sent to the requesting member.
+    pub(crate) async fn request_restart(
+        self: &Arc<Self>,
+        handle: &MemberHandle,
+    ) -> Result<(), String> {
+        let version = match self.state(handle).await {
+            BinaryState::Replaced { version } => version,
+            BinaryState::Unusable { reason } => return Err(reason),
+            _ => return Err("the member already runs the installed binary".to_owned()),
+        };
+
+        if !self.is_restarting.swap(true, Ordering::SeqCst) {
+            tracing::info!(version, "restarting to run the installed binary");
+            let this = Arc::clone(self);
+            tokio::spawn(async move {
+                tokio::time::sleep(RESTART_DELAY).await;
+                this.restart.notify_one();
+            });
+        }
+        Ok(())
+    }
+
+    async fn state(self: &Arc<Self>, handle: &MemberHandle) -> BinaryState {
+        let level = handle.feature_level().level;
+        let this = Arc::clone(self);
+        let state = tokio::task::spawn_blocking(move || this.inspect(level)).await;
+        state.unwrap_or_else(|error| BinaryState::Unusable {
+            reason: error.to_string(),
+        })
+    }
+
+    fn inspect(&self, level: FeatureLevel) -> BinaryState {
+        let Some(path) = &self.path else {
+            return BinaryState::Current;
+        };
+        if self.running.is_some() && file_id(path).ok() == self.running {
+            return BinaryState::Current;
+        }
+
+        let reason = match probe(path) {
+            Ok(build) => {
+                let levels =
+                    SupportedLevels::from_wire(build.feature_level_min, build.feature_level_max);
+                match levels.check(level) {
+                    Ok(()) => {
+                        return BinaryState::Replaced {
+                            version: build.version,
+                        };
+                    }
+                    Err(error) => format!("{}: {error}", path.display()),
+                }
+            }
+            Err(error) => format!("failed to run {}: {error}", path.display()),
+        };
+        BinaryState::Unusable { reason }
+    }
+}
+
+fn file_id(path: &Path) -> io::Result<(u64, u64)> {
+    path.metadata().map(|file| (file.dev(), file.ino()))
+}
+
+/// Runs the binary at `path` to learn its version and feature levels.
+fn probe(path: &Path) -> io::Result<BuildInfo> {
+    let mut child = Command::new(path)
+        // Another name may select etcd mode.
+        .arg0("kvorum")
+        .args(["upgrade", "--describe-binary"])
+        .env_remove("NOTIFY_SOCKET")
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()?;
+
+    let start = Instant::now();
+    let status = loop {
+        if let Some(status) = child.try_wait()? {
+            break status;
+        }
+        if start.elapsed() > PROBE_TIMEOUT {
+            child.kill()?;
+            child.wait()?;
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        std::thread::sleep(PROBE_POLL_INTERVAL);
+    };
+
+    let output = child.stdout.take().filter(|_| status.success());
+    let build =
+        output.and_then(|output| serde_json::from_reader(output.take(PROBE_BYTES_MAX)).ok());
+    build.ok_or_else(|| {
+        io::Error::other(format!(
+            "it did not report its version ({status}); it is corrupt, or predates rolling upgrades and needs a \
+             manual restart"
+        ))
+    })
+}

@@ -1,0 +1,162 @@
+//! The order of the restarts, and the conditions that block the next one.
+
+use kvorum_console_api::health::member_label;
+use kvorum_console_api::{MemberRole, MemberStatus, Overview};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Lag up to which a member that cannot report its own health counts as caught up, in log entries.
+const BEHIND_MAX: u64 = 1000;
+/// Fewest voters that keep a quorum while one restarts.
+const VOTERS_MIN: usize = 3;
+
+/// How the binary installed on a member's host relates to the running one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub enum BinaryState {
+    /// The member runs the installed binary.
+    Current,
+    /// Another binary is installed. It runs and supports the cluster's feature level.
+    Replaced {
+        /// Version of the installed binary.
+        version: String,
+    },
+    /// The installed binary failed its check.
+    Unusable {
+        /// Description of the failure.
+        reason: String,
+    },
+    /// The member is draining before its restart.
+    Restarting,
+    /// The running version predates rolling upgrades, so an administrator must restart it.
+    Manual,
+    /// The member did not respond.
+    Unknown,
+}
+
+/// A member's part in a rolling upgrade.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct UpgradeMember {
+    /// Member ID, in hexadecimal.
+    pub id: String,
+    /// Name of the member.
+    pub name: String,
+    /// Role in the cluster.
+    pub role: MemberRole,
+    /// Peer URLs, which identify the host.
+    pub peer_urls: Vec<String>,
+    /// Running version; `None` if unknown.
+    pub version: Option<String>,
+    /// State of the installed binary.
+    pub binary: BinaryState,
+    /// True if the member responds and has caught up with the leader.
+    pub is_healthy: bool,
+}
+
+impl UpgradeMember {
+    /// Describes a member from the cluster status alone.
+    pub(crate) fn from_status(member: &MemberStatus, binary: BinaryState) -> Self {
+        let is_healthy = binary != BinaryState::Unknown
+            && member.unreachable_since_unix_ms.is_none()
+            && member.behind.is_none_or(|behind| behind <= BEHIND_MAX);
+        Self {
+            id: member.id.clone(),
+            name: member_label(member),
+            role: member.role,
+            peer_urls: member.peer_urls.clone(),
+            version: member.version.clone(),
+            binary,
+            is_healthy,
+        }
+    }
+
+    /// Returns `true` if the member has yet to restart.
+    #[must_use]
+    pub const fn is_pending(&self) -> bool {
+        matches!(
+            self.binary,
+            BinaryState::Replaced { .. } | BinaryState::Manual
+        )
+    }
+}
+
+/// Response of `GET /admin/v1/upgrade`.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct UpgradePlan {
+    /// All members in restart order: unhealthy ones first, the leader last.
+    pub members: Vec<UpgradeMember>,
+}
+
+impl UpgradePlan {
+    pub(crate) fn new(mut members: Vec<UpgradeMember>) -> Self {
+        members.sort_by_key(|member| (member.is_healthy, member.role == MemberRole::Leader));
+        Self { members }
+    }
+
+    /// Returns the plan for a local member that predates rolling upgrades. It cannot query the others, so it is first.
+    #[must_use]
+    pub fn for_older_member(overview: &Overview) -> Self {
+        let members = overview.members.iter().map(|member| {
+            let binary = if member.is_self {
+                BinaryState::Manual
+            } else {
+                BinaryState::Current
+            };
+            UpgradeMember::from_status(member, binary)
+        });
+        Self::new(members.collect())
+    }
+
+    /// Returns the member to restart next.
+    #[must_use]
+    pub fn next_member(&self) -> Option<&UpgradeMember> {
+        self.members.iter().find(|member| member.is_pending())
+    }
+
+    /// Explains why the upgrade cannot continue; `None` if it can, or if it is complete.
+    #[must_use]
+    pub fn blocker(&self, allow_downtime: bool) -> Option<String> {
+        let next = self.next_member();
+        for member in &self.members {
+            let name = &member.name;
+            match &member.binary {
+                BinaryState::Unusable { reason } => {
+                    return Some(format!(
+                        "the binary installed on {name} is unusable: {reason}"
+                    ));
+                }
+                BinaryState::Restarting => return Some(format!("{name} is still restarting")),
+                // Restarting an unhealthy member costs nothing, and is how a bad version is rolled back.
+                _ if member.is_healthy || next.is_some_and(|next| next.id == member.id) => {}
+                _ => {
+                    return Some(format!(
+                        "{name} is unreachable or has not caught up, so restarting another member would put the \
+                         quorum at risk: start or remove {name} first"
+                    ));
+                }
+            }
+        }
+
+        let is_voter = |member: &&UpgradeMember| member.role != MemberRole::Learner;
+        let voters = self.members.iter().filter(is_voter).count();
+        let mut pending = self.members.iter().filter(|member| member.is_pending());
+        let name = &pending.find(is_voter)?.name;
+        (voters < VOTERS_MIN && !allow_downtime).then(|| {
+            format!(
+                "with fewer than {VOTERS_MIN} voters, the cluster has no quorum while {name} restarts: pass \
+                 --allow-downtime to accept the pause"
+            )
+        })
+    }
+}
+
+/// Request body of `POST /admin/v1/upgrade/restart`.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RestartMemberRequest {
+    /// ID of the plan's next member, in hexadecimal.
+    pub member_id: String,
+    /// Accepts that a cluster of one or two voters is unavailable during the restart.
+    #[serde(default)]
+    pub allow_downtime: bool,
+}

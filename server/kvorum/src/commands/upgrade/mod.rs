@@ -1,0 +1,87 @@
+//! `kvorum upgrade`: runs or finalizes a rolling upgrade.
+
+mod rolling;
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+use clap::Args;
+use kvorum_console::BuildInfo;
+use kvorum_proto::kvorumpb::{RaiseFeatureLevelRequest, RaiseFeatureLevelResponse};
+
+use self::rolling::RollingUpgrade;
+use super::block_on;
+use super::endpoint::EndpointArgs;
+use crate::error_chain::error_chain;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Install the new package on every host first; nothing is downloaded. Then run this on any member's host. \
+It restarts one member at a time, the leader last. Run it again to resume."
+)]
+pub(crate) struct UpgradeArgs {
+    /// Raise the feature level now instead of 24 hours after the upgrade. Afterward, members cannot be downgraded
+    #[arg(long, conflicts_with_all = ["allow_downtime", "skip_backup", "timeout"])]
+    finalize: bool,
+    /// Accept that a cluster of one or two voters is unavailable during each restart
+    #[arg(long)]
+    allow_downtime: bool,
+    /// Do not take a backup first
+    #[arg(long)]
+    skip_backup: bool,
+    /// Time for each member to restart and catch up
+    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    timeout: u64,
+    /// Print the version and feature levels of this binary as JSON. A running member checks its successor with this
+    #[arg(long, hide = true)]
+    describe_binary: bool,
+    #[command(flatten)]
+    cluster: EndpointArgs,
+}
+
+impl UpgradeArgs {
+    pub(super) fn run(self) -> Result<String> {
+        if self.describe_binary {
+            return Ok(serde_json::to_string(&BuildInfo::this_build())? + "\n");
+        }
+        if self.finalize {
+            return block_on(self.raise_feature_level());
+        }
+
+        ensure!(
+            !self.cluster.has_endpoints(),
+            "--endpoints works only with --finalize: run a rolling upgrade on a member's host"
+        );
+        let upgrade = RollingUpgrade {
+            data_dir: self.cluster.data_dir(),
+            allow_downtime: self.allow_downtime,
+            skip_backup: self.skip_backup,
+            timeout: Duration::from_secs(self.timeout),
+        };
+        upgrade.run()
+    }
+
+    async fn raise_feature_level(self) -> Result<String> {
+        let response = self
+            .cluster
+            .call(async |client| {
+                client
+                    .membership()
+                    .raise_feature_level(RaiseFeatureLevelRequest {})
+                    .await
+            })
+            .await;
+        let RaiseFeatureLevelResponse { previous_level, level, .. } = response.map_err(|error| {
+            anyhow!(
+                "failed to raise the feature level: {}\nAll members must be connected; `kvorum status` lists them.",
+                error_chain(&error)
+            )
+        })?;
+
+        Ok(if level > previous_level {
+            format!("Raised the feature level from {previous_level} to {level}.\n")
+        } else {
+            format!("The feature level is already {level}, the highest that all members support.\n")
+        })
+    }
+}
