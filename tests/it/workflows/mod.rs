@@ -1,7 +1,8 @@
 //! Guided tasks whose printed commands must work as printed: the demo, connecting an application, recovering from
-//! quorum loss, and collecting a support bundle.
+//! quorum loss, upgrading, and collecting a support bundle.
 
 mod connect;
 mod demo;
 mod recovery;
+mod rolling_upgrade;
 mod support_bundle;

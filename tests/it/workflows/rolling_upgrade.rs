@@ -1,0 +1,131 @@
+//! `kvorum upgrade` on a cluster whose binary is replaced.
+
+use std::cell::Cell;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use kvorum_tests::process::{TestDir, kvorum_bin};
+
+use crate::ca::{run_cli, text};
+use crate::cluster::members::Cluster;
+use crate::support::compare::{put, range};
+
+const RESTARTED: &str = "restarting to run the installed binary";
+
+/// Replaces `path` with a copy of `source`, as a package manager does.
+fn install(source: &Path, path: &Path) {
+    let staged = path.with_extension("new");
+    fs::copy(source, &staged).expect("copy");
+    fs::set_permissions(&staged, fs::Permissions::from_mode(0o755)).expect("chmod");
+    fs::rename(staged, path).expect("rename");
+}
+
+/// Starts three members that run `binary`.
+fn start_from(binary: &Path) -> Cluster {
+    let mut cluster = Cluster::start("rolling-upgrade", 3);
+    // The wrapper drops the usual program, which is its first argument.
+    let wrapper = [
+        "sh",
+        "-c",
+        r#"shift; exec "$0" "$@""#,
+        &binary.to_string_lossy(),
+    ]
+    .map(str::to_owned);
+    for index in 0..3 {
+        cluster.stop(index);
+        cluster.members[index].wrapper = wrapper.to_vec();
+        cluster.restart(index);
+    }
+    cluster
+}
+
+/// Runs `kvorum upgrade` on a member's host. Returns whether it succeeded, and its output.
+async fn upgrade(cluster: &Cluster, index: usize) -> (bool, String) {
+    let data_dir = cluster.members[index].data_dir.clone();
+    let run = move || run_cli(&data_dir, &["upgrade", "--timeout", "40"]);
+    let output = tokio::task::spawn_blocking(run)
+        .await
+        .expect("the command runs");
+    (output.status.success(), text(&output))
+}
+
+/// Writes through the members in turn until `is_done`. Returns the acknowledged keys and the longest wait for one.
+async fn write_until(cluster: &Cluster, is_done: &Cell<bool>) -> (Vec<String>, Duration) {
+    let mut keys = Vec::new();
+    let mut longest = Duration::ZERO;
+    let mut last = Instant::now();
+    for attempt in (0..usize::MAX).take_while(|_| !is_done.get()) {
+        let key = format!("load/{attempt:08}");
+        if cluster.call(attempt % 3, put(&key, "v")).await.is_ok() {
+            keys.push(key);
+            longest = longest.max(last.elapsed());
+            last = Instant::now();
+        }
+    }
+    (keys, longest)
+}
+
+#[tokio::test]
+async fn restarts_one_member_at_a_time_without_losing_writes() {
+    let dir = TestDir::new("rolling-upgrade-binary");
+    let binary = dir.path().join("kvorum");
+    install(&kvorum_bin(), &binary);
+    let mut cluster = start_from(&binary);
+
+    install(Path::new("/bin/false"), &binary);
+    let (succeeded, output) = upgrade(&cluster, 0).await;
+    assert!(!succeeded && output.contains("is unusable"), "{output}");
+
+    install(&kvorum_bin(), &binary);
+    cluster.stop(2);
+    let (succeeded, output) = upgrade(&cluster, 0).await;
+    assert!(!succeeded && output.contains("quorum at risk"), "{output}");
+
+    cluster.restart(2);
+    install(&kvorum_bin(), &binary);
+    let leader = cluster.wait_converged().await;
+    let is_done = Cell::new(false);
+    let run = async {
+        let result = upgrade(&cluster, leader).await;
+        is_done.set(true);
+        result
+    };
+    let ((succeeded, output), (keys, longest)) = tokio::join!(run, write_until(&cluster, &is_done));
+    assert!(succeeded, "{output}\n{}", cluster.describe().await);
+    println!("{output}{} writes, longest wait {longest:?}", keys.len());
+
+    let last = output.lines().rfind(|line| line.contains("restarting"));
+    assert!(
+        last.is_some_and(|line| line.contains("transferring leadership")),
+        "{output}"
+    );
+    assert!(!keys.is_empty());
+    for index in 0..3 {
+        let server = cluster.server(index);
+        assert!(!server.has_exited(), "the PID stays the same");
+        assert_eq!(
+            server.log().matches(RESTARTED).count(),
+            1,
+            "{}",
+            server.log()
+        );
+
+        let stored = cluster
+            .call(index, range("load/", "load0"))
+            .await
+            .expect("range")
+            .kvs;
+        for key in &keys {
+            let found = stored.binary_search_by(|kv| kv.key[..].cmp(key.as_bytes()));
+            assert!(found.is_ok(), "member {index} lost {key}");
+        }
+    }
+
+    let (succeeded, output) = upgrade(&cluster, 0).await;
+    assert!(
+        succeeded && output.contains("Nothing to upgrade"),
+        "{output}"
+    );
+}
