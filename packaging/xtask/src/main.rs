@@ -11,6 +11,7 @@ mod kubernetes_schema;
 mod machines;
 mod release;
 mod run;
+mod screenshots;
 mod test;
 mod workspace;
 
@@ -42,6 +43,8 @@ enum Task {
     Fuzz(fuzz::Options),
     /// Regenerate the table of Kubernetes field names; needs Go
     KubernetesSchema(kubernetes_schema::Options),
+    /// Regenerate the screenshots of the manual and the README
+    Screenshots,
     /// Simulate clusters with faults, in virtual time
     #[command(disable_help_flag = true)]
     Sim(Forwarded),
@@ -79,6 +82,7 @@ fn perform(task: Task) -> Result<()> {
         Task::Machines => machines::run(&repo),
         Task::Fuzz(options) => fuzz::run(&repo, &options),
         Task::KubernetesSchema(options) => kubernetes_schema::run(&repo, &options),
+        Task::Screenshots => screenshots::run(&repo),
         Task::Sim(Forwarded { arguments }) => exec(
             repo.cargo(&["run", "--profile=checked", "--bin=kvorum-sim", "--"])
                 .args(arguments),

@@ -1,0 +1,138 @@
+// Takes the screenshots of the manual and the README from `kvorum demo`. Run it with `cargo xtask screenshots`.
+//
+//   node tests/browser/manual/screenshots.mjs target/debug/kvorum assets/manual
+//
+// Requires pngquant. Follows the steps of console-tour.md, and writes no image unless all steps succeed.
+
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { homedir, tmpdir } from "node:os";
+import { dirname, join, resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Browser } from "../browser.mjs";
+
+/** How long the demo's traffic fills the charts. */
+const TRAFFIC_MS = 120_000;
+/** Limit for all images together, because the binary embeds them. */
+const BYTES_MAX = 500_000;
+const PASSWORD = "a password for the tour";
+
+const [binary, out] = process.argv.slice(2);
+if (!binary || !out) {
+  console.error("usage: node screenshots.mjs KVORUM MANUAL_DIR");
+  process.exit(2);
+}
+const hostPaths = [tmpdir(), homedir(), dirname(resolve(binary))].map((dir) => `${dir}/`);
+const images = new Map();
+
+/** Returns the setup link that the demo prints. */
+function setupLink(demo) {
+  return new Promise((found, failed) => {
+    let output = "";
+    demo.stdout.on("data", (chunk) => {
+      output += chunk;
+      const link = output.match(/(http:\S+#\S+)\n/)?.[1];
+      if (link) found(link);
+    });
+    demo.on("exit", () => failed(new Error("the demo exited before it printed a link")));
+  });
+}
+
+/** Kills one of the demo's child processes. */
+function killMember(demo, name) {
+  const children = readFileSync(`/proc/${demo.pid}/task/${demo.pid}/children`, "utf8").trim().split(" ");
+  const pid = children.find((pid) => readFileSync(`/proc/${pid}/cmdline`, "utf8").includes(`--name=${name}\0`));
+  process.kill(Number(pid), "SIGKILL");
+}
+
+/** Captures the top of the page, `height` pixels high. Fails if the page shows a path of this host. */
+async function capture(page, file, height = 760) {
+  await page.setViewportSize({ width: 1280, height });
+  await page.locator('.link[data-state="live"]').waitFor();
+  await page.waitForFunction(() => !document.querySelector(".skeleton, .listing.stale"));
+  await page.mouse.move(0, 0);
+  await page.evaluate(() => document.activeElement?.blur());
+  // Let the charts adapt to the new size.
+  await sleep(1000);
+
+  const text = await page.locator("body").innerText();
+  const path = hostPaths.find((path) => text.includes(path));
+  if (path) throw new Error(`${file} would show ${path}`);
+
+  // A palette of 256 colors more than halves the size.
+  const input = await page.screenshot();
+  images.set(file, execFileSync("pngquant", ["--nofs", "--strip", "-"], { input }));
+}
+
+async function tour(page, link, demo) {
+  const trafficDone = sleep(TRAFFIC_MS, undefined, { ref: false });
+  const field = (name) => page.getByLabel(name, { exact: true });
+  const button = (name) => page.getByRole("button", { name, exact: true });
+  const open = (path) => page.goto(new URL(path, link).href);
+
+  await page.goto(link);
+  await field("New password").fill(PASSWORD);
+  await field("Confirm password").fill(PASSWORD);
+  await button("Save and sign in").click();
+  await page.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
+  for (const title of ["No backups", "No notifications"]) {
+    const advice = page.getByRole("region", { name: "Needs attention" }).getByRole("listitem").filter({ hasText: title });
+    await advice.getByRole("button", { name: "Dismiss" }).click();
+    await advice.waitFor({ state: "hidden" });
+  }
+
+  await open("/keys?prefix=/config/&key=/config/database");
+  await page.getByRole("link", { name: "Edit", exact: true }).click();
+  await field("Value").fill((await field("Value").inputValue()).replace("20", "50"));
+  await button("Review").click();
+  await button("Save").click();
+  await page.locator(".timeline li[data-kind=put]").nth(1).waitFor();
+  await capture(page, "images/keys.png");
+
+  await open("/watches");
+  await page.getByRole("link", { name: "Live tail" }).click();
+  await field("Prefix").fill("/stats/");
+  await page.keyboard.press("Enter");
+  await page.waitForURL(/tail=.*stats/);
+  await page.getByRole("list", { name: "Events, newest first" }).getByRole("button").nth(12).waitFor();
+  await capture(page, "images/live-tail.png");
+
+  await open("/leases");
+  await page.getByRole("link", { name: "/services/search" }).waitFor();
+  await capture(page, "images/leases.png");
+
+  await open("/members");
+  await page.getByText("3 of 3 voters online").first().waitFor();
+  await capture(page, "images/members.png", 920);
+
+  await trafficDone;
+  const now = Math.floor(Date.now() / 1000);
+  await open(`/?from=${now - TRAFFIC_MS / 1000}&to=${now}`);
+  await page.locator(".plot .stroke").first().waitFor({ state: "attached" });
+  await capture(page, "console.png", 800);
+
+  await open("/");
+  killMember(demo, "demo-3");
+  await page.getByText(/Unreachable for [1-5]\d s/).first().waitFor();
+  await capture(page, "images/member-down.png", 920);
+}
+
+const demo = spawn(binary, ["demo"], { stdio: ["ignore", "pipe", "inherit"] });
+const exited = once(demo, "exit");
+let browser;
+try {
+  const link = await setupLink(demo);
+  browser = await Browser.launch(new URL(link).origin);
+  await tour(browser.page, link, demo);
+} finally {
+  demo.kill("SIGINT");
+  await browser?.close();
+  await exited;
+}
+
+const bytes = [...images.values()].reduce((sum, image) => sum + image.length, 0);
+if (bytes > BYTES_MAX) throw new Error(`the images take ${bytes} bytes; the limit is ${BYTES_MAX}`);
+mkdirSync(join(out, "images"), { recursive: true });
+for (const [file, image] of images) writeFileSync(join(out, file), image);
+console.log(`wrote ${images.size} images (${bytes} bytes) to ${out}`);
