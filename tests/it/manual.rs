@@ -20,7 +20,8 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 19] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 20] = [
+    "console-tour.md",
     "contributing.md",
     "differences-from-etcd.md",
     "guarantees.md",
@@ -261,6 +262,12 @@ fn pages_are_indexed_and_links_resolve() {
             "{page} must be linked from index.md exactly once"
         );
         for link in links(text).filter(|link| !link.starts_with("https://")) {
+            let file = manual_dir().join(resolve(page, link));
+            if file.extension().is_some_and(|extension| extension == "png") {
+                assert!(file.is_file(), "{page}: {link} points to a missing image");
+                continue;
+            }
+
             let (name, anchor) = link.split_once('#').unwrap_or((link, ""));
             let Some((_, target)) = find(&resolve(page, name)) else {
                 panic!("{page}: {link} points to a missing page");
