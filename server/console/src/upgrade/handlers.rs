@@ -82,7 +82,15 @@ async fn current_plan(console: &ConsoleState) -> UpgradePlan {
         .members
         .iter()
         .map(|member| describe(console, member));
-    UpgradePlan::new(join_all(members).await)
+    let mut members = join_all(members).await;
+
+    // A member that has just started learns who the leader is while the queries wait.
+    for status in console.status.overview().members {
+        if let Some(member) = members.iter_mut().find(|member| member.id == status.id) {
+            member.role = status.role;
+        }
+    }
+    UpgradePlan::new(members)
 }
 
 async fn describe(console: &ConsoleState, member: &MemberStatus) -> UpgradeMember {

@@ -85,7 +85,18 @@ impl RollingUpgrade {
                 "restarting"
             };
             print(&format!("{name}: {action} into version {version}...\n"));
-            self.request_restart(member)?;
+            if let Err(error) = self.request_restart(member) {
+                // A leader change reorders the plan, which is not a failure.
+                let plan =
+                    self.wait_for(SETTLE_TIMEOUT, |plan| plan.blocker(self.allow_downtime))?;
+                if plan.next_member().is_some_and(|next| next.id == member.id) {
+                    return Err(error);
+                }
+                print(&format!(
+                    "{name}: skipped, because the restart order has changed\n"
+                ));
+                return Ok(plan);
+            }
         } else {
             print(&format!(
                 "{name}: the running version cannot restart itself. On its host ({}), install the new package and \
