@@ -15,6 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kvorum_member::STATUS_CODE_NAMES;
 use kvorum_member::metric_families::{counter, counters, gauge, gauges, histograms};
 use kvorum_member::{RequestCounters, RequestType};
 use kvorum_proto::Method;
@@ -22,7 +23,7 @@ use prometheus::{
     GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry,
 };
 
-use crate::error::{CODE_NAMES, Code};
+use crate::error::Code;
 use crate::metrics::process::ProcessCollector;
 use crate::version::SERVER_VERSION;
 use per_thread::{LazyCounter, PerThread};
@@ -143,7 +144,7 @@ pub(crate) struct MethodMetrics {
     started: LazyCounter,
     received: LazyCounter,
     pub(crate) sent: LazyCounter,
-    handled: [LazyCounter; CODE_NAMES.len()],
+    handled: [LazyCounter; STATUS_CODE_NAMES.len()],
     handling_seconds: Option<HistogramVec>,
     /// `None` for methods that etcd does not measure.
     pub(crate) duration: Option<RequestDuration>,
@@ -174,7 +175,8 @@ impl MethodMetrics {
             started: server.started.counter(labels),
             received: server.received.counter(labels),
             sent: server.sent.counter(labels),
-            handled: CODE_NAMES.map(|code| server.handled.counter([code, name, service, kind])),
+            handled: STATUS_CODE_NAMES
+                .map(|code| server.handled.counter([code, name, service, kind])),
             handling_seconds: server.handling_seconds.clone(),
             duration: request_type(method).map(|name| RequestDuration::new(server, name)),
             read_only_duration: RequestDuration::new(server, "ReadonlyTxn".to_owned()),
