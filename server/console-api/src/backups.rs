@@ -90,6 +90,34 @@ pub struct BackupState {
     pub is_saving: bool,
 }
 
+impl BackupState {
+    /// Returns the newest snapshots, newest first.
+    #[must_use]
+    pub fn snapshots(&self) -> &[BackupSnapshot] {
+        let inventory = self.inventory.as_ref();
+        inventory.map_or(&[], |inventory| &inventory.snapshots)
+    }
+
+    /// Describes the snapshot that was saved and verified since the state `before`.
+    ///
+    /// # Errors
+    /// Returns the reason if there is none.
+    pub fn describe_new_snapshot(&self, before: &Self) -> Result<String, String> {
+        let is_new = |snapshot: &&BackupSnapshot| {
+            snapshot.is_verified && !before.snapshots().contains(snapshot)
+        };
+        match (self.snapshots().iter().find(is_new), &self.report.problem) {
+            (Some(BackupSnapshot { name, revision, .. }), _) => {
+                Ok(format!("Saved and verified {name} at revision {revision}."))
+            }
+            (None, Some(problem)) => Err(problem.clone()),
+            (None, None) => {
+                Err("the backup member or its settings have changed; try again".to_owned())
+            }
+        }
+    }
+}
+
 /// Contents of a cluster's folder in the backup target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -5,8 +5,8 @@
 //! hexadecimal strings, because JSON readers may round large integers. Keys and values are base64, with the text in
 //! addition if they are valid UTF-8.
 //!
-//! The console parses these types with `ui/src/json.rs`, which does not support `alias`. Avoid `tag`, `flatten` and
-//! `untagged`: they duplicate the deserialization code of the contained types in the WebAssembly binary.
+//! Use serde's `tag`, `flatten` and `untagged` only on small types: they duplicate the deserialization code of the
+//! contained types in the WebAssembly binary.
 
 #![warn(missing_docs)]
 
@@ -88,7 +88,7 @@ pub use watches::{
     CancelWatchRequest, TailEvent, TailMessage, ValuePreview, WatchClient, WatchReport,
     WatchSummary,
 };
-pub use workflows::{applications, recovery};
+pub use workflows::{applications, recovery, upgrade};
 
 #[cfg(test)]
 mod tests;

@@ -44,7 +44,6 @@ pub use members::process_info::ProcessInfo;
 pub use members::queries::serve_queries;
 pub use notifications::shared::Notifications;
 pub use upgrade::executable::{BuildInfo, Executable};
-pub use upgrade::plan::{BinaryState, RestartMemberRequest, UpgradeMember, UpgradePlan};
 
 use std::net::IpAddr;
 use std::sync::Arc;

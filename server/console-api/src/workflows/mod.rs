@@ -1,4 +1,5 @@
-//! Guided administration tasks: connecting an application and recovering from quorum loss.
+//! Guided administration tasks: connecting an application, upgrading, and recovering from quorum loss.
 
 pub mod applications;
 pub mod recovery;
+pub mod upgrade;

@@ -98,7 +98,7 @@ pub(super) fn member_lag(overview: &Overview, tracker: &Tracker) -> Vec<HealthCh
 pub(super) fn mixed_versions(overview: &Overview, tracker: &Tracker) -> Option<HealthCheck> {
     let name = CheckName::MixedVersions;
     let members = &overview.members;
-    let remedy = link("View members", "/members");
+    let remedy = link("Continue the upgrade", "/upgrade");
 
     // Only a build that predates feature levels keeps running in an upgraded cluster.
     let level = overview.feature_level.level;

@@ -9,12 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use kvorum_console_api::upgrade::BinaryState;
 use kvorum_core::feature_level::{FeatureLevel, SupportedLevels};
 use kvorum_member::MemberHandle;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
-
-use super::plan::BinaryState;
 
 /// Time for the installed binary to describe itself.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,15 +1,15 @@
-//! Routes that return the upgrade plan and restart its next member.
+//! Routes that return the upgrade plan, restart its next member, and finalize the upgrade.
 
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use futures_util::future::join_all;
+use kvorum_console_api::upgrade::{BinaryState, RestartMemberRequest, UpgradeMember, UpgradePlan};
 use kvorum_console_api::{Empty, ErrorCode, MemberStatus, parse_hex_id};
 use kvorum_core::MemberId;
-use kvorum_member::ConnectionInfo;
+use kvorum_member::{ConnectionInfo, Error};
 
 use super::executable::UpgradeReport;
-use super::plan::{BinaryState, RestartMemberRequest, UpgradeMember, UpgradePlan};
 use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
 use crate::login::{Caller, JsonBody};
@@ -58,6 +58,35 @@ pub(crate) async fn restart(
             record(&console.gate, &caller, &peer, attempt, &sent).await?;
         }
         sent.map_err(|reason| ApiError::new(ErrorCode::Unavailable, reason))
+    })
+    .await?;
+    Ok(json_response(&Empty {}))
+}
+
+/// Raises the feature level, and records the attempt.
+pub(crate) async fn finalize(
+    State(console): ConsoleStateExt,
+    Extension(peer): Extension<ConnectionInfo>,
+    Extension(caller): Extension<Caller>,
+    JsonBody(Empty {}): JsonBody<Empty>,
+) -> Result<Response, ApiError> {
+    run_to_completion(async move {
+        let by = caller.auth_info();
+        let raised = console.member.cluster().raise_feature_level(&by).await;
+        let raised = raised.map_err(|error| match error {
+            Error::Unhealthy => ApiError::new(
+                ErrorCode::Conflict,
+                "a member is disconnected: start or remove it first",
+            ),
+            error => ApiError::new(ErrorCode::Unavailable, error.to_string()),
+        });
+
+        let attempt = AuditRecord {
+            operation: "upgrade finalized",
+            detail: format!("feature level {}", console.member.feature_level().level.0),
+        };
+        record(&console.gate, &caller, &peer, attempt, &raised).await?;
+        raised
     })
     .await?;
     Ok(json_response(&Empty {}))

@@ -1,8 +1,4 @@
-//! Rolling upgrade: restarts the members one at a time into the binary that is installed on their hosts.
-//!
-//! There is no stored progress. Each member compares its running binary with the installed one ([`executable`]), and
-//! the [`plan`] follows from these reports. `kvorum upgrade` repeatedly fetches the plan and restarts its next member.
+//! A member's part in a rolling upgrade. [`kvorum_console_api::upgrade`] has the plan and the loop that follows it.
 
 pub(crate) mod executable;
 pub(crate) mod handlers;
-pub(crate) mod plan;

@@ -19,6 +19,7 @@ use kvorum_console_api::health::{DismissAdviceRequest, HealthCheck};
 use kvorum_console_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
 use kvorum_console_api::recovery::RecoveryPlan;
 use kvorum_console_api::settings::{ClusterConfig, UpdateConfigRequest};
+use kvorum_console_api::upgrade::{RestartMemberRequest, UpgradePlan};
 use kvorum_console_api::{
     AccessResponse, Alarm, AuditPage, BackupReport, BulkChange, BulkChangeRequest, CaResponse,
     CancelWatchRequest, ChangeMemberRequest, ChangePasswordRequest, CompactRequest, CompactionPlan,
@@ -51,7 +52,6 @@ use crate::notifications::handlers as notifications;
 use crate::recovery::handlers as recovery;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::upgrade::handlers as upgrade;
-use crate::upgrade::plan::{RestartMemberRequest, UpgradePlan};
 use crate::watches::{list, live_tail};
 use crate::web::query::{
     AccessQuery, ImportQuery, KeyQuery, KeysQuery, PrefixQuery, SearchQuery, TailQuery, ValueQuery,
@@ -284,6 +284,12 @@ pub(crate) const RULES: &[RouteRule] = &[
             json::<Empty>("Restarts the next member of a rolling upgrade")
                 .body::<RestartMemberRequest>()
         },
+    ),
+    changes(
+        "/admin/v1/upgrade/finalize",
+        Root,
+        || post(upgrade::finalize),
+        || json::<Empty>("Raises the feature level, which prevents a rollback").body::<Empty>(),
     ),
     reads(
         "/admin/v1/config",

@@ -14,7 +14,7 @@ use clap::Subcommand;
 use kvorum_backup::format_time;
 use kvorum_console::admin_socket;
 use kvorum_console_api::backups::{
-    BackupOverview, BackupSnapshot, BackupState, BackupTestRequest, BackupTestResult,
+    BackupOverview, BackupState, BackupTestRequest, BackupTestResult,
 };
 use kvorum_console_api::settings::BACKUP_TO;
 use kvorum_console_api::{Empty, format};
@@ -79,13 +79,6 @@ fn state(data_dir: &Path) -> Result<(String, BackupState)> {
             "backups are not configured: set {BACKUP_TO} with `kvorum config set`, or in the console"
         ),
     }
-}
-
-fn snapshots(state: &BackupState) -> &[BackupSnapshot] {
-    state
-        .inventory
-        .as_ref()
-        .map_or(&[], |inventory| &inventory.snapshots)
 }
 
 fn list(data_dir: &Path) -> Result<String> {
@@ -157,21 +150,13 @@ pub(super) fn back_up(data_dir: &Path) -> Result<String> {
         std::thread::sleep(POLL_INTERVAL);
     };
 
-    let is_new =
-        |snapshot: &&BackupSnapshot| snapshot.is_verified && !snapshots(&before).contains(snapshot);
-    let Some(snapshot) = snapshots(&after).iter().find(is_new) else {
-        let problem = after.report.problem.as_deref();
-        let problem =
-            problem.unwrap_or("the backup member or its settings have changed; try again");
-        bail!(
+    match after.describe_new_snapshot(&before) {
+        Ok(description) => Ok(description + "\n"),
+        Err(problem) => bail!(
             "failed to take a snapshot: {}",
-            escape_for_terminal(problem)
-        );
-    };
-    Ok(format!(
-        "Saved and verified {} at revision {}.\n",
-        snapshot.name, snapshot.revision
-    ))
+            escape_for_terminal(&problem)
+        ),
+    }
 }
 
 fn test(data_dir: &Path) -> Result<String> {
@@ -204,7 +189,8 @@ fn test(data_dir: &Path) -> Result<String> {
 
 fn download(data_dir: &Path, name: &str, path: &Path) -> Result<String> {
     let (_, state) = state(data_dir)?;
-    let snapshot = snapshots(&state)
+    let snapshot = state
+        .snapshots()
         .iter()
         .find(|snapshot| snapshot.name == name);
     let snapshot = snapshot.context("no such snapshot: use a name from `kvorum backup list`")?;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 use kvorum_console::BuildInfo;
+use kvorum_console_api::upgrade::RollingUpgrade;
 use kvorum_proto::kvorumpb::{RaiseFeatureLevelRequest, RaiseFeatureLevelResponse};
 
-use self::rolling::RollingUpgrade;
 use super::block_on;
 use super::endpoint::EndpointArgs;
 use crate::error_chain::error_chain;
@@ -30,7 +30,7 @@ pub(crate) struct UpgradeArgs {
     #[arg(long)]
     skip_backup: bool,
     /// Time for each member to restart and catch up
-    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    #[arg(long, value_name = "SECONDS", default_value_t = RollingUpgrade::DEFAULT_TIMEOUT.as_secs())]
     timeout: u64,
     /// Print the version and feature levels of this binary as JSON. A running member checks its successor with this
     #[arg(long, hide = true)]
@@ -53,12 +53,11 @@ impl UpgradeArgs {
             "--endpoints works only with --finalize: run a rolling upgrade on a member's host"
         );
         let upgrade = RollingUpgrade {
-            data_dir: self.cluster.data_dir(),
             allow_downtime: self.allow_downtime,
-            skip_backup: self.skip_backup,
+            back_up: !self.skip_backup,
             timeout: Duration::from_secs(self.timeout),
         };
-        upgrade.run()
+        block_on(rolling::run(&self.cluster.data_dir(), upgrade))
     }
 
     async fn raise_feature_level(self) -> Result<String> {

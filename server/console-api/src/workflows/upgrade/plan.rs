@@ -1,9 +1,9 @@
 //! The order of the restarts, and the conditions that block the next one.
 
-use kvorum_console_api::health::member_label;
-use kvorum_console_api::{MemberRole, MemberStatus, Overview};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+
+use crate::health::member_label;
+use crate::{MemberRole, MemberStatus, Overview};
 
 /// Lag up to which a member that cannot report its own health counts as caught up, in log entries.
 const BEHIND_MAX: u64 = 1000;
@@ -11,7 +11,8 @@ const BEHIND_MAX: u64 = 1000;
 const VOTERS_MIN: usize = 3;
 
 /// How the binary installed on a member's host relates to the running one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum BinaryState {
     /// The member runs the installed binary.
@@ -35,7 +36,8 @@ pub enum BinaryState {
 }
 
 /// A member's part in a rolling upgrade.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UpgradeMember {
     /// Member ID, in hexadecimal.
     pub id: String,
@@ -55,7 +57,8 @@ pub struct UpgradeMember {
 
 impl UpgradeMember {
     /// Describes a member from the cluster status alone.
-    pub(crate) fn from_status(member: &MemberStatus, binary: BinaryState) -> Self {
+    #[must_use]
+    pub fn from_status(member: &MemberStatus, binary: BinaryState) -> Self {
         let is_healthy = binary != BinaryState::Unknown
             && member.unreachable_since_unix_ms.is_none()
             && member.behind.is_none_or(|behind| behind <= BEHIND_MAX);
@@ -81,14 +84,17 @@ impl UpgradeMember {
 }
 
 /// Response of `GET /admin/v1/upgrade`.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UpgradePlan {
     /// All members in restart order: unhealthy ones first, the leader last.
     pub members: Vec<UpgradeMember>,
 }
 
 impl UpgradePlan {
-    pub(crate) fn new(mut members: Vec<UpgradeMember>) -> Self {
+    /// Puts the members in restart order.
+    #[must_use]
+    pub fn new(mut members: Vec<UpgradeMember>) -> Self {
         members.sort_by_key(|member| (member.is_healthy, member.role == MemberRole::Leader));
         Self { members }
     }
@@ -137,21 +143,26 @@ impl UpgradePlan {
             }
         }
 
-        let is_voter = |member: &&UpgradeMember| member.role != MemberRole::Learner;
-        let voters = self.members.iter().filter(is_voter).count();
-        let mut pending = self.members.iter().filter(|member| member.is_pending());
-        let name = &pending.find(is_voter)?.name;
-        (voters < VOTERS_MIN && !allow_downtime).then(|| {
+        (self.needs_downtime() && !allow_downtime).then(|| {
             format!(
-                "with fewer than {VOTERS_MIN} voters, the cluster has no quorum while {name} restarts: pass \
+                "with fewer than {VOTERS_MIN} voters, the cluster has no quorum while a voter restarts: pass \
                  --allow-downtime to accept the pause"
             )
         })
     }
+
+    /// Returns `true` if one of the remaining restarts interrupts service.
+    #[must_use]
+    pub fn needs_downtime(&self) -> bool {
+        let is_voter = |member: &&UpgradeMember| member.role != MemberRole::Learner;
+        let mut voters = self.members.iter().filter(is_voter);
+        voters.clone().count() < VOTERS_MIN && voters.any(UpgradeMember::is_pending)
+    }
 }
 
 /// Request body of `POST /admin/v1/upgrade/restart`.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestartMemberRequest {
     /// ID of the plan's next member, in hexadecimal.
