@@ -2,7 +2,7 @@
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { createWriteStream, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, createWriteStream, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -19,7 +19,8 @@ export class Cluster {
 
   /** Configures the members with `settings` but does not start them. Their logs are written to `out`. */
   constructor(binary, names, settings, out) {
-    this.binary = binary;
+    this.binary = join(this.dir, "kvorum");
+    this.install(binary);
     // All of 127.0.0.0/8 is loopback. Deriving the subnet from the PID avoids collisions with concurrent runs.
     this.net = `127.${1 + ((process.pid >> 8) % 254)}.${process.pid & 255}`;
     names.forEach((name, index) => {
@@ -43,6 +44,12 @@ export class Cluster {
     });
     // Without a handler, a signal would terminate this process but leave the members running.
     for (const signal of ["SIGHUP", "SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
+  }
+
+  /** Replaces the members' binary with a copy of `binary`, as a package manager does. */
+  install(binary) {
+    copyFileSync(binary, `${this.binary}.new`);
+    renameSync(`${this.binary}.new`, this.binary);
   }
 
   /** Starts a member and resolves to the first log line that contains `text`. */

@@ -1,5 +1,6 @@
 // An administrator's first day and first incident, without a shell: names the cluster, sets up backups to S3 and a
-// webhook, connects an application, resolves a quota warning, finds a busy client, and loses two of three members.
+// webhook, upgrades, connects an application, resolves a quota warning, finds a busy client, and loses two of three
+// members.
 //
 //   node tests/browser/operations.mjs path/to/kvorum target/browser
 //
@@ -120,6 +121,27 @@ await step("backs up to S3", "backups", async () => {
   await dialog.getByText(/^Connection test passed/).waitFor();
   await submit("Save");
   await page.getByRole("row").getByText("Verified", { exact: true }).waitFor();
+});
+
+await step("upgrades all members, including the one that serves the page", "upgrade", async () => {
+  await open("Members", "/members");
+  await page.getByRole("link", { name: "Upgrade" }).click();
+  const members = (status) => page.getByRole("row").getByText(status, { exact: true });
+  await members("Up to date").nth(2).waitFor();
+  expect(await button("Start upgrade").isDisabled(), "there is nothing to upgrade");
+
+  cluster.install(binary);
+  await members("Restart pending").nth(2).waitFor();
+  await button("Start upgrade").click();
+  await browser.expectingErrors(async () => {
+    await submit("Upgrade");
+    await page.getByRole("heading", { name: "Upgrade complete" }).waitFor({ timeout: 120_000 });
+    await members("Up to date").nth(2).waitFor();
+  });
+
+  const log = await page.getByRole("log").innerText();
+  expect(/Saved and verified[^]*(healthy and caught up[^]*){2}transferring leadership/.test(log), log);
+  return audit(page);
 });
 
 await step("tests and saves a webhook", "webhook", async () => {

@@ -39,8 +39,8 @@ const PAGES = {
   "Audit log": "/audit",
   About: "/about",
 };
-/** Pages without a navigation entry. Both require the root role. */
-const UNLISTED = { "Connect an application": "/connect", Recovery: "/recovery" };
+/** Pages without a navigation entry. All require the root role. */
+const UNLISTED = { "Connect an application": "/connect", Recovery: "/recovery", Upgrade: "/upgrade" };
 const ROOT_ONLY = ["Logs", "Notifications", "Backups", "Maintenance", "Settings", "Users", "Audit log"];
 
 const browser = await Browser.launch(base);

@@ -8,6 +8,7 @@ mod members;
 mod metrics;
 mod notifications;
 mod settings;
+pub(crate) mod upgrade;
 mod users;
 mod watches;
 mod workflows;

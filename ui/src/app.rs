@@ -16,7 +16,7 @@ use crate::pages::{
     AboutPage, AuditPage, BackupsPage, ClientsPage, ConnectPage, DiskPage, KeysPage, LatencyPage,
     LeasesPage, LoginPage, LogsPage, MaintenancePage, MembersPage, MetricsPage, NotFoundPage,
     NotificationsPage, OverviewPage, RecoveryPage, SecurityPage, SettingsPage, SetupPage,
-    UsersPage, WatchesPage,
+    UpgradePage, UsersPage, WatchesPage,
 };
 use crate::settings::Settings;
 use crate::shortcuts::{self, EscapeTarget};
@@ -152,6 +152,7 @@ fn page(path: &str) -> AnyView {
         "/metrics" => view! { <MetricsPage/> }.into_any(),
         "/notifications" => view! { <NotificationsPage/> }.into_any(),
         "/recovery" => view! { <RecoveryPage/> }.into_any(),
+        "/upgrade" => view! { <UpgradePage/> }.into_any(),
         "/about" => view! { <AboutPage/> }.into_any(),
         _ => view! { <NotFoundPage/> }.into_any(),
     }

@@ -67,7 +67,7 @@ const fn requires_root(page: PageInfo) -> PageInfo {
 }
 
 /// All pages, in navigation order.
-pub(crate) const PAGES: [PageInfo; 20] = [
+pub(crate) const PAGES: [PageInfo; 21] = [
     page(Top, "/", "Overview", IconName::Gauge, "o"),
     page(Data, "/keys", "Keys", IconName::Key, "k"),
     page(Data, "/watches", "Watches", IconName::Eye, "w"),
@@ -129,6 +129,7 @@ pub(crate) const PAGES: [PageInfo; 20] = [
         IconName::Lifebuoy,
         "v",
     )),
+    requires_root(page(Unlisted, "/upgrade", "Upgrade", IconName::Wrench, "x")),
     PageInfo {
         is_member_local: true,
         ..page(Footer, "/about", "About", IconName::About, "a")

@@ -23,6 +23,7 @@ mod recovery;
 mod security;
 mod settings;
 mod setup;
+mod upgrade;
 mod users;
 mod watches;
 
@@ -47,5 +48,6 @@ pub(crate) use recovery::RecoveryPage;
 pub(crate) use security::SecurityPage;
 pub(crate) use settings::SettingsPage;
 pub(crate) use setup::SetupPage;
+pub(crate) use upgrade::UpgradePage;
 pub(crate) use users::UsersPage;
 pub(crate) use watches::WatchesPage;

@@ -57,6 +57,7 @@ pub(crate) fn MembersPage() -> impl IntoView {
     let guide = Memo::new(move |_| query.with(|query| Guide::parse(|name| query.get(name))));
     close_on_esc(guide);
 
+    let is_root = use_auth().is_root();
     let confirm = ConfirmContext::provide();
     let refresh = RwSignal::new(0);
     let is_loaded = Memo::new(move |_| context.live.with(|live| live.overview.is_some()));
@@ -71,6 +72,7 @@ pub(crate) fn MembersPage() -> impl IntoView {
             <header class="head">
                 <h1 tabindex="-1">"Members"</h1>
                 <span class="spacer"></span>
+                {move || is_root.get().then(|| view! { <a class="button" href="/upgrade">"Upgrade"</a> })}
                 <a class="button" href=Guide::Add.href() data-noscroll="">"Add member"</a>
             </header>
             <ReadOnlyNotice/>

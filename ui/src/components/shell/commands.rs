@@ -38,6 +38,10 @@ const PAGE_KEYWORDS: &[(&str, &str)] = &[
         "client certificate credentials snippet etcdctl go python java kubernetes",
     ),
     ("/recovery", "recover restore quorum lost disaster outage"),
+    (
+        "/upgrade",
+        "update rolling restart finalize rollback downgrade",
+    ),
     ("/about", "version license theme dark"),
 ];
 
