@@ -115,6 +115,12 @@ pub(crate) struct Args {
     /// Also write every measurement as CSV
     #[arg(long, value_name = "FILE")]
     pub(crate) csv: Option<PathBuf>,
+    /// Also record the run in this JSON file, replacing the earlier run of the same kind
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["endpoint", "alone"])]
+    pub(crate) results: Option<PathBuf>,
+    /// Instead of measuring, regenerate the documentation's tables and charts from tests/bench/results.json
+    #[arg(long, exclusive = true)]
+    pub(crate) render: bool,
     /// Directory for the servers' data during the run
     #[arg(long, default_value = "target/bench", value_name = "DIR")]
     pub(crate) work_dir: PathBuf,

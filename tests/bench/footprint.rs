@@ -9,6 +9,7 @@ use crate::{
     args::Args,
     measure,
     process_stats::{Memory, disk_mib},
+    recorded::Value,
     report::{Table, format_number},
     server::{Server, ServerBinary, wait_until_idle},
     side_by_side::WorkDir,
@@ -20,23 +21,30 @@ use crate::{
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The metrics of one server in one round, in the order of `NAMES`.
-type Metrics = [f64; NAMES.len()];
+pub(crate) type Metrics = [f64; NAMES.len()];
 
-const NAMES: [&str; 8] = [
+const NAMES: [&str; 9] = [
     "load, keys/s",
+    "RSS when empty, MiB",
     "RSS after load, MiB",
-    "anonymous, MiB",
+    "anonymous after load, MiB",
     "disk after load, MiB",
     "kill -9 to first read, s",
     "RSS at first read, MiB",
     "RSS after restart, idle, MiB",
-    "anonymous, MiB",
+    "anonymous after restart, MiB",
 ];
-/// Only the load rate is better when higher.
-const FIRST_LOWER_BETTER: usize = 1;
 
-/// Runs all rounds on all servers and returns a table of medians.
-pub(crate) fn run(args: &Args, binaries: &[ServerBinary]) -> Result<Table> {
+/// Only the load rate is better when higher.
+fn better(at: usize) -> Better {
+    match at {
+        0 => Better::Higher,
+        _ => Better::Lower,
+    }
+}
+
+/// Runs all rounds on all servers and returns the metrics per server, per round.
+pub(crate) fn run(args: &Args, binaries: &[ServerBinary]) -> Result<Vec<Vec<Metrics>>> {
     let mut metrics: Vec<Vec<Metrics>> = vec![Vec::new(); binaries.len()];
     let work_dir = WorkDir::new(args)?;
     for round in 1..=args.rounds {
@@ -58,11 +66,14 @@ pub(crate) fn run(args: &Args, binaries: &[ServerBinary]) -> Result<Table> {
         work_dir.clear()?;
     }
 
-    Ok(table(binaries, &metrics))
+    Ok(metrics)
 }
 
 fn measure_server(args: &Args, mut server: Server) -> Result<Metrics> {
     let endpoint = server.endpoint();
+    wait_for_idle(&server)?;
+    let empty = Memory::of(server.first_pid())?;
+
     let rate = measure::fill(&endpoint, args.options(Workload::Put))?;
     wait_for_idle(&server)?;
     let loaded = Memory::of(server.first_pid())?;
@@ -80,6 +91,7 @@ fn measure_server(args: &Args, mut server: Server) -> Result<Metrics> {
     let idle = Memory::of(server.first_pid())?;
     Ok([
         rate,
+        empty.resident_mib,
         loaded.resident_mib,
         loaded.anonymous_mib,
         disk,
@@ -101,7 +113,26 @@ fn wait_for_idle(server: &Server) -> Result<()> {
     Ok(())
 }
 
-fn table(binaries: &[ServerBinary], metrics: &[Vec<Metrics>]) -> Table {
+/// Returns the median of one metric for each server.
+fn medians(metrics: &[Vec<Metrics>], at: usize) -> Vec<f64> {
+    metrics
+        .iter()
+        .map(|rounds| median(rounds.iter().map(|metrics| metrics[at])))
+        .collect()
+}
+
+/// Returns the values for the results file, if both servers ran.
+pub(crate) fn values(metrics: &[Vec<Metrics>]) -> Vec<Value> {
+    let mut values = Vec::new();
+    for (at, name) in NAMES.iter().enumerate() {
+        if let [etcd, kvorum] = medians(metrics, at)[..] {
+            values.push(Value::new(name, better(at), Some(etcd), None, kvorum));
+        }
+    }
+    values
+}
+
+pub(crate) fn table(binaries: &[ServerBinary], metrics: &[Vec<Metrics>]) -> Table {
     let mut header = vec!["metric".to_owned()];
     header.extend(binaries.iter().map(|binary| binary.kind.to_string()));
     if binaries.len() == 2 {
@@ -110,20 +141,12 @@ fn table(binaries: &[ServerBinary], metrics: &[Vec<Metrics>]) -> Table {
 
     let mut lines = vec![header];
     for (at, name) in NAMES.iter().enumerate() {
-        let medians: Vec<_> = metrics
-            .iter()
-            .map(|rounds| median(rounds.iter().map(|metrics| metrics[at])))
-            .collect();
+        let medians = medians(metrics, at);
         let mut line = vec![(*name).to_owned()];
         line.extend(medians.iter().map(|value| format_number(*value)));
 
         if let [etcd, kvorum] = medians[..] {
-            let better = if at < FIRST_LOWER_BETTER {
-                Better::Higher
-            } else {
-                Better::Lower
-            };
-            line.push(Ratio::new(etcd, kvorum, better).to_string());
+            line.push(Ratio::new(etcd, kvorum, better(at)).to_string());
         }
 
         lines.push(line);

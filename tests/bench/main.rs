@@ -2,6 +2,7 @@
 //!
 //! Start at `side_by_side`, which runs the rounds, and `measure`, which runs one workload. The workloads are in
 //! `unary`, `watch` and `lease`; `load` schedules their clients. `edge` has the scenarios for small hardware.
+//! `recorded` stores results, and generates the documentation's tables and charts from them.
 #![allow(clippy::print_stdout, reason = "the report goes to standard output")]
 
 mod args;
@@ -14,6 +15,7 @@ mod lease;
 mod load;
 mod measure;
 mod process_stats;
+mod recorded;
 mod report;
 mod request;
 mod response;
@@ -29,12 +31,13 @@ mod workload;
 
 use std::{fs, path::Path};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use crate::{
     args::Args,
     client::ConnectOptions,
     measure::Target,
+    recorded::write,
     report::{ReportHeader, Table},
     server::ServerBinary,
     side_by_side::Series,
@@ -46,6 +49,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> Result<()> {
     let args = Args::read()?;
+    if args.render {
+        return recorded::render(Path::new("."));
+    }
+
     if let Some(address) = args.endpoint {
         let target = Target {
             endpoints: vec![ConnectOptions::plain(address)],
@@ -58,13 +65,29 @@ fn main() -> Result<()> {
 
     let binaries = side_by_side::find_binaries(&args)?;
     let servers: Vec<_> = binaries.iter().map(name).collect();
+    if args.results.is_some() {
+        // Fail before the measurement, not after it.
+        recorded::Kind::of(&args)?;
+        ensure!(
+            !side_by_side::are_builds(&binaries),
+            "--results records only comparisons with etcd"
+        );
+    }
+
     if args.edge {
         return run_edge(&args, &binaries, &servers);
     }
 
     if args.footprint {
-        let table = footprint::run(&args, &binaries)?;
-        return show(&args, &header(&args, servers), &table);
+        let metrics = footprint::run(&args, &binaries)?;
+        let header = header(&args, servers);
+        show(&args, &header, &footprint::table(&binaries, &metrics))?;
+        return recorded::record(
+            &args,
+            header.host,
+            header.servers,
+            footprint::values(&metrics),
+        );
     }
 
     let series = side_by_side::run(&args, &binaries)?;
@@ -75,7 +98,10 @@ fn main() -> Result<()> {
     } else {
         report::table(&series)
     };
-    finish(&args, &header, &table, &series)
+    finish(&args, &header, &table, &series)?;
+
+    let values = recorded::workload_values(&series);
+    recorded::record(&args, header.host, header.servers, values)
 }
 
 /// Runs the edge scenarios and prints their table as Markdown. Fails if a scenario failed, but not for a missed goal.
@@ -98,7 +124,8 @@ fn run_edge(args: &Args, binaries: &[ServerBinary], servers: &[String]) -> Resul
         write(path, &text)?;
     }
 
-    results.ensure_complete()
+    results.ensure_complete()?;
+    recorded::record(args, host(), servers.to_vec(), results.values())
 }
 
 fn name(binary: &ServerBinary) -> String {
@@ -133,10 +160,6 @@ fn show(args: &Args, header: &ReportHeader, table: &Table) -> Result<()> {
         )?;
     }
     Ok(())
-}
-
-fn write(path: &Path, text: &str) -> Result<()> {
-    fs::write(path, text).with_context(|| format!("failed to write {}", path.display()))
 }
 
 fn header(args: &Args, servers: Vec<String>) -> ReportHeader {

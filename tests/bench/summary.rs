@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use crate::measure::{Measurement, ServerCost};
 
 /// Marks a metric in which kvorum is worse than etcd.
@@ -60,7 +62,8 @@ impl Summary {
 }
 
 /// Direction in which a metric improves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Better {
     Higher,
     Lower,

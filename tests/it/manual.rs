@@ -263,7 +263,10 @@ fn pages_are_indexed_and_links_resolve() {
         );
         for link in links(text).filter(|link| !link.starts_with("https://")) {
             let file = manual_dir().join(resolve(page, link));
-            if file.extension().is_some_and(|extension| extension == "png") {
+            if file
+                .extension()
+                .is_some_and(|extension| extension == "png" || extension == "svg")
+            {
                 assert!(file.is_file(), "{page}: {link} points to a missing image");
                 continue;
             }

@@ -97,6 +97,14 @@ fn bench(repo: &Workspace, arguments: &[String]) -> Result<()> {
         let mut passed = arguments.iter().filter_map(|word| word.split('=').next());
         passed.any(|flag| flags.contains(&flag))
     };
+    if has_any(&["--render"]) {
+        // Measures nothing, so the development build is enough.
+        return exec(
+            repo.cargo(&["run", "--bin=kvorum-bench", "--"])
+                .args(arguments),
+        );
+    }
+
     let needs_servers = !has_any(&["--endpoint", "--help", "-h"]);
 
     let build = ["build", "--release", "--package", "kvorum-bench"];

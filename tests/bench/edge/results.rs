@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 
 use crate::{
+    recorded::Value,
     report::{Table, format_number},
     summary::{Better, Ratio},
 };
@@ -91,6 +92,24 @@ impl Results {
         Table { lines }
     }
 
+    /// Returns the values for the results file.
+    pub(crate) fn values(&self) -> Vec<Value> {
+        let mut values = Vec::new();
+        for outcomes in self.0.chunk_by(|a, b| a.metrics == b.metrics) {
+            for (index, Metric(name, goal)) in outcomes[0].metrics.iter().enumerate() {
+                let better = match goal {
+                    Goal::RatioAtLeast(_) => Better::Higher,
+                    _ => Better::Lower,
+                };
+                let [etcd, tuned, kvorum] =
+                    columns(outcomes).map(|outcome| Some(outcome?.values.as_ref()?[index]));
+                values.extend(kvorum.map(|kvorum| Value::new(name, better, etcd, tuned, kvorum)));
+            }
+        }
+
+        values
+    }
+
     pub(crate) fn ensure_complete(&self) -> Result<()> {
         let failed = self
             .0
@@ -107,13 +126,18 @@ impl Results {
     }
 }
 
-fn line(metric: &Metric, index: usize, outcomes: &[Outcome]) -> Vec<String> {
-    let Metric(name, goal) = *metric;
-    let columns = [Contender::Etcd, Contender::TunedEtcd, Contender::Kvorum].map(|contender| {
+/// Returns the outcomes of etcd, tuned etcd and kvorum.
+fn columns(outcomes: &[Outcome]) -> [Option<&Outcome>; 3] {
+    [Contender::Etcd, Contender::TunedEtcd, Contender::Kvorum].map(|contender| {
         outcomes
             .iter()
             .find(|outcome| outcome.contender == contender)
-    });
+    })
+}
+
+fn line(metric: &Metric, index: usize, outcomes: &[Outcome]) -> Vec<String> {
+    let Metric(name, goal) = *metric;
+    let columns = columns(outcomes);
     let values = columns.map(|outcome| Some(outcome?.values.as_ref()?[index]));
 
     let mut line = vec![name.to_owned()];

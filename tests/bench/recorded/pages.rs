@@ -1,0 +1,341 @@
+//! Generates the charts, and the parts of the README and the manual between `<!-- generated: NAME -->` and
+//! `<!-- end -->`.
+//!
+//! The tables of the performance page show every recorded value. The selections are fixed here, and do not depend on
+//! which server wins.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail};
+
+use super::{
+    Kind::{self, Edge, Footprint, OneMember, ThreeMembers, Tls},
+    Run, Runs, Value, WORKLOAD_METRICS, chart, number, read, write,
+};
+use crate::summary::Ratio;
+
+const RESULTS: &str = "tests/bench/results.json";
+const PERFORMANCE_PAGE: &str = "assets/manual/performance.md";
+const PAGES: [&str; 3] = [
+    PERFORMANCE_PAGE,
+    "assets/manual/guides/sizing.md",
+    "README.md",
+];
+const START: &str = "<!-- generated: ";
+const END: &str = "<!-- end -->";
+
+/// A recorded value, by run and name.
+type Key = (Kind, &'static str);
+/// Recorded values with their labels.
+type Selection = &'static [(&'static str, Key)];
+
+const FLASH: Key = (Edge, "Edge load: written to the block device, GB/day");
+const KUBERNETES: Key = (
+    Edge,
+    "Idle Kubernetes control plane (simulated): written per member, MB/min",
+);
+const FAILOVER: Key = (Edge, "Failover after `kill -9`: longest of 5, s");
+const ELECTIONS: Key = (Edge, "Disk stalls: elections (term changes)");
+
+#[rustfmt::skip]
+const README: Selection = &[
+    ("Writes per second, 256 clients", (OneMember, "put 256: per second")),
+    ("Latency of those writes (p99), ms", (OneMember, "put 256: p99, ms")),
+    ("Writes per second, 256 clients, three members", (ThreeMembers, "put 256: per second")),
+    ("Linearizable reads per second, 256 clients", (OneMember, "get 256: per second")),
+    ("Lease keep-alives per second, one client", (OneMember, "lease 1: per second")),
+    ("Memory, 256 writers on 100,000 keys, MiB", (OneMember, "put 256: RSS, MiB")),
+    ("Memory, one million keys, MiB", (Footprint, "RSS after load, MiB")),
+    ("Flash writes at 7 puts per second, GB per day", FLASH),
+    ("Failover of three members (longest of 5), s", FAILOVER),
+    ("First read after `kill -9`, one million keys, s", (Footprint, "kill -9 to first read, s")),
+];
+
+#[rustfmt::skip]
+const THROUGHPUT: Selection = &[
+    ("Put", (OneMember, "put 256: per second")),
+    ("Linearizable get", (OneMember, "get 256: per second")),
+    ("Range of 100 keys", (OneMember, "range100 256: per second")),
+    ("Transaction", (OneMember, "txn 256: per second")),
+    ("Watch event", (OneMember, "watch 256: per second")),
+    ("Lease keep-alive", (OneMember, "lease 256: per second")),
+];
+
+#[rustfmt::skip]
+const MEMORY: Selection = &[
+    ("Empty, after startup (resident)", (Footprint, "RSS when empty, MiB")),
+    ("7 puts per second (anonymous)", (Edge, "Edge load: anonymous memory at the end, MiB")),
+    ("256 writers on 100,000 keys (resident)", (OneMember, "put 256: RSS, MiB")),
+    ("One million keys, after loading (resident)", (Footprint, "RSS after load, MiB")),
+];
+
+#[rustfmt::skip]
+const DISK: Selection = &[
+    ("7 puts per second, with compaction", (Edge, "Edge load: data directory, MiB")),
+    ("One million keys with 256-byte values", (Footprint, "disk after load, MiB")),
+];
+
+const SMALL_HARDWARE: Selection = &[
+    ("Written at 7 puts per second, GB per day", FLASH),
+    (
+        "Written by idle Kubernetes (simulated), MB per minute",
+        KUBERNETES,
+    ),
+    ("Failover (longest of 5), seconds", FAILOVER),
+    ("Elections during disk stalls", ELECTIONS),
+];
+
+/// File name, title and content of each chart.
+#[rustfmt::skip]
+const CHARTS: [(&str, &str, Selection); 3] = [
+    ("throughput", "Operations per second, 256 clients (higher is better)", THROUGHPUT),
+    ("memory", "Memory of one member, MiB (lower is better)", MEMORY),
+    ("flash-and-failover", "Flash writes and failover (lower is better)", SMALL_HARDWARE),
+];
+
+/// Updates the generated files of the repository at `root`.
+pub(crate) fn render(root: &Path) -> Result<()> {
+    for (path, text) in generate(root)? {
+        if read(&path).ok().as_ref() != Some(&text) {
+            write(&path, &text)?;
+            eprintln!("updated {}", path.display());
+        }
+    }
+    Ok(())
+}
+
+/// Returns the path and the expected content of each generated file.
+fn generate(root: &Path) -> Result<Vec<(PathBuf, String)>> {
+    let runs = Runs::read(&root.join(RESULTS))?;
+    let mut files = Vec::new();
+
+    for (name, title, selection) in CHARTS {
+        let path = root.join(format!("assets/manual/images/{name}.svg"));
+        files.push((path, chart::bars(title, &select(&runs, selection)?)));
+    }
+
+    for page in PAGES {
+        let path = root.join(page);
+        let text = fill(&read(&path)?, &runs).with_context(|| format!("failed to fill {page}"))?;
+        files.push((path, text));
+    }
+
+    Ok(files)
+}
+
+/// Replaces the generated blocks of a page.
+fn fill(page: &str, runs: &Runs) -> Result<String> {
+    let mut parts = page.split(START);
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (name, rest) = part.split_once(" -->").context("unterminated marker")?;
+        let (_, after) = rest.split_once(END).context("missing end marker")?;
+        text += &format!("{START}{name} -->\n\n{}\n{END}{after}", block(name, runs)?);
+    }
+    Ok(text)
+}
+
+fn block(name: &str, runs: &Runs) -> Result<String> {
+    let all_values = |kind: Kind| -> Result<String> {
+        let values = runs.run(kind)?.values.iter();
+        let rows: Vec<_> = values.map(|value| (value.name.as_str(), value)).collect();
+        Ok(comparison(&rows))
+    };
+    let mebibytes = |selection: Selection| -> Result<String> {
+        let rows = select(runs, selection)?.into_iter();
+        let rows = rows.map(|(label, value)| vec![label.to_owned(), number(value.kvorum)]);
+        Ok(table(&["Workload", "MiB per member"], rows))
+    };
+
+    match name {
+        "summary" => summary(runs),
+        "workloads" => workloads(runs),
+        "footprint" => all_values(Footprint),
+        "edge" => all_values(Edge),
+        "commands" => Ok(commands(runs)),
+        "memory" => mebibytes(MEMORY),
+        "disk" => mebibytes(DISK),
+        "wear" => wear(runs),
+        "cpu" => cpu(runs),
+        _ => bail!("unknown block {name:?}"),
+    }
+}
+
+fn select(runs: &Runs, selection: Selection) -> Result<Vec<(&'static str, &Value)>> {
+    let find = |&(label, (kind, name)): &(&'static str, Key)| Ok((label, runs.value(kind, name)?));
+    selection.iter().map(find).collect()
+}
+
+fn summary(runs: &Runs) -> Result<String> {
+    let values = runs.0.values().flat_map(|run| &run.values);
+    let compared: Vec<_> = values.filter(|value| value.etcd.is_some()).collect();
+    Ok(format!(
+        "{}\n† kvorum is behind. That applies to {} of all {} compared values.\n{}.\n",
+        comparison(&select(runs, README)?),
+        compared.iter().filter(|value| value.is_lost()).count(),
+        compared.len(),
+        provenance(runs.run(OneMember)?),
+    ))
+}
+
+fn provenance(run: &Run) -> String {
+    let servers = run.servers.join(" and ");
+    format!("Measured on {} with {servers}, on {}", run.date, run.host)
+}
+
+fn commands(runs: &Runs) -> String {
+    let mut text = String::from("```console\n");
+    let mut previous = String::new();
+    for run in runs.0.values() {
+        let current = provenance(run);
+        if current != previous {
+            text += &format!("# {current}\n");
+        }
+        text += &format!("{}\n", run.command);
+        previous = current;
+    }
+    text + "```\n"
+}
+
+/// One row per workload: both rates, and the ratio of every metric.
+fn workloads(runs: &Runs) -> Result<String> {
+    let mut rows = Vec::new();
+    for (kind, suffix) in [(OneMember, ""), (Tls, ", TLS"), (ThreeMembers, ", cluster")] {
+        for values in runs.run(kind)?.values.chunks(WORKLOAD_METRICS.len()) {
+            let rate = &values[0];
+            let (workload, _) = rate.name.split_once(": ").context("invalid name")?;
+            let mut row = vec![
+                format!("{workload}{suffix}"),
+                optional(rate.etcd),
+                number(rate.kvorum),
+            ];
+            row.extend(values.iter().map(ratio));
+            rows.push(row);
+        }
+    }
+
+    let header = [
+        "Workload", "etcd/s", "kvorum/s", "Rate", "p50", "p99", "p99.9", "CPU", "Written", "RSS",
+    ];
+    Ok(table(&header, rows))
+}
+
+/// Formats kvorum's value divided by etcd's, or their difference if etcd's is zero.
+fn ratio(value: &Value) -> String {
+    let etcd = value.etcd.unwrap_or_default();
+    let text = match Ratio::new(etcd, value.kvorum, value.better).value {
+        Some(ratio) => format!("{ratio:.2}"),
+        None => format!("+{}", number(value.kvorum)),
+    };
+    marked(value, text)
+}
+
+/// One row per value, with a column for tuned etcd if it was measured.
+fn comparison(values: &[(&str, &Value)]) -> String {
+    let has_tuned = values.iter().any(|(_, value)| value.tuned_etcd.is_some());
+    let mut header = vec!["Metric", "etcd"];
+    header.extend(has_tuned.then_some("Tuned etcd"));
+    header.push("kvorum");
+
+    let rows = values.iter().map(|(label, value)| {
+        let mut row = vec![(*label).to_owned(), optional(value.etcd)];
+        row.extend(has_tuned.then(|| optional(value.tuned_etcd)));
+        row.push(marked(value, number(value.kvorum)));
+        row
+    });
+    table(&header, rows)
+}
+
+fn wear(runs: &Runs) -> Result<String> {
+    let mut rows = Vec::new();
+    for (label, (kind, name), to_gb_per_day) in [
+        (
+            "Idle Kubernetes control plane (simulated)",
+            KUBERNETES,
+            1.44,
+        ),
+        ("7 puts per second", FLASH, 1.0),
+    ] {
+        let daily = runs.value(kind, name)?.kvorum * to_gb_per_day;
+        rows.push(vec![label.to_owned(), number(daily), number(daily * 0.365)]);
+    }
+    Ok(table(&["Workload", "GB per day", "TB per year"], rows))
+}
+
+fn cpu(runs: &Runs) -> Result<String> {
+    let mut rows = Vec::new();
+    for &(label, (kind, rate)) in THROUGHPUT {
+        let mut row = vec![label.to_owned()];
+        for metric in ["per second", "p99, ms", "CPU, µs"] {
+            let value = runs.value(kind, &rate.replace("per second", metric))?;
+            row.push(number(value.kvorum));
+        }
+        rows.push(row);
+    }
+
+    let header = ["Operation", "Per second", "p99, ms", "Server CPU time, µs"];
+    Ok(table(&header, rows))
+}
+
+fn marked(value: &Value, text: String) -> String {
+    if value.is_lost() {
+        format!("**{text}**†")
+    } else {
+        text
+    }
+}
+
+fn optional(value: Option<f64>) -> String {
+    value.map_or_else(|| "-".to_owned(), number)
+}
+
+fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    let rule = "--:|".repeat(header.len() - 1);
+    let mut text = format!("|{}|\n|---|{rule}\n", header.join("|"));
+    for row in rows {
+        text += &format!("|{}|\n", row.join("|"));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_tests::process::repo_path;
+
+    use super::*;
+    use crate::summary::Better;
+
+    #[test]
+    fn generated_files_are_current() {
+        for (path, expected) in generate(&repo_path("")).expect("the results are complete") {
+            assert!(
+                read(&path).is_ok_and(|text| text == expected),
+                "{} is stale; run `cargo xtask bench --render`",
+                path.display()
+            );
+        }
+    }
+
+    #[test]
+    fn performance_page_has_at_most_1200_words() {
+        // Every table cell counts, which is stricter than `wc -w`.
+        let page = read(&repo_path(PERFORMANCE_PAGE)).expect("the page exists");
+        let words = page.replace('|', " ").split_whitespace().count();
+        assert!(words <= 1200, "{words} words");
+    }
+
+    #[test]
+    fn marks_every_loss() {
+        let value = |better, etcd, tuned, kvorum| Value::new("", better, Some(etcd), tuned, kvorum);
+        assert_eq!(ratio(&value(Better::Higher, 10.0, None, 25.0)), "2.50");
+        assert_eq!(
+            ratio(&value(Better::Higher, 1000.0, None, 999.0)),
+            "**1.00**†"
+        );
+        assert_eq!(ratio(&value(Better::Lower, 0.0, None, 0.5)), "**+0.50**†");
+
+        let behind_tuned = value(Better::Lower, 20.0, Some(4.0), 5.0);
+        let table = comparison(&[("bytes", &behind_tuned)]);
+        assert!(table.ends_with("|bytes|20|4|**5**†|\n"), "{table}");
+    }
+}
