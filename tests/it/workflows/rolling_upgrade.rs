@@ -6,7 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use kvorum_tests::process::{TestDir, kvorum_bin};
+use kvorum_tests::process::{TestDir, kvorum_bin, start_etcd};
+use kvorum_tests::until::until;
 
 use crate::ca::{run_cli, text};
 use crate::cluster::members::Cluster;
@@ -128,4 +129,27 @@ async fn restarts_one_member_at_a_time_without_losing_writes() {
         succeeded && output.contains("Nothing to upgrade"),
         "{output}"
     );
+}
+
+#[test]
+fn restart_does_not_repeat_force_new_cluster() {
+    const FORCED: &str = "forced a single-member cluster";
+
+    let dir = TestDir::new("upgrade-forced");
+    let binary = dir.path().join("bin/etcd");
+    fs::create_dir(dir.path().join("bin")).expect("create");
+    install(&kvorum_bin(), &binary);
+    // The flag has nothing to do on the first start.
+    let server = start_etcd(&binary, &dir, &["--force-new-cluster"]);
+
+    install(&kvorum_bin(), &binary);
+    let data_dir = dir.path().join("etcd");
+    let output = run_cli(&data_dir, &["upgrade", "--allow-downtime", "--timeout=40"]);
+    assert!(output.status.success(), "{}", text(&output));
+
+    until(|| match server.log() {
+        log if log.matches("ready to serve client requests").count() == 2 => Ok(()),
+        log => Err(log),
+    });
+    assert!(!server.log().contains(FORCED), "{}", server.log());
 }

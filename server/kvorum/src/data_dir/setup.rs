@@ -6,7 +6,7 @@ use kvorum_pki::secret_files;
 
 use crate::config::{Config, EtcdSettings};
 use crate::data_dir::files::{MEMBER, PKI, check_restored};
-use crate::host::systemd;
+use crate::host::{process, systemd};
 
 /// In etcd mode, takes over etcd's data and applies `force-new-cluster`. Also restricts the permissions of private
 /// keys.
@@ -38,7 +38,9 @@ fn prepare_as_etcd(settings: &Config, etcd: &EtcdSettings) -> Result<()> {
     etcd.dir
         .prepare(i64::try_from(lease_ttl_min_s).unwrap_or(i64::MAX))?;
 
-    if etcd.force_new_cluster && settings.data_dir.join(MEMBER).exists() {
+    // After an upgrade or a rebuild, the flag would remove the members that were added since the recovery.
+    let should_force = etcd.force_new_cluster && !process::has_restarted();
+    if should_force && settings.data_dir.join(MEMBER).exists() {
         let forced = remove_other_members(&settings.data_dir);
         let forced = forced.context("failed to force a new cluster")?;
         tracing::warn!(

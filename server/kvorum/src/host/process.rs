@@ -30,6 +30,14 @@ static MAY_RESTORE: AtomicBool = AtomicBool::new(false);
 /// cannot outlive its cause and trigger a restore over healthy data later.
 const CORRUPTION_VARIABLE: &str = "_KVORUM_CORRUPTION";
 
+/// Set for a process that replaced an earlier one and inherited its arguments.
+const RESTARTED_VARIABLE: &str = "_KVORUM_RESTARTED";
+
+/// Returns `true` if this process restarted itself, so one-time flags have already been applied.
+pub(crate) fn has_restarted() -> bool {
+    std::env::var_os(RESTARTED_VARIABLE).is_some()
+}
+
 /// Lets [`restart_for_restore`] restart the process.
 pub(crate) fn enable_restore() {
     MAY_RESTORE.store(true, Ordering::SeqCst);
@@ -208,6 +216,6 @@ fn command_for(program: &Path) -> Command {
         command.arg0(name);
     }
 
-    command.args(args);
+    command.args(args).env(RESTARTED_VARIABLE, "1");
     command
 }
