@@ -79,6 +79,16 @@ async fn restarts_one_member_at_a_time_without_losing_writes() {
     let (succeeded, output) = upgrade(&cluster, 0).await;
     assert!(!succeeded && output.contains("is unusable"), "{output}");
 
+    let script = dir.path().join("future-version");
+    let build = r#"{"version":"9.0.0","feature_level_min":900,"feature_level_max":901}"#;
+    fs::write(&script, format!("#!/bin/sh\necho '{build}'\n")).expect("write");
+    install(&script, &binary);
+    let (succeeded, output) = upgrade(&cluster, 0).await;
+    assert!(
+        !succeeded && output.contains("requires level 900"),
+        "{output}"
+    );
+
     install(&kvorum_bin(), &binary);
     cluster.stop(2);
     let (succeeded, output) = upgrade(&cluster, 0).await;
