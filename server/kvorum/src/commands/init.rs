@@ -98,7 +98,7 @@ pub(super) fn settings(mut flags: Flags) -> Result<Config> {
         Some(address) => {
             flags.push((config::ADVERTISE, SingleAddress::auto(address).to_string()));
             let detected = service::settings(&flags)?;
-            // If the file sets client URLs, the detected address would not be saved for later starts.
+            // If the file sets peer URLs, the detected address would not be saved for later starts.
             Ok(if detected.advertise.is_some() {
                 detected
             } else {

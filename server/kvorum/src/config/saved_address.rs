@@ -26,15 +26,13 @@ pub(crate) const SAVED_INTERFACE_FILE: &str = "advertise-interface";
 /// Read limit for these files, larger than any name or address.
 const BYTES_MAX: u64 = 1024;
 
-/// Settings that override the saved address.
-const URLS: [&str; 4] = [
-    options::LISTEN_CLIENT_URLS,
-    options::ADVERTISE_CLIENT_URLS,
+/// Settings that override the saved address. Client URLs do not, because the member would lose its peer listener.
+const URLS: [&str; 2] = [
     options::LISTEN_PEER_URLS,
     options::INITIAL_ADVERTISE_PEER_URLS,
 ];
 
-/// Address of a member that is configured with `advertise` and no explicit URLs.
+/// Address of a member that is configured with `advertise` and no explicit peer URLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SavedAddress {
     /// Value of `advertise`.
@@ -46,7 +44,7 @@ pub(crate) struct SavedAddress {
 }
 
 impl SavedAddress {
-    /// Returns `None` if URLs are also set, because the address alone then does not describe the listeners.
+    /// Returns `None` if peer URLs are also set, because the address then does not describe how peers connect.
     pub(super) fn read(parser: &ConfigParser, parsed: &AdvertiseAddress) -> Option<Self> {
         if URLS.iter().any(|key| parser.is_set(key)) {
             return None;
@@ -220,7 +218,27 @@ mod tests {
         );
 
         let clients = (options::LISTEN_CLIENT_URLS, "https://127.0.0.1:2379");
-        assert_eq!(read(&[clients]), (None, None));
+        assert_eq!(read(&[clients]), at("10.9.0.3", true));
+        let explicit = (options::ADVERTISE, "10.9.0.4");
+        assert_eq!(read(&[clients, explicit]), at("10.9.0.4", false));
+
+        let peers = "https://10.9.0.5:2390";
+        assert_eq!(
+            read(&[(options::LISTEN_PEER_URLS, peers)]),
+            (Some(peers.to_owned()), None)
+        );
+
+        let published = |urls: &str| {
+            let flags = vec![
+                (options::DATA_DIR, dir.display().to_string()),
+                (options::LISTEN_CLIENT_URLS, urls.to_owned()),
+            ];
+            let settings = config::read(flags, std::iter::empty()).expect("valid settings");
+            settings.advertise_client_urls
+        };
+        assert!(published("https://10.9.0.3:3379").is_empty());
+        assert_eq!(published("https://0.0.0.0:2379"), ["https://10.9.0.3:2379"]);
+
         secret_files::remove(&pki, SAVED_ADDRESS_FILE).expect("owned by this test");
         assert_eq!(read(&[]), (None, None));
         let _ = std::fs::remove_dir_all(&dir);

@@ -196,7 +196,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         .and_then(|parsed| SavedAddress::read(parser, parsed));
     let console_login = console_login(parser);
     let listen = listen(parser, advertised.as_ref(), console_login);
-    let advertise_client_urls = advertise_client_urls(parser, advertised.as_ref());
+    let advertise_client_urls = advertise_client_urls(parser, advertised.as_ref(), listen.as_ref());
     let tls_policy = tls_policy::read(parser).unwrap_or_default();
     let (tls, tls_files) = tls::read_clients(parser, &tls_policy).unzip();
 
@@ -283,9 +283,15 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
 fn advertise_client_urls(
     parser: &mut ConfigParser,
     advertised: Option<&AdvertiseAddress>,
+    listen: Option<&ListenUrls>,
 ) -> Option<Vec<String>> {
+    // Configured listeners take precedence over a saved address, unless they cannot be advertised.
+    let uses_listeners = parser.is_remembered(options::ADVERTISE)
+        && parser.is_set(options::LISTEN_CLIENT_URLS)
+        && !listen.is_some_and(has_wildcard_client);
+
     match advertised {
-        Some(advertised) if !parser.is_set(options::ADVERTISE_CLIENT_URLS) => {
+        Some(advertised) if !uses_listeners && !parser.is_set(options::ADVERTISE_CLIENT_URLS) => {
             Some(advertised.client_urls())
         }
         _ => parser.advertise_urls(options::ADVERTISE_CLIENT_URLS),
@@ -468,13 +474,14 @@ fn by_address(urls: &[ListenUrl]) -> Vec<ClientAddress> {
     grouped
 }
 
+fn has_wildcard_client(listen: &ListenUrls) -> bool {
+    let mut clients = listen.clients.iter();
+    clients.any(|client| client.address.ip().is_unspecified())
+}
+
 /// Requires advertised client URLs when listening on a wildcard address.
 fn check_advertised(parser: &mut ConfigParser, listen: &ListenUrls) {
-    let is_wildcard = listen
-        .clients
-        .iter()
-        .any(|client| client.address.ip().is_unspecified());
-    if is_wildcard && !parser.is_set(options::ADVERTISE_CLIENT_URLS) {
+    if has_wildcard_client(listen) && !parser.is_set(options::ADVERTISE_CLIENT_URLS) {
         parser.add_error(
             options::LISTEN_CLIENT_URLS,
             "a wildcard address cannot be advertised to clients; add --advertise-client-urls",
