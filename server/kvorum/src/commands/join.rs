@@ -143,12 +143,18 @@ fn join(mut flags: Flags, token: &JoinToken) -> Result<String> {
 
     let JoinedMember {
         identity: joined,
+        stays_learner,
         is_arbiter,
-        ..
     } = use_token(token, settings)?;
-    let role = if is_arbiter { "an arbiter" } else { "a voter" };
+    let role = if stays_learner {
+        "it stays a non-voting learner"
+    } else if is_arbiter {
+        "it becomes an arbiter once it has caught up"
+    } else {
+        "it becomes a voter once it has caught up"
+    };
     Ok(format!(
-        "this host is member {:x} of cluster {:x}, named {}; it becomes {role} once it has caught up\n\n\
+        "this host is member {:x} of cluster {:x}, named {}; {role}\n\n\
          start it:\n  {}\n",
         joined.member_id.0,
         joined.cluster_id.0,
