@@ -33,7 +33,7 @@ Checks the disk, clock, ports or cluster health, certificates and CIS benchmark,
 per check. Nothing is modified. As root, it checks the installed service; otherwise, pass the
 member's settings (flags, environment variables or --config).
 
-A check that does not apply or cannot run is marked SKIP.
+A check that does not apply or cannot run is marked SKIP, and advice is marked NOTE.
 
 A support bundle contains the version, host facts, these findings, cluster status, health checks,
 settings, metrics and recent log messages. It includes member names, addresses and file paths, but no

@@ -16,11 +16,21 @@ pub(super) fn skip(reason: impl Into<String>) -> Verdict {
     Err(Skipped(reason.into()).into())
 }
 
+/// Advice about a setup that works, but could be safer. It neither passes nor fails.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Advice(String);
+
+pub(super) fn advise(text: String) -> Verdict {
+    Err(Advice(text).into())
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Pass,
     Fail,
     Skip,
+    Note,
 }
 
 impl Outcome {
@@ -28,6 +38,7 @@ impl Outcome {
         match verdict {
             Ok(_) => Self::Pass,
             Err(error) if error.is::<Skipped>() => Self::Skip,
+            Err(error) if error.is::<Advice>() => Self::Note,
             Err(_) => Self::Fail,
         }
     }
@@ -37,6 +48,7 @@ impl Outcome {
             Self::Pass => "PASS",
             Self::Fail => "FAIL",
             Self::Skip => "SKIP",
+            Self::Note => "NOTE",
         }
     }
 }
@@ -55,7 +67,7 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Returns `PASS`, `FAIL` or `SKIP`, and the details.
+/// Returns `PASS`, `FAIL`, `SKIP` or `NOTE`, and the details.
 pub(super) fn outcome(verdict: &Verdict) -> (&'static str, String) {
     let detail = match verdict {
         Ok(detail) => detail.clone(),

@@ -11,7 +11,7 @@ use kvorum_console::admin_socket::{self, AdminSocketError, StatusReport};
 use kvorum_console_api::BackupReport;
 use kvorum_console_api::health::{CheckSeverity, Severity, needing_attention};
 
-use super::finding::{Finding, Verdict, skip};
+use super::finding::{Finding, Verdict, advise, skip};
 use crate::commands::service::{check_ports, failure};
 use crate::commands::status::describe_check;
 use crate::config::Config;
@@ -112,11 +112,11 @@ fn clock() -> Verdict {
     }
 }
 
-/// Returns the summary of the cluster's health, and the checks that need attention. Advice passes.
+/// Returns the summary of the cluster's health, and the checks that need attention. Advice does not fail.
 fn cluster(report: &StatusReport) -> Vec<Finding> {
-    let finding = |subject: &str, passes: bool, text: String| Finding {
+    let finding = |subject: &str, verdict| Finding {
         subject: subject.to_owned(),
-        verdict: if passes { Ok(text) } else { Err(anyhow!(text)) },
+        verdict,
     };
 
     let checks = needing_attention(&report.overview.checks).filter(|check| !check.is_dismissed);
@@ -130,20 +130,22 @@ fn cluster(report: &StatusReport) -> Vec<Finding> {
     {
         let health = &report.health;
         let summary = format!("{}: {}", health.title, health.reason);
-        findings.push(finding(
-            "cluster",
-            health.severity == Severity::Good,
-            summary,
-        ));
+        let verdict = if health.severity == Severity::Good {
+            Ok(summary)
+        } else {
+            Err(anyhow!(summary))
+        };
+        findings.push(finding("cluster", verdict));
     }
 
     findings.extend(checks.into_iter().map(|check| {
         let text = describe_check(check, report.overview.now.unix_ms);
-        finding(
-            check.name.as_str(),
-            check.severity == CheckSeverity::Advice,
-            text,
-        )
+        let verdict = if check.severity == CheckSeverity::Advice {
+            advise(text)
+        } else {
+            Err(anyhow!(text))
+        };
+        finding(check.name.as_str(), verdict)
     }));
     findings
 }
