@@ -192,7 +192,7 @@ pub(crate) async fn preview(
 
     if preview.keys.is_empty() {
         let message = format!(
-            "{} does not exist at this point of the backups",
+            "{} does not exist at this point of the backups; if it was deleted, choose an earlier time or revision",
             quote(&comparison.key)
         );
         return Err(ApiError::new(ErrorCode::NotFound, message));

@@ -183,7 +183,10 @@ impl RestoreKeysArgs {
         print(&describe_preview(&preview, view.revision)?);
 
         if preview.create + preview.overwrite == 0 {
-            return Ok("Nothing to restore.\n".to_owned());
+            return Ok(
+                "Nothing to restore. To go back to an earlier state, use --at or --at-revision.\n"
+                    .to_owned(),
+            );
         }
         if !self.yes && !confirm()? {
             return Ok(
