@@ -27,6 +27,7 @@ use super::status::columns;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
 use crate::error_chain::error_chain;
+use crate::host::sudo;
 
 pub(super) use enroll::enroll;
 use output_files::{CreatedDirs, OutputFiles};
@@ -84,7 +85,7 @@ pub(crate) struct ClientArgs {
     /// Forbid self-renewal, so that access ends when the certificate expires
     #[arg(long)]
     no_renewal: bool,
-    /// Owner of the files, by name or ID [default: current user]
+    /// Owner of the files, by name or ID [default: current user; with sudo, you if --out-dir is yours]
     #[arg(long, value_name = "USER[:GROUP]")]
     owner: Option<String>,
     #[command(flatten)]
@@ -161,6 +162,8 @@ async fn create(args: &ClientArgs) -> Result<String> {
     let user = &args.name;
     let cluster = &args.issue.cluster;
     let owner = args.owner.as_deref().map(ownership::parse).transpose()?;
+    let sudo_user = sudo::owner_of(&args.issue.out_dir).filter(|_| !args.managed);
+    let owner = owner.or(sudo_user.map(|(uid, gid)| (uid, Some(gid))));
 
     let _cleanup = CreatedDirs::before(&args.issue.out_dir);
     let output = OutputFiles::new(&args.issue.out_dir, user)?;

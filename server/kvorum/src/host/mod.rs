@@ -10,4 +10,5 @@ pub(crate) mod network;
 pub(crate) mod own_address;
 pub(crate) mod port_user;
 pub(crate) mod process;
+pub(crate) mod sudo;
 pub(crate) mod systemd;

@@ -1,17 +1,22 @@
 //! Directory that receives an application's credentials.
 
 use std::fs;
-use std::path::PathBuf;
+use std::os::unix::fs::lchown;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use kvorum_console_api::applications::ApplicationCredentials;
 use kvorum_pki::secret_files::{self, PUBLIC_MODE, SECRET_MODE};
 use rustix::fs::Access;
 
+use crate::host::sudo;
+
 /// Output directory. If it was created for this command and stays empty, it is removed on drop.
 pub(super) struct OutputDir {
     pub(super) path: PathBuf,
     is_new: bool,
+    /// User who gets the files instead of root.
+    owner: Option<(u32, u32)>,
 }
 
 impl OutputDir {
@@ -21,12 +26,15 @@ impl OutputDir {
         let dir = dir.unwrap_or_else(|| name.into());
         let context = || format!("failed to write to {}", dir.display());
         let is_new = !dir.exists();
+        // Replaced files keep their owner.
+        let owner = sudo::owner_of(&dir).filter(|_| is_new || !may_replace);
         if is_new {
             fs::create_dir(&dir).with_context(context)?;
         }
         let output = Self {
             path: dir.canonicalize().with_context(context)?,
             is_new,
+            owner,
         };
         rustix::fs::access(&dir, Access::WRITE_OK).with_context(context)?;
 
@@ -59,8 +67,19 @@ impl OutputDir {
                     credentials.name
                 )
             })?;
+            self.set_owner(&self.path.join(&file.name))?;
         }
-        Ok(())
+
+        self.set_owner(&self.path)
+    }
+
+    fn set_owner(&self, path: &Path) -> Result<()> {
+        let Some((uid, gid)) = self.owner else {
+            return Ok(());
+        };
+
+        lchown(path, Some(uid), Some(gid))
+            .with_context(|| format!("failed to change the owner of {}", path.display()))
     }
 }
 
