@@ -37,7 +37,7 @@ case "${1:-}" in
     if systemctl --quiet is-active kvorum 2>/dev/null; then
         echo 'The previous kvorum version is still running. Install this version on every member, then run on one of them: kvorum upgrade'
     else
-        echo 'kvorum is installed. To create a cluster, run: kvorum init. To join one, run "kvorum token create" on a member, then run the printed command here.'
+        echo 'kvorum is installed. To create a cluster, run: sudo kvorum init. To join one, run "sudo kvorum token create" on a member, then run the printed command here with sudo.'
     fi
     ;;
 --uninstall)

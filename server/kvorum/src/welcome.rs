@@ -10,6 +10,7 @@ use kvorum_pki::{secret_files, shell_quote};
 
 use crate::config::{Config, default_data_dir};
 use crate::data_dir::files::PKI;
+use crate::host::sudo;
 use crate::listeners::AdvertisedUrls;
 use crate::member_pki::own_endpoints;
 
@@ -32,20 +33,22 @@ pub(crate) async fn print(
         env!("CARGO_PKG_VERSION"),
         handle.identity().name,
         absolute(&settings.data_dir),
-        next_steps(settings, urls, setup_link.is_some(), link.as_ref())
+        next_steps(settings, urls, setup_link.is_some(), link.as_ref(), "")
     );
 }
 
 /// Returns the next steps. Each indented line can be pasted as is. `link` creates the first console account.
+/// `prefix` precedes the commands that need the member's files.
 pub(crate) fn next_steps(
     settings: &Config,
     urls: &AdvertisedUrls,
     has_login: bool,
     link: Option<&LoginLink>,
+    prefix: &str,
 ) -> String {
     let mut text = String::new();
     let mut step = |title: &str, line: &str| text.push_str(&format!("\n{title}\n  {line}\n"));
-    let program = program();
+    let program = format!("{prefix}{}", program());
     let data_dir = if settings.data_dir == default_data_dir() {
         String::new()
     } else {
@@ -87,7 +90,7 @@ pub(crate) fn next_steps(
         );
         step(
             "Or with etcdctl:",
-            &etcdctl(settings, urls, "put hello world"),
+            &format!("{prefix}{}", etcdctl(settings, urls, "put hello world")),
         );
     }
     step(
@@ -144,7 +147,8 @@ fn tunnel(console: &str, host: Option<&str>) -> Option<String> {
         address.to_string()
     };
 
-    let user = env::var("USER").unwrap_or_else(|_| "root".to_owned());
+    let user = sudo::user().or_else(|| env::var("USER").ok());
+    let user = user.unwrap_or_else(|| "root".to_owned());
     Some(format!(
         "ssh -L {local_bind}:{address} {}@{}",
         shell_quote(&user),

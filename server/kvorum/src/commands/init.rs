@@ -10,7 +10,7 @@ use crate::config::{self, Config, Flags, SingleAddress};
 use crate::data_dir::files::{MEMBER, PKI};
 use crate::data_dir::owner;
 use crate::host::network::HostNetwork;
-use crate::host::own_address;
+use crate::host::{own_address, sudo};
 use crate::listeners::AdvertisedUrls;
 use crate::{member_pki, welcome};
 
@@ -36,6 +36,10 @@ impl InitArgs {
 
 fn init(flags: Flags) -> Result<String> {
     if !service::can_manage() {
+        if service::is_installed() {
+            bail!("this command starts the installed service and requires root; run it with sudo");
+        }
+
         bail!(
             "this command starts the installed service and requires root, systemd and the kvorum package. Without \
              them, `kvorum --data-dir DIR` creates a cluster on its first start"
@@ -74,7 +78,13 @@ fn init(flags: Flags) -> Result<String> {
     Ok(format!(
         "This host is member {:?} of a new cluster. {addresses}\n{}",
         started.overview.identity.member_name,
-        welcome::next_steps(&settings, &urls, link.is_some(), link.as_ref())
+        welcome::next_steps(
+            &settings,
+            &urls,
+            link.is_some(),
+            link.as_ref(),
+            sudo::prefix()
+        )
     ))
 }
 

@@ -21,7 +21,7 @@ use super::{read_settings, service};
 use crate::cli_flags::SettingFlags;
 use crate::config::{self, Config, Flags, SingleAddress};
 use crate::data_dir::owner;
-use crate::host::{network, own_address};
+use crate::host::{network, own_address, sudo};
 use crate::member_pki;
 
 /// Token argument that means "read from standard input".
@@ -192,9 +192,10 @@ fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String> {
     };
     Ok(format!(
         "This host is member {:?} of the cluster and {role}. The cluster has {} members.\n\n\
-         Check the cluster status:\n  kvorum status\n",
+         Check the cluster status:\n  {}kvorum status\n",
         joined.name,
-        report.overview.members.len()
+        report.overview.members.len(),
+        sudo::prefix()
     ))
 }
 
