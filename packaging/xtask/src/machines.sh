@@ -94,9 +94,16 @@ rm -rf "$dir/newer"
 dpkg-deb --raw-extract "$package" "$dir/newer"
 sed -i 's/^Version: .*/&+next/' "$dir/newer/DEBIAN/control"
 dpkg-deb --build "$dir/newer" "$dir/newer.deb"
+on c 'until kvorum status; do sleep 0.2; done'
+# The package leaves the old binary running, and `kvorum upgrade` replaces it inside the unit's sandbox.
+executable='readlink /proc/$(systemctl show --value --property=MainPID kvorum)/exe'
 for name in a b c; do
     install $name "$dir/newer.deb"
-    on $name 'dpkg-query --show kvorum | grep next; systemctl restart kvorum; until kvorum status; do sleep 0.2; done'
+    on $name "$executable | grep deleted"
+done
+on a 'kvorum upgrade'
+for name in a b c; do
+    on $name "$executable | grep -x /usr/bin/kvorum; systemctl is-active kvorum"
 done
 on b 'dpkg --purge kvorum; test -d /var/lib/kvorum/log; ! test -e /etc/kvorum/kvorum.toml'
 on a "$request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
