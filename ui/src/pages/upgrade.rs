@@ -228,7 +228,7 @@ fn progress_card(progress: Progress) -> AnyView {
 
     view! {
         <Show when=move || progress.phase.get() != Phase::NotStarted>
-            <section class="card upgrade-progress" data-level=move || summary.get().0>
+            <section class="card table-card upgrade-progress" data-level=move || summary.get().0>
                 <header><h2 aria-live="polite">{move || summary.get().1}</h2>{reload}</header>
                 <p class="muted">{move || with_code(&summary.get().2)}</p>
                 <div role="log" aria-label="Upgrade progress"><ol>{lines}</ol></div>
