@@ -254,6 +254,11 @@ fn describe(phase: &Phase) -> (&'static str, String, String) {
             "Upgrade complete",
             "Every member runs the binary that is installed on its host.",
         ),
+        Phase::Ended(Ok(UpgradeOutcome::MixedVersions)) => (
+            "neutral",
+            "Members run different versions",
+            "Install the same package on every host, then start the upgrade again.",
+        ),
         Phase::Ended(Err(error)) => {
             let (title, reason, advice) = match error {
                 UpgradeError::Blocked(reason) => ("Upgrade not started".to_owned(), reason, ""),

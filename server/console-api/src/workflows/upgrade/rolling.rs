@@ -7,6 +7,8 @@ use crate::MemberRole;
 
 /// Time for a restart by an interrupted run, or for an election, to finish before the upgrade is rejected.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time after which the user is told that a restart is taking unusually long.
+const SLOW_RESTART: Duration = Duration::from_secs(20);
 
 /// Connection to a member's admin API, with a clock and an output. Errors are messages for the user.
 pub trait UpgradeClient {
@@ -52,6 +54,8 @@ pub enum UpgradeOutcome {
     NothingToUpgrade,
     /// All members now run their installed binaries.
     Complete,
+    /// All members run their installed binaries, but these are different versions.
+    MixedVersions,
     /// The user stopped the upgrade between two members.
     Paused,
 }
@@ -86,7 +90,7 @@ impl RollingUpgrade {
     ) -> Result<(UpgradeOutcome, UpgradePlan), UpgradeError> {
         let mut plan = self.settle(client).await.map_err(UpgradeError::Blocked)?;
         if plan.next_member().is_none() {
-            return Ok((UpgradeOutcome::NothingToUpgrade, plan));
+            return Ok(finish(UpgradeOutcome::NothingToUpgrade, plan));
         }
 
         if self.back_up {
@@ -106,7 +110,7 @@ impl RollingUpgrade {
                 reason,
             })?;
         }
-        Ok((UpgradeOutcome::Complete, plan))
+        Ok(finish(UpgradeOutcome::Complete, plan))
     }
 
     /// Restarts one member, and returns the plan once all members are healthy again.
@@ -154,12 +158,35 @@ impl RollingUpgrade {
             ));
         }
 
-        let plan = wait_for(client, self.timeout, |plan| unfinished(plan, &member.id)).await?;
+        let plan = self.wait_for_restart(client, member).await?;
         let seconds = client.elapsed().saturating_sub(start).as_secs_f64();
         client.report(&format!(
             "{name}: healthy and caught up after {seconds:.1} s"
         ));
         Ok(plan)
+    }
+
+    /// Returns the plan once `member` runs its installed binary and all members are healthy.
+    async fn wait_for_restart(
+        &self,
+        client: &impl UpgradeClient,
+        member: &UpgradeMember,
+    ) -> Result<UpgradePlan, String> {
+        let obstacle = |plan: &UpgradePlan| unfinished(plan, &member.id);
+        let remaining = self.timeout.saturating_sub(SLOW_RESTART);
+        if member.binary == BinaryState::Manual || remaining.is_zero() {
+            return wait_for(client, self.timeout, obstacle).await;
+        }
+
+        if let Ok(plan) = wait_for(client, SLOW_RESTART, obstacle).await {
+            return Ok(plan);
+        }
+        client.report(&format!(
+            "{}: still waiting, for up to {} s more; check the log on its host",
+            member.name,
+            remaining.as_secs()
+        ));
+        wait_for(client, remaining, obstacle).await
     }
 
     /// Returns a plan that allows the next restart.
@@ -168,6 +195,16 @@ impl RollingUpgrade {
             plan.blocker(self.allow_downtime)
         })
         .await
+    }
+}
+
+/// Returns `outcome`, unless the hosts have different versions installed.
+fn finish(outcome: UpgradeOutcome, plan: UpgradePlan) -> (UpgradeOutcome, UpgradePlan) {
+    let mut pairs = plan.members.windows(2);
+    if pairs.any(|pair| pair[0].version != pair[1].version) {
+        (UpgradeOutcome::MixedVersions, plan)
+    } else {
+        (outcome, plan)
     }
 }
 

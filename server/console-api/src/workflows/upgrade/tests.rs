@@ -166,3 +166,11 @@ fn small_clusters_must_accept_downtime() {
         assert_eq!(cluster.run(with_downtime), Ok(UpgradeOutcome::Complete));
     }
 }
+
+#[test]
+fn different_installed_versions_are_not_a_complete_upgrade() {
+    let cluster = Cluster::of(3);
+    cluster.members.borrow_mut()[1].version = Some("1".to_owned());
+    assert_eq!(cluster.run(UPGRADE), Ok(UpgradeOutcome::MixedVersions));
+    assert_eq!(cluster.run(UPGRADE), Ok(UpgradeOutcome::MixedVersions));
+}

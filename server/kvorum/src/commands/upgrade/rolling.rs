@@ -88,10 +88,8 @@ impl UpgradeClient for SocketClient<'_> {
 }
 
 fn summary(outcome: UpgradeOutcome, plan: &UpgradePlan) -> String {
-    let mut pairs = plan.members.windows(2);
-    let is_mixed = pairs.any(|pair| pair[0].version != pair[1].version);
     let headline = match outcome {
-        UpgradeOutcome::Complete | UpgradeOutcome::NothingToUpgrade if is_mixed => {
+        UpgradeOutcome::MixedVersions => {
             "Members run different versions: install the same package on every host, then run `kvorum upgrade` again."
         }
         UpgradeOutcome::NothingToUpgrade => {
@@ -116,31 +114,4 @@ fn summary(outcome: UpgradeOutcome, plan: &UpgradePlan) -> String {
         );
     }
     text
-}
-
-#[cfg(test)]
-mod tests {
-    use kvorum_console_api::MemberRole;
-    use kvorum_console_api::upgrade::{BinaryState, UpgradeMember};
-
-    use super::*;
-
-    #[test]
-    fn mixed_versions_are_not_reported_as_complete() {
-        let text = |versions: [&str; 3]| {
-            let members = versions.map(|version| UpgradeMember {
-                id: String::new(),
-                name: String::new(),
-                role: MemberRole::Follower,
-                peer_urls: Vec::new(),
-                version: Some(version.to_owned()),
-                binary: BinaryState::Current,
-                is_healthy: true,
-            });
-            summary(UpgradeOutcome::Complete, &UpgradePlan::new(members.into()))
-        };
-
-        assert!(text(["2", "2", "2"]).starts_with("Upgrade complete"));
-        assert!(text(["2", "2", "1"]).starts_with("Members run different versions"));
-    }
 }
