@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use kvorum_console::admin_socket::{self, AdminSocketError};
-use kvorum_console_api::Empty;
+use kvorum_console::admin_socket::{self, AdminSocketError, StatusReport};
 use kvorum_console_api::upgrade::{
     RestartMemberRequest, RollingUpgrade, UpgradeClient, UpgradeError, UpgradeOutcome, UpgradePlan,
 };
+use kvorum_console_api::{BackupReport, Empty};
 
 use crate::commands::backup::back_up;
 use crate::commands::print;
@@ -50,17 +50,32 @@ struct SocketClient<'a> {
     start: Instant,
 }
 
-impl UpgradeClient for SocketClient<'_> {
-    async fn plan(&self) -> Result<UpgradePlan, String> {
-        let plan = match admin_socket::get(self.data_dir, "/admin/v1/upgrade") {
-            // Older versions lack the route or the whole admin API, but report their status.
+/// Response of the local member to a request for the plan.
+enum PlanResponse {
+    Plan(UpgradePlan),
+    /// The member predates rolling upgrades: it lacks the route or the whole admin API, but reports its status.
+    OlderMember(Box<StatusReport>),
+}
+
+impl SocketClient<'_> {
+    fn request_plan(&self) -> Result<PlanResponse, String> {
+        let response = match admin_socket::get(self.data_dir, "/admin/v1/upgrade") {
             Err(AdminSocketError::Rejected(_) | AdminSocketError::NoResponse(_)) => {
                 let status = admin_socket::status(self.data_dir);
-                status.map(|status| UpgradePlan::for_older_member(&status.overview))
+                status.map(|status| PlanResponse::OlderMember(Box::new(status)))
             }
-            plan => plan,
+            plan => plan.map(PlanResponse::Plan),
         };
-        plan.map_err(|error| error.to_string())
+        response.map_err(|error| error.to_string())
+    }
+}
+
+impl UpgradeClient for SocketClient<'_> {
+    async fn plan(&self) -> Result<UpgradePlan, String> {
+        Ok(match self.request_plan()? {
+            PlanResponse::Plan(plan) => plan,
+            PlanResponse::OlderMember(status) => UpgradePlan::for_older_member(&status.overview),
+        })
     }
 
     async fn restart(&self, request: RestartMemberRequest) -> Result<(), String> {
@@ -71,7 +86,10 @@ impl UpgradeClient for SocketClient<'_> {
     }
 
     async fn back_up(&self) -> Result<String, String> {
-        back_up(self.data_dir).map_err(|error| error_chain(&error))
+        match self.request_plan()? {
+            PlanResponse::Plan(_) => back_up(self.data_dir).map_err(|error| error_chain(&error)),
+            PlanResponse::OlderMember(status) => check_continuous_backup(status.backups),
+        }
     }
 
     async fn next_poll(&self) {
@@ -85,6 +103,22 @@ impl UpgradeClient for SocketClient<'_> {
     fn report(&self, message: &str) {
         print(&format!("{}\n", message.trim_end()));
     }
+}
+
+/// Accepts healthy continuous backups in place of a new snapshot, which an older member cannot take on request.
+fn check_continuous_backup(report: Option<BackupReport>) -> Result<String, String> {
+    let report = report.unwrap_or_default();
+    if let Some(problem) = report.problem {
+        return Err(problem);
+    }
+    if report.is_stale || report.verified_unix_ms.is_none() {
+        return Err("there is no recent verified snapshot".to_owned());
+    }
+
+    Ok(format!(
+        "The running version takes no snapshot on request. Its continuous backup is healthy, up to revision {}.",
+        report.archived_revision
+    ))
 }
 
 fn summary(outcome: UpgradeOutcome, plan: &UpgradePlan) -> String {
