@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use kvorum_console::admin_socket::{self, AdminSocketError, StatusReport};
+use kvorum_console_api::backups::BackupOverview;
+use kvorum_console_api::settings::BACKUP_TO;
 use kvorum_console_api::upgrade::{
     RestartMemberRequest, RollingUpgrade, UpgradeClient, UpgradeError, UpgradeOutcome, UpgradePlan,
 };
@@ -24,9 +26,7 @@ const NEXT_STEPS: &str = "No further member was restarted. Check `kvorum status`
 
 /// Restarts all members that do not run their installed binary. Takes no backup if backups are not configured.
 pub(super) async fn run(data_dir: &Path, mut upgrade: RollingUpgrade) -> Result<String> {
-    // Fails immediately if there is no local member.
-    let has_backups = admin_socket::status(data_dir)?.backups.is_some();
-    upgrade.back_up &= has_backups;
+    upgrade.back_up &= has_backups(data_dir)?;
 
     let client = SocketClient {
         data_dir,
@@ -42,6 +42,17 @@ pub(super) async fn run(data_dir: &Path, mut upgrade: RollingUpgrade) -> Result<
         }
     })?;
     Ok(summary(outcome, &plan))
+}
+
+/// Returns `true` if backups are configured. Fails if there is no local member.
+fn has_backups(data_dir: &Path) -> Result<bool> {
+    if admin_socket::status(data_dir)?.backups.is_some() {
+        return Ok(true);
+    }
+
+    // No member reports backups just after a leader change. An older member lacks this route.
+    let overview = admin_socket::get::<BackupOverview>(data_dir, "/admin/v1/backups/overview");
+    Ok(overview.is_ok_and(|overview| overview.setting(BACKUP_TO).is_some()))
 }
 
 /// Client of the admin socket. Its requests block, because nothing else runs in this process.
