@@ -81,6 +81,15 @@ fn parse_member(id: &str) -> Result<u64, NumError> {
     u64::from_str_radix(id, 16).map_err(|e| NumError::new("ParseUint", id, &e))
 }
 
+/// Returns the ID of the only member with this name. Otherwise parses the argument as an ID, as etcdctl does.
+fn find_member(members: &[MemberRow], name_or_id: &str) -> Result<u64, NumError> {
+    let mut named = members.iter().filter(|member| member.name == name_or_id);
+    match (named.next(), named.next()) {
+        (Some(member), None) if !name_or_id.is_empty() => Ok(member.id),
+        _ => parse_member(name_or_id),
+    }
+}
+
 impl Member {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
@@ -296,7 +305,7 @@ fn hex_json(list: &MemberListResponse) -> String {
 
 #[derive(Args, Debug)]
 pub(crate) struct MoveLeader {
-    /// ID of the new leader in hexadecimal
+    /// Name of the new leader, or its ID in hexadecimal
     #[arg(value_name = "MEMBER")]
     args: Vec<String>,
 }
@@ -307,7 +316,6 @@ impl MoveLeader {
             return Err(Failure::bad_args("move-leader command needs 1 argument"));
         };
 
-        let target_id = parse_member(target).map_err(Failure::bad_args)?;
         let endpoints = session.endpoints()?;
         for endpoint in &endpoints {
             let client = session.connect_to(endpoint).await?;
@@ -316,6 +324,12 @@ impl MoveLeader {
                 .await?;
             let member = status.header.map_or(0, |header| header.member_id);
             if member == status.leader {
+                let request = MemberListRequest {
+                    linearizable: false,
+                };
+                let list = client.call(client.cluster().member_list(request)).await?;
+                let target_id = find_member(&list.members, target).map_err(Failure::bad_args)?;
+
                 let request = MoveLeaderRequest { target_id };
                 let moved = client
                     .call(client.maintenance().move_leader(request))
