@@ -330,11 +330,21 @@ fn format_table(members: &[Member], arbiters: &[u64]) -> String {
             status.to_owned(),
             cell(&member.peer_ur_ls.join(",")),
             cell(&member.client_ur_ls.join(",")),
+            member.is_learner.to_string(),
             role.to_owned(),
         ]
     };
 
-    let header = ["ID", "NAME", "STATUS", "PEER URLS", "CLIENT URLS", "ROLE"];
+    // Scripts count voters by the sixth column, which etcdctl also has.
+    let header = [
+        "ID",
+        "NAME",
+        "STATUS",
+        "PEER URLS",
+        "CLIENT URLS",
+        "IS LEARNER",
+        "ROLE",
+    ];
     let mut rows = vec![header.map(str::to_owned)];
     rows.extend(members.iter().map(row));
     columns(&rows)
@@ -407,9 +417,9 @@ mod tests {
         assert!(output.contains("--initial-advertise-peer-urls https://b:2380\n"));
         assert_eq!(
             format_table(&members[..2], &[11]),
-            "ID  NAME  STATUS     PEER URLS       CLIENT URLS  ROLE\n\
-             a   a     started    https://a:2380  -            voter\n\
-             b   -     unstarted  https://b:2380  -            arbiter\n"
+            "ID  NAME  STATUS     PEER URLS       CLIENT URLS  IS LEARNER  ROLE\n\
+             a   a     started    https://a:2380  -            false       voter\n\
+             b   -     unstarted  https://b:2380  -            false       arbiter\n"
         );
     }
 
