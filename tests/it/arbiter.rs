@@ -61,7 +61,7 @@ async fn joins_by_token_and_is_recovered_as_data_member() {
 
     let flags = MemberFlags::new(&dir, "c");
     let mut c = join_as("arbiter", &a, &flags);
-    wait_listed(&a, "c", " - arbiter");
+    wait_listed(&a, "c", " - false arbiter");
     wait_status(&c, "one failure is tolerated");
     wait_status(&c, " arbiter ");
 
@@ -95,7 +95,7 @@ async fn joins_by_token_and_is_recovered_as_data_member() {
     );
     assert!(recovered.status.success(), "{}", text(&recovered));
     let c = flags.start();
-    wait_listed(&c, "c", &format!("{} voter", c.client_url));
+    wait_listed(&c, "c", &format!("{} false voter", c.client_url));
     let found = until_async(async || {
         let admin = Files::admin(&c).connect(address(&c)).await;
         let admin = admin.map_err(|error| error.to_string())?;
@@ -117,12 +117,12 @@ fn corrupt_arbiter_replaces_itself_as_arbiter() {
     wait_listed(&a, "b", "voter");
     let flags = MemberFlags::new(&dir, "c");
     let mut c = join_as("arbiter", &a, &flags);
-    let before = wait_listed(&a, "c", " - arbiter");
+    let before = wait_listed(&a, "c", " - false arbiter");
 
     assert!(c.server.terminate().success());
     fs::write(c.data_dir.join("rebuild"), "5eed5eed5eed5eed 0 0\na test\n").expect("written");
     let c = flags.start();
-    assert_ne!(wait_listed(&a, "c", " - arbiter"), before);
+    assert_ne!(wait_listed(&a, "c", " - false arbiter"), before);
     assert!(TcpStream::connect(address(&c)).is_err());
 }
 
