@@ -25,11 +25,10 @@ impl RaftNode {
         self.randomize_election_timeout();
     }
 
-    /// Returns `true` if the best transferee has all entries that this leader has committed.
+    /// Returns `true` if a peer has all entries that this leader has committed.
     #[must_use]
-    pub fn has_caught_up_transferee(&self) -> bool {
-        let best = self.best_transferee();
-        let progress = best.and_then(|id| self.raw.raft.prs().get(id.0));
+    pub fn is_caught_up(&self, peer: MemberId) -> bool {
+        let progress = self.raw.raft.prs().get(peer.0);
         self.has_committed_in_term() && progress.is_some_and(|p| p.matched >= self.committed().0)
     }
 }

@@ -287,16 +287,17 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Returns the active voter with the most entries, other than an arbiter.
+    /// Returns the active voter with the most entries, other than an arbiter. Connected voters are preferred, because
+    /// one that has just stopped still counts as active for an election timeout.
     #[must_use]
-    pub fn best_transferee(&self) -> Option<MemberId> {
+    pub fn best_transferee(&self, is_connected: impl Fn(MemberId) -> bool) -> Option<MemberId> {
         let is_eligible =
             |p: &PeerProgress| p.active && !p.is_learner && !self.arbiters.contains(&p.id);
         let all = self.progress();
         let best = all
             .iter()
             .filter(|p| is_eligible(p))
-            .max_by_key(|p| p.matched)?;
+            .max_by_key(|p| (is_connected(p.id), p.matched))?;
         Some(best.id)
     }
 

@@ -178,10 +178,16 @@ impl Replica {
         out.elections.push(election);
     }
 
-    /// Transfers leadership to the voter with the most entries, and sends it the reason.
+    /// Returns the voter that should lead after this member.
+    pub(super) fn successor(&self) -> Option<MemberId> {
+        let is_connected = |id| self.membership.build(id).is_some();
+        self.node.best_transferee(is_connected)
+    }
+
+    /// Transfers leadership to its successor, and sends it the reason.
     pub(super) fn transfer_leadership(&mut self, cause: ElectionCause) {
         self.elections.record_transfer(cause, String::new());
-        if let Some(successor) = self.node.best_transferee() {
+        if let Some(successor) = self.successor() {
             // Cannot fail: the successor is a voter and this member is the leader.
             let _offered = self.node.transfer_leadership(successor);
         }

@@ -172,7 +172,9 @@ impl Replica {
     fn transfer_from_arbiter(&mut self, now_ms: u64) {
         if !self.is_arbiter()
             || now_ms < self.membership.transfer_at_ms
-            || !self.node.has_caught_up_transferee()
+            || !self
+                .successor()
+                .is_some_and(|id| self.node.is_caught_up(id))
         {
             return;
         }

@@ -9,7 +9,7 @@ mod upgrade;
 
 use kvorum_proto::kvorumpb::{ElectionCause, MemberChange, MemberOp, NewMember, member_op};
 
-use super::ReplicaResponse;
+use super::{ReplicaRequest, ReplicaResponse};
 use crate::command_result::CommandResult;
 use crate::error::Error;
 use crate::types::{LeaseId, MemberId};
@@ -418,6 +418,25 @@ fn transfers_leadership_on_request() {
         cluster.response(leader, id),
         Some(ReplicaResponse::Rejected(Error::NotLeader))
     ));
+}
+
+#[test]
+fn stopping_leader_skips_member_that_has_just_stopped() {
+    let ids = [1, 2, 3, 4, 5];
+    for position in 0..4 {
+        let mut cluster = Cluster::new(&ids);
+        let leader = cluster.elect();
+        let followers: Vec<u64> = ids.into_iter().filter(|id| *id != leader).collect();
+        let stopped = followers[position];
+
+        // Raft still counts it as active, and it has all entries.
+        cluster.disconnect(stopped);
+        cluster.submit(leader, ReplicaRequest::ResignLeadership);
+        assert!(
+            cluster.leader().is_some_and(|new| new != leader),
+            "no transfer after member {stopped} stopped"
+        );
+    }
 }
 
 fn new_learner() -> MemberOp {
