@@ -129,7 +129,7 @@ pub(crate) const PAGES: [PageInfo; 21] = [
         IconName::Lifebuoy,
         "v",
     )),
-    requires_root(page(Unlisted, "/upgrade", "Upgrade", IconName::Wrench, "x")),
+    requires_root(page(Unlisted, "/upgrade", "Upgrade", IconName::Wrench, "y")),
     PageInfo {
         is_member_local: true,
         ..page(Footer, "/about", "About", IconName::About, "a")
