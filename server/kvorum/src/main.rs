@@ -34,11 +34,12 @@ use exit::ProcessExit;
 use reload::ReadSettings;
 
 fn main() -> ExitCode {
-    if let Some(exit) = commands::ctl::run(std::env::args_os()) {
-        return exit;
-    }
+    // First, because etcdctl has commands with the same names.
     if let Some(exit) = commands::etcdutl::run(std::env::args_os()) {
         return exit.into();
+    }
+    if let Some(exit) = commands::ctl::run(std::env::args_os()) {
+        return exit;
     }
 
     let exit = match commands::etcd::parse(std::env::args_os()) {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 
@@ -208,4 +209,14 @@ fn prints_version_and_completions() {
             "{arguments:?}: {text}"
         );
     }
+}
+
+#[test]
+fn etcdutl_defrag_needs_no_running_member() {
+    let mut command = kvorum(&["defrag", "--data-dir", "stopped"]);
+    let output = command.arg0("etcdutl").output().expect("kvorum starts");
+
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{output:?}");
+    assert!(stdout.starts_with("finished defragmenting"), "{stdout}");
 }
