@@ -131,12 +131,14 @@ impl UpgradePlan {
                         "the binary installed on {name} is unusable: {reason}"
                     ));
                 }
-                BinaryState::Restarting => return Some(format!("{name} is still restarting")),
+                BinaryState::Restarting => {
+                    return Some(format!("member {name} is still restarting"));
+                }
                 // Restarting an unhealthy member costs nothing, and is how a bad version is rolled back.
                 _ if member.is_healthy || next.is_some_and(|next| next.id == member.id) => {}
                 _ => {
                     return Some(format!(
-                        "{name} is unreachable or has not caught up, so restarting another member would put the \
+                        "member {name} is unreachable or has not caught up, so restarting another member would put the \
                          quorum at risk: start or remove {name} first"
                     ));
                 }
