@@ -90,16 +90,11 @@ fn halfway(compacted: i64, current: i64) -> i64 {
 }
 
 impl MemberHandle {
-    /// Compacts until the store is smaller than `size` bytes, if the policy allows it. Returns `false` if the store is
-    /// too large even without history.
+    /// Compacts until the store `fits`, if the policy allows it. Returns `false` if it does not fit even without
+    /// history.
     ///
     /// # Errors
     /// Returns `Timeout` after the request timeout. The compaction continues in the background.
-    pub(crate) async fn shrink_below(&self, size: i64) -> Result<bool, Error> {
-        self.shrink_until(|store| store.size().total() < size).await
-    }
-
-    /// Like `shrink_below`, for any condition that removing history helps to meet.
     pub(crate) async fn shrink_until(
         &self,
         fits: impl Fn(&MvccStore) -> bool,

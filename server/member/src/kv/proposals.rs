@@ -324,7 +324,8 @@ impl MemberHandle {
         }
 
         let size_max = self.shared.settings.quota_bytes() - cost;
-        if size_max > 0 && Box::pin(self.shrink_below(size_max)).await? {
+        let request_fits = |store: &MvccStore| store.size().total() < size_max;
+        if size_max > 0 && Box::pin(self.shrink_until(request_fits)).await? {
             return Ok(());
         }
 

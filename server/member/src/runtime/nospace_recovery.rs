@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use kvorum_console_api::space::has_headroom;
 use kvorum_core::auth::AuthInfo;
+use kvorum_core::mvcc::MvccStore;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType};
 
@@ -22,10 +24,10 @@ impl MaintenanceHandle<'_> {
         while !self.handle.shared.is_stopping() {
             tokio::time::sleep(CHECK_INTERVAL).await;
 
-            let size_max = self.handle.shared.settings.quota_bytes() / 100 * SPACE_PERCENT;
+            let quota = self.handle.shared.settings.quota_bytes();
+            let fits = |store: &MvccStore| can_disarm(store.size().total(), quota);
             let alarmed = self.alarms_to_disarm();
-            let has_space =
-                !alarmed.is_empty() && self.handle.shrink_below(size_max).await == Ok(true);
+            let has_space = !alarmed.is_empty() && self.handle.shrink_until(fits).await == Ok(true);
             checks = if has_space { checks + 1 } else { 0 };
             if checks < CHECKS {
                 continue;
@@ -70,5 +72,30 @@ impl MaintenanceHandle<'_> {
         alarmed
             .filter(|id| *id == own || (self.handle.leader() == own && !is_up(*id)))
             .collect()
+    }
+}
+
+/// Returns `true` if a store of `size` bytes leaves enough of its `quota` free. With a small quota, the free share alone
+/// can be less than one request, and the next write would raise the alarm again.
+fn can_disarm(size: i64, quota: i64) -> bool {
+    size < quota / 100 * SPACE_PERCENT && has_headroom(size.unsigned_abs(), quota.unsigned_abs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: i64 = 1 << 20;
+
+    #[test]
+    fn large_quota_needs_a_free_share() {
+        assert!(can_disarm(940 * MIB, 1000 * MIB));
+        assert!(!can_disarm(960 * MIB, 1000 * MIB));
+    }
+
+    #[test]
+    fn small_quota_needs_space_for_a_large_request() {
+        assert!(can_disarm(14 * MIB, 16 * MIB));
+        assert!(!can_disarm(15 * MIB, 16 * MIB));
     }
 }
