@@ -136,6 +136,13 @@ impl UpgradePlan {
                 }
                 // Restarting an unhealthy member costs nothing, and is how a bad version is rolled back.
                 _ if member.is_healthy || next.is_some_and(|next| next.id == member.id) => {}
+                // Without a quorum, a member cannot be removed.
+                _ if !self.has_quorum() => {
+                    return Some(
+                        "too few voters are healthy for a quorum: start the members that are down first"
+                            .to_owned(),
+                    );
+                }
                 _ => {
                     return Some(format!(
                         "member {name} is unreachable or has not caught up, so restarting another member would put the \
@@ -156,9 +163,17 @@ impl UpgradePlan {
     /// Returns `true` if one of the remaining restarts interrupts service.
     #[must_use]
     pub fn needs_downtime(&self) -> bool {
-        let is_voter = |member: &&UpgradeMember| member.role != MemberRole::Learner;
-        let mut voters = self.members.iter().filter(is_voter);
-        voters.clone().count() < VOTERS_MIN && voters.any(UpgradeMember::is_pending)
+        self.voters().count() < VOTERS_MIN && self.voters().any(UpgradeMember::is_pending)
+    }
+
+    fn has_quorum(&self) -> bool {
+        let healthy = self.voters().filter(|voter| voter.is_healthy);
+        healthy.count() > self.voters().count() / 2
+    }
+
+    fn voters(&self) -> impl Iterator<Item = &UpgradeMember> {
+        let members = self.members.iter();
+        members.filter(|member| member.role != MemberRole::Learner)
     }
 }
 

@@ -139,6 +139,21 @@ fn stops_at_the_first_failure_and_resumes() {
 }
 
 #[test]
+fn suggests_removing_a_member_only_with_a_quorum() {
+    for (voters, down, can_remove) in [(3, 1, true), (5, 2, true), (2, 1, false), (3, 2, false)] {
+        let mut members = Cluster::of(voters).members.take();
+        for member in &mut members[voters - down..] {
+            member.is_healthy = false;
+            member.binary = BinaryState::Unknown;
+        }
+
+        let blocker = UpgradePlan::new(members).blocker(true);
+        let blocker = blocker.expect("a member is down");
+        assert_eq!(blocker.contains("remove"), can_remove, "{blocker}");
+    }
+}
+
+#[test]
 fn restarts_nothing_after_a_failed_backup() {
     let cluster = Cluster {
         backup_fails: true,
