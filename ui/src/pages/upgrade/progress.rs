@@ -78,7 +78,9 @@ impl UpgradeClient for Progress {
     }
 
     fn elapsed(&self) -> Duration {
-        Duration::from_millis(api::now_ms())
+        // Monotonic, so that a clock correction does not cause a timeout.
+        let performance = window().performance();
+        Duration::from_millis(performance.map_or_else(api::now_ms, |clock| clock.now() as u64))
     }
 
     fn report(&self, message: &str) {
