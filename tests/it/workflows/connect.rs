@@ -1,10 +1,13 @@
 //! `kvorum connect`, and the example that it prints.
 
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
 use std::process::{Command, Output};
 
-use kvorum_tests::process::TestDir;
+use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::reference;
+use kvorum_tests::skip::skip;
 
 use crate::ca::{Member, MemberFlags, text};
 
@@ -64,8 +67,7 @@ fn example_works_and_is_limited_to_prefix() {
         let output = run_example(&reader, "etcdctl del \"/it's/greeting\"").expect("etcdctl");
         assert_prints(&output, &["hello", "permission denied"]);
 
-        let read_secret =
-            || std::fs::read_to_string(files.join(secret_file)).expect("the file exists");
+        let read_secret = || fs::read_to_string(files.join(secret_file)).expect("the file exists");
         let old_secret = read_secret();
         let reissued = connect(&member, &files, "shop --reissue");
         assert_prints(&run_example(&reissued, "").expect("etcdctl"), &["hello"]);
@@ -78,6 +80,39 @@ fn example_works_and_is_limited_to_prefix() {
         member.run_ok(&["connect", "shop", "--delete"]);
         let output = run_example(&reissued, "").expect("etcdctl");
         assert!(!output.status.success(), "{}", text(&output));
+    }
+}
+
+#[test]
+fn sudo_user_owns_keys_only_in_own_directory() {
+    const NOBODY: u32 = 65534;
+    if !rustix::process::geteuid().is_root() {
+        skip("root", "only root can change the owner of a file");
+        return;
+    }
+
+    let dir = TestDir::new("connect-sudo");
+    let member = MemberFlags::new(&dir, "a").start();
+    member.wait_for_ca();
+
+    for (parent, owner) in [("home", NOBODY), ("etc", 0)] {
+        let parent = dir.path().join(parent);
+        fs::create_dir(&parent).expect("the test directory is writable");
+        chown(&parent, Some(owner), None).expect("root can change the owner");
+
+        for command in [&["connect", "--prefix=/app/"], &["cert", "client"]] {
+            let name = format!("{}-{owner}", command[0]);
+            let files = parent.join(&name);
+            let mut sudo = Command::new(kvorum_bin());
+            sudo.env("SUDO_USER", "nobody").args(command).arg(&name);
+            sudo.arg("--out-dir").arg(&files);
+            sudo.arg("--data-dir").arg(&member.data_dir);
+            let output = sudo.output().expect("the binary starts");
+            assert!(output.status.success(), "{}", text(&output));
+
+            let key = fs::metadata(files.join(format!("{name}.key")));
+            assert_eq!(key.expect("the key exists").uid(), owner, "{name}");
+        }
     }
 }
 
