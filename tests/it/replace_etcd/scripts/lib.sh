@@ -34,11 +34,12 @@ stop() {
   done
 }
 
-# Repeats a command until it succeeds.
+# Repeats a command until it succeeds, and leaves its stdout in attempt.out. Stderr is kept apart, because etcdctl
+# logs its own retries there even if it succeeds.
 eventually() {
   local deadline=$((SECONDS + 40))
-  until "$@" > attempt.out 2>&1; do
-    [ "$SECONDS" -lt "$deadline" ] || { echo "failed: $*: $(cat attempt.out)" >&2; exit 1; }
+  until "$@" > attempt.out 2> attempt.err; do
+    [ "$SECONDS" -lt "$deadline" ] || { echo "failed: $*: $(cat attempt.out attempt.err)" >&2; exit 1; }
     sleep 0.1
   done
 }
