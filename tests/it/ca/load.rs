@@ -6,8 +6,7 @@
 //!
 //! * if its member was being killed or started, the client tries another member, and the request has failed only if
 //!   none responds;
-//! * if a leader was killed shortly before and the error is one of etcd's for that case, the client retries in the
-//!   same way;
+//! * if a leader was killed shortly before and the error is expected in that case, the client retries in the same way;
 //! * anything else counts as failure, in particular every rejected certificate, on either side.
 
 use std::collections::BTreeMap;
@@ -32,12 +31,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(1);
 /// How long after a leader is killed its in-flight requests may fail.
 const LEADER_LOSS_WINDOW: Duration = Duration::from_secs(20);
-/// Errors that etcd returns after the loss of a leader.
+/// Errors that requests may get after the loss of a leader.
 const LEADER_LOSS_ERRORS: [&str; 4] = [
     "etcdserver: leader changed",
     "etcdserver: no leader",
-    "etcdserver: request timed out, possibly due to previous leader failure",
     "etcdserver: request timed out",
+    // After two election timeouts without a leader, for example because of a split vote.
+    "kvorum: no leader; the request was not executed",
 ];
 
 /// Failures that the test currently causes.
