@@ -8,7 +8,7 @@
 use std::{
     collections::HashMap,
     net::{Ipv4Addr, SocketAddr, TcpListener as StdListener},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread,
     time::Duration,
 };
@@ -20,6 +20,7 @@ use tokio::{
         tcp::{OwnedReadHalf, OwnedWriteHalf},
     },
     sync::{mpsc, oneshot, watch},
+    task::spawn_blocking,
     time::{Instant, sleep, sleep_until},
 };
 
@@ -65,6 +66,12 @@ struct Shared {
     links: watch::Sender<Links>,
     /// The process of each member.
     pids: Mutex<HashMap<MemberIndex, u32>>,
+}
+
+impl Shared {
+    fn pids(&self) -> MutexGuard<'_, HashMap<MemberIndex, u32>> {
+        self.pids.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// The proxies of one cluster. They stop when this is dropped.
@@ -115,9 +122,7 @@ impl ProxyNetwork {
 
     /// Registers the member's current process, or the tracer that wraps it.
     pub(crate) fn set_pid(&self, index: MemberIndex, pid: u32) {
-        let mut pids = self.shared.pids.lock();
-        let pids = pids.as_mut().unwrap_or_else(|error| error.get_mut());
-        pids.insert(index, pid);
+        self.shared.pids().insert(index, pid);
     }
 
     /// Sets the faults of the link from `from` to `to`.
@@ -175,7 +180,7 @@ async fn accept(listener: StdListener, to: MemberIndex, backend: u16, shared: Ar
     while let Ok((inbound, address)) = listener.accept().await {
         let shared = Arc::clone(&shared);
         tokio::spawn(async move {
-            let Some(from) = source_member(&shared, address, front) else {
+            let Some(from) = source_member(&shared, address, front).await else {
                 return; // The process has already exited.
             };
             let Ok(outbound) = TcpStream::connect((Ipv4Addr::LOCALHOST, backend)).await else {
@@ -187,10 +192,15 @@ async fn accept(listener: StdListener, to: MemberIndex, backend: u16, shared: Ar
 }
 
 /// Identifies the member that opened a connection.
-fn source_member(shared: &Shared, address: SocketAddr, front: u16) -> Option<MemberIndex> {
-    let pids = shared.pids.lock().unwrap_or_else(PoisonError::into_inner);
+async fn source_member(shared: &Shared, address: SocketAddr, front: u16) -> Option<MemberIndex> {
+    let pids = shared.pids().clone();
     let known: Vec<u32> = pids.values().copied().collect();
-    let holder = peer_lookup::holder(&known, address.port(), front)?;
+
+    // The lookup reads all sockets of the host, which can take a second. On the proxy's thread, a reconnecting member
+    // would therefore stall all other links and cause an election.
+    let lookup = spawn_blocking(move || peer_lookup::holder(&known, address.port(), front));
+    let holder = lookup.await.expect("the lookup does not panic")?;
+
     let index = pids.iter().find(|(_, pid)| **pid == holder)?;
     Some(*index.0)
 }
