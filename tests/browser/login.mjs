@@ -7,6 +7,7 @@
 import { createServer } from "node:http";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Browser } from "./browser.mjs";
 import { audit } from "./audit.mjs";
 import { check, expect, finish } from "./checks.mjs";
@@ -58,6 +59,29 @@ async function signIn() {
   await field("User").fill("root");
   await field("Password").fill(password);
   await button("Sign in").click();
+}
+
+/**
+ * Delays the response to the next POST of `path` for longer than an event stream takes to close and reconnect. A page
+ * that reconnects with the session that the request has ended causes a browser error.
+ */
+async function delayResponse(path) {
+  const handler = async (route) => {
+    // Unlike `route.fetch()`, this does not update the browser's cookies before the delay.
+    const request = route.request();
+    const response = await fetch(request.url(), {
+      method: "POST",
+      headers: await request.allHeaders(),
+      body: request.postData(),
+    });
+    await sleep(3000);
+    await route.fulfill({
+      status: response.status,
+      headers: Object.fromEntries(response.headers),
+      body: await response.text(),
+    });
+  };
+  await page.route(`${base}/admin/v1/${path}`, handler, { times: 1 });
 }
 
 const sessionCookie = async () => (await context.cookies(base)).find(({ name }) => /kvorum(-session)?$/.test(name));
@@ -149,7 +173,11 @@ await check("password change requires the current password", async () => {
   });
   const before = (await sessionCookie()).value;
   await field("Current password").fill(FIRST);
-  await submit.click();
+  await delayResponse("password");
+  const isResumedStream = async (response) =>
+    response.url().endsWith("/events") && !(await response.request().allHeaders()).cookie.includes(before);
+  const [stream] = await Promise.all([page.waitForResponse(isResumedStream), submit.click()]);
+  expect(stream.ok(), `the event stream returned ${stream.status()}`);
   await page.getByText("Your other sessions were signed out.").waitFor();
   password = SECOND;
   expect((await sessionCookie()).value !== before, "the session ID was not rotated");
@@ -160,6 +188,7 @@ await check("password change requires the current password", async () => {
 
 await check("sign-out invalidates the session and drafts", async () => {
   const before = await sessionCookie();
+  await delayResponse("logout");
   await button("Sign out").click();
   await heading("Sign in").waitFor();
   expect(!(await sessionCookie()), "the cookie was not removed");
@@ -279,8 +308,11 @@ await check("fits a narrow window", async () => {
   }
   await page.screenshot({ path: join(out, "security-narrow.png") });
   await page.goto(base);
-  await button("Sign out").click();
-  await heading("Sign in").waitFor();
+  // The overview's first requests may still be in flight.
+  await browser.expectingErrors(async () => {
+    await button("Sign out").click();
+    await heading("Sign in").waitFor();
+  });
   const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
   expect(overflow <= 0, `the login is ${overflow} px too wide`);
   await page.screenshot({ path: join(out, "login-narrow.png") });

@@ -229,7 +229,11 @@ await check("restricts a user with one prefix", async () => {
   });
   await change("/admin/v1/users/change", { add_user: { name: "bob", password: PASSWORD } });
   await change("/admin/v1/users/change", { grant_role: { user: "bob", role: "checkout" } });
-  await button("Sign out").click();
+  // The page may be polling when the session ends.
+  await browser.expectingErrors(async () => {
+    await button("Sign out").click();
+    await heading("Sign in").waitFor();
+  });
   await field("User").fill("bob");
   await field("Password").fill(PASSWORD);
   await button("Sign in").click();

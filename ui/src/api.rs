@@ -14,6 +14,7 @@ mod watches;
 mod workflows;
 
 use std::cell::{Cell, RefCell};
+use std::time::Duration;
 
 use gloo_net::http::{Request, Response};
 use kvorum_console_api::{
@@ -55,9 +56,9 @@ pub(crate) use workflows::{
 /// Page size of a key listing.
 pub(crate) const PAGE_SIZE: u32 = 100;
 /// Delay before reconnecting after the browser has closed the event stream.
-const REOPEN_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
+const REOPEN_AFTER: Duration = Duration::from_secs(2);
 /// Polling interval while the browser tab is hidden.
-const HIDDEN_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
+const HIDDEN_POLL_INTERVAL: Duration = Duration::from_secs(60);
 const EVENTS: &str = "/admin/v1/events";
 
 /// Error of a failed API request.
@@ -171,7 +172,7 @@ pub(crate) async fn sign_in_by_certificate() -> Result<SessionState, ApiError> {
 }
 
 pub(crate) async fn sign_out() -> Result<SessionState, ApiError> {
-    post("/admin/v1/logout", &Empty {}).await
+    end_session("/admin/v1/logout", &Empty {}).await
 }
 
 /// Returns the status of the cluster CA.
@@ -236,7 +237,20 @@ pub(crate) async fn change_password(current: &str, new: &str) -> Result<SessionS
         current: Secret(current.to_owned()),
         new: Secret(new.to_owned()),
     };
-    post("/admin/v1/password", &change).await
+    end_session("/admin/v1/password", &change).await
+}
+
+/// Sends a request that ends or replaces the session, with the event stream paused. The server closes the stream before
+/// it responds, and a reconnect with the old cookie would be reported as an expired session.
+async fn end_session(url: &str, body: &impl Serialize) -> Result<SessionState, ApiError> {
+    let set_paused = |is_paused| PAUSED.with(|paused| paused.set(is_paused));
+
+    set_paused(true);
+    let response = post(url, body).await;
+
+    // Deferred, so that a sign-out unsubscribes first.
+    set_timeout(move || set_paused(false), Duration::ZERO);
+    response
 }
 
 /// Returns a page of the audit log. `query` holds the filter and the position.
@@ -251,6 +265,8 @@ thread_local! {
     static STREAM: RefCell<Option<EventSource>> = const { RefCell::new(None) };
     /// Whether the event stream should be open.
     static SUBSCRIBED: Cell<bool> = const { Cell::new(false) };
+    /// Whether a request that ends the session is in flight.
+    static PAUSED: ArcRwSignal<bool> = ArcRwSignal::new(false);
 }
 
 /// Registers a callback for requests that are rejected because there is no valid session.
@@ -338,8 +354,13 @@ pub(crate) fn subscribe(live: RwSignal<LiveState>) {
     let hidden = use_hidden();
     Effect::new(move || {
         let is_hidden = hidden.get();
+        let is_paused = PAUSED.with(ArcRwSignal::get);
         live.update(|live| live.reset_stale_deadline(is_hidden, now_ms()));
-        if is_hidden { close() } else { open(live) }
+        if is_hidden || is_paused {
+            close()
+        } else {
+            open(live)
+        }
     });
 
     let refresh = move || {
@@ -385,7 +406,7 @@ async fn refresh_hidden(live: RwSignal<LiveState>) {
 }
 
 fn open(live: RwSignal<LiveState>) {
-    if !SUBSCRIBED.get() || document().hidden() {
+    if !SUBSCRIBED.get() || PAUSED.with(ArcRwSignal::get_untracked) || document().hidden() {
         return;
     }
     let Ok(source) = EventSource::new(EVENTS) else {

@@ -14,7 +14,6 @@ use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, EmptyView, PageHeader, PrimaryLink, ViewTabs,
 };
-use crate::live_context::use_live;
 use crate::query::use_query;
 
 use account::AccountCard;
@@ -50,7 +49,6 @@ pub(crate) fn SecurityPage() -> impl IntoView {
     );
 
     let refresh = RwSignal::new(0);
-    let live = use_live().live;
     let has_password = Memo::new(move |_| account::has_password(auth));
     let confirm = ConfirmContext::provide();
     confirm.open_on_query("add", move || {
@@ -59,7 +57,7 @@ pub(crate) fn SecurityPage() -> impl IntoView {
     confirm.open_on_query("password", move || {
         has_password
             .get()
-            .then(|| account::password_form(auth, live).into())
+            .then(|| account::password_form(auth).into())
     });
 
     let primary = move || {

@@ -7,7 +7,6 @@ use leptos::prelude::*;
 use crate::api;
 use crate::auth::{AuthContext, AuthStatus, use_auth};
 use crate::components::{Form, FormField, FormOutcome, FormValues};
-use crate::live::LiveState;
 use crate::live_context::use_live;
 use crate::pages::setup::password_mismatch;
 
@@ -67,7 +66,7 @@ pub(super) fn AccountCard() -> impl IntoView {
 }
 
 /// Returns the form that changes the signed-in user's password.
-pub(super) fn password_form(auth: AuthContext, live: RwSignal<LiveState>) -> Form {
+pub(super) fn password_form(auth: AuthContext) -> Form {
     let fields = vec![
         FormField::password("current", "Current password").autocomplete("current-password"),
         FormField::password("new", "New password").hint("At least 12 characters."),
@@ -85,8 +84,6 @@ pub(super) fn password_form(auth: AuthContext, live: RwSignal<LiveState>) -> For
 
             let state = api::change_password(values.get("current"), values.get("new")).await?;
             auth.set_status(AuthStatus::Known(state));
-            // The event stream was closed along with the old session.
-            api::subscribe(live);
 
             let notice = || view! { <p>"Your other sessions were signed out."</p> }.into_any();
             Ok(FormOutcome::view("Password changed", notice))
