@@ -16,7 +16,7 @@ const FLAGS = [
 export class Browser {
   errors = [];
   #violations = [];
-  #quiet = false;
+  #expected = null;
 
   static async launch(base) {
     const browser = new Browser();
@@ -43,13 +43,13 @@ export class Browser {
     return browser;
   }
 
-  /** Runs `run` without recording errors, for steps in which the server is expected to reject a request. */
-  async expectingErrors(run) {
-    this.#quiet = true;
+  /** Runs a step in which the server may reject a request, without recording the errors that match `pattern`. */
+  async expectingErrors(run, pattern = /./) {
+    this.#expected = pattern;
     try {
       await run();
     } finally {
-      this.#quiet = false;
+      this.#expected = null;
     }
   }
 
@@ -62,7 +62,7 @@ export class Browser {
   }
 
   #listen(base) {
-    const record = (message) => this.#quiet || this.errors.push(message);
+    const record = (message) => this.#expected?.test(message) || this.errors.push(message);
     this.page.on("console", (message) => {
       if (["error", "warning"].includes(message.type())) record(`console: ${message.text()} ${message.location().url}`);
     });

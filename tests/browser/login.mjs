@@ -312,7 +312,7 @@ await check("fits a narrow window", async () => {
   await browser.expectingErrors(async () => {
     await button("Sign out").click();
     await heading("Sign in").waitFor();
-  });
+  }, /status of 401/);
   const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
   expect(overflow <= 0, `the login is ${overflow} px too wide`);
   await page.screenshot({ path: join(out, "login-narrow.png") });

@@ -233,7 +233,7 @@ await check("restricts a user with one prefix", async () => {
   await browser.expectingErrors(async () => {
     await button("Sign out").click();
     await heading("Sign in").waitFor();
-  });
+  }, /status of 401/);
   await field("User").fill("bob");
   await field("Password").fill(PASSWORD);
   await button("Sign in").click();
