@@ -18,7 +18,7 @@ struct Rule {
 }
 
 const SERVER: &[&str] = &[
-    "kvorum-console-api",
+    "kvorum-admin-api",
     "kvorum-proto",
     "kvorum-core",
     "kvorum-storage",
@@ -49,7 +49,7 @@ const TELEMETRY: &[&str] = &["log", "metrics", "prometheus", "tracing"];
 
 const RULES: &[Rule] = &[
     Rule {
-        krate: "kvorum-console-api",
+        krate: "kvorum-admin-api",
         workspace: &[],
         // utoipa is optional, and only the server enables it.
         only: Some(&["base64", "serde", "utoipa"]),
@@ -127,7 +127,7 @@ const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-backup",
         workspace: &[
-            "kvorum-console-api",
+            "kvorum-admin-api",
             "kvorum-core",
             "kvorum-etcd-files",
             "kvorum-member",
@@ -142,14 +142,14 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-notify",
-        workspace: &["kvorum-console-api"],
+        workspace: &["kvorum-admin-api"],
         only: None,
         deny_direct: &[],
         deny_transitive: &["aws-lc-rs", "native-tls", "openssl", "reqwest"],
     },
     Rule {
         krate: "kvorum-pki",
-        workspace: &["kvorum-console-api"],
+        workspace: &["kvorum-admin-api"],
         only: None,
         deny_direct: &["raft", "redb"],
         deny_transitive: &[],
@@ -157,7 +157,7 @@ const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-member",
         workspace: &[
-            "kvorum-console-api",
+            "kvorum-admin-api",
             "kvorum-core",
             "kvorum-pki",
             "kvorum-proto",
@@ -179,7 +179,7 @@ const RULES: &[Rule] = &[
         krate: "kvorum-console",
         workspace: &[
             "kvorum-backup",
-            "kvorum-console-api",
+            "kvorum-admin-api",
             "kvorum-core",
             "kvorum-member",
             "kvorum-notify",
@@ -213,7 +213,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-ui",
-        workspace: &["kvorum-console-api"],
+        workspace: &["kvorum-admin-api"],
         only: None,
         deny_direct: &[],
         deny_transitive: &["redb", "raft"],
@@ -235,7 +235,7 @@ const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-fuzz",
         workspace: &[
-            "kvorum-console-api",
+            "kvorum-admin-api",
             "kvorum-core",
             "kvorum-member",
             "kvorum-pki",
@@ -263,7 +263,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "workspace-hack",
-        workspace: &["kvorum-console-api", "kvorum-core"],
+        workspace: &["kvorum-admin-api", "kvorum-core"],
         only: None,
         deny_direct: &[],
         deny_transitive: &[],

@@ -17,7 +17,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use gloo_net::http::{Request, Response};
-use kvorum_console_api::{
+use kvorum_admin_api::{
     AuditPage, ByteString, CaResponse, ChangePasswordRequest, CreateJoinTokenRequest,
     CreateJoinTokenResponse, DeleteKeyRequest, Empty, ErrorBody, ErrorCode, KeyChangeResponse,
     KeyDetail, KeyHistory, KeyListing, LoginRequest, Overview, OverviewEvent, PutKeyRequest,

@@ -1,6 +1,6 @@
 //! Root component: routing, shared contexts, and the layout around every page.
 
-use kvorum_console_api::health::Severity;
+use kvorum_admin_api::health::Severity;
 use leptos::prelude::*;
 use leptos_router::components::Router;
 use leptos_router::hooks::use_location;

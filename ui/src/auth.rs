@@ -1,6 +1,6 @@
 //! Authentication state, which determines whether the app or the login page is shown.
 
-use kvorum_console_api::{ByteString, ErrorCode, SessionState};
+use kvorum_admin_api::{ByteString, ErrorCode, SessionState};
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;

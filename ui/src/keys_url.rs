@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use kvorum_console_api::{KeyOutline, base64};
+use kvorum_admin_api::{KeyOutline, base64};
 
 use crate::text::bytes;
 use crate::text::value_format::ValueFormat;

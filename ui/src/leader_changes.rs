@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_console_api::LeaderChange;
+use kvorum_admin_api::LeaderChange;
 use leptos::prelude::*;
 
 use crate::api;

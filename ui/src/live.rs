@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use kvorum_console_api::health::{self, HealthSummary, Severity};
-use kvorum_console_api::{MemberStatus, MetricsSample, Overview, OverviewEvent, format};
+use kvorum_admin_api::health::{self, HealthSummary, Severity};
+use kvorum_admin_api::{MemberStatus, MetricsSample, Overview, OverviewEvent, format};
 
 /// Number of retained samples. Matches the server.
 const SAMPLES_KEPT: usize = 600;

@@ -1,6 +1,6 @@
 //! Live state as a context for all pages.
 
-use kvorum_console_api::health::HealthSummary;
+use kvorum_admin_api::health::HealthSummary;
 use leptos::prelude::*;
 
 use crate::live::{ConnectionStatus, LiveState};

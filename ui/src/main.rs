@@ -1,7 +1,7 @@
 //! Web console: a client-side Leptos app for monitoring and administering a kvorum cluster.
 //!
 //! Start reading at `app`, which routes to `pages`. All requests go through `api`. Logic lives in plain functions
-//! (`text`, `charts`, `live`, `keys_url`, and `health` and `format` in `kvorum_console_api`), so that it can be tested
+//! (`text`, `charts`, `live`, `keys_url`, and `health` and `format` in `kvorum_admin_api`), so that it can be tested
 //! without a browser.
 
 // `#[component]` always generates a `pub` function, regardless of the declared visibility.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvorum_console_api::backups::{BackupInventory, BackupSnapshot, RestorableRange};
+use kvorum_admin_api::backups::{BackupInventory, BackupSnapshot, RestorableRange};
 
 use crate::format::{Access, BackupFile, ChangeLog, Changes, Snapshot, format_time};
 

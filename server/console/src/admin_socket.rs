@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::Router;
-use kvorum_console_api::health::{HealthSummary, summarize};
-use kvorum_console_api::{BackupReport, HistoryPoint, MemberReport, Overview, SettingReport};
+use kvorum_admin_api::health::{HealthSummary, summarize};
+use kvorum_admin_api::{BackupReport, HistoryPoint, MemberReport, Overview, SettingReport};
 use kvorum_core::auth::ROOT_USER;
 use kvorum_member::MemberHandle;
 use kvorum_member::console_changes::ConsoleRequestError;

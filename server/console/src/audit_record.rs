@@ -5,7 +5,7 @@ use std::future::Future;
 
 use kvorum_proto::kvorumpb::AuditEvent;
 
-use kvorum_console_api::ErrorCode;
+use kvorum_admin_api::ErrorCode;
 use kvorum_member::ConnectionInfo;
 
 use crate::error::ApiError;

@@ -5,7 +5,7 @@ use std::fmt;
 use axum::Json;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use kvorum_console_api::{ErrorBody, ErrorCode};
+use kvorum_admin_api::{ErrorBody, ErrorCode};
 
 use crate::store::error::StoreError;
 

@@ -49,7 +49,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use kvorum_console_api::PublicCertificateStatus;
+use kvorum_admin_api::PublicCertificateStatus;
 use kvorum_member::MemberHandle;
 use tokio::sync::watch;
 

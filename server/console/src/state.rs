@@ -9,8 +9,8 @@ use axum::response::sse::{self, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::ready;
 use futures_util::{Stream, StreamExt};
+use kvorum_admin_api::PublicCertificateStatus;
 use kvorum_backup::BackupService;
-use kvorum_console_api::PublicCertificateStatus;
 use kvorum_member::{ConnectionInfo, MemberHandle};
 use tokio::sync::watch;
 

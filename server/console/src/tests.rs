@@ -26,7 +26,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, Request, StatusCode};
 use futures_util::StreamExt;
 use http_body_util::BodyExt;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     ChangeKind, DiskReport, ErrorBody, ErrorCode, KeyDetail, KeyHistory, KeyListing, LeaderChange,
     LeaderChangeCause, MemberReport, MemberResponse, Overview, OverviewEvent, base64,
 };
@@ -128,7 +128,7 @@ async fn get_error(console: &TestConsole, path: &str) -> (StatusCode, ErrorBody)
 
 fn names(listing: &KeyListing) -> (Vec<String>, Vec<String>) {
     let text =
-        |bytes: &kvorum_console_api::ByteString| bytes.text.clone().expect("test keys are text");
+        |bytes: &kvorum_admin_api::ByteString| bytes.text.clone().expect("test keys are text");
     (
         listing
             .folders

@@ -8,8 +8,8 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use kvorum_admin_api::{LogLevel, LogLine, format};
 use kvorum_console::SECRET_LOG_TARGET;
-use kvorum_console_api::{LogLevel, LogLine, format};
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};

@@ -5,8 +5,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kvorum_console_api::SettingReport;
-use kvorum_console_api::settings::{self as catalog, LOG_LEVEL};
+use kvorum_admin_api::SettingReport;
+use kvorum_admin_api::settings::{self as catalog, LOG_LEVEL};
 use kvorum_member::SettingsHandle;
 use kvorum_member::ca::CertificateManager;
 use kvorum_pki::{CertificateChain, ReloadableTls, Validity};

@@ -62,7 +62,7 @@ pub use kv::history::KeyVersion;
 pub use kv::large_range::{EncodedRange, RangeOutput};
 pub use kv::range_stream::{RangeChunk, RangeStream, RangeSummary};
 pub use kv::watch_stream::WatchStream;
-pub use kvorum_console_api::STATUS_CODE_NAMES;
+pub use kvorum_admin_api::STATUS_CODE_NAMES;
 pub use kvorum_core::Error;
 pub use kvorum_core::auth::{AuthEvent, AuthInfo, AuthStore as AuthView, RequiredPermission};
 pub use kvorum_core::command_result::AuthResult;

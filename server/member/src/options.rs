@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kvorum_console_api::settings::LocalSetting;
+use kvorum_admin_api::settings::LocalSetting;
 use kvorum_core::compactor::Retention;
 
 use crate::auth::tokens::AuthOptions;

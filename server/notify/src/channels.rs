@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use hyper::Uri;
-use kvorum_console_api::Secret;
-use kvorum_console_api::notifications::{
+use kvorum_admin_api::Secret;
+use kvorum_admin_api::notifications::{
     ChannelKind, EmailSettings, NotificationChannel, SaveChannelRequest, SmtpSecurity,
 };
 use lettre::message::Mailbox;

@@ -1,6 +1,6 @@
 //! Base64 of keys and values: decoded and encoded again, it must give the same bytes.
 
-use kvorum_console_api::base64;
+use kvorum_admin_api::base64;
 
 pub(crate) fn run(bytes: &[u8]) {
     assert_eq!(

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use kvorum_console_api::backups::{
+use kvorum_admin_api::backups::{
     BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
     BackupViewStatus, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
 };
-use kvorum_console_api::settings::{SettingChanges, UpdateConfigRequest};
-use kvorum_console_api::{BulkChange, Empty, StopBulkChangeRequest, base64};
+use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
+use kvorum_admin_api::{BulkChange, Empty, StopBulkChangeRequest, base64};
 use leptos::prelude::set_timeout;
 use serde::de::IgnoredAny;
 use wasm_bindgen::JsValue;

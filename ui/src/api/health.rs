@@ -1,8 +1,8 @@
 //! Requests that health checks offer.
 
-use kvorum_console_api::Empty;
-use kvorum_console_api::health::{CheckName, DismissAdviceRequest};
-use kvorum_console_api::settings::{QUOTA_BACKEND_BYTES, SettingChanges, UpdateConfigRequest};
+use kvorum_admin_api::Empty;
+use kvorum_admin_api::health::{CheckName, DismissAdviceRequest};
+use kvorum_admin_api::settings::{QUOTA_BACKEND_BYTES, SettingChanges, UpdateConfigRequest};
 
 use super::{ApiError, post};
 

@@ -1,6 +1,6 @@
 //! Lease, lock and election requests.
 
-use kvorum_console_api::{Empty, GrantLeaseRequest, LeaseRef, LeaseReport, LockReport};
+use kvorum_admin_api::{Empty, GrantLeaseRequest, LeaseRef, LeaseReport, LockReport};
 
 use super::{ApiError, get, post};
 use crate::keys_url::escape;

@@ -1,6 +1,6 @@
 //! Compaction, alarm and snapshot requests.
 
-use kvorum_console_api::{Alarm, CompactRequest, CompactionPlan, Empty, SnapshotSummary};
+use kvorum_admin_api::{Alarm, CompactRequest, CompactionPlan, Empty, SnapshotSummary};
 use web_sys::File;
 
 use super::{ApiError, get, post, post_body};

@@ -1,6 +1,6 @@
 //! Membership, settings and log requests.
 
-use kvorum_console_api::{
+use kvorum_admin_api::{
     ChangeMemberRequest, Empty, LogPage, MemberAction, MemberProcess, MemberReport, SettingReport,
 };
 

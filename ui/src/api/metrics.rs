@@ -1,6 +1,6 @@
 //! Requests for recorded metrics: history, leader changes, slow requests and disk usage.
 
-use kvorum_console_api::{
+use kvorum_admin_api::{
     DiskReport, HistoryResponse, LeaderChange, MemberReport, PrefixUsage, SlowRequest,
     TrafficReport, base64,
 };

@@ -1,7 +1,7 @@
 //! Notification requests.
 
-use kvorum_console_api::Empty;
-use kvorum_console_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
+use kvorum_admin_api::Empty;
+use kvorum_admin_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
 
 use super::{ApiError, get, post};
 

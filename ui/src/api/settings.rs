@@ -1,7 +1,7 @@
 //! Cluster settings requests.
 
-use kvorum_console_api::Empty;
-use kvorum_console_api::settings::{ClusterConfig, SettingChanges, UpdateConfigRequest};
+use kvorum_admin_api::Empty;
+use kvorum_admin_api::settings::{ClusterConfig, SettingChanges, UpdateConfigRequest};
 
 use super::{ApiError, get, post};
 

@@ -1,7 +1,7 @@
 //! Rolling upgrade requests.
 
-use kvorum_console_api::Empty;
-use kvorum_console_api::upgrade::{RestartMemberRequest, UpgradePlan};
+use kvorum_admin_api::Empty;
+use kvorum_admin_api::upgrade::{RestartMemberRequest, UpgradePlan};
 
 use super::{ApiError, get, post};
 

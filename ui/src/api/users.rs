@@ -1,6 +1,6 @@
 //! User and role requests.
 
-use kvorum_console_api::{AccessResponse, Empty, UserChange, UsersResponse};
+use kvorum_admin_api::{AccessResponse, Empty, UserChange, UsersResponse};
 
 use super::{ApiError, get, post};
 

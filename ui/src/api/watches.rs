@@ -1,7 +1,7 @@
 //! Watch requests, and error retrieval for rejected event streams.
 
 use gloo_net::http::Request;
-use kvorum_console_api::{CancelWatchRequest, Empty, MemberReport, WatchReport};
+use kvorum_admin_api::{CancelWatchRequest, Empty, MemberReport, WatchReport};
 use web_sys::AbortController;
 
 use super::{ApiError, get, post, read_body};

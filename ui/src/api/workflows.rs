@@ -1,11 +1,11 @@
 //! Application and recovery requests.
 
-use kvorum_console_api::Empty;
-use kvorum_console_api::applications::{
+use kvorum_admin_api::Empty;
+use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
     DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
 };
-use kvorum_console_api::recovery::RecoveryPlan;
+use kvorum_admin_api::recovery::RecoveryPlan;
 
 use super::{ApiError, get, post};
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use kvorum_console_api::{HistoryPoint, format};
+use kvorum_admin_api::{HistoryPoint, format};
 
 use crate::charts::plot::{HEIGHT, TimeRange, WIDTH};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvorum_console_api::{HistoryPoint, HistoryResponse, MemberReport, MemberResponse};
+use kvorum_admin_api::{HistoryPoint, HistoryResponse, MemberReport, MemberResponse};
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::{use_location, use_navigate};
@@ -247,7 +247,7 @@ pub(crate) fn missing<T>(reports: &[MemberReport<T>]) -> Vec<(String, String)> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use kvorum_console_api::UnreachableMember;
+    use kvorum_admin_api::UnreachableMember;
 
     use super::*;
 

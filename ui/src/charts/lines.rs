@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kvorum_console_api::{
+use kvorum_admin_api::{
     HistoryPoint, HistoryResponse, MemberReport, RequestRates, STATUS_CODE_NAMES,
 };
 
@@ -237,7 +237,7 @@ fn with_gaps(
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::{ErrorRate, MemberResponse};
+    use kvorum_admin_api::{ErrorRate, MemberResponse};
 
     use super::*;
     use crate::charts::history::missing;

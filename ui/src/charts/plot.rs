@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 
 /// Width of the SVG view box. CSS scales it to the available space.
 pub(crate) const WIDTH: f64 = 600.0;

@@ -2,7 +2,7 @@
 //!
 //! `offset_ms` returns the UTC offset at a given time. It is a function because of daylight saving time.
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 
 use crate::charts::plot::TimeRange;
 

@@ -1,6 +1,6 @@
 //! Line-based diff view, with changed words highlighted.
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 use leptos::prelude::*;
 use similar::algorithms::{Capture, Replace, myers};
 use similar::{DiffOp, DiffTag, group_diff_ops};

@@ -1,6 +1,6 @@
 //! Placeholders for loading, error and empty states.
 
-use kvorum_console_api::ErrorCode;
+use kvorum_admin_api::ErrorCode;
 use leptos::prelude::*;
 
 use crate::api::ApiError;

@@ -1,6 +1,6 @@
 //! Relative timestamp, such as "5 min ago".
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 use leptos::prelude::*;
 
 use crate::live_context::use_live;

@@ -1,6 +1,6 @@
 //! Timestamp in the selected time zone, with UTC as a tooltip.
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 use leptos::prelude::*;
 
 use crate::settings::Settings;

@@ -2,7 +2,7 @@
 
 use leptos::prelude::*;
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 
 /// Usage bar. `used` and `allocated` are fractions of the total; `allocated` also includes reclaimable space.
 #[component]

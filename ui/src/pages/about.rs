@@ -1,7 +1,7 @@
 //! About page: member details, console access, and user preferences.
 
-use kvorum_console_api::MemberIdentity;
-use kvorum_console_api::format;
+use kvorum_admin_api::MemberIdentity;
+use kvorum_admin_api::format;
 use leptos::prelude::*;
 
 use crate::auth::use_auth;

@@ -1,6 +1,6 @@
 //! Audit log page. The server filters and exports, so that both cover all stored events and not just one page.
 
-use kvorum_console_api::{AuditEvent, AuditPage as EventPage};
+use kvorum_admin_api::{AuditEvent, AuditPage as EventPage};
 use leptos::prelude::*;
 
 use crate::api;

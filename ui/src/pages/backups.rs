@@ -8,8 +8,8 @@ mod url;
 
 use std::sync::Arc;
 
-use kvorum_console_api::backups::BackupOverview;
-use kvorum_console_api::settings::BACKUP_TO;
+use kvorum_admin_api::backups::BackupOverview;
+use kvorum_admin_api::settings::BACKUP_TO;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 

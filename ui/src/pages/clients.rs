@@ -1,6 +1,6 @@
 //! Clients page: the clients and key prefixes with the most requests and bytes.
 
-use kvorum_console_api::{TrafficEntry, TrafficRates, TrafficReport, format};
+use kvorum_admin_api::{TrafficEntry, TrafficRates, TrafficReport, format};
 use leptos::prelude::*;
 
 use crate::api;

@@ -18,7 +18,7 @@ mod toolbar;
 mod value;
 mod version_diff;
 
-use kvorum_console_api::{ByteString, ErrorCode, KeyListing};
+use kvorum_admin_api::{ByteString, ErrorCode, KeyListing};
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
@@ -276,7 +276,7 @@ fn close_on_esc(url: Memo<KeysUrl>) {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::KeySummary;
+    use kvorum_admin_api::KeySummary;
 
     use super::*;
 

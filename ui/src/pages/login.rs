@@ -1,6 +1,6 @@
 //! Login page.
 
-use kvorum_console_api::SessionState;
+use kvorum_admin_api::SessionState;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;

@@ -2,7 +2,7 @@
 
 mod lines;
 
-use kvorum_console_api::{base64, health::member_label};
+use kvorum_admin_api::{base64, health::member_label};
 use leptos::ev::MouseEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;

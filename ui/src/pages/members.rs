@@ -5,7 +5,7 @@ mod card;
 mod join;
 mod replace;
 
-use kvorum_console_api::quorum::Quorum;
+use kvorum_admin_api::quorum::Quorum;
 use leptos::prelude::*;
 
 use crate::api;

@@ -1,6 +1,6 @@
 //! Metrics page: requests, errors, latency and resource usage of all members or of one.
 
-use kvorum_console_api::HistoryPoint;
+use kvorum_admin_api::HistoryPoint;
 use leptos::prelude::*;
 
 use crate::charts::history::HistoryContext;

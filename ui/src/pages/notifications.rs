@@ -2,7 +2,7 @@
 
 mod channel_form;
 
-use kvorum_console_api::notifications::{
+use kvorum_admin_api::notifications::{
     AlertChange, ChannelStatus, DeliveryState, Notification, NotificationChannel,
 };
 use leptos::prelude::*;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kvorum_console_api::base64;
-use kvorum_console_api::recovery::{
+use kvorum_admin_api::base64;
+use kvorum_admin_api::recovery::{
     RecoveryAction, RecoveryMember, RecoveryOption, RecoveryPlan, RecoveryStep,
 };
 use leptos::prelude::*;

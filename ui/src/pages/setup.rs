@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use kvorum_console_api::SetupLinkCheckResponse;
+use kvorum_admin_api::SetupLinkCheckResponse;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;

@@ -4,11 +4,11 @@ mod progress;
 
 use std::sync::Arc;
 
-use kvorum_console_api::settings::BACKUP_TO;
-use kvorum_console_api::upgrade::{
+use kvorum_admin_api::settings::BACKUP_TO;
+use kvorum_admin_api::upgrade::{
     BinaryState, RollingUpgrade, UpgradeError, UpgradeMember, UpgradeOutcome, UpgradePlan,
 };
-use kvorum_console_api::{MemberRole, format};
+use kvorum_admin_api::{MemberRole, format};
 use leptos::prelude::*;
 
 use self::progress::{Phase, Progress};

@@ -8,7 +8,7 @@ mod tail_lines;
 mod tail_stream;
 mod url;
 
-use kvorum_console_api::ByteString;
+use kvorum_admin_api::ByteString;
 use leptos::prelude::*;
 
 use crate::auth::use_auth;

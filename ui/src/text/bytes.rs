@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use kvorum_console_api::KUBERNETES_PREFIX;
+use kvorum_admin_api::KUBERNETES_PREFIX;
 
 /// Shown instead of a masked value.
 pub(crate) const MASKED: &str = "•••••• masked";

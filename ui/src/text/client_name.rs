@@ -1,6 +1,6 @@
 //! Display names for clients.
 
-use kvorum_console_api::ClientOrigin;
+use kvorum_admin_api::ClientOrigin;
 
 use crate::text::bytes;
 

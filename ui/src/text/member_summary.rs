@@ -1,6 +1,6 @@
 //! Display status of a member, derived from the live state.
 
-use kvorum_console_api::{MemberRole, MemberStatus, Overview, format, health};
+use kvorum_admin_api::{MemberRole, MemberStatus, Overview, format, health};
 
 use crate::live::LiveState;
 
@@ -118,7 +118,7 @@ fn address(member: &MemberStatus) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::{MetricsSample, OverviewEvent, RaftStatus};
+    use kvorum_admin_api::{MetricsSample, OverviewEvent, RaftStatus};
 
     use super::*;
 

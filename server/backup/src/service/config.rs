@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_console_api::settings::BACKUP_TO;
+use kvorum_admin_api::settings::BACKUP_TO;
 use kvorum_member::settings::SettingsView;
 
 use crate::format::PublicKey;

@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use kvorum_console_api::BackupReport;
-use kvorum_console_api::backups::{BackupInventory, BackupState};
+use kvorum_admin_api::BackupReport;
+use kvorum_admin_api::backups::{BackupInventory, BackupState};
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::SettingsView;
 use tokio::sync::watch;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_console_api::settings::{BACKUP_TO, SettingTopic};
+use kvorum_admin_api::settings::{BACKUP_TO, SettingTopic};
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::SettingsHandle;
 use tokio::sync::{mpsc, watch};

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use kvorum_console_api::settings::{
+use kvorum_admin_api::settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ACCESS_KEY,
     BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TO,
 };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kvorum_console_api::BackupReport;
+use kvorum_admin_api::BackupReport;
 use kvorum_member::metric_families::gauge;
 use kvorum_member::{MemberHandle, WallClock};
 use prometheus::{IntGauge, Registry};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kvorum_console_api::ErrorCode;
-use kvorum_console_api::applications::Application;
+use kvorum_admin_api::ErrorCode;
+use kvorum_admin_api::applications::Application;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::CaState;
 use kvorum_member::ca::CaChange;

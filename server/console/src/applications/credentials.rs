@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use kvorum_console_api::applications::{ApplicationCredentials, CredentialFile, Snippet};
-use kvorum_console_api::{ErrorCode, Secret, base64, format};
+use kvorum_admin_api::applications::{ApplicationCredentials, CredentialFile, Snippet};
+use kvorum_admin_api::{ErrorCode, Secret, base64, format};
 use kvorum_member::MemberHandle;
 use kvorum_pki::secret_files::{PUBLIC_MODE, SECRET_MODE};
 use kvorum_pki::{KeyPair, certificates_to_pem, csr};

@@ -4,12 +4,12 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::applications::{
+use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_S, CreateApplicationRequest,
     DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
 };
-use kvorum_console_api::settings::{BACKUP_TO, NOTIFICATION_CHANNELS};
-use kvorum_console_api::{Empty, ErrorCode, GrantedAccess};
+use kvorum_admin_api::settings::{BACKUP_TO, NOTIFICATION_CHANNELS};
+use kvorum_admin_api::{Empty, ErrorCode, GrantedAccess};
 use kvorum_member::ConnectionInfo;
 use kvorum_pki::is_terminal_control;
 use kvorum_proto::authpb::{Permission, permission::Type};

@@ -1,6 +1,6 @@
 //! Example programs that connect with an application's files.
 
-use kvorum_console_api::applications::Snippet;
+use kvorum_admin_api::applications::Snippet;
 use kvorum_core::membership::PeerUrl;
 use kvorum_pki::shell_quote;
 

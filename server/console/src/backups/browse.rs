@@ -12,12 +12,12 @@ use axum::response::Response;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use futures_util::{StreamExt as _, stream};
+use kvorum_admin_api::backups::{BackupEntry, BackupListing, BackupViewRef, OpenBackupRequest};
+use kvorum_admin_api::{ByteString, Empty, ErrorCode, KeyMask, base64};
 use kvorum_backup::{
     BackupFile, BackupView, DecryptionKeys, PrivateKey, RestorePoint, ViewPlan, ViewSource,
     format_time,
 };
-use kvorum_console_api::backups::{BackupEntry, BackupListing, BackupViewRef, OpenBackupRequest};
-use kvorum_console_api::{ByteString, Empty, ErrorCode, KeyMask, base64};
 use kvorum_member::ConnectionInfo;
 use serde::Deserialize;
 use tokio::sync::mpsc;

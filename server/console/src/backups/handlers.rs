@@ -10,12 +10,12 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
-use kvorum_backup::BackupFile;
-use kvorum_console_api::backups::{
+use kvorum_admin_api::backups::{
     BackupOverview, BackupSetting, BackupTestRequest, BackupTestResult,
 };
-use kvorum_console_api::settings::{self as catalog, CATALOG, SettingChanges, SettingTopic};
-use kvorum_console_api::{Empty, ErrorCode};
+use kvorum_admin_api::settings::{self as catalog, CATALOG, SettingChanges, SettingTopic};
+use kvorum_admin_api::{Empty, ErrorCode};
+use kvorum_backup::BackupFile;
 use kvorum_member::ConnectionInfo;
 use serde::Deserialize;
 

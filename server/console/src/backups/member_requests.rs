@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use kvorum_admin_api::base64;
 use kvorum_backup::{
     BackupFile, BackupService, BackupTarget, CheckError, PlanError, RestorePoint, TargetError,
     ViewPlan,
 };
-use kvorum_console_api::base64;
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::PreparedUpdate;
 use serde::{Deserialize, Serialize};

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_backup::{BackupView, KeyVersion};
-use kvorum_console_api::backups::{
+use kvorum_admin_api::backups::{
     RestoreAction, RestoreKeysRequest, RestorePreview, RestorePreviewKey,
 };
-use kvorum_console_api::{BulkChangeKind, ByteString, ErrorCode, KeyMask};
+use kvorum_admin_api::{BulkChangeKind, ByteString, ErrorCode, KeyMask};
+use kvorum_backup::{BackupView, KeyVersion};
 use kvorum_member::{AuthInfo, ConnectionInfo};
 use kvorum_proto::mvccpb::KeyValue;
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
+use kvorum_admin_api::backups::BackupState;
+use kvorum_admin_api::{ErrorCode, MemberResponse, base64, parse_hex_id};
 use kvorum_backup::{BackupFile, RestorePlan, ViewPlan};
-use kvorum_console_api::backups::BackupState;
-use kvorum_console_api::{ErrorCode, MemberResponse, base64, parse_hex_id};
 use kvorum_core::MemberId;
 use serde::de::DeserializeOwned;
 

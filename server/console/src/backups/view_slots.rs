@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use kvorum_admin_api::ErrorCode;
+use kvorum_admin_api::backups::BackupViewStatus;
 use kvorum_backup::BackupView;
-use kvorum_console_api::ErrorCode;
-use kvorum_console_api::backups::BackupViewStatus;
 
 use crate::error::ApiError;
 

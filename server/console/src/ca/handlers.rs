@@ -3,7 +3,7 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     CaResponse, CreateJoinTokenRequest, CreateJoinTokenResponse, Empty, ErrorCode,
     RevocationTarget, RevokeJoinTokenRequest, RotateCaRequest, Secret,
 };

@@ -1,6 +1,6 @@
 //! Status of the cluster CA.
 
-use kvorum_console_api::{
+use kvorum_admin_api::{
     CertificateKind, CertificateSummary, ClusterCaStatus, JoinTokenRole, JoinTokenSummary,
     Revocation, RevocationTarget, RootCertificate, RotationStage, RotationStatus, TokenState,
 };

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use kvorum_console_api::health::CheckSeverity::{Advice, Critical, Warning};
-use kvorum_console_api::health::{CheckName, HealthCheck, member_label};
-use kvorum_console_api::quorum::Quorum;
-use kvorum_console_api::{MemberRole, MemberStatus, Overview, format};
+use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
+use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
+use kvorum_admin_api::quorum::Quorum;
+use kvorum_admin_api::{MemberRole, MemberStatus, Overview, format};
 
 use super::tracker::{Tracker, link};
 

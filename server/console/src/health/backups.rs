@@ -1,8 +1,8 @@
 //! Checks of the backups.
 
-use kvorum_console_api::format;
-use kvorum_console_api::health::CheckSeverity::{Advice, Warning};
-use kvorum_console_api::health::{CheckName, HealthCheck};
+use kvorum_admin_api::format;
+use kvorum_admin_api::health::CheckSeverity::{Advice, Warning};
+use kvorum_admin_api::health::{CheckName, HealthCheck};
 
 use super::cluster_input::ClusterInput;
 use super::tracker::link;

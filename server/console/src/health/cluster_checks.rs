@@ -1,8 +1,8 @@
 //! Checks of the whole cluster, computed from the local view and the reports of the members.
 
-use kvorum_console_api::health::CheckSeverity::{Advice, Unknown, Warning};
-use kvorum_console_api::health::{CheckName, HealthCheck, member_label};
-use kvorum_console_api::quorum::Quorum;
+use kvorum_admin_api::health::CheckSeverity::{Advice, Unknown, Warning};
+use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
+use kvorum_admin_api::quorum::Quorum;
 
 use super::backups::BackupChecks;
 use super::cluster_input::ClusterInput;

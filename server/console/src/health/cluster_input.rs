@@ -1,6 +1,6 @@
 //! Input of the cluster's checks.
 
-use kvorum_console_api::{MemberReport, MemberStatus, Overview};
+use kvorum_admin_api::{MemberReport, MemberStatus, Overview};
 
 use super::member_health::MemberHealth;
 

@@ -1,7 +1,7 @@
 //! Check of the share of failed client requests.
 
-use kvorum_console_api::health::{CheckName, CheckSeverity, HealthCheck};
-use kvorum_console_api::{ErrorRate, HistoryPoint, RequestRates, format};
+use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
+use kvorum_admin_api::{ErrorRate, HistoryPoint, RequestRates, format};
 
 use super::tracker::{Tracker, link};
 

@@ -3,9 +3,9 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::health::DismissAdviceRequest;
-use kvorum_console_api::settings::{DISMISSED_ADVICE, SettingChanges};
-use kvorum_console_api::{Empty, Overview};
+use kvorum_admin_api::health::DismissAdviceRequest;
+use kvorum_admin_api::settings::{DISMISSED_ADVICE, SettingChanges};
+use kvorum_admin_api::{Empty, Overview};
 use kvorum_member::{ConnectionInfo, MemberHandle};
 
 use crate::error::ApiError;

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use kvorum_console_api::health::CheckSeverity::{Critical, Warning};
-use kvorum_console_api::health::{CheckName, HealthCheck};
-use kvorum_console_api::settings::{BACKUP_TO, QUOTA_BACKEND_BYTES};
-use kvorum_console_api::{
+use kvorum_admin_api::health::CheckSeverity::{Critical, Warning};
+use kvorum_admin_api::health::{CheckName, HealthCheck};
+use kvorum_admin_api::settings::{BACKUP_TO, QUOTA_BACKEND_BYTES};
+use kvorum_admin_api::{
     CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, format,
 };
 use kvorum_member::{MemberHandle, NoticeKind};

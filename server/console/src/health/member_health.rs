@@ -1,7 +1,7 @@
 //! What a member contributes to the health checks of the cluster.
 
-use kvorum_console_api::BackupReport;
-use kvorum_console_api::health::{CheckName, HealthCheck};
+use kvorum_admin_api::BackupReport;
+use kvorum_admin_api::health::{CheckName, HealthCheck};
 use serde::{Deserialize, Serialize};
 
 /// Checks that each member evaluates for itself.

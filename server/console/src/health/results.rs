@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_console_api::health::{CheckName, HealthCheck};
+use kvorum_admin_api::health::{CheckName, HealthCheck};
 use tokio::sync::watch;
 
 use super::member_health::MemberHealth;
@@ -38,7 +38,7 @@ impl HealthResults {
     /// Subscribes to the checks of the whole cluster as this member sees them, most urgent first. The list is sent
     /// after every evaluation, whether or not it has changed.
     ///
-    /// Before the first evaluation, every check is unknown. Use [`kvorum_console_api::health::is_passing`] to decide
+    /// Before the first evaluation, every check is unknown. Use [`kvorum_admin_api::health::is_passing`] to decide
     /// whether a check has resolved.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Vec<HealthCheck>> {

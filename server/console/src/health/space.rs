@@ -1,9 +1,9 @@
 //! Checks of the quota and of etcd's alarms, with the action that resolves them.
 
-use kvorum_console_api::health::CheckSeverity::{Critical, Warning};
-use kvorum_console_api::health::{CheckName, CheckRemedy, HealthCheck, member_label};
-use kvorum_console_api::space::has_headroom;
-use kvorum_console_api::{Alarm, CompactRequest, MemberStatus, format};
+use kvorum_admin_api::health::CheckSeverity::{Critical, Warning};
+use kvorum_admin_api::health::{CheckName, CheckRemedy, HealthCheck, member_label};
+use kvorum_admin_api::space::has_headroom;
+use kvorum_admin_api::{Alarm, CompactRequest, MemberStatus, format};
 
 use super::cluster_input::ClusterInput;
 use super::member_health::MemberHealth;

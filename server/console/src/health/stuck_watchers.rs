@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use kvorum_console_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck};
-use kvorum_console_api::{CancelWatchRequest, format};
+use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck};
+use kvorum_admin_api::{CancelWatchRequest, format};
 use kvorum_member::{ClientWatch, MemberHandle, WatchRef};
 
 use crate::watches::watch_report::describe;

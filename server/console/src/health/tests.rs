@@ -1,10 +1,10 @@
 //! Tests of thresholds and transitions, with constructed inputs.
 
-use kvorum_console_api::health::CheckSeverity::{Advice, Critical, Unknown, Warning};
-use kvorum_console_api::health::{
+use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Unknown, Warning};
+use kvorum_admin_api::health::{
     CheckName, CheckRemedy, HealthCheck, is_passing, needing_attention, summarize,
 };
-use kvorum_console_api::{
+use kvorum_admin_api::{
     Alarm, BackupReport, ErrorRate, HistoryPoint, LatencyQuantiles, LeaderChange,
     LeaderChangeCause, MemberReport, MemberResponse, MemberStatus, Overview, RequestRates,
 };

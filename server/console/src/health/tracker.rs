@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use kvorum_console_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck};
+use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck};
 
 /// Results of the previous evaluation.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     BulkChange, BulkChangeKind, BulkChangeRequest, BulkChangeState, ByteString, ErrorCode,
     StopBulkChangeRequest, format,
 };

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use kvorum_console_api::{BulkChange, BulkChangeState};
+use kvorum_admin_api::{BulkChange, BulkChangeState};
 
 use crate::login::Caller;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     ByteString, DeleteKeyRequest, KeyChangeResponse, PutKeyRequest, base64, lease_id_text,
     parse_lease_id,
 };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::{BulkChange, BulkChangeKind, BulkChangeState, ByteString, PrefixDeletion};
+use kvorum_admin_api::{BulkChange, BulkChangeKind, BulkChangeState, ByteString, PrefixDeletion};
 use kvorum_proto::kvorumpb::PrefixChange;
 
 use crate::login::Caller;

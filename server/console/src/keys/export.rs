@@ -13,7 +13,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
-use kvorum_console_api::base64;
+use kvorum_admin_api::base64;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::ConnectionInfo;
 use serde::{Deserialize, Serialize};

@@ -10,7 +10,7 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
 use bytes::BytesMut;
-use kvorum_console_api::{BulkChange, BulkChangeKind, KeyMask, base64};
+use kvorum_admin_api::{BulkChange, BulkChangeKind, KeyMask, base64};
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::ConnectionInfo;
 

@@ -1,6 +1,6 @@
 //! Converts store results to API types. Masked values are withheld, and large ones truncated.
 
-use kvorum_console_api::{
+use kvorum_admin_api::{
     ByteString, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask, KeyOutline,
     KeySearchPage, KeySummary, KeyVersion, base64,
 };

@@ -4,8 +4,8 @@
 //! Masking prevents accidental and unnoticed disclosure in the console. It is not access control: a user who may read
 //! a key can also read it through the etcd API.
 
-use kvorum_console_api::settings::MASKED_PREFIXES;
-use kvorum_console_api::{ErrorCode, KeyMask};
+use kvorum_admin_api::settings::MASKED_PREFIXES;
+use kvorum_admin_api::{ErrorCode, KeyMask};
 use kvorum_member::{ConnectionInfo, MemberHandle};
 use kvorum_proto::kvorumpb::AuditEvent;
 

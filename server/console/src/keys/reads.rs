@@ -5,7 +5,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use kvorum_console_api::ErrorCode;
+use kvorum_admin_api::ErrorCode;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::mvccpb::KeyValue;
 

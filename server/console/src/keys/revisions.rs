@@ -3,7 +3,7 @@
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use kvorum_console_api::{ErrorCode, RevisionTime, format};
+use kvorum_admin_api::{ErrorCode, RevisionTime, format};
 use serde::Deserialize;
 
 use crate::error::ApiError;

@@ -5,7 +5,7 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use kvorum_console_api::KUBERNETES_PREFIX;
+use kvorum_admin_api::KUBERNETES_PREFIX;
 use kvorum_core::auth::AuthInfo;
 
 use crate::error::ApiError;

@@ -9,7 +9,7 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport,
     MemberReport, MemberResponse, lease_id_text, parse_lease_id,
 };
@@ -137,7 +137,7 @@ fn add_renewals(report: &mut LeaseReport, members: Vec<MemberReport<Vec<Option<L
         }
     }
     report.leases.sort_by(|a, b| {
-        let late_ms = |lease: &kvorum_console_api::LeaseSummary| {
+        let late_ms = |lease: &kvorum_admin_api::LeaseSummary| {
             if lease.is_overdue {
                 lease.remaining_ms
             } else {

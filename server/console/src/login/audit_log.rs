@@ -4,7 +4,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use kvorum_console_api::{AuditEvent, AuditPage, format};
+use kvorum_admin_api::{AuditEvent, AuditPage, format};
 use kvorum_core::console::ConsoleStore;
 use kvorum_proto::kvorumpb;
 use serde::Deserialize;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, header};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     ChangePasswordRequest, ErrorCode, Secret, SetupLinkCheckResponse, SetupRequest,
 };
 use kvorum_core::console::{ConsoleError, SESSION_KEY_BYTES};

@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     ByteString, ChangePasswordRequest, Empty, ErrorCode, LoginRequest, SessionState,
     SetupLinkCheckRequest, SetupRequest,
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::body::to_bytes;
 use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderMap, header};
-use kvorum_console_api::ErrorCode;
+use kvorum_admin_api::ErrorCode;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 

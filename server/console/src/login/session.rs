@@ -2,7 +2,7 @@
 //! none has to store it.
 
 use data_encoding::HEXLOWER;
-use kvorum_console_api::{ErrorCode, base64};
+use kvorum_admin_api::{ErrorCode, base64};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 

@@ -7,8 +7,8 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use kvorum_console_api::space::alarm_clear_blocker;
-use kvorum_console_api::{
+use kvorum_admin_api::space::alarm_clear_blocker;
+use kvorum_admin_api::{
     Alarm, CompactRequest, DiskReport, Empty, ErrorCode, HistoryRetention, MemberReport, format,
     parse_hex_id,
 };

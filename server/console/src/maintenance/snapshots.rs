@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt};
-use kvorum_console_api::{ErrorCode, MemberIdentity, SnapshotSummary, format};
+use kvorum_admin_api::{ErrorCode, MemberIdentity, SnapshotSummary, format};
 use kvorum_member::{
     ConnectionInfo, SnapshotChunk, SnapshotError, SnapshotStream, SnapshotUploadError,
 };

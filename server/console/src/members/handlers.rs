@@ -6,8 +6,8 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::health::member_label;
-use kvorum_console_api::{
+use kvorum_admin_api::health::member_label;
+use kvorum_admin_api::{
     ChangeMemberRequest, Empty, ErrorCode, MemberAction, MemberProcess, MemberRole, MemberStatus,
     Overview, parse_hex_id,
 };

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use kvorum_admin_api::{BackupReport, LogPage, LogRequest, SettingReport};
 use kvorum_backup::BackupService;
-use kvorum_console_api::{BackupReport, LogPage, LogRequest, SettingReport};
 use tokio::sync::watch;
 
 use super::host_info::HostInfo;

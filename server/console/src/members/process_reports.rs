@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use kvorum_console_api::{
-    BackupReport, LogLevel, LogPage, LogRequest, SettingReport, parse_hex_id,
-};
+use kvorum_admin_api::{BackupReport, LogLevel, LogPage, LogRequest, SettingReport, parse_hex_id};
 use kvorum_core::MemberId;
 use serde::Deserialize;
 

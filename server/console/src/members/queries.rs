@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     LogRequest, MemberAction, MemberProcess, MemberReport, MemberResponse, base64,
 };
 use kvorum_core::MemberId;

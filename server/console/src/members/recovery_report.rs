@@ -1,7 +1,7 @@
 //! A member's input to the recovery plan. Needs no quorum.
 
-use kvorum_console_api::BackupReport;
-use kvorum_console_api::recovery::LogStatus;
+use kvorum_admin_api::BackupReport;
+use kvorum_admin_api::recovery::LogStatus;
 use kvorum_member::MemberHandle;
 use kvorum_proto::etcdserverpb::AlarmType;
 use serde::{Deserialize, Serialize};

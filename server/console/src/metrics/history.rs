@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     DiskReport, ErrorCode, HistoryPoint, HistoryResponse, LeaderChange, LeaderChangeCause,
     MemberReport, PrefixUsage, SlowRequest, base64,
 };

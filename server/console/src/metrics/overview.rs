@@ -3,7 +3,7 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::ErrorCode;
+use kvorum_admin_api::ErrorCode;
 use kvorum_member::ConnectionInfo;
 
 use crate::error::ApiError;

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use kvorum_console_api::health::HealthCheck;
-use kvorum_console_api::settings::CLUSTER_NAME;
-use kvorum_console_api::{
+use kvorum_admin_api::health::HealthCheck;
+use kvorum_admin_api::settings::CLUSTER_NAME;
+use kvorum_admin_api::{
     Alarm, MemberIdentity, MemberRole, MemberStatus, MetricsSample, Overview, RaftStatus,
     StoreStatus,
 };
@@ -65,10 +65,10 @@ impl OverviewReader {
         (self.started_unix_ms + after).saturating_sub(before)
     }
 
-    fn feature_level(&self) -> kvorum_console_api::FeatureLevelStatus {
+    fn feature_level(&self) -> kvorum_admin_api::FeatureLevelStatus {
         let state = self.handle.feature_level();
         let wait_ms = kvorum_core::replica::UpgradeOptions::default().wait_ms;
-        kvorum_console_api::FeatureLevelStatus {
+        kvorum_admin_api::FeatureLevelStatus {
             level: state.level.0,
             next_level: state.next.map(|(level, _)| level.0),
             remaining_ms: state

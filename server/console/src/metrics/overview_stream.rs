@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::response::sse;
 use futures_util::stream::{self, Stream, StreamExt};
-use kvorum_console_api::{MetricsSample, Overview, OverviewEvent};
+use kvorum_admin_api::{MetricsSample, Overview, OverviewEvent};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, watch};
 use tokio::time::MissedTickBehavior;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kvorum_console_api::{
+use kvorum_admin_api::{
     HistoryPoint, HistoryResponse, MemberReport, MemberResponse, UnreachableMember, parse_hex_id,
 };
 use kvorum_member::PeerHistory;

@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use kvorum_console_api::{MemberResponse, TrafficReport};
+use kvorum_admin_api::{MemberResponse, TrafficReport};
 use serde::Deserialize;
 
 use crate::error::ApiError;

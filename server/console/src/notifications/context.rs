@@ -1,6 +1,6 @@
 //! What a delivery needs from the member: channels, the cluster's name and an ID.
 
-use kvorum_console_api::settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS};
+use kvorum_admin_api::settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS};
 use kvorum_member::settings::SettingsView;
 use kvorum_notify::{ChannelError, Channels, Origin};
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::notifications::{
+use kvorum_admin_api::notifications::{
     ChannelRef, ChannelStatus, Delivery, DeliveryState, Notification, NotificationChannel,
     NotificationsResponse, SaveChannelRequest,
 };
-use kvorum_console_api::settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS, SettingChanges};
-use kvorum_console_api::{Empty, ErrorCode};
+use kvorum_admin_api::settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS, SettingChanges};
+use kvorum_admin_api::{Empty, ErrorCode};
 use kvorum_member::ConnectionInfo;
 use kvorum_notify::{ChannelError, Channels, deliver};
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_console_api::health::HealthCheck;
-use kvorum_console_api::settings::{NOTIFICATION_CHANNELS, SettingTopic};
+use kvorum_admin_api::health::HealthCheck;
+use kvorum_admin_api::settings::{NOTIFICATION_CHANNELS, SettingTopic};
 use kvorum_member::settings::SettingsError;
 use kvorum_notify::{Attempt, Channels, Ledger, Observation, Outcome, Role, deliver};
 use tokio::sync::watch;

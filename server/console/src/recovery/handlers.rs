@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::settings::BACKUP_TO;
+use kvorum_admin_api::settings::BACKUP_TO;
 
 use super::situation::{Participant, Situation};
 use crate::members::queries::MemberQuery;

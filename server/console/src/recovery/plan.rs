@@ -2,8 +2,8 @@
 //!
 //! The texts contain no elapsed times, so that the page does not change while a user copies a command.
 
-use kvorum_console_api::recovery::{RecoveryAction, RecoveryMember, RecoveryOption, RecoveryPlan};
-use kvorum_console_api::{BackupReport, format};
+use kvorum_admin_api::recovery::{RecoveryAction, RecoveryMember, RecoveryOption, RecoveryPlan};
+use kvorum_admin_api::{BackupReport, format};
 
 use super::situation::{Participant, Situation, Survivor, names};
 use super::steps;

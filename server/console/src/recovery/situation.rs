@@ -1,7 +1,7 @@
 //! What is known about the members and backups, and which of them hold the most recent data.
 
-use kvorum_console_api::quorum::Quorum;
-use kvorum_console_api::{BackupReport, MemberRole, MemberStatus};
+use kvorum_admin_api::quorum::Quorum;
+use kvorum_admin_api::{BackupReport, MemberRole, MemberStatus};
 
 use crate::members::recovery_report::RecoveryReport;
 

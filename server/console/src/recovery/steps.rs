@@ -1,7 +1,7 @@
 //! Steps of each recovery option.
 
-use kvorum_console_api::recovery::RecoveryStep;
-use kvorum_console_api::{BackupReport, format};
+use kvorum_admin_api::recovery::RecoveryStep;
+use kvorum_admin_api::{BackupReport, format};
 use kvorum_pki::shell_quote;
 
 use super::shell::HostShell;

@@ -1,6 +1,6 @@
-use kvorum_console_api::recovery::RecoveryAction::{self, Recover, Restore, Wait};
-use kvorum_console_api::recovery::{LogStatus, RecoveryPlan};
-use kvorum_console_api::{BackupReport, MemberStatus};
+use kvorum_admin_api::recovery::RecoveryAction::{self, Recover, Restore, Wait};
+use kvorum_admin_api::recovery::{LogStatus, RecoveryPlan};
+use kvorum_admin_api::{BackupReport, MemberStatus};
 
 use super::plan::plan;
 use super::situation::{Participant, Situation};

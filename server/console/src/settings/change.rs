@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kvorum_console_api::settings::{self as catalog, SettingChanges};
-use kvorum_console_api::{ErrorCode, MemberResponse};
+use kvorum_admin_api::settings::{self as catalog, SettingChanges};
+use kvorum_admin_api::{ErrorCode, MemberResponse};
 use kvorum_member::console_changes::ConsoleRequestError;
 use kvorum_member::settings::{ChangeAuthor, PreparedUpdate, SettingsError};
 use kvorum_member::{ConnectionInfo, Error};

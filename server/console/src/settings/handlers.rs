@@ -3,8 +3,8 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::Empty;
-use kvorum_console_api::settings::{
+use kvorum_admin_api::Empty;
+use kvorum_admin_api::settings::{
     ClusterConfig, SettingReport, UpdateConfigRequest, VALUE_BYTES_MAX,
 };
 use kvorum_member::ConnectionInfo;

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use kvorum_console_api::{ErrorBody, ErrorCode, PublicCertificateStatus};
+use kvorum_admin_api::{ErrorBody, ErrorCode, PublicCertificateStatus};
 use kvorum_member::ConnectionInfo;
 use serde_json::json;
 use tokio::sync::watch;

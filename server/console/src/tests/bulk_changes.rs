@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use kvorum_console_api::{
+use kvorum_admin_api::{
     AuditPage, BulkChange, BulkChangeKind, BulkChangeState, ByteString, ErrorCode, KeyDetail,
     KeyOutline, PrefixDeletion, base64,
 };

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     AuditPage, CaResponse, ClusterCaStatus, CreateJoinTokenResponse, ErrorCode, JoinTokenRole,
     RevocationTarget,
 };

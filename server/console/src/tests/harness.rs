@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::Router;
-use kvorum_console_api::{LogLine, LogPage, LogRequest, SettingReport};
+use kvorum_admin_api::{LogLine, LogPage, LogRequest, SettingReport};
 use kvorum_core::MemberId;
 use kvorum_core::auth::ROOT_USER;
 use kvorum_member::auth_tokens::AuthOptions;

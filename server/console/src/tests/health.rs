@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use kvorum_console_api::Overview;
-use kvorum_console_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck};
+use kvorum_admin_api::Overview;
+use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck};
 use kvorum_member::{AuthInfo, ClientOrigin, NoticeKind};
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};

@@ -1,7 +1,7 @@
 //! Puts and deletes of single keys.
 
 use axum::http::StatusCode;
-use kvorum_console_api::{AuditPage, ByteString, ErrorCode, KeyChangeResponse, KeyDetail, base64};
+use kvorum_admin_api::{AuditPage, ByteString, ErrorCode, KeyChangeResponse, KeyDetail, base64};
 use serde_json::{Value, json};
 
 use super::harness::{PASSWORD, TestConsole};

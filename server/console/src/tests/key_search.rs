@@ -1,6 +1,6 @@
 //! Search, outlines and seeking in listings.
 
-use kvorum_console_api::{ErrorCode, KeyListing, KeyOutline, KeySearchPage, RevisionTime, base64};
+use kvorum_admin_api::{ErrorCode, KeyListing, KeyOutline, KeySearchPage, RevisionTime, base64};
 use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::CompactionRequest;
 
@@ -16,9 +16,8 @@ async fn search(console: &TestConsole, query: &str) -> (Vec<String>, u64, Option
     let mut found = Vec::new();
 
     loop {
-        let text = |row: &kvorum_console_api::KeySummary| {
-            row.key.text.clone().expect("test keys are text")
-        };
+        let text =
+            |row: &kvorum_admin_api::KeySummary| row.key.text.clone().expect("test keys are text");
         found.extend(page.matches.iter().map(text));
         let Some(cursor) = page.next_cursor else {
             return (found, searched, total);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use kvorum_console_api::{AuditPage, ErrorCode, LeaseRef, LeaseReport, LockReport, parse_lease_id};
+use kvorum_admin_api::{AuditPage, ErrorCode, LeaseRef, LeaseReport, LockReport, parse_lease_id};
 use kvorum_member::{AuthInfo, ClientOrigin};
 use kvorum_proto::etcdserverpb::LeaseKeepAliveRequest;
 use serde_json::json;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use http_body_util::BodyExt;
-use kvorum_console_api::{AuditPage, ErrorBody, ErrorCode, SessionState};
+use kvorum_admin_api::{AuditPage, ErrorBody, ErrorCode, SessionState};
 use kvorum_member::{AdminIdentity, ConnectionInfo};
 use kvorum_proto::kvorumpb::auth_op;
 use serde_json::{Value, json};
@@ -349,7 +349,7 @@ async fn audit_log_contains_no_secrets() {
 
     let response = browser.get("/admin/v1/audit").await;
     let audit: AuditPage = response.json();
-    let line = |event: &kvorum_console_api::AuditEvent| {
+    let line = |event: &kvorum_admin_api::AuditEvent| {
         format!("{} {} {}", event.actor, event.operation, event.result)
     };
     let lines: Vec<String> = audit.events.iter().map(line).collect();

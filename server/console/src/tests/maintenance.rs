@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use kvorum_console_api::space::{Benefit, Remedy, advise};
-use kvorum_console_api::{
+use kvorum_admin_api::space::{Benefit, Remedy, advise};
+use kvorum_admin_api::{
     AuditPage, CompactionPlan, DiskReport, ErrorCode, HistoryRetention, MemberReport,
     SnapshotSummary,
 };

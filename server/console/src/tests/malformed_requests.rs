@@ -1,7 +1,7 @@
 //! Malformed requests, and the errors they return.
 
 use axum::http::StatusCode;
-use kvorum_console_api::{ErrorBody, ErrorCode};
+use kvorum_admin_api::{ErrorBody, ErrorCode};
 
 use super::{TestResponse, console, fetch, send};
 

@@ -1,7 +1,7 @@
 //! Masking of secret values, and the audit of their disclosure.
 
 use axum::http::StatusCode;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     AuditPage, BulkChange, ByteString, ErrorCode, KeyDetail, KeySearchPage, base64,
 };
 use serde_json::json;

@@ -1,7 +1,7 @@
 //! Membership changes and leadership transfer.
 
 use axum::http::StatusCode;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     AuditPage, ErrorCode, LeaderChange, LeaderChangeCause, MemberProcess, MemberReport,
 };
 use kvorum_member::AuthInfo;

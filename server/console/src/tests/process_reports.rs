@@ -1,6 +1,6 @@
 //! Settings and logs of all members.
 
-use kvorum_console_api::{ErrorCode, LogPage, MemberReport, SettingReport};
+use kvorum_admin_api::{ErrorCode, LogPage, MemberReport, SettingReport};
 
 use super::harness::{DegradedCluster, PASSWORD, TestConsole};
 use super::login::assert_error;

@@ -1,8 +1,8 @@
 //! Cluster settings: validation, checks on other members, and their effect on quota and compaction.
 
 use axum::http::StatusCode;
-use kvorum_console_api::settings::{ClusterConfig, SettingTopic};
-use kvorum_console_api::{ErrorCode, Overview};
+use kvorum_admin_api::settings::{ClusterConfig, SettingTopic};
+use kvorum_admin_api::{ErrorCode, Overview};
 use kvorum_member::{AuthInfo, Error};
 use kvorum_proto::etcdserverpb::PutRequest;
 use serde_json::json;

@@ -1,7 +1,7 @@
 //! User and role management.
 
 use axum::http::StatusCode;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     AccessDecision, AccessResponse, AuditPage, ByteString, ErrorCode, UsersResponse,
 };
 use serde_json::{Value, json};

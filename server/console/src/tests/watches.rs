@@ -3,7 +3,7 @@
 use axum::body::{Body, BodyDataStream};
 use axum::http::{Request, StatusCode};
 use futures_util::StreamExt;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     AuditPage, ErrorCode, MemberReport, SessionState, TailMessage, WatchReport,
 };
 use kvorum_member::{AuthInfo, ClientOrigin};

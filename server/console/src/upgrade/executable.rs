@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kvorum_console_api::upgrade::BinaryState;
+use kvorum_admin_api::upgrade::BinaryState;
 use kvorum_core::feature_level::{FeatureLevel, SupportedLevels};
 use kvorum_member::MemberHandle;
 use serde::{Deserialize, Serialize};

@@ -4,8 +4,8 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use futures_util::future::join_all;
-use kvorum_console_api::upgrade::{BinaryState, RestartMemberRequest, UpgradeMember, UpgradePlan};
-use kvorum_console_api::{Empty, ErrorCode, MemberStatus, parse_hex_id};
+use kvorum_admin_api::upgrade::{BinaryState, RestartMemberRequest, UpgradeMember, UpgradePlan};
+use kvorum_admin_api::{Empty, ErrorCode, MemberStatus, parse_hex_id};
 use kvorum_core::MemberId;
 use kvorum_member::{ConnectionInfo, Error};
 

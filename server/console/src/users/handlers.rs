@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use kvorum_console_api::{
+use kvorum_admin_api::{
     AccessDecision, AccessResponse, ByteString, Empty, ErrorCode, GrantedAccess, KeyPermission,
     KeyRange, RolePermission, RoleSummary, Secret, UserChange, UserSummary, UsersResponse, base64,
 };

@@ -3,7 +3,7 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_console_api::{CancelWatchRequest, Empty, ErrorCode, WatchReport, parse_hex_id};
+use kvorum_admin_api::{CancelWatchRequest, Empty, ErrorCode, WatchReport, parse_hex_id};
 use kvorum_core::MemberId;
 use kvorum_member::ConnectionInfo;
 

@@ -7,7 +7,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{Response, sse};
 use futures_util::{Stream, StreamExt};
-use kvorum_console_api::{ByteString, ErrorCode, KeyMask, TailEvent, TailMessage, ValuePreview};
+use kvorum_admin_api::{ByteString, ErrorCode, KeyMask, TailEvent, TailMessage, ValuePreview};
 use kvorum_member::{ClientOrigin, ConnectionInfo, MemberHandle};
 use kvorum_proto::mvccpb::{self, event::EventType};
 use tokio::sync::mpsc;

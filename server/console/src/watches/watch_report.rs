@@ -1,6 +1,6 @@
 //! Watches of this member, as reported to the console of any member.
 
-use kvorum_console_api::{ByteString, ClientOrigin, WatchClient, WatchReport, WatchSummary};
+use kvorum_admin_api::{ByteString, ClientOrigin, WatchClient, WatchReport, WatchSummary};
 use kvorum_member::{ClientWatch, Inspector};
 
 use crate::keys::json_views::{quote, truncate_utf8};

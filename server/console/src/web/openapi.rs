@@ -1,7 +1,7 @@
 //! OpenAPI document, generated from the route table and its request and response types.
 
 use axum::http::Method;
-use kvorum_console_api::ErrorBody;
+use kvorum_admin_api::ErrorBody;
 use utoipa::openapi::path::{
     HttpMethod, OperationBuilder, Parameter, ParameterBuilder, ParameterIn,
 };

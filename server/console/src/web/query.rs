@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use kvorum_console_api::{KeyMask, base64};
+use kvorum_admin_api::{KeyMask, base64};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::key_search::KeySearchRequest;
 use serde::Deserialize;

@@ -10,7 +10,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::Response;
-use kvorum_console_api::{ErrorCode, PublicCertificateStatus};
+use kvorum_admin_api::{ErrorCode, PublicCertificateStatus};
 use kvorum_member::ConnectionInfo;
 use tokio::sync::watch;
 

@@ -7,20 +7,20 @@ use axum::extract::State;
 use axum::http::Method;
 use axum::response::Response;
 use axum::routing::{get, post};
-use kvorum_console_api::applications::{
+use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
     DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
 };
-use kvorum_console_api::backups::{
+use kvorum_admin_api::backups::{
     BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
     BackupViewStatus, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
 };
-use kvorum_console_api::health::{DismissAdviceRequest, HealthCheck};
-use kvorum_console_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
-use kvorum_console_api::recovery::RecoveryPlan;
-use kvorum_console_api::settings::{ClusterConfig, UpdateConfigRequest};
-use kvorum_console_api::upgrade::{RestartMemberRequest, UpgradePlan};
-use kvorum_console_api::{
+use kvorum_admin_api::health::{DismissAdviceRequest, HealthCheck};
+use kvorum_admin_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
+use kvorum_admin_api::recovery::RecoveryPlan;
+use kvorum_admin_api::settings::{ClusterConfig, UpdateConfigRequest};
+use kvorum_admin_api::upgrade::{RestartMemberRequest, UpgradePlan};
+use kvorum_admin_api::{
     AccessResponse, Alarm, AuditPage, BackupReport, BulkChange, BulkChangeRequest, CaResponse,
     CancelWatchRequest, ChangeMemberRequest, ChangePasswordRequest, CompactRequest, CompactionPlan,
     CreateJoinTokenRequest, CreateJoinTokenResponse, DeleteKeyRequest, DiskReport, Empty,

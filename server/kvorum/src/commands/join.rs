@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
+use kvorum_admin_api::MemberRole;
 use kvorum_console::admin_socket::StatusReport;
-use kvorum_console_api::MemberRole;
 use kvorum_member::ca::{self, JoinError, JoinOptions, JoinedMember};
 use kvorum_pki::{JoinToken, shell_quote};
 use zeroize::Zeroizing;

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::{Args, Subcommand, value_parser};
+use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_backup::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, force_new_cluster, inspect,
 };
 use kvorum_console::admin_socket::{self, AdminSocketError};
-use kvorum_console_api::recovery::RecoveryPlan;
 
 use super::endpoint::data_dir_or_default;
 use super::output::escape::escape_for_terminal;

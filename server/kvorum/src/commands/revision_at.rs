@@ -2,9 +2,9 @@
 
 use anyhow::Result;
 use clap::Args;
+use kvorum_admin_api::RevisionTime;
 use kvorum_backup::parse_time;
 use kvorum_console::admin_socket;
-use kvorum_console_api::RevisionTime;
 
 use super::endpoint::LocalMember;
 

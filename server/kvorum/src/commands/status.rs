@@ -4,14 +4,14 @@ mod remote;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use kvorum_backup::format_time;
-use kvorum_console::admin_socket::{self, StatusReport};
-use kvorum_console_api::health::{
+use kvorum_admin_api::health::{
     CheckSeverity, HealthCheck, Severity, member_label, needing_attention,
 };
-use kvorum_console_api::{
+use kvorum_admin_api::{
     BackupReport, MemberRole, MemberStatus, Overview, RaftStatus, StoreStatus, format,
 };
+use kvorum_backup::format_time;
+use kvorum_console::admin_socket::{self, StatusReport};
 
 use super::endpoint::EndpointArgs;
 use super::{block_on, print, service};

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, value_parser};
+use kvorum_admin_api::health::member_label;
+use kvorum_admin_api::{HistoryPoint, MemberStatus, RequestRates, format};
 use kvorum_console::admin_socket::{self, AdminSocketError};
-use kvorum_console_api::health::member_label;
-use kvorum_console_api::{HistoryPoint, MemberStatus, RequestRates, format};
 
 use super::endpoint::LocalMember;
 use super::status::{columns, role};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use kvorum_console_api::SettingReport;
-use kvorum_console_api::settings::{self as catalog, LocalSetting};
+use kvorum_admin_api::SettingReport;
+use kvorum_admin_api::settings::{self as catalog, LocalSetting};
 
 use super::logging::LogFormat;
 use super::options::{self, ConfigOption, OPTIONS};

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_console_api::PublicCertificateStatus;
+use kvorum_admin_api::PublicCertificateStatus;
 use kvorum_member::ca::{CertificateManager, ClientCertAuthenticator};
 use kvorum_pki::acme::{ACME_TLS_ALPN_NAME, AcmeManager, AcmeResolver};
 use kvorum_pki::{PkiError, ReloadableTls, tls};

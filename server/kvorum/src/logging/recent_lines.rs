@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kvorum_console_api::{LogLine, LogPage, LogRequest};
+use kvorum_admin_api::{LogLine, LogPage, LogRequest};
 
 const LINES_MAX: usize = 4096;
 /// Maximum total size of the buffered text.
@@ -107,7 +107,7 @@ fn first_number() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::LogLevel;
+    use kvorum_admin_api::LogLevel;
 
     use super::*;
 

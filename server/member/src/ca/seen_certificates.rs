@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 use kvorum_core::ca::{CaState, SEEN_CERTIFICATES_MAX, first_serial, self_issuer};
 use kvorum_proto::kvorumpb::{CertificateEntry, CertificatesSeen, ca_op::Op};
 use parking_lot::Mutex;

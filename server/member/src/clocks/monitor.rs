@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
 use prometheus::IntGauge;
 

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kvorum_console_api::{CompactionPlan, HistoryRetention};
+use kvorum_admin_api::{CompactionPlan, HistoryRetention};
 use kvorum_core::Error;
 use kvorum_core::mvcc::compaction_preview::CompactionPreview;
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kvorum_console_api::{DiskReport, HistoryPoint};
+use kvorum_admin_api::{DiskReport, HistoryPoint};
 
 use crate::inspect::inspector::Inspector;
 

@@ -1,6 +1,6 @@
 //! The console's view of a member, separate from the request API in [`MemberHandle`].
 
-use kvorum_console_api::TrafficReport;
+use kvorum_admin_api::TrafficReport;
 use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 

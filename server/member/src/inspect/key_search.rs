@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_console_api::KeyMask;
+use kvorum_admin_api::KeyMask;
 use kvorum_core::auth::{AuthInfo, required_permissions};
 use kvorum_core::mvcc::key_scan::{KeyScan, ScanStep};
 use kvorum_core::mvcc::listing_outline::{ListingOutline, OutlineScan};

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kvorum_console_api::{ClusterActivity, HistoryPoint, LeaderChange, LeaderChangeCause, explain};
+use kvorum_admin_api::{ClusterActivity, HistoryPoint, LeaderChange, LeaderChangeCause, explain};
 use kvorum_core::replica::LeaderElection;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ElectionCause;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvorum_console_api::{ByteString, LeaseRenewal, LeaseReport, LeaseSummary, lease_id_text};
+use kvorum_admin_api::{ByteString, LeaseRenewal, LeaseReport, LeaseSummary, lease_id_text};
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::lease::{self, LeaseStatus};
 use kvorum_core::{Error, LeaseId};
@@ -41,7 +41,7 @@ impl Inspector {
         let describe = |renewal: &Renewal| {
             let client = renewal.client.without_port().with_user(&renewal.auth_info);
             LeaseRenewal {
-                client: kvorum_console_api::ClientOrigin {
+                client: kvorum_admin_api::ClientOrigin {
                     address: client.address_text(),
                     user: client.user,
                     user_agent: client.user_agent,

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kvorum_console_api::{ByteString, LockEntry, LockReport, LockSummary, lease_id_text};
+use kvorum_admin_api::{ByteString, LockEntry, LockReport, LockSummary, lease_id_text};
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep};
 use kvorum_core::{Error, Revision};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kvorum_console_api::health::{HealthSummary, Severity};
+use kvorum_admin_api::health::{HealthSummary, Severity};
 use parking_lot::Mutex;
 
 /// Kind of a notice, most urgent first. There is at most one of each.

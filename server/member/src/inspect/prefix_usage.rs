@@ -1,6 +1,6 @@
 //! Estimated storage usage by prefix.
 
-use kvorum_console_api::{ByteString, PrefixUsage};
+use kvorum_admin_api::{ByteString, PrefixUsage};
 use kvorum_core::mvcc::prefix_usage::{FolderUsage, UsageScan};
 use kvorum_core::{Error, Revision};
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use kvorum_console_api::{ByteString, SlowRequest};
+use kvorum_admin_api::{ByteString, SlowRequest};
 
 use crate::handle::MemberHandle;
 use crate::inspect::inspector::Inspector;
@@ -55,7 +55,7 @@ impl MemberHandle {
             method: request.method.to_owned(),
             key: key_prefix(key),
             range_end: (!range_end.is_empty()).then(|| key_prefix(range_end)),
-            client: kvorum_console_api::ClientOrigin {
+            client: kvorum_admin_api::ClientOrigin {
                 address: request.client.address_text(),
                 user: request.client.user,
                 user_agent: request.client.user_agent,

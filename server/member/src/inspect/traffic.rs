@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kvorum_console_api::TrafficReport;
+use kvorum_admin_api::TrafficReport;
 use parking_lot::Mutex;
 
 use top_table::{Counts, Row, TopTable};

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use kvorum_console_api::CommitStages;
+use kvorum_admin_api::CommitStages;
 use kvorum_core::raft_log::LogBatch;
 use kvorum_proto::kvorumpb::forwarded_request::Request;
 use kvorum_proto::kvorumpb::peer_message::Body;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use kvorum_console_api::LatencyQuantiles;
+use kvorum_admin_api::LatencyQuantiles;
 
 /// Buckets per doubling, as a power of two.
 const FINE_BITS: u32 = 3;

@@ -15,7 +15,7 @@ mod tiers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kvorum_console_api::{ClusterActivity, ErrorRate, HistoryPoint, RequestRates};
+use kvorum_admin_api::{ClusterActivity, ErrorRate, HistoryPoint, RequestRates};
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_storage::{Disk, SLOT_DATA_BYTES, SlotData, SlotFile};
 

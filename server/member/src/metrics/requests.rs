@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use kvorum_console_api::{RequestRates, STATUS_CODE_NAMES};
+use kvorum_admin_api::{RequestRates, STATUS_CODE_NAMES};
 
 use crate::metrics::latency::LatencyHistogram;
 use crate::metrics::recorder::SecondTotals;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use kvorum_console_api::{CommitStages, RoundTrip};
+use kvorum_admin_api::{CommitStages, RoundTrip};
 use kvorum_storage::{DataDir, SlotFile};
 
 use crate::metrics::recorder::{Gauges, SecondTotals, cpu_time_us, resident_bytes, written_bytes};

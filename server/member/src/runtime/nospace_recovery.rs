@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_console_api::space::has_headroom;
+use kvorum_admin_api::space::has_headroom;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::mvcc::MvccStore;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;

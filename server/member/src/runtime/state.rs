@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use kvorum_console_api::SlowRequest;
+use kvorum_admin_api::SlowRequest;
 use kvorum_core::backend::BackendError;
 use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
@@ -235,7 +235,7 @@ impl MemberState {
         let validity = (*self.server_certificate.lock())?;
         let time = self.wall_clock().time();
         (time.is_known && !validity.contains(time.now_s())).then(|| {
-            let [from, until] = [validity.not_before_unix, validity.not_after_unix].map(|unix_s| kvorum_console_api::format::moment(unix_s * 1000));
+            let [from, until] = [validity.not_before_unix, validity.not_after_unix].map(|unix_s| kvorum_admin_api::format::moment(unix_s * 1000));
             format!("The server certificate is only valid from {from} to {until}. Renew it, or set the clock.")
         })
     }

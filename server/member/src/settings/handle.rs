@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use kvorum_console_api::format;
-use kvorum_console_api::settings::{
+use kvorum_admin_api::format;
+use kvorum_admin_api::settings::{
     self as catalog, AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, CATALOG, ClusterSetting,
     LocalSetting, MemberConfig, QUOTA_BACKEND_BYTES, SettingChanges, SettingDefinition,
     SettingFailure, SettingTopic,

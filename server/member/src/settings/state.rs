@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use futures_util::future::BoxFuture;
-use kvorum_console_api::settings::{
+use kvorum_admin_api::settings::{
     AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, LocalSetting, QUOTA_BACKEND_BYTES,
     SettingTopic,
 };

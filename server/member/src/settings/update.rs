@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kvorum_console_api::base64;
-use kvorum_console_api::settings::{
+use kvorum_admin_api::base64;
+use kvorum_admin_api::settings::{
     self as catalog, SettingChanges, SettingDefinition, SettingTopic,
 };
 use kvorum_pki::seal::{self, SealKey};

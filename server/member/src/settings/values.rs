@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use kvorum_console_api::settings::{SettingDefinition, SettingKind, VALUE_BYTES_MAX};
+use kvorum_admin_api::settings::{SettingDefinition, SettingKind, VALUE_BYTES_MAX};
 use kvorum_core::compactor::Retention;
 use kvorum_proto::{DurationError, parse_duration};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use kvorum_console_api::settings::{self as catalog, LocalSetting};
+use kvorum_admin_api::settings::{self as catalog, LocalSetting};
 use kvorum_core::console::SettingsTable;
 use kvorum_pki::seal;
 use kvorum_proto::kvorumpb::cluster_setting::Value;

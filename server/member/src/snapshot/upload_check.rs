@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kvorum_console_api::space::upload_blocker;
+use kvorum_admin_api::space::upload_blocker;
 use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_etcd_files::bbolt::ChecksumPolicy;

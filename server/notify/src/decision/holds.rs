@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use kvorum_console_api::health::{CheckName, CheckSeverity, HealthCheck, is_passing};
-use kvorum_console_api::notifications::{AlertChange, AlertEvent};
+use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck, is_passing};
+use kvorum_admin_api::notifications::{AlertChange, AlertEvent};
 
 use super::ledger::{Alert, Ledger};
 use super::observation::{Observation, Role, shorten};

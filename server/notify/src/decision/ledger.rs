@@ -1,7 +1,7 @@
 //! The replicated record: reported alerts, and recent notifications with their deliveries.
 
-use kvorum_console_api::health::CheckSeverity;
-use kvorum_console_api::notifications::{AlertChange, AlertEvent, Notification};
+use kvorum_admin_api::health::CheckSeverity;
+use kvorum_admin_api::notifications::{AlertChange, AlertEvent, Notification};
 use serde::{Deserialize, Serialize};
 
 pub(super) const ENTRIES_MAX: usize = 50;

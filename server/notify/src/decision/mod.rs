@@ -14,7 +14,7 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use kvorum_console_api::notifications::{Delivery, DeliveryState, Notification};
+use kvorum_admin_api::notifications::{Delivery, DeliveryState, Notification};
 
 use holds::Holds;
 use ledger::ENTRIES_MAX;

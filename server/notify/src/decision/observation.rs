@@ -1,6 +1,6 @@
 //! Input of the decisions: what a member sees at one moment.
 
-use kvorum_console_api::health::HealthCheck;
+use kvorum_admin_api::health::HealthCheck;
 
 /// Responsibility of a member for notifications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Three notifiers with a simulated record, clock and receiver.
 
-use kvorum_console_api::health::{CheckName, CheckSeverity, HealthCheck};
-use kvorum_console_api::notifications::AlertEvent::{Escalated, Firing, Resolved};
-use kvorum_console_api::notifications::{AlertEvent, Notification};
+use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
+use kvorum_admin_api::notifications::AlertEvent::{Escalated, Firing, Resolved};
+use kvorum_admin_api::notifications::{AlertEvent, Notification};
 
 use super::{Ledger, Notifier, Observation, Outcome, Role};
 use CheckSeverity::{Advice, Critical, Unknown, Warning};

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use kvorum_console_api::Secret;
-use kvorum_console_api::notifications::{EmailSettings, SmtpSecurity};
+use kvorum_admin_api::Secret;
+use kvorum_admin_api::notifications::{EmailSettings, SmtpSecurity};
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::Error as SmtpError;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};

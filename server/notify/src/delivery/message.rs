@@ -1,8 +1,8 @@
 //! Text and JSON of a notification.
 
-use kvorum_console_api::format;
-use kvorum_console_api::health::{CheckName, CheckSeverity};
-use kvorum_console_api::notifications::{AlertChange, AlertEvent, Notification};
+use kvorum_admin_api::format;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
+use kvorum_admin_api::notifications::{AlertChange, AlertEvent, Notification};
 use serde_json::{Value, json};
 
 /// The cluster that a notification is about.

@@ -10,7 +10,7 @@ mod tests;
 use std::io;
 use std::time::Duration;
 
-use kvorum_console_api::notifications::Notification;
+use kvorum_admin_api::notifications::Notification;
 
 use crate::channels::{ChannelError, Target};
 use crate::decision::Outcome;

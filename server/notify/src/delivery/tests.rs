@@ -1,7 +1,7 @@
 //! Deliveries to scripted servers on loopback.
 
-use kvorum_console_api::Secret;
-use kvorum_console_api::notifications::{
+use kvorum_admin_api::Secret;
+use kvorum_admin_api::notifications::{
     ChannelKind, EmailSettings, Notification, SaveChannelRequest, SmtpSecurity,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_console_api::PublicCertificateStatus;
+use kvorum_admin_api::PublicCertificateStatus;
 use rustls_pki_types::DnsName;
 use tokio::sync::watch;
 

@@ -1,6 +1,6 @@
 //! Line chart made of SVG paths and HTML labels. All charts on a page share the time axis, the cursor and the zoom.
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 use leptos::ev::PointerEvent;
 use leptos::prelude::*;
 use wasm_bindgen::JsCast;

@@ -1,6 +1,6 @@
 //! Container for metrics charts: zoom controls, shared cursor, and notices about unreachable members.
 
-use kvorum_console_api::explain;
+use kvorum_admin_api::explain;
 use leptos::prelude::*;
 
 use super::chart::ChartGroup;

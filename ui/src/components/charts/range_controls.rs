@@ -1,6 +1,6 @@
 //! Controls for the time range, the time zone and the member that the charts show.
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;

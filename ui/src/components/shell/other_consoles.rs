@@ -1,6 +1,6 @@
 //! Banner that links to the other members' consoles when this one stops responding.
 
-use kvorum_console_api::{MemberProcess, MemberReport};
+use kvorum_admin_api::{MemberProcess, MemberReport};
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 

@@ -1,6 +1,6 @@
 //! Top bar of every page: cluster name, health, connection status, theme.
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvorum_console_api::backups::{
+use kvorum_admin_api::backups::{
     BackupEntry, BackupListing, OpenBackupRequest, RestoreKeysRequest,
 };
-use kvorum_console_api::{ByteString, ErrorCode, Secret, format};
+use kvorum_admin_api::{ByteString, ErrorCode, Secret, format};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;

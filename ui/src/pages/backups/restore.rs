@@ -1,9 +1,9 @@
 //! Dialog that previews and runs the restore of a key or a prefix.
 
-use kvorum_console_api::backups::{
+use kvorum_admin_api::backups::{
     RestoreAction, RestoreKeysRequest, RestorePreview, RestorePreviewKey,
 };
-use kvorum_console_api::{BulkChange, BulkChangeState, ByteString, format};
+use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, format};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kvorum_console_api::backups::BackupOverview;
-use kvorum_console_api::settings::{
+use kvorum_admin_api::backups::BackupOverview;
+use kvorum_admin_api::settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ACCESS_KEY,
     BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TO,
     SettingChanges,
@@ -284,7 +284,7 @@ pub(super) fn turn_off() -> Confirmation {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::backups::BackupSetting;
+    use kvorum_admin_api::backups::BackupSetting;
 
     use super::*;
 

@@ -1,10 +1,8 @@
 //! Status of the backups, their target, and the snapshots.
 
-use kvorum_console_api::backups::{
-    BackupInventory, BackupOverview, BackupSnapshot, RestorableRange,
-};
-use kvorum_console_api::format;
-use kvorum_console_api::settings::{
+use kvorum_admin_api::backups::{BackupInventory, BackupOverview, BackupSnapshot, RestorableRange};
+use kvorum_admin_api::format;
+use kvorum_admin_api::settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ENDPOINT,
     BACKUP_TO,
 };
@@ -300,8 +298,8 @@ fn range_row(range: &RestorableRange) -> TableRow {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::BackupReport;
-    use kvorum_console_api::backups::BackupState;
+    use kvorum_admin_api::BackupReport;
+    use kvorum_admin_api::backups::BackupState;
 
     use super::*;
 

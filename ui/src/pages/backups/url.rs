@@ -1,6 +1,6 @@
 //! The point of the backups and the folder that are being browsed, as kept in the URL.
 
-use kvorum_console_api::base64;
+use kvorum_admin_api::base64;
 
 use crate::keys_url::escape;
 use crate::query::Query;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvorum_console_api::applications::{ApplicationCredentials, Snippet};
+use kvorum_admin_api::applications::{ApplicationCredentials, Snippet};
 use leptos::prelude::*;
 
 use crate::components::{CodeBlock, CommandLine, FormOutcome, with_code};

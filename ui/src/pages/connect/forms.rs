@@ -1,7 +1,7 @@
 //! Dialogs of the Connect page.
 
-use kvorum_console_api::UserChange;
-use kvorum_console_api::applications::{
+use kvorum_admin_api::UserChange;
+use kvorum_admin_api::applications::{
     Application, ApplicationsResponse, CreateApplicationRequest, ReissueCredentialsRequest,
 };
 

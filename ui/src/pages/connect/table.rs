@@ -1,7 +1,7 @@
 //! Table of applications.
 
-use kvorum_console_api::applications::Application;
-use kvorum_console_api::{GrantedAccess, KeyPermission, format};
+use kvorum_admin_api::applications::Application;
+use kvorum_admin_api::{GrantedAccess, KeyPermission, format};
 
 use super::forms;
 use crate::api;

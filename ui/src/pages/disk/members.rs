@@ -1,6 +1,6 @@
 //! Per-member disk cards: usage forecast, database size relative to the quota, and file system usage.
 
-use kvorum_console_api::{DiskReport, MemberReport, explain, format};
+use kvorum_admin_api::{DiskReport, MemberReport, explain, format};
 use leptos::prelude::*;
 
 use crate::api;

@@ -1,6 +1,6 @@
 //! Storage usage by prefix. Folders can be drilled into, and each row links to the Keys page.
 
-use kvorum_console_api::{PrefixUsage, base64, format};
+use kvorum_admin_api::{PrefixUsage, base64, format};
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 

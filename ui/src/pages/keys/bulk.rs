@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_console_api::{BulkChange, BulkChangeKind, BulkChangeState, PrefixDeletion, format};
+use kvorum_admin_api::{BulkChange, BulkChangeKind, BulkChangeState, PrefixDeletion, format};
 use leptos::ev::Event;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -435,7 +435,7 @@ fn counts(change: &BulkChange) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::ByteString;
+    use kvorum_admin_api::ByteString;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Unsaved edit of a key. It is kept in session storage until the user signs out, so that it survives a reload or a
 //! session expiry. The draft of a revealed value is never stored.
 
-use kvorum_console_api::base64;
+use kvorum_admin_api::base64;
 use serde::{Deserialize, Serialize};
 
 use super::lease_field::LeaseChoice;

@@ -1,6 +1,6 @@
 //! Key editor. It shows a diff before saving, and both sides of a write conflict.
 
-use kvorum_console_api::{ByteString, ErrorCode, PutKeyRequest, format};
+use kvorum_admin_api::{ByteString, ErrorCode, PutKeyRequest, format};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;

@@ -1,6 +1,6 @@
 //! Key history: all retained versions, including deletions, newest first.
 
-use kvorum_console_api::{ChangeKind, KeyHistory, KeyVersion};
+use kvorum_admin_api::{ChangeKind, KeyHistory, KeyVersion};
 use leptos::prelude::*;
 
 use super::KeysContext;
@@ -10,7 +10,7 @@ use crate::async_value::{AsyncValue, use_async_value};
 use crate::auth::use_auth;
 use crate::components::{ErrorView, Skeleton, Timestamp};
 use crate::keys_url::KeysUrl;
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 
 #[component]
 pub(super) fn HistorySection(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoView {

@@ -1,6 +1,6 @@
 //! Controls for jumping to a key or row in a paginated listing.
 
-use kvorum_console_api::{KeyListing, KeyOutline, base64, format};
+use kvorum_admin_api::{KeyListing, KeyOutline, base64, format};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;

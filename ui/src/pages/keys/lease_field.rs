@@ -1,6 +1,6 @@
 //! Choice of the lease that the editor attaches to a key.
 
-use kvorum_console_api::{LeaseSummary, format};
+use kvorum_admin_api::{LeaseSummary, format};
 use leptos::prelude::*;
 use serde::{Deserialize, Serialize};
 

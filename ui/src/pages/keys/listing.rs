@@ -1,7 +1,7 @@
 //! One page of the key listing: folders, keys and pagination.
 
-use kvorum_console_api::format;
-use kvorum_console_api::{CommonPrefix, KeyListing, KeySummary};
+use kvorum_admin_api::format;
+use kvorum_admin_api::{CommonPrefix, KeyListing, KeySummary};
 use leptos::prelude::*;
 
 use super::KeysContext;
@@ -212,7 +212,7 @@ fn Footer(listing: Memo<KeyListing>) -> impl IntoView {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::ByteString;
+    use kvorum_admin_api::ByteString;
 
     use super::*;
 

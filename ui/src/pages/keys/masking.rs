@@ -1,6 +1,6 @@
 //! Masked values: the placeholder with its Reveal button, and the dialog for the masked prefixes.
 
-use kvorum_console_api::settings::{
+use kvorum_admin_api::settings::{
     ClusterConfig, MASKED_PREFIXES, SettingChanges, UpdateConfigRequest,
 };
 use leptos::prelude::*;

@@ -1,6 +1,6 @@
 //! Side panel for the selected key: metadata, value and history.
 
-use kvorum_console_api::{KeyDetail, KeySummary, format};
+use kvorum_admin_api::{KeyDetail, KeySummary, format};
 use leptos::prelude::*;
 
 use super::KeysContext;

@@ -1,6 +1,6 @@
 //! Bulk actions panel: counts, exports, imports and deletes all keys under the prefix.
 
-use kvorum_console_api::{KeyOutline, format};
+use kvorum_admin_api::{KeyOutline, format};
 use leptos::prelude::*;
 
 use super::bulk::{Bulk, BulkView, Deletions};
@@ -200,7 +200,7 @@ fn confirm_delete(prefix: &[u8], outline: &KeyOutline, bulk: Bulk) -> Confirmati
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::ByteString;
+    use kvorum_admin_api::ByteString;
 
     use super::*;
 

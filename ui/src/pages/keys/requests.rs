@@ -1,6 +1,6 @@
 //! Keys page requests that span many keys: search, outline, delete, restore and import.
 
-use kvorum_console_api::{
+use kvorum_admin_api::{
     BulkChange, BulkChangeRequest, ByteString, KeyOutline, KeySearchPage, PrefixDeletion,
     RevisionTime, StopBulkChangeRequest, base64,
 };

@@ -1,6 +1,6 @@
 //! The listing's revision: a badge, the "View as of" dialog, and the banner of a past revision.
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;

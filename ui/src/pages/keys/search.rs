@@ -1,7 +1,7 @@
 //! Substring search in keys and, optionally, values. The server limits the time spent per request, so the page keeps
 //! requesting until it has enough matches.
 
-use kvorum_console_api::{KeySearchPage, KeySummary, format};
+use kvorum_admin_api::{KeySearchPage, KeySummary, format};
 use leptos::ev::SubmitEvent;
 use leptos::html::Input;
 use leptos::prelude::*;

@@ -1,7 +1,7 @@
 //! Displays a value as text, formatted JSON, YAML or a hex dump. Values are always text nodes, never markup.
 
-use kvorum_console_api::KeyDetail;
-use kvorum_console_api::format;
+use kvorum_admin_api::KeyDetail;
+use kvorum_admin_api::format;
 use leptos::prelude::*;
 
 use super::KeysContext;

@@ -1,6 +1,6 @@
 //! Diff between the displayed version of a key and another version.
 
-use kvorum_console_api::{ErrorCode, KeyDetail, format};
+use kvorum_admin_api::{ErrorCode, KeyDetail, format};
 use leptos::prelude::*;
 use serde::{Deserialize, Serialize};
 

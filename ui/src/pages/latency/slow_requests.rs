@@ -1,8 +1,6 @@
 //! Table of slow requests from all members, with client and latency breakdown.
 
-use kvorum_console_api::{
-    ByteString, ClientOrigin, CommitStages, MemberReport, SlowRequest, format,
-};
+use kvorum_admin_api::{ByteString, ClientOrigin, CommitStages, MemberReport, SlowRequest, format};
 use leptos::prelude::*;
 
 use crate::api;
@@ -166,7 +164,7 @@ fn describe_stages(request: &SlowRequest) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::MemberResponse;
+    use kvorum_admin_api::MemberResponse;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Lease table and the confirmations for its actions.
 
-use kvorum_console_api::{LeaseReport, LeaseSummary, format};
+use kvorum_admin_api::{LeaseReport, LeaseSummary, format};
 
 use super::lease_href;
 use crate::api;
@@ -121,7 +121,7 @@ pub(super) fn client_name(lease: &LeaseSummary) -> Option<String> {
 }
 
 fn keys(lease: &LeaseSummary) -> Cell {
-    let link = |key: &kvorum_console_api::ByteString| {
+    let link = |key: &kvorum_admin_api::ByteString| {
         let key = key.bytes();
         (bytes::escaped(&key), KeysUrl::default().open(&key).href())
     };
@@ -199,7 +199,7 @@ fn confirm_renew(lease: &LeaseSummary) -> Confirmation {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::{ByteString, ClientOrigin, LeaseRenewal};
+    use kvorum_admin_api::{ByteString, ClientOrigin, LeaseRenewal};
 
     use super::*;
 

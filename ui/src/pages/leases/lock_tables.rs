@@ -1,6 +1,6 @@
 //! Lock and election tables, and the confirmations for removing a client from a queue.
 
-use kvorum_console_api::{LockEntry, LockReport, LockSummary, format};
+use kvorum_admin_api::{LockEntry, LockReport, LockSummary, format};
 
 use super::lease_href;
 use super::lease_table::{
@@ -148,7 +148,7 @@ fn release(
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::{ByteString, ClientOrigin, LeaseRenewal, LeaseSummary};
+    use kvorum_admin_api::{ByteString, ClientOrigin, LeaseRenewal, LeaseSummary};
 
     use super::*;
 

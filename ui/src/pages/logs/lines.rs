@@ -1,6 +1,6 @@
 //! Recent log lines from all members, merged by time.
 
-use kvorum_console_api::{LogPage, MemberReport, MemberResponse};
+use kvorum_admin_api::{LogPage, MemberReport, MemberResponse};
 
 use crate::charts::history::{member_name, missing};
 
@@ -119,7 +119,7 @@ impl LogLines {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::{LogLevel, LogLine};
+    use kvorum_admin_api::{LogLevel, LogLine};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Restore instructions, with the commands for each member of this cluster.
 
-use kvorum_console_api::{DiskReport, MemberReport, MemberStatus, Overview};
+use kvorum_admin_api::{DiskReport, MemberReport, MemberStatus, Overview};
 
 use crate::api;
 use crate::components::{Cell, DataTable, TableRow, TablesFuture};
@@ -91,7 +91,7 @@ fn restore_command(member: &MemberStatus, data_dir: &str, cluster: &str, has_ca:
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::MemberResponse;
+    use kvorum_admin_api::MemberResponse;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Snapshot download and verification.
 
-use kvorum_console_api::space::upload_blocker;
-use kvorum_console_api::{Overview, SnapshotSummary, format};
+use kvorum_admin_api::space::upload_blocker;
+use kvorum_admin_api::{Overview, SnapshotSummary, format};
 use leptos::ev::Event;
 use leptos::prelude::*;
 use leptos::task::spawn_local;

@@ -1,8 +1,8 @@
 //! Maintenance tables: alarms, storage by prefix, recommended actions and compaction plans.
 
-use kvorum_console_api::health::{describe_alarm, member_label};
-use kvorum_console_api::space::{Advice, Benefit, Remedy, advise, alarm_clear_blocker};
-use kvorum_console_api::{
+use kvorum_admin_api::health::{describe_alarm, member_label};
+use kvorum_admin_api::space::{Advice, Benefit, Remedy, advise, alarm_clear_blocker};
+use kvorum_admin_api::{
     Alarm, CompactionPlan, DiskReport, HistoryRetention, MemberReport, Overview, PrefixUsage,
     format,
 };
@@ -295,7 +295,7 @@ fn confirm_compact(plan: &CompactionPlan, clear_alarm: bool) -> Confirmation {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::{MemberResponse, MemberStatus};
+    use kvorum_admin_api::{MemberResponse, MemberStatus};
 
     use super::*;
 
@@ -376,7 +376,7 @@ mod tests {
     #[test]
     fn top_level_keys_have_no_bulk_actions() {
         let used = |prefix: &[u8], is_direct| PrefixUsage {
-            prefix: kvorum_console_api::ByteString::new(prefix),
+            prefix: kvorum_admin_api::ByteString::new(prefix),
             is_direct,
             ..PrefixUsage::default()
         };

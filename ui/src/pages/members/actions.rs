@@ -1,7 +1,7 @@
 //! Member actions: their buttons, the reasons why they are disabled, and their confirmations.
 
-use kvorum_console_api::health::member_label;
-use kvorum_console_api::{MemberAction, MemberRole, Overview};
+use kvorum_admin_api::health::member_label;
+use kvorum_admin_api::{MemberAction, MemberRole, Overview};
 use leptos::prelude::*;
 
 use super::Guide;
@@ -162,7 +162,7 @@ fn move_leader_command(overview: &Overview, to: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::MemberStatus;
+    use kvorum_admin_api::MemberStatus;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvorum_console_api::{MemberProcess, MemberReport, MemberRole, MemberStatus, format};
+use kvorum_admin_api::{MemberProcess, MemberReport, MemberRole, MemberStatus, format};
 use leptos::prelude::*;
 
 use super::actions::Actions;

@@ -1,7 +1,7 @@
 //! Adding a member: a single join command with a token, or etcd's manual steps if the cluster has no CA of its own.
 
-use kvorum_console_api::members::describe_addition;
-use kvorum_console_api::{
+use kvorum_admin_api::members::describe_addition;
+use kvorum_admin_api::{
     CreateJoinTokenRequest, CreateJoinTokenResponse, JoinTokenRole, MemberStatus,
 };
 use leptos::ev::SubmitEvent;

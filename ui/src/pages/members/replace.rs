@@ -1,7 +1,7 @@
 //! Guide for replacing a failed member: remove it, then add a new one.
 
-use kvorum_console_api::MemberAction;
-use kvorum_console_api::members::describe_replacement;
+use kvorum_admin_api::MemberAction;
+use kvorum_admin_api::members::describe_replacement;
 use leptos::prelude::*;
 
 use super::actions::confirm_action;

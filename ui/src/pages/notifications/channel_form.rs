@@ -1,7 +1,7 @@
 //! Dialog that adds or edits a notification channel.
 
-use kvorum_console_api::Secret;
-use kvorum_console_api::notifications::{
+use kvorum_admin_api::Secret;
+use kvorum_admin_api::notifications::{
     ChannelKind, EmailSettings, NotificationChannel, SaveChannelRequest, SmtpSecurity,
 };
 

@@ -1,9 +1,9 @@
 //! "Needs attention": the failing health checks, each with its remedy.
 
-use kvorum_console_api::health::{
+use kvorum_admin_api::health::{
     CheckName, CheckRemedy, CheckSeverity, HealthCheck, needing_attention,
 };
-use kvorum_console_api::{Overview, format, space};
+use kvorum_admin_api::{Overview, format, space};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 

@@ -1,8 +1,8 @@
 //! Detail cards for the database, Raft and the local member.
 
-use kvorum_console_api::Overview;
-use kvorum_console_api::format;
-use kvorum_console_api::health;
+use kvorum_admin_api::Overview;
+use kvorum_admin_api::format;
+use kvorum_admin_api::health;
 use leptos::prelude::*;
 
 use crate::components::{CopyButton, UsageBar};
@@ -121,8 +121,7 @@ fn alarms(overview: &Overview) -> String {
         return "none".to_owned();
     }
 
-    let alarm =
-        |alarm: &kvorum_console_api::Alarm| format!("{} on {}", alarm.kind, alarm.member_id);
+    let alarm = |alarm: &kvorum_admin_api::Alarm| format!("{} on {}", alarm.kind, alarm.member_id);
     overview
         .alarms
         .iter()

@@ -1,6 +1,6 @@
 //! Timeline of recent leader changes and their causes.
 
-use kvorum_console_api::{LeaderChange, explain, format};
+use kvorum_admin_api::{LeaderChange, explain, format};
 use leptos::prelude::*;
 
 use crate::components::{PolledView, Timestamp};

@@ -1,6 +1,6 @@
 //! Cluster card: health summary and the status of each member.
 
-use kvorum_console_api::health::{HealthSummary, Severity};
+use kvorum_admin_api::health::{HealthSummary, Severity};
 use leptos::prelude::*;
 
 use crate::components::{Icon, IconName, Timestamp};

@@ -1,6 +1,6 @@
 //! Checklist for a cluster that has no keys yet.
 
-use kvorum_console_api::applications::SetupProgress;
+use kvorum_admin_api::applications::SetupProgress;
 use leptos::prelude::*;
 
 use crate::api;

@@ -1,6 +1,6 @@
 //! Cluster-wide stat tiles at the top of the page, with their recent trend.
 
-use kvorum_console_api::{MetricsSample, RequestRates, format};
+use kvorum_admin_api::{MetricsSample, RequestRates, format};
 use leptos::prelude::*;
 
 use crate::live_context::use_live;
@@ -94,7 +94,7 @@ fn members(samples: &[MetricsSample]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::StoreStatus;
+    use kvorum_admin_api::StoreStatus;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Account card: the signed-in user, session expiry and password change.
 
-use kvorum_console_api::SessionState;
-use kvorum_console_api::format;
+use kvorum_admin_api::SessionState;
+use kvorum_admin_api::format;
 use leptos::prelude::*;
 
 use crate::api;

@@ -1,6 +1,6 @@
 //! Cluster CA: the root CA and the console's public certificate.
 
-use kvorum_console_api::{CaResponse, ClusterCaStatus};
+use kvorum_admin_api::{CaResponse, ClusterCaStatus};
 use leptos::prelude::*;
 
 use super::public_certificate::PublicCertificateCard;

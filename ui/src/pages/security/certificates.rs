@@ -1,7 +1,7 @@
 //! Issued certificates and revocations.
 
-use kvorum_console_api::format;
-use kvorum_console_api::{
+use kvorum_admin_api::format;
+use kvorum_admin_api::{
     CertificateKind, CertificateSummary, ClusterCaStatus, Revocation, RevocationTarget,
 };
 use leptos::prelude::*;

@@ -1,6 +1,6 @@
 //! Confirmations for cluster CA actions.
 
-use kvorum_console_api::{Empty, RevocationTarget};
+use kvorum_admin_api::{Empty, RevocationTarget};
 
 use crate::api::{self, ApiError};
 use crate::components::Confirmation;

@@ -1,7 +1,7 @@
 //! Public certificate of the console.
 
-use kvorum_console_api::PublicCertificateStatus;
-use kvorum_console_api::format;
+use kvorum_admin_api::PublicCertificateStatus;
+use kvorum_admin_api::format;
 use leptos::prelude::*;
 
 use super::certificates::ExpiryTime;

@@ -1,6 +1,6 @@
 //! Root CA and the progress of its rotation.
 
-use kvorum_console_api::{RootCertificate, RotationStage, RotationStatus};
+use kvorum_admin_api::{RootCertificate, RotationStage, RotationStatus};
 use leptos::prelude::*;
 
 use super::certificates::ExpiryTime;

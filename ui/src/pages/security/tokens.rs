@@ -1,6 +1,6 @@
 //! Join tokens.
 
-use kvorum_console_api::{CreateJoinTokenRequest, JoinTokenRole, JoinTokenSummary, TokenState};
+use kvorum_admin_api::{CreateJoinTokenRequest, JoinTokenRole, JoinTokenSummary, TokenState};
 use leptos::prelude::*;
 
 use super::certificates::{NO_CLUSTER_CA, format_expiry};

@@ -1,6 +1,6 @@
 //! Table of the cluster settings, with the members that override them or failed to apply them.
 
-use kvorum_console_api::settings::{
+use kvorum_admin_api::settings::{
     BACKUP_TO, CATALOG, ClusterConfig, ClusterSetting, NOTIFICATION_CHANNELS, SettingDefinition,
     SettingKind, SettingTopic,
 };
@@ -136,8 +136,8 @@ fn status(config: &ClusterConfig, setting: &ClusterSetting) -> Cell {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::settings::{LOG_LEVEL, LocalSetting, MemberConfig};
-    use kvorum_console_api::{MemberReport, MemberResponse};
+    use kvorum_admin_api::settings::{LOG_LEVEL, LocalSetting, MemberConfig};
+    use kvorum_admin_api::{MemberReport, MemberResponse};
 
     use super::*;
 

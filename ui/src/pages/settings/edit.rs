@@ -1,6 +1,6 @@
 //! Forms that change cluster settings. An empty field unsets its setting.
 
-use kvorum_console_api::settings::{
+use kvorum_admin_api::settings::{
     AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, CATALOG, ClusterConfig, SettingChanges,
     SettingDefinition, SettingKind, SettingTopic,
 };
@@ -183,7 +183,7 @@ pub(super) fn describe_overrides(config: &ClusterConfig, name: &str) -> Option<S
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::settings::{
+    use kvorum_admin_api::settings::{
         CLUSTER_NAME, LOG_LEVEL, MASKED_PREFIXES, QUOTA_BACKEND_BYTES, find,
     };
 

@@ -1,6 +1,6 @@
 //! Table of all members' effective settings, with mismatches listed first.
 
-use kvorum_console_api::{MemberReport, SettingReport, format};
+use kvorum_admin_api::{MemberReport, SettingReport, format};
 
 use crate::api;
 use crate::charts::history::{member_name, missing};
@@ -153,7 +153,7 @@ impl ClusterSetting<'_> {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::MemberResponse;
+    use kvorum_admin_api::MemberResponse;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kvorum_console_api::backups::BackupState;
-use kvorum_console_api::upgrade::{
+use kvorum_admin_api::backups::BackupState;
+use kvorum_admin_api::upgrade::{
     RestartMemberRequest, RollingUpgrade, UpgradeClient, UpgradeError, UpgradeOutcome, UpgradePlan,
 };
 use leptos::prelude::*;

@@ -1,8 +1,6 @@
 //! Access check: whether a user can read or write a key or prefix, and which role grants it.
 
-use kvorum_console_api::{
-    AccessDecision, AccessResponse, ByteString, RolePermission, UsersResponse,
-};
+use kvorum_admin_api::{AccessDecision, AccessResponse, ByteString, RolePermission, UsersResponse};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
@@ -177,7 +175,7 @@ fn describe_grants(permissions: &[RolePermission]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::{GrantedAccess, KeyPermission, KeyRange};
+    use kvorum_admin_api::{GrantedAccess, KeyPermission, KeyRange};
 
     use super::*;
 

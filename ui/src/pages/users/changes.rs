@@ -1,6 +1,6 @@
 //! Changes to users and roles, and the equivalent etcdctl command for each.
 
-use kvorum_console_api::{ByteString, GrantedAccess, KeyRange, UserChange};
+use kvorum_admin_api::{ByteString, GrantedAccess, KeyRange, UserChange};
 
 use crate::api;
 use crate::components::ChangeFuture;
@@ -69,7 +69,7 @@ fn range_arguments(keys: &KeyRange) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::Secret;
+    use kvorum_admin_api::Secret;
 
     use super::*;
 

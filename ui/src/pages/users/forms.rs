@@ -1,6 +1,6 @@
 //! Forms that add and edit users and roles. Each turns its values into a list of changes.
 
-use kvorum_console_api::{
+use kvorum_admin_api::{
     ByteString, GrantedAccess, KeyPermission, KeyRange, Secret, UserChange, UserSummary,
     UsersResponse,
 };

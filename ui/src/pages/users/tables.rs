@@ -1,6 +1,6 @@
 //! User, role and permission tables, and the confirmations for their actions.
 
-use kvorum_console_api::{
+use kvorum_admin_api::{
     ByteString, ClientOrigin, GrantedAccess, KeyPermission, KeyRange, MemberReport, UserChange,
     UserSummary, UsersResponse, WatchReport,
 };
@@ -422,7 +422,7 @@ fn unknown_role(name: &str) -> DataTable {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::{MemberResponse, RoleSummary, WatchClient};
+    use kvorum_admin_api::{MemberResponse, RoleSummary, WatchClient};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Table of clients with watches, lagging clients first.
 
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 use leptos::prelude::*;
 
 use super::cluster::{ClientWatches, ClusterWatches};

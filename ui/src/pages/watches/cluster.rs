@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use kvorum_console_api::{
+use kvorum_admin_api::{
     ByteString, MemberReport, MemberResponse, WatchClient, WatchReport, WatchSummary, format,
 };
 
@@ -221,7 +221,7 @@ pub(super) fn describe_range(watch: &WatchSummary) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::ClientOrigin;
+    use kvorum_admin_api::ClientOrigin;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Side panel for the selected client: its watches, each with a cancel button.
 
-use kvorum_console_api::{ClientOrigin, format};
+use kvorum_admin_api::{ClientOrigin, format};
 use leptos::prelude::*;
 
 use super::cluster::{ClientWatches, ClusterWatches, WatchLine, describe_range};
@@ -167,7 +167,7 @@ fn confirm_cancel(client: &ClientOrigin, line: &WatchLine) -> Confirmation {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::WatchSummary;
+    use kvorum_admin_api::WatchSummary;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_console_api::{TailEvent, format};
+use kvorum_admin_api::{TailEvent, format};
 use leptos::ev::SubmitEvent;
 use leptos::html::Input;
 use leptos::prelude::*;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use kvorum_console_api::{TailEvent, TailMessage, ValuePreview, format};
+use kvorum_admin_api::{TailEvent, TailMessage, ValuePreview, format};
 
 use crate::text::bytes;
 use crate::text::value_text::Notation;
@@ -164,7 +164,7 @@ pub(super) fn truncation_note(event: &TailEvent) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_console_api::ByteString;
+    use kvorum_admin_api::ByteString;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! `EventSource` wrapper for the live tail.
 
-use kvorum_console_api::TailMessage;
+use kvorum_admin_api::TailMessage;
 use wasm_bindgen::JsCast;
 use wasm_bindgen::closure::Closure;
 use web_sys::{EventSource, MessageEvent};

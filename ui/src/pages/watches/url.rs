@@ -1,6 +1,6 @@
 //! URL of the Watches page.
 
-use kvorum_console_api::{ClientOrigin, base64};
+use kvorum_admin_api::{ClientOrigin, base64};
 
 use crate::keys_url::escape;
 use crate::text::bytes;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use kvorum_console_api::{base64, format};
+use kvorum_admin_api::{base64, format};
 use prost::encoding::{WireType, decode_key, decode_varint};
 
 use super::schema::{Field, Message, Shape};

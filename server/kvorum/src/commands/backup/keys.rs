@@ -8,13 +8,13 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, value_parser};
-use kvorum_backup::parse_time;
-use kvorum_console::admin_socket::{get, post};
-use kvorum_console_api::backups::{
+use kvorum_admin_api::backups::{
     BackupEntry, BackupListing, BackupViewRef, BackupViewStatus, OpenBackupRequest, RestoreAction,
     RestoreKeysRequest, RestorePreview,
 };
-use kvorum_console_api::{BulkChange, BulkChangeState, ByteString, Empty, Secret, base64, format};
+use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, Empty, Secret, base64, format};
+use kvorum_backup::parse_time;
+use kvorum_console::admin_socket::{get, post};
 
 use super::POLL_INTERVAL;
 use crate::commands::endpoint::LocalMember;

@@ -11,13 +11,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Subcommand;
+use kvorum_admin_api::backups::{BackupOverview, BackupState, BackupTestRequest, BackupTestResult};
+use kvorum_admin_api::settings::BACKUP_TO;
+use kvorum_admin_api::{Empty, format};
 use kvorum_backup::format_time;
 use kvorum_console::admin_socket;
-use kvorum_console_api::backups::{
-    BackupOverview, BackupState, BackupTestRequest, BackupTestResult,
-};
-use kvorum_console_api::settings::BACKUP_TO;
-use kvorum_console_api::{Empty, format};
 
 use super::endpoint::LocalMember;
 use super::output::escape::escape_for_terminal;

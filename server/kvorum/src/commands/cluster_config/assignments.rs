@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 
 use anyhow::{Context as _, Result, bail};
-use kvorum_console_api::settings::{self as catalog, SettingChanges, VALUE_BYTES_MAX};
+use kvorum_admin_api::settings::{self as catalog, SettingChanges, VALUE_BYTES_MAX};
 
 /// Returns the changes in `NAME=VALUE` or `NAME VALUE` arguments and in `NAME=FILE` arguments.
 pub(super) fn parse(assignments: &[String], files: &[String]) -> Result<SettingChanges> {

@@ -7,11 +7,11 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 use clap::Subcommand;
-use kvorum_console::admin_socket;
-use kvorum_console_api::settings::{
+use kvorum_admin_api::settings::{
     ClusterConfig, ClusterSetting, SettingChanges, UpdateConfigRequest,
 };
-use kvorum_console_api::{Empty, MemberResponse};
+use kvorum_admin_api::{Empty, MemberResponse};
+use kvorum_console::admin_socket;
 use kvorum_member::settings::SettingsError;
 
 use super::endpoint::LocalMember;

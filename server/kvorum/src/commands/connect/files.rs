@@ -5,7 +5,7 @@ use std::os::unix::fs::lchown;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
-use kvorum_console_api::applications::ApplicationCredentials;
+use kvorum_admin_api::applications::ApplicationCredentials;
 use kvorum_pki::secret_files::{self, PUBLIC_MODE, SECRET_MODE};
 use rustix::fs::Access;
 

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{ArgGroup, Args};
-use kvorum_console::admin_socket;
-use kvorum_console_api::applications::{
+use kvorum_admin_api::applications::{
     Application, ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
     DeleteApplicationRequest, ReissueCredentialsRequest,
 };
-use kvorum_console_api::{Empty, GrantedAccess};
+use kvorum_admin_api::{Empty, GrantedAccess};
+use kvorum_console::admin_socket;
 use kvorum_pki::shell_quote;
 
 use super::endpoint::LocalMember;

@@ -7,9 +7,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
+use kvorum_admin_api::BackupReport;
+use kvorum_admin_api::health::{CheckSeverity, Severity, needing_attention};
 use kvorum_console::admin_socket::{self, AdminSocketError, StatusReport};
-use kvorum_console_api::BackupReport;
-use kvorum_console_api::health::{CheckSeverity, Severity, needing_attention};
 
 use super::finding::{Finding, Verdict, advise, skip};
 use crate::commands::service::{check_ports, failure};

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
+use kvorum_admin_api::{AuditEvent, AuditPage, format};
 use kvorum_console::admin_socket;
-use kvorum_console_api::{AuditEvent, AuditPage, format};
 
 use super::encode;
 use crate::commands::endpoint::LocalMember;

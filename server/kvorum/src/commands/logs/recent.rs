@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
+use kvorum_admin_api::{LogPage, MemberReport, MemberResponse};
 use kvorum_console::admin_socket;
-use kvorum_console_api::{LogPage, MemberReport, MemberResponse};
 
 use super::encode;
 use crate::commands::endpoint::LocalMember;

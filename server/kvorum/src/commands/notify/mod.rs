@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
-use kvorum_console::admin_socket;
-use kvorum_console_api::notifications::{
+use kvorum_admin_api::notifications::{
     ChannelKind, ChannelRef, ChannelStatus, Delivery, EmailSettings, Notification,
     NotificationsResponse, SaveChannelRequest, SmtpSecurity,
 };
-use kvorum_console_api::{Empty, Secret, format};
+use kvorum_admin_api::{Empty, Secret, format};
+use kvorum_console::admin_socket;
 
 use super::endpoint::LocalMember;
 use crate::commands::output::escape::escape_for_terminal;

@@ -1,7 +1,7 @@
 //! `kvorum status --endpoints`: what etcd's API reports about each endpoint. It does not include the health checks.
 
 use anyhow::{Result, bail};
-use kvorum_console_api::format;
+use kvorum_admin_api::format;
 use kvorum_ctl::Endpoint;
 use kvorum_proto::etcdserverpb::{MemberListRequest, StatusRequest, StatusResponse};
 use serde_json::{Value, json};

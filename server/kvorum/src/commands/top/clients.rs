@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use kvorum_admin_api::{TrafficEntry, TrafficReport, format};
 use kvorum_console::admin_socket::{self, AdminSocketError};
-use kvorum_console_api::{TrafficEntry, TrafficReport, format};
 
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::status::columns;

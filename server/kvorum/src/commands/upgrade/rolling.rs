@@ -5,13 +5,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use kvorum_console::admin_socket::{self, AdminSocketError, StatusReport};
-use kvorum_console_api::backups::BackupOverview;
-use kvorum_console_api::settings::BACKUP_TO;
-use kvorum_console_api::upgrade::{
+use kvorum_admin_api::backups::BackupOverview;
+use kvorum_admin_api::settings::BACKUP_TO;
+use kvorum_admin_api::upgrade::{
     RestartMemberRequest, RollingUpgrade, UpgradeClient, UpgradeError, UpgradeOutcome, UpgradePlan,
 };
-use kvorum_console_api::{BackupReport, Empty};
+use kvorum_admin_api::{BackupReport, Empty};
+use kvorum_console::admin_socket::{self, AdminSocketError, StatusReport};
 
 use crate::commands::backup::back_up;
 use crate::commands::print;

@@ -1,6 +1,6 @@
 //! Tests of the effective settings shown in the console.
 
-use kvorum_console_api::SettingReport;
+use kvorum_admin_api::SettingReport;
 
 use super::{TempDir, parse};
 

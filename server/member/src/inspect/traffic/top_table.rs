@@ -8,7 +8,7 @@ use std::hash::{BuildHasher as _, Hash};
 use std::net::IpAddr;
 
 use foldhash::HashMap;
-use kvorum_console_api::{ByteString, ClientOrigin, TrafficEntry, TrafficRates};
+use kvorum_admin_api::{ByteString, ClientOrigin, TrafficEntry, TrafficRates};
 
 use super::{TrafficSample, truncate};
 

@@ -1,7 +1,7 @@
 //! On-disk encoding of an election.
 
 use bytes::{Buf, BufMut};
-use kvorum_console_api::LeaderChangeCause;
+use kvorum_admin_api::LeaderChangeCause;
 use kvorum_storage::{SLOT_DATA_BYTES, SlotData};
 
 /// Maximum stored length of a member or user name. Longer names are truncated.

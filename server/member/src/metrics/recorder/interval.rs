@@ -1,6 +1,6 @@
 //! Aggregates per-second samples into the metrics of an interval.
 
-use kvorum_console_api::{
+use kvorum_admin_api::{
     CommitStages, ErrorRate, HistoryPoint, LatencyQuantiles, NetworkRates, RequestRates, RoundTrip,
     STATUS_CODE_NAMES,
 };

@@ -2,7 +2,7 @@
 //! latency, CPU, network and round trips. Little-endian, in the order of `encode`.
 
 use bytes::{Buf, BufMut};
-use kvorum_console_api::{CommitStages, HistoryPoint, LatencyQuantiles};
+use kvorum_admin_api::{CommitStages, HistoryPoint, LatencyQuantiles};
 use kvorum_storage::{SLOT_DATA_BYTES, SlotData};
 
 use crate::metrics::latency::DOUBLINGS;

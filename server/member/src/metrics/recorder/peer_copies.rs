@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use kvorum_console_api::HistoryPoint;
+use kvorum_admin_api::HistoryPoint;
 use kvorum_core::MemberId;
 use kvorum_storage::{SLOT_DATA_BYTES, SlotData};
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@
 //! revision are at the same positions as in [`legacy_slot`].
 
 use bytes::{Buf, BufMut};
-use kvorum_console_api::{
+use kvorum_admin_api::{
     CommitStages, ErrorRate, HistoryPoint, LatencyQuantiles, NetworkRates, RequestRates, RoundTrip,
 };
 use kvorum_storage::{SLOT_DATA_BYTES, SlotData};

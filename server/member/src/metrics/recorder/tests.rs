@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_console_api::{LeaderChangeCause, RoundTrip};
+use kvorum_admin_api::{LeaderChangeCause, RoundTrip};
 use kvorum_core::MemberId;
 use kvorum_storage::MemDisk;
 

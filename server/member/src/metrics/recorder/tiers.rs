@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use kvorum_console_api::HistoryPoint;
+use kvorum_admin_api::HistoryPoint;
 use kvorum_storage::SlotData;
 
 use super::interval::merge;

@@ -13,8 +13,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use kvorum_admin_api::{LogPage, MemberReport, SettingReport};
 use kvorum_console::admin_socket::{self, StatusReport};
-use kvorum_console_api::{LogPage, MemberReport, SettingReport};
 use kvorum_pki::local_socket::{self, CLIENT_SOCKET};
 use serde_json::{Map, Value, json};
 
