@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { audit } from "./audit.mjs";
 import { check, expect } from "./checks.mjs";
 
-const EVENTS = "**/admin/v1/events";
+const EVENTS = "**/admin/v1/overview/stream";
 const PAGES = [
   ["/", "Overview", 5],
   ["/metrics", "Metrics", 16],
@@ -184,9 +184,9 @@ async function mockCluster(page, base) {
     return { contentType: "text/event-stream", body: `retry: 500\ndata: ${JSON.stringify(state)}\n\n` };
   };
   const bodies = {
-    history: (query) => recordHistory(Number(query.get("span_s")), Number(query.get("end_unix_s"))),
-    leaders: () => changes,
-    slow: () => reports([slowRequest(Date.now() - 5000)], []),
+    "metrics/history": (query) => recordHistory(Number(query.get("span_s")), Number(query.get("end_unix_s"))),
+    "leader-changes": () => changes,
+    "slow-requests": () => reports([slowRequest(Date.now() - 5000)], []),
     disk: () => reports(diskReport(1800), diskReport(900)),
     "disk/prefixes": (query) => {
       const prefix = Buffer.from(query.get("prefix64"), "base64url").toString();

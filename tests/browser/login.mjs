@@ -96,7 +96,7 @@ await check("shows setup instructions on first run", async () => {
 await check("API requires a session", async () => {
   const session = await page.request.get(`${base}/admin/v1/session`);
   expect((await session.json()).signed_out, "unexpected session");
-  for (const path of ["overview", "keys", "events", "audit", "authority", "nothing"]) {
+  for (const path of ["overview", "keys", "overview/stream", "audit", "ca", "nothing"]) {
     const response = await page.request.get(`${base}/admin/v1/${path}`);
     expect(response.status() === 401, `${path} returned ${response.status()}`);
   }
@@ -175,7 +175,7 @@ await check("password change requires the current password", async () => {
   await field("Current password").fill(FIRST);
   await delayResponse("password");
   const isResumedStream = async (response) =>
-    response.url().endsWith("/events") && !(await response.request().allHeaders()).cookie.includes(before);
+    response.url().endsWith("/overview/stream") && !(await response.request().allHeaders()).cookie.includes(before);
   const [stream] = await Promise.all([page.waitForResponse(isResumedStream), submit.click()]);
   expect(stream.ok(), `the event stream returned ${stream.status()}`);
   await page.getByText("Your other sessions were signed out.").waitFor();

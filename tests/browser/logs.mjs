@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { check, expect } from "./checks.mjs";
 
-const LOG = "**/admin/v1/log?*";
+const LOG = "**/admin/v1/logs?*";
 
 /** `capture(name)` audits the page in both themes and takes screenshots. */
 export async function checkLogs(browser, base, capture) {

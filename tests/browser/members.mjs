@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { audit } from "./audit.mjs";
 import { check, expect } from "./checks.mjs";
 
-const EVENTS = "**/admin/v1/events";
+const EVENTS = "**/admin/v1/overview/stream";
 
 const member = (name, role, changes = {}) => ({
   id: `id-${name}`,
@@ -126,7 +126,7 @@ export async function checkMemberChanges(browser, base, capture) {
   ];
   const [a, b, c, d] = members;
   const cluster = await mockCluster(page, committed, () => members, {
-    leader: (changed) => {
+    "transfer-leadership": (changed) => {
       for (const other of members) if (other.role === "leader") other.role = "follower";
       changed.role = "leader";
     },
@@ -241,10 +241,10 @@ async function mockCluster(page, own, members, changes) {
   const expires_unix_s = Math.round(Date.now() / 1000) + 1800;
   const token = { token: "kv1.mock@a.example:2380", id: "mock", expires_unix_s };
   const handlers = {
-    events: (route) => route.fulfill(state(own, members())),
+    "overview/stream": (route) => route.fulfill(state(own, members())),
     members: (route) => route.fulfill({ json: members().map(process) }),
-    authority: (route) => route.fulfill({ json: { own: authority, public: null } }),
-    "authority/tokens": (route) => route.fulfill({ json: token }),
+    ca: (route) => route.fulfill({ json: { own: authority, public: null } }),
+    "ca/tokens": (route) => route.fulfill({ json: token }),
   };
   for (const [name, apply] of Object.entries(changes)) handlers[`members/${name}`] = (route) => change(route, apply);
   const routes = Object.entries(handlers).map(([name, handler]) => [

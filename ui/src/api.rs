@@ -59,7 +59,7 @@ pub(crate) const PAGE_SIZE: u32 = 100;
 const REOPEN_AFTER: Duration = Duration::from_secs(2);
 /// Polling interval while the browser tab is hidden.
 const HIDDEN_POLL_INTERVAL: Duration = Duration::from_secs(60);
-const EVENTS: &str = "/admin/v1/events";
+const EVENTS: &str = "/admin/v1/overview/stream";
 
 /// Error of a failed API request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -177,43 +177,35 @@ pub(crate) async fn sign_out() -> Result<SessionState, ApiError> {
 
 /// Returns the status of the cluster CA.
 pub(crate) async fn ca_status() -> Result<CaResponse, ApiError> {
-    get("/admin/v1/authority").await
+    get("/admin/v1/ca").await
 }
 
 /// Creates a join token. The secret is returned only once.
 pub(crate) async fn create_token(
     request: &CreateJoinTokenRequest,
 ) -> Result<CreateJoinTokenResponse, ApiError> {
-    post("/admin/v1/authority/tokens", request).await
+    post("/admin/v1/ca/tokens", request).await
 }
 
 pub(crate) async fn revoke_token(id: &str) -> Result<Empty, ApiError> {
     let id = id.to_owned();
-    post(
-        "/admin/v1/authority/tokens/revoke",
-        &RevokeJoinTokenRequest { id },
-    )
-    .await
+    post("/admin/v1/ca/tokens/revoke", &RevokeJoinTokenRequest { id }).await
 }
 
 /// Revokes a certificate or a user.
 pub(crate) async fn revoke(target: &RevocationTarget) -> Result<Empty, ApiError> {
-    post("/admin/v1/authority/revoke", target).await
+    post("/admin/v1/ca/revoke", target).await
 }
 
 /// Undoes a revocation.
 pub(crate) async fn unrevoke(target: &RevocationTarget) -> Result<Empty, ApiError> {
-    post("/admin/v1/authority/allow", target).await
+    post("/admin/v1/ca/unrevoke", target).await
 }
 
 /// Starts a root CA rotation or, with `force`, continues it without unreachable members.
 pub(crate) async fn rotate(domain: &str, force: bool) -> Result<Empty, ApiError> {
     let confirm = domain.to_owned();
-    post(
-        "/admin/v1/authority/rotate",
-        &RotateCaRequest { force, confirm },
-    )
-    .await
+    post("/admin/v1/ca/rotate", &RotateCaRequest { force, confirm }).await
 }
 
 /// Validates a setup link and returns the user it applies to.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Secret;
 
-/// Response of `GET /admin/v1/authority`: status of the cluster CA and of the console's public certificate.
+/// Response of `GET /admin/v1/ca`: status of the cluster CA and of the console's public certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CaResponse {
@@ -175,8 +175,8 @@ pub struct Revocation {
     pub revoked_by: String,
 }
 
-/// Single certificate, or all certificates of a user. Request body of `POST /admin/v1/authority/revoke` and
-/// `POST /admin/v1/authority/allow`.
+/// Single certificate, or all certificates of a user. Request body of `POST /admin/v1/ca/revoke` and
+/// `POST /admin/v1/ca/unrevoke`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -255,7 +255,7 @@ pub struct PublicCertificateStatus {
     pub last_error: Option<String>,
 }
 
-/// Request body of `POST /admin/v1/authority/tokens`.
+/// Request body of `POST /admin/v1/ca/tokens`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -282,7 +282,7 @@ pub struct CreateJoinTokenResponse {
     pub expires_unix_s: i64,
 }
 
-/// Request body of `POST /admin/v1/authority/tokens/revoke`.
+/// Request body of `POST /admin/v1/ca/tokens/revoke`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -291,7 +291,7 @@ pub struct RevokeJoinTokenRequest {
     pub id: String,
 }
 
-/// Request body of `POST /admin/v1/authority/rotate`.
+/// Request body of `POST /admin/v1/ca/rotate`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]

@@ -526,7 +526,7 @@ async fn next_event(
 }
 
 async fn stream(console: &TestConsole) -> axum::body::BodyDataStream {
-    let request = Request::get("/admin/v1/events")
+    let request = Request::get("/admin/v1/overview/stream")
         .header("host", "localhost")
         .body(Body::empty());
     let request = request.expect("a valid request");
@@ -622,7 +622,7 @@ async fn limits_open_streams() {
     for _ in 0..64 {
         open.push(stream(&console).await);
     }
-    let get_error = fetch(&console, "/admin/v1/events", &[]).await;
+    let get_error = fetch(&console, "/admin/v1/overview/stream", &[]).await;
     assert_eq!(get_error.status, StatusCode::SERVICE_UNAVAILABLE);
     open.pop();
     open.push(stream(&console).await);
@@ -647,7 +647,7 @@ async fn streams_end_on_shutdown() {
 async fn reports_unreachable_member_beside_others() {
     let cluster = DegradedCluster::start().await;
     let console = TestConsole::without_login(cluster.a);
-    let leaders: Vec<LeaderChange> = get(&console, "/admin/v1/leaders").await;
+    let leaders: Vec<LeaderChange> = get(&console, "/admin/v1/leader-changes").await;
     assert_eq!(
         leaders[0].cause,
         LeaderChangeCause::Requested { by: "root".into() }
@@ -660,7 +660,7 @@ async fn reports_unreachable_member_beside_others() {
     assert!(disks[0].report().is_some() && disks[2].report().is_some());
 
     for span in ["", "?span_s=0", "?span_s=9999999", "?span_s=x"] {
-        let response = fetch(&console, &format!("/admin/v1/history{span}"), &[]).await;
+        let response = fetch(&console, &format!("/admin/v1/metrics/history{span}"), &[]).await;
         assert_eq!(response.status, StatusCode::BAD_REQUEST, "{span}");
     }
 }

@@ -170,7 +170,7 @@ fn serves_public_certificate_for_its_name_only() {
         response.head
     );
 
-    let status = https.send("GET", "/admin/v1/authority", "localhost", &cookie, "");
+    let status = https.send("GET", "/admin/v1/ca", "localhost", &cookie, "");
     let status = status.expect("the server responds").body;
     assert_eq!(status["public"]["names"], json!([NAME]), "{status}");
     assert_eq!(status["public"]["failures"], 0, "{status}");

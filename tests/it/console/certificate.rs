@@ -65,7 +65,7 @@ impl Member {
             .expect("the certificate is accepted");
         let port = self.console.rsplit(':').next().expect("a port");
         let request = format!(
-            "GET /admin/v1/events HTTP/1.1\r\nhost: localhost:{port}\r\ncookie: {session}\r\n\r\n"
+            "GET /admin/v1/overview/stream HTTP/1.1\r\nhost: localhost:{port}\r\ncookie: {session}\r\n\r\n"
         );
         stream
             .write_all(request.as_bytes())
@@ -106,7 +106,7 @@ fn session(response: &super::Response) -> String {
 /// Returns the console's CA status once it lists the admin certificate.
 fn authority(https: &Https, cookie: &str) -> Value {
     until(|| {
-        let body = https.send("GET", "/admin/v1/authority", "localhost", cookie, "");
+        let body = https.send("GET", "/admin/v1/ca", "localhost", cookie, "");
         let body = body.expect("the server responds").body;
         let rows = body["own"]["certificates"].as_array().cloned();
         let rows = rows.unwrap_or_default();
@@ -159,7 +159,7 @@ fn admin_certificate_logs_in_until_revoked() {
     let started = Instant::now();
     let body = json!({"serial": serial});
     assert_eq!(
-        post(&plain, "/admin/v1/authority/revoke", &cookie, &body).status,
+        post(&plain, "/admin/v1/ca/revoke", &cookie, &body).status,
         200
     );
 
@@ -187,7 +187,7 @@ fn admin_certificate_logs_in_until_revoked() {
 
     // Unrevoking restores access.
     assert_eq!(
-        post(&plain, "/admin/v1/authority/allow", &cookie, &body).status,
+        post(&plain, "/admin/v1/ca/unrevoke", &cookie, &body).status,
         200
     );
     until(|| reads(&certified));
@@ -206,7 +206,7 @@ fn wait_for_new_root(member: &Member, cookie: &str, ca: &Value) {
         // Otherwise the rotation waits for possible copies of the admin certificate.
         if now["rotation"]["stage"] == "client_grace_period" && !forced {
             let force = json!({"confirm": ca["domain"], "force": true});
-            let response = post(&browser, "/admin/v1/authority/rotate", cookie, &force);
+            let response = post(&browser, "/admin/v1/ca/rotate", cookie, &force);
             assert_eq!(response.status, 200, "{}", response.body);
             forced = true;
         }
@@ -224,7 +224,7 @@ fn creates_tokens_and_rotates_root() {
     let cookie = session(&post(&plain, "/admin/v1/setup", "", &setup));
     let created = post(
         &plain,
-        "/admin/v1/authority/tokens",
+        "/admin/v1/ca/tokens",
         &cookie,
         &json!({"role": "voter", "name": "two"}),
     );
@@ -239,7 +239,7 @@ fn creates_tokens_and_rotates_root() {
     );
 
     let revoke = json!({"id": created.body["id"]});
-    let path = "/admin/v1/authority/tokens/revoke";
+    let path = "/admin/v1/ca/tokens/revoke";
     assert_eq!(post(&plain, path, &cookie, &revoke).status, 200);
 
     let again = post(&plain, path, &cookie, &revoke);
@@ -254,7 +254,7 @@ fn creates_tokens_and_rotates_root() {
     assert_eq!(before, certificates(&member.pki("console.pem")).remove(0));
     let wrong = post(
         &plain,
-        "/admin/v1/authority/rotate",
+        "/admin/v1/ca/rotate",
         &cookie,
         &json!({"confirm": "yes"}),
     );
@@ -262,7 +262,7 @@ fn creates_tokens_and_rotates_root() {
 
     let confirm = json!({"confirm": ca["domain"]});
     assert_eq!(
-        post(&plain, "/admin/v1/authority/rotate", &cookie, &confirm).status,
+        post(&plain, "/admin/v1/ca/rotate", &cookie, &confirm).status,
         200
     );
 
@@ -288,7 +288,7 @@ fn console_tokens_enroll_clients() {
     let plain = member.browser(false);
     let setup = json!({"code": setup_code(&member.server), "password": PASSWORD});
     let cookie = session(&post(&plain, "/admin/v1/setup", "", &setup));
-    let path = "/admin/v1/authority/tokens";
+    let path = "/admin/v1/ca/tokens";
     for (role, user, kind) in [("client", "app", "client"), ("admin", "eve", "admin")] {
         let nameless = post(&plain, path, &cookie, &json!({"role": role, "name": ""}));
         assert_eq!(nameless.status, 422, "{}", nameless.body);

@@ -186,7 +186,7 @@ async fn survivors_keep_the_requests_and_errors_of_a_dead_member() {
         until(|| {
             let history = member
                 .browser(&cookie)
-                .get("/admin/v1/history?span_s=300")
+                .get("/admin/v1/metrics/history?span_s=300")
                 .body;
             if is_complete(&history) {
                 Ok(history)
@@ -256,13 +256,13 @@ fn follower_transfers_leadership_and_removes_member() {
     let mut browser = members[own].browser(&cookie);
 
     let moved = browser.post(
-        "/admin/v1/members/leader",
+        "/admin/v1/members/transfer-leadership",
         &json!({"member_id": ids[other]}),
     );
     assert_eq!(moved.status, 200, "{}", moved.body);
 
     let latest = until(|| {
-        let changes = browser.get("/admin/v1/leaders").body;
+        let changes = browser.get("/admin/v1/leader-changes").body;
         let latest = changes[0].clone();
         let is_new = latest["leader"] == format!("m{other}");
         is_new.then_some(latest).ok_or(changes)
@@ -313,7 +313,7 @@ fn shows_settings_and_logs_of_all_members() {
     assert_eq!(find(2, "name").0, "m2");
 
     // Lines logged before the first query are included.
-    let logs = browser.get("/admin/v1/log?text=STARTING&level=info").body;
+    let logs = browser.get("/admin/v1/logs?text=STARTING&level=info").body;
     let mut after = String::new();
     for index in 0..3 {
         let page = &logs[index]["report"];
@@ -329,13 +329,13 @@ fn shows_settings_and_logs_of_all_members() {
         after += &format!("{id}:{},", page["last"]);
     }
 
-    let next = browser.get(&format!("/admin/v1/log?text=STARTING&after={after}"));
+    let next = browser.get(&format!("/admin/v1/logs?text=STARTING&after={after}"));
     for index in 0..3 {
         assert_eq!(next.body[index]["report"]["lines"], json!([]), "{after}");
     }
 
     // The setup link appears only in the process's own log.
-    let hidden = browser.get("/admin/v1/log?text=setup%23").body;
+    let hidden = browser.get("/admin/v1/logs?text=setup%23").body;
     assert_eq!(hidden[0]["report"]["lines"], json!([]));
 }
 

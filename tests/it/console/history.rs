@@ -13,7 +13,7 @@ use crate::support::rpc::Rpc;
 /// Returns the member's recorded points once one of them matches.
 fn wait_points(browser: &mut Browser, matches: impl Fn(&Value) -> bool) -> Vec<Value> {
     until(|| {
-        let response = browser.get("/admin/v1/history?span_s=600").body;
+        let response = browser.get("/admin/v1/metrics/history?span_s=600").body;
         let points = response["members"][0]["report"].as_array().cloned();
         let points = points.filter(|points| points.iter().any(&matches));
         points.ok_or(response)
@@ -21,7 +21,7 @@ fn wait_points(browser: &mut Browser, matches: impl Fn(&Value) -> bool) -> Vec<V
 }
 
 fn terms(browser: &mut Browser) -> Vec<Value> {
-    let changes = browser.get("/admin/v1/leaders").body;
+    let changes = browser.get("/admin/v1/leader-changes").body;
     let changes = changes.as_array().expect("a list").iter();
     changes.map(|change| change["term"].clone()).collect()
 }

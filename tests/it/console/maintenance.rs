@@ -13,7 +13,7 @@ use crate::support::rpc::Rpc;
 use crate::support::until::until_async;
 
 const COMPACTIONS: &str = "/admin/v1/compactions";
-const CHECK: &str = "/admin/v1/snapshot/check";
+const CHECK: &str = "/admin/v1/snapshot/verify";
 
 fn sign_up(browser: &mut Browser, code: String) {
     let setup = json!({"code": code, "password": PASSWORD});

@@ -40,7 +40,13 @@ const NUMBERS: [i64; 9] = [-1, 0, 1, 2, 3, 4, 5, 6, 99_999];
 const EXCLUDED_ROUTES: [&str; 4] = ["/login", "/logout", "/password", "/setup"];
 /// Cluster-wide metrics. They are open to all users and vary with time and host.
 const METRIC_ROUTES: [&str; 7] = [
-    "overview", "health", "history", "leaders", "slow", "disk", "members",
+    "overview",
+    "health",
+    "metrics/history",
+    "leader-changes",
+    "slow-requests",
+    "disk",
+    "members",
 ];
 
 /// Seeded random numbers.

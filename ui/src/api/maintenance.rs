@@ -25,5 +25,5 @@ pub(crate) async fn clear_alarm(alarm: Alarm) -> Result<Empty, ApiError> {
 
 /// Uploads a snapshot file for verification.
 pub(crate) async fn check_snapshot(file: File) -> Result<SnapshotSummary, ApiError> {
-    post_body("/admin/v1/snapshot/check", file.into()).await
+    post_body("/admin/v1/snapshot/verify", file.into()).await
 }

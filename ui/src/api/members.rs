@@ -18,7 +18,7 @@ pub(crate) async fn settings() -> Result<Vec<MemberReport<Vec<SettingReport>>>, 
 
 /// Returns new log lines from all members. `query` holds the filter and the last line read from each member.
 pub(crate) async fn log(query: &str) -> Result<Vec<MemberReport<LogPage>>, ApiError> {
-    get(&format!("/admin/v1/log?{query}")).await
+    get(&format!("/admin/v1/logs?{query}")).await
 }
 
 /// Transfers leadership to a member, promotes it, or removes it.
@@ -27,7 +27,7 @@ pub(crate) async fn change_member(
     member_id: String,
 ) -> Result<Empty, ApiError> {
     let path = match action {
-        MemberAction::TransferLeadership => "/admin/v1/members/leader",
+        MemberAction::TransferLeadership => "/admin/v1/members/transfer-leadership",
         MemberAction::Promote => "/admin/v1/members/promote",
         MemberAction::Remove => "/admin/v1/members/remove",
     };

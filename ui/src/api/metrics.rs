@@ -17,19 +17,19 @@ pub(crate) async fn metrics_history(
     let end = end_unix_s.map(|end| format!("&end_unix_s={end}"));
     let end = end.unwrap_or_default();
     get(&format!(
-        "/admin/v1/history?span_s={span_s}&since_unix_s={since_unix_s}{end}"
+        "/admin/v1/metrics/history?span_s={span_s}&since_unix_s={since_unix_s}{end}"
     ))
     .await
 }
 
 /// Returns the recorded leader changes, newest first.
 pub(crate) async fn leader_changes() -> Result<Vec<LeaderChange>, ApiError> {
-    get("/admin/v1/leaders").await
+    get("/admin/v1/leader-changes").await
 }
 
 /// Returns each member's recent slow requests, newest first.
 pub(crate) async fn slow_requests() -> Result<Vec<MemberReport<Vec<SlowRequest>>>, ApiError> {
-    get("/admin/v1/slow").await
+    get("/admin/v1/slow-requests").await
 }
 
 /// Returns the busiest clients and prefixes of the last `span_s` seconds.

@@ -34,7 +34,7 @@ pub(crate) async fn backups(State(console): ConsoleStateExt) -> Response {
     )
 }
 
-/// Parameters of `/admin/v1/log`.
+/// Parameters of `/admin/v1/logs`.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields, default)]

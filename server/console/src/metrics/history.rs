@@ -26,7 +26,7 @@ const SPAN_MAX_S: u64 = 14 * 86_400;
 /// Span that is sure to contain at least one point from every member, in seconds.
 const LATEST_SPAN_S: u64 = 3;
 
-/// Parameters of `/admin/v1/history`.
+/// Parameters of `/admin/v1/metrics/history`.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]

@@ -17,7 +17,7 @@ use super::harness::{TestConsole, TestMember, member_options, wait_until};
 use super::login::{Browser, assert_error};
 use crate::ConsoleOptions;
 
-const ROTATE: &str = "/admin/v1/authority/rotate";
+const ROTATE: &str = "/admin/v1/ca/rotate";
 
 /// Starts a single-member cluster with its own CA.
 async fn member_with_ca() -> TestMember {
@@ -69,7 +69,7 @@ async fn member_with_ca() -> TestMember {
 }
 
 async fn status(browser: &Browser<'_>) -> ClusterCaStatus {
-    let response: CaResponse = browser.get("/admin/v1/authority").await.json();
+    let response: CaResponse = browser.get("/admin/v1/ca").await.json();
     assert_eq!(response.public, None);
     response.cluster_ca.expect("the cluster has a CA")
 }
@@ -93,7 +93,7 @@ async fn applies_and_audits_ca_changes() {
     assert_eq!(status(&browser).await.domain, domain);
 
     let created = browser
-        .post("/admin/v1/authority/tokens", json!({"role": "voter"}))
+        .post("/admin/v1/ca/tokens", json!({"role": "voter"}))
         .await;
     let created: CreateJoinTokenResponse = created.json();
     let secret = created.token.0;
@@ -111,7 +111,7 @@ async fn applies_and_audits_ca_changes() {
         status(&browser).await
     };
     let ca = change(
-        "/admin/v1/authority/tokens/revoke",
+        "/admin/v1/ca/tokens/revoke",
         json!({"id": created.id}),
         StatusCode::OK,
     )
@@ -119,7 +119,7 @@ async fn applies_and_audits_ca_changes() {
     assert_eq!(ca.tokens, []);
 
     let ca = change(
-        "/admin/v1/authority/revoke",
+        "/admin/v1/ca/revoke",
         json!({"user": "eve"}),
         StatusCode::OK,
     )
@@ -130,7 +130,7 @@ async fn applies_and_audits_ca_changes() {
         (&RevocationTarget::User("eve".into()), "ada (console)")
     );
     change(
-        "/admin/v1/authority/allow",
+        "/admin/v1/ca/unrevoke",
         json!({"serial": "0a"}),
         StatusCode::UNPROCESSABLE_ENTITY,
     )
@@ -201,14 +201,14 @@ async fn ca_routes_require_signed_in_user() {
         (without_login, ErrorCode::Forbidden, "no login"),
     ] {
         let mut browser = console.browser();
-        assert_error(&browser.get("/admin/v1/authority").await, code, word);
+        assert_error(&browser.get("/admin/v1/ca").await, code, word);
 
         let domain = trust_domain(&console.member);
         for (path, body) in [
-            ("/admin/v1/authority/tokens", json!({"role": "voter"})),
-            ("/admin/v1/authority/tokens/revoke", json!({"id": "x"})),
-            ("/admin/v1/authority/revoke", json!({"user": "eve"})),
-            ("/admin/v1/authority/allow", json!({"serial": "0a"})),
+            ("/admin/v1/ca/tokens", json!({"role": "voter"})),
+            ("/admin/v1/ca/tokens/revoke", json!({"id": "x"})),
+            ("/admin/v1/ca/revoke", json!({"user": "eve"})),
+            ("/admin/v1/ca/unrevoke", json!({"serial": "0a"})),
             (ROTATE, json!({"confirm": domain})),
             (ROTATE, json!({"confirm": domain, "force": true})),
         ] {

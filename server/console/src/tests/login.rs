@@ -441,7 +441,7 @@ async fn stream_ends_with_session() {
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
     let cookie = browser.cookie.clone().expect("signed in");
-    let request = Request::get("/admin/v1/events")
+    let request = Request::get("/admin/v1/overview/stream")
         .header("host", HOST)
         .header("cookie", cookie)
         .body(Body::empty());

@@ -123,7 +123,7 @@ async fn downloads_snapshot_and_detects_corruption() {
     assert!(name.contains("\"shop-revision-4-"), "{name}");
 
     let checked = browser
-        .post_file("/admin/v1/snapshot/check", file.body.clone())
+        .post_file("/admin/v1/snapshot/verify", file.body.clone())
         .await;
     let summary: SnapshotSummary = checked.json();
     assert_eq!((summary.revision, summary.keys), (4, Some(2)));
@@ -132,7 +132,9 @@ async fn downloads_snapshot_and_detects_corruption() {
     file.body[middle] ^= 1;
     let truncated = file.body[..middle].to_vec();
     for corrupt in [file.body, truncated, Vec::new()] {
-        let response = browser.post_file("/admin/v1/snapshot/check", corrupt).await;
+        let response = browser
+            .post_file("/admin/v1/snapshot/verify", corrupt)
+            .await;
         assert_error(&response, ErrorCode::Unprocessable, "take another snapshot");
     }
 

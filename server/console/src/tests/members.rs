@@ -13,7 +13,7 @@ use super::{console, get, send};
 
 const PROMOTE: &str = "/admin/v1/members/promote";
 const REMOVE: &str = "/admin/v1/members/remove";
-const LEADER: &str = "/admin/v1/members/leader";
+const LEADER: &str = "/admin/v1/members/transfer-leadership";
 
 #[tokio::test]
 async fn changes_members_or_explains_obstacle() {
@@ -101,7 +101,7 @@ async fn hides_transfer_requester_without_full_read_access() {
     let cluster = DegradedCluster::start().await;
     let console = TestConsole::without_login(cluster.a);
     let cause = async || {
-        let changes: Vec<LeaderChange> = get(&console, "/admin/v1/leaders").await;
+        let changes: Vec<LeaderChange> = get(&console, "/admin/v1/leader-changes").await;
         changes[0].cause.clone()
     };
     assert_eq!(

@@ -6,7 +6,7 @@ use super::harness::{DegradedCluster, PASSWORD, TestConsole};
 use super::login::assert_error;
 
 const SETTINGS: &str = "/admin/v1/settings";
-const LOG: &str = "/admin/v1/log";
+const LOG: &str = "/admin/v1/logs";
 
 #[tokio::test]
 async fn administrators_read_settings_and_logs() {

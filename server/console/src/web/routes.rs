@@ -148,25 +148,25 @@ pub(crate) const RULES: &[RouteRule] = &[
         || file("All matching events of the audit log, as CSV", "text/csv").query::<AuditQuery>(),
     ),
     reads(
-        "/admin/v1/authority",
+        "/admin/v1/ca",
         Root,
         || get(ca::authority),
         || json::<CaResponse>("Cluster CA: certificates, revocations and join tokens"),
     ),
     changes(
-        "/admin/v1/authority/tokens",
+        "/admin/v1/ca/tokens",
         Root,
         || post(ca::create_token),
         || json::<CreateJoinTokenResponse>("Creates a join token").body::<CreateJoinTokenRequest>(),
     ),
     changes(
-        "/admin/v1/authority/tokens/revoke",
+        "/admin/v1/ca/tokens/revoke",
         Root,
         || post(ca::revoke_token),
         || json::<Empty>("Revokes a join token").body::<RevokeJoinTokenRequest>(),
     ),
     changes(
-        "/admin/v1/authority/revoke",
+        "/admin/v1/ca/revoke",
         Root,
         || post(ca::revoke),
         || {
@@ -175,13 +175,13 @@ pub(crate) const RULES: &[RouteRule] = &[
         },
     ),
     changes(
-        "/admin/v1/authority/allow",
+        "/admin/v1/ca/unrevoke",
         Root,
         || post(ca::allow),
         || json::<Empty>("Undoes a revocation").body::<RevocationTarget>(),
     ),
     changes(
-        "/admin/v1/authority/rotate",
+        "/admin/v1/ca/rotate",
         Root,
         || post(ca::rotate),
         || json::<Empty>("Rotates the root CA").body::<RotateCaRequest>(),
@@ -205,19 +205,19 @@ pub(crate) const RULES: &[RouteRule] = &[
         || json::<Empty>("Dismisses or restores advice").body::<DismissAdviceRequest>(),
     ),
     reads(
-        "/admin/v1/events",
+        "/admin/v1/overview/stream",
         SignedIn,
         || get(overview::events),
         || events::<OverviewEvent>("State of the cluster, every second"),
     ),
     reads(
-        "/admin/v1/history",
+        "/admin/v1/metrics/history",
         SignedIn,
         || get(history::history),
         || json::<HistoryResponse>("Metrics history of all members").query::<HistoryQuery>(),
     ),
     reads(
-        "/admin/v1/leaders",
+        "/admin/v1/leader-changes",
         SignedIn,
         || get(history::leaders),
         || json::<Vec<LeaderChange>>("Leader changes with their reasons, newest first"),
@@ -229,7 +229,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         || json::<Vec<PrefixUsage>>("Storage usage under a prefix").query::<PrefixQuery>(),
     ),
     reads(
-        "/admin/v1/slow",
+        "/admin/v1/slow-requests",
         SignedIn,
         || get(history::slow),
         || json::<Vec<MemberReport<Vec<SlowRequest>>>>("Slow requests of each member"),
@@ -265,7 +265,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         || json::<Empty>("Removes a member permanently").body::<ChangeMemberRequest>(),
     ),
     changes(
-        "/admin/v1/members/leader",
+        "/admin/v1/members/transfer-leadership",
         Root,
         || post(members::handlers::transfer_leadership),
         || json::<Empty>("Transfers leadership to a member").body::<ChangeMemberRequest>(),
@@ -403,7 +403,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         },
     ),
     reads(
-        "/admin/v1/log",
+        "/admin/v1/logs",
         Root,
         || get(process_reports::log),
         || {
@@ -474,7 +474,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         },
     ),
     changes(
-        "/admin/v1/snapshot/check",
+        "/admin/v1/snapshot/verify",
         Root,
         || post(snapshots::check),
         || json::<SnapshotSummary>("Verifies a snapshot file").upload(),

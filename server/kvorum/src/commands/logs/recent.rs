@@ -40,7 +40,7 @@ impl LogsArgs {
     pub(crate) fn run(self) -> Result<ProcessExit> {
         let data_dir = self.member.data_dir();
         let path = format!(
-            "/admin/v1/log?level={}&text={}",
+            "/admin/v1/logs?level={}&text={}",
             self.level,
             encode(&self.filter)
         );

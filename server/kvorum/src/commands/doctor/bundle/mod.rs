@@ -205,7 +205,7 @@ fn metrics(data_dir: &Path) -> Result<String> {
 /// Returns the recent log lines of all members, oldest first.
 fn log(data_dir: &Path) -> Result<String> {
     let reports: Vec<MemberReport<LogPage>> =
-        admin_socket::get(data_dir, "/admin/v1/log?level=debug&text=&after=")?;
+        admin_socket::get(data_dir, "/admin/v1/logs?level=debug&text=&after=")?;
 
     let mut lines = Vec::new();
     for member in &reports {
