@@ -179,7 +179,6 @@ fn members_table(plan: &UpgradePlan) -> DataTable {
             BinaryState::Restarting => ("neutral", "Restarting"),
             BinaryState::Unknown => ("warning", "Unreachable"),
             BinaryState::Unusable { .. } => ("critical", "Unusable binary"),
-            BinaryState::Manual => ("warning", "Manual restart required"),
             BinaryState::Replaced { .. } => ("neutral", "Restart pending"),
             BinaryState::Current if member.is_healthy => ("good", "Up to date"),
             BinaryState::Current => ("warning", "Catching up"),

@@ -100,19 +100,6 @@ pub(super) fn mixed_versions(overview: &Overview, tracker: &Tracker) -> Option<H
     let members = &overview.members;
     let remedy = link("Continue the upgrade", "/upgrade");
 
-    // Only a build that predates feature levels keeps running in an upgraded cluster.
-    let level = overview.feature_level.level;
-    let is_outdated =
-        |member: &&MemberStatus| member.feature_level_max.is_some_and(|max| max < level);
-    if let Some(member) = members.iter().find(is_outdated) {
-        let detail = format!(
-            "{} runs a version that does not support feature level {level}; upgrade it.",
-            member_label(member)
-        );
-        let check = HealthCheck::new(name, Warning, "Outdated member", detail);
-        return Some(check.with_remedy(remedy));
-    }
-
     let known = members
         .iter()
         .filter_map(|member| Some((member, member.version.as_deref()?)));

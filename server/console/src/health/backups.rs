@@ -49,7 +49,7 @@ impl BackupChecks {
         let reports = reports.filter_map(|(_, report)| report.backups.as_ref());
         let report = reports.max_by_key(|report| (!report.is_paused, report.verified_unix_ms));
 
-        // A member of an earlier version takes backups without reporting them.
+        // A member that has not reported may be the one that takes the backups.
         let members = input.overview.members.iter();
         let reachable = members.filter(|member| member.unreachable_since_unix_ms.is_none());
         if report.is_none_or(|report| report.is_paused)

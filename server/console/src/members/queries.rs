@@ -28,9 +28,6 @@ const LEADERS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Longer timeout for checking settings, which may connect to other servers.
 const CHECK_SETTINGS_TIMEOUT: Duration = CHECK_TIMEOUT.saturating_add(QUERY_TIMEOUT);
 
-/// Start of the error with which a member rejects a query of a later version.
-pub(crate) const UNKNOWN_QUERY: &str = "unknown query";
-
 /// Query to one member. Sent between members as JSON, so variant and field names must stay stable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -93,8 +90,6 @@ pub(crate) enum MemberQuery {
     Backups,
     /// Request to the backup service.
     Backup(BackupRequest),
-    /// The member's notices, as a list of `HealthSummary`. Only earlier versions send this.
-    Notices,
     /// The member's contribution to the health checks, as a `MemberHealth`.
     Health,
     /// What the member has reported about a loss of quorum, as an `OutageReport`.
@@ -157,7 +152,7 @@ pub async fn serve_queries(handle: MemberHandle, process: ProcessInfo) {
         tokio::spawn(async move {
             let response: QueryResult = match serde_json::from_slice(&incoming.query) {
                 Ok(query) => serve_locally(&handle, &process, query).await,
-                Err(error) => Err(format!("{UNKNOWN_QUERY} ({error})")),
+                Err(error) => Err(format!("unknown query ({error})")),
             };
             match serde_json::to_vec(&response) {
                 Ok(body) => incoming.respond(body),
@@ -224,7 +219,6 @@ async fn serve_locally(
             json(checked.err().map(|error| error.to_string()))
         }
         MemberQuery::Backups => json(process.backups.borrow().iter().collect::<Vec<_>>()),
-        MemberQuery::Notices => json(handle.notices().list()),
         MemberQuery::Backup(request) => {
             let response = request.serve(handle, &process.backup_service).await;
             response.map_err(|error| error.to_string())
@@ -331,10 +325,7 @@ impl ClusterQueries {
             .query_console(member, query, timeout)
             .await;
         let response = response.map_err(|error| match error {
-            // Versions that predate console queries reject all of them.
-            PeerRequestError::Rejected(reason) => {
-                format!("query rejected ({reason}); the member may be running an older version")
-            }
+            PeerRequestError::Rejected(reason) => format!("query rejected ({reason})"),
             PeerRequestError::Unreachable(_) | PeerRequestError::Stopping => error.to_string(),
         })?;
         serde_json::from_slice::<QueryResult>(&response).map_err(|error| error.to_string())?

@@ -9,7 +9,7 @@ use kvorum_member::PeerHistory;
 
 use crate::members::queries::{ClusterQueries, MemberQuery};
 
-/// Fetches the copies for the span of `response`. Members of older versions have none.
+/// Fetches the copies for the span of `response`.
 pub(super) async fn fetch(
     members: &ClusterQueries,
     response: &HistoryResponse,

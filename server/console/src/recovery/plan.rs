@@ -170,7 +170,7 @@ fn warnings(situation: &Situation) -> Vec<String> {
     let unreported = names(situation.missing().filter(|member| member.is_reachable()));
     if !unreported.is_empty() {
         warnings.push(format!(
-            "No log position from {unreported}, which may be stalled or run an older version. Compare it with `kvorum \
+            "No log position from {unreported}, which may be stalled. Compare it with `kvorum \
              recover inspect` before you recover."
         ));
     }

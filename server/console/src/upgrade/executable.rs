@@ -194,10 +194,5 @@ fn probe(path: &Path) -> io::Result<BuildInfo> {
     let output = child.stdout.take().filter(|_| status.success());
     let build =
         output.and_then(|output| serde_json::from_reader(output.take(PROBE_BYTES_MAX)).ok());
-    build.ok_or_else(|| {
-        io::Error::other(format!(
-            "it did not report its version ({status}); it is corrupt, or predates rolling upgrades and needs a \
-             manual restart"
-        ))
-    })
+    build.ok_or_else(|| io::Error::other(format!("it did not report its version ({status})")))
 }

@@ -13,7 +13,7 @@ use super::executable::UpgradeReport;
 use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
 use crate::login::{Caller, JsonBody};
-use crate::members::queries::{MemberQuery, UNKNOWN_QUERY};
+use crate::members::queries::MemberQuery;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::web::response::json_response;
 
@@ -134,9 +134,6 @@ async fn describe(console: &ConsoleState, member: &MemberStatus) -> UpgradeMembe
             is_healthy: report.is_healthy,
             ..UpgradeMember::from_status(member, report.binary)
         },
-        Err(reason) if reason.starts_with(UNKNOWN_QUERY) => {
-            UpgradeMember::from_status(member, BinaryState::Manual)
-        }
         Err(_) => UpgradeMember::from_status(member, BinaryState::Unknown),
     }
 }

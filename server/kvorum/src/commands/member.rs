@@ -192,7 +192,7 @@ async fn list(cluster: &EndpointArgs, is_json: bool) -> Result<String> {
     })
 }
 
-/// Returns the IDs of the arbiters. etcd and older members have none, and respond with an error.
+/// Returns the IDs of the arbiters. etcd has none, and responds with an error.
 async fn arbiters(cluster: &EndpointArgs) -> Vec<u64> {
     let response = cluster
         .call(async |client| {
@@ -222,7 +222,7 @@ pub(super) async fn client_urls(cluster: &EndpointArgs) -> Result<Vec<String>> {
 
 /// Fails if the cluster uses its own CA: a member added without `kvorum join` would have no certificate.
 async fn check_no_cluster_ca(cluster: &EndpointArgs, alternative: &str) -> Result<()> {
-    // A cluster without a CA, or an older member, responds with an error.
+    // A cluster without a CA responds with an error.
     let status = cluster
         .call(async |client| client.trust().trust_status(CaStatusRequest {}).await)
         .await;

@@ -158,8 +158,8 @@ fn describe_size(store: &StoreStatus) -> String {
 fn describe_election_timeout(raft: &RaftStatus) -> String {
     let configured_ms = raft.configured_election_timeout_ms;
     match raft.election_timeout_ms {
-        // A single voter holds no elections, and an earlier version reports no timeout.
-        ms if raft.voters < 2 || ms == 0 => String::new(),
+        // A single voter holds no elections.
+        _ if raft.voters < 2 => String::new(),
         ms if ms > configured_ms => {
             format!(
                 "Election timeout {ms} ms, raised from {configured_ms} ms because of a slow disk or link\n"

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::health::member_label;
-use crate::{MemberRole, MemberStatus, Overview};
+use crate::{MemberRole, MemberStatus};
 
 /// Lag up to which a member that cannot report its own health counts as caught up, in log entries.
 const BEHIND_MAX: u64 = 1000;
@@ -29,8 +29,6 @@ pub enum BinaryState {
     },
     /// The member is draining before its restart.
     Restarting,
-    /// The running version predates rolling upgrades, so an administrator must restart it.
-    Manual,
     /// The member did not respond.
     Unknown,
 }
@@ -76,10 +74,7 @@ impl UpgradeMember {
     /// Returns `true` if the member has yet to restart.
     #[must_use]
     pub const fn is_pending(&self) -> bool {
-        matches!(
-            self.binary,
-            BinaryState::Replaced { .. } | BinaryState::Manual
-        )
+        matches!(self.binary, BinaryState::Replaced { .. })
     }
 }
 
@@ -97,20 +92,6 @@ impl UpgradePlan {
     pub fn new(mut members: Vec<UpgradeMember>) -> Self {
         members.sort_by_key(|member| (member.is_healthy, member.role == MemberRole::Leader));
         Self { members }
-    }
-
-    /// Returns the plan for a local member that predates rolling upgrades. It cannot query the others, so it is first.
-    #[must_use]
-    pub fn for_older_member(overview: &Overview) -> Self {
-        let members = overview.members.iter().map(|member| {
-            let binary = if member.is_self {
-                BinaryState::Manual
-            } else {
-                BinaryState::Current
-            };
-            UpgradeMember::from_status(member, binary)
-        });
-        Self::new(members.collect())
     }
 
     /// Returns the member to restart next.

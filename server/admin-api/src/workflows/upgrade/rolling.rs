@@ -99,12 +99,14 @@ impl RollingUpgrade {
             plan = self.settle(client).await.map_err(UpgradeError::Blocked)?;
         }
 
-        while let Some(member) = plan.next_member() {
+        while let Some(member) = plan.next_member()
+            && let BinaryState::Replaced { version } = &member.binary
+        {
             if !client.should_continue() {
                 return Ok((UpgradeOutcome::Paused, plan));
             }
 
-            let upgraded = self.upgrade(client, &plan, member).await;
+            let upgraded = self.upgrade(client, &plan, member, version).await;
             plan = upgraded.map_err(|reason| UpgradeError::Stopped {
                 member: member.name.clone(),
                 reason,
@@ -113,12 +115,13 @@ impl RollingUpgrade {
         Ok(finish(UpgradeOutcome::Complete, plan))
     }
 
-    /// Restarts one member, and returns the plan once all members are healthy again.
+    /// Restarts one member into `version`, and returns the plan once all members are healthy again.
     async fn upgrade(
         &self,
         client: &impl UpgradeClient,
         plan: &UpgradePlan,
         member: &UpgradeMember,
+        version: &str,
     ) -> Result<UpgradePlan, String> {
         if let Some(blocker) = plan.blocker(self.allow_downtime) {
             return Err(blocker);
@@ -126,36 +129,27 @@ impl RollingUpgrade {
 
         let name = &member.name;
         let start = client.elapsed();
-        if let BinaryState::Replaced { version } = &member.binary {
-            let action = if member.role == MemberRole::Leader && plan.members.len() > 1 {
-                "transferring leadership, then restarting"
-            } else {
-                "restarting"
-            };
-            client.report(&format!("{name}: {action} into version {version}..."));
-
-            let request = RestartMemberRequest {
-                member_id: member.id.clone(),
-                allow_downtime: self.allow_downtime,
-            };
-            if let Err(error) = client.restart(request).await {
-                // A leader change reorders the plan, which is not a failure.
-                let plan = self.settle(client).await?;
-                if plan.next_member().is_some_and(|next| next.id == member.id) {
-                    return Err(error);
-                }
-                client.report(&format!(
-                    "{name}: postponed, because the restart order has changed"
-                ));
-                return Ok(plan);
-            }
+        let action = if member.role == MemberRole::Leader && plan.members.len() > 1 {
+            "transferring leadership, then restarting"
         } else {
+            "restarting"
+        };
+        client.report(&format!("{name}: {action} into version {version}..."));
+
+        let request = RestartMemberRequest {
+            member_id: member.id.clone(),
+            allow_downtime: self.allow_downtime,
+        };
+        if let Err(error) = client.restart(request).await {
+            // A leader change reorders the plan, which is not a failure.
+            let plan = self.settle(client).await?;
+            if plan.next_member().is_some_and(|next| next.id == member.id) {
+                return Err(error);
+            }
             client.report(&format!(
-                "{name}: the running version cannot restart itself. On its host ({}), install the new package and \
-                 run `sudo systemctl restart kvorum`. Waiting up to {} s...",
-                member.peer_urls.join(", "),
-                self.timeout.as_secs()
+                "{name}: postponed, because the restart order has changed"
             ));
+            return Ok(plan);
         }
 
         let plan = self.wait_for_restart(client, member).await?;
@@ -174,7 +168,7 @@ impl RollingUpgrade {
     ) -> Result<UpgradePlan, String> {
         let obstacle = |plan: &UpgradePlan| unfinished(plan, &member.id);
         let remaining = self.timeout.saturating_sub(SLOW_RESTART);
-        if member.binary == BinaryState::Manual || remaining.is_zero() {
+        if remaining.is_zero() {
             return wait_for(client, self.timeout, obstacle).await;
         }
 

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
+use kvorum_admin_api::Empty;
 use kvorum_admin_api::backups::BackupOverview;
 use kvorum_admin_api::settings::BACKUP_TO;
 use kvorum_admin_api::upgrade::{
     RestartMemberRequest, RollingUpgrade, UpgradeClient, UpgradeError, UpgradeOutcome, UpgradePlan,
 };
-use kvorum_admin_api::{BackupReport, Empty};
-use kvorum_console::admin_socket::{self, AdminSocketError, StatusReport};
+use kvorum_console::admin_socket::{self, AdminSocketError};
 
 use crate::commands::backup::back_up;
 use crate::commands::print;
@@ -50,7 +50,7 @@ fn has_backups(data_dir: &Path) -> Result<bool> {
         return Ok(true);
     }
 
-    // No member reports backups just after a leader change. An older member lacks this route.
+    // No member reports backups just after a leader change.
     let overview = admin_socket::get::<BackupOverview>(data_dir, "/admin/v1/backups/overview");
     Ok(overview.is_ok_and(|overview| overview.setting(BACKUP_TO).is_some()))
 }
@@ -61,32 +61,9 @@ struct SocketClient<'a> {
     start: Instant,
 }
 
-/// Response of the local member to a request for the plan.
-enum PlanResponse {
-    Plan(UpgradePlan),
-    /// The member predates rolling upgrades: it lacks the route or the whole admin API, but reports its status.
-    OlderMember(Box<StatusReport>),
-}
-
-impl SocketClient<'_> {
-    fn request_plan(&self) -> Result<PlanResponse, String> {
-        let response = match admin_socket::get(self.data_dir, "/admin/v1/upgrade") {
-            Err(AdminSocketError::Rejected(_) | AdminSocketError::NoResponse(_)) => {
-                let status = admin_socket::status(self.data_dir);
-                status.map(|status| PlanResponse::OlderMember(Box::new(status)))
-            }
-            plan => plan.map(PlanResponse::Plan),
-        };
-        response.map_err(|error| error.to_string())
-    }
-}
-
 impl UpgradeClient for SocketClient<'_> {
     async fn plan(&self) -> Result<UpgradePlan, String> {
-        Ok(match self.request_plan()? {
-            PlanResponse::Plan(plan) => plan,
-            PlanResponse::OlderMember(status) => UpgradePlan::for_older_member(&status.overview),
-        })
+        admin_socket::get(self.data_dir, "/admin/v1/upgrade").map_err(|error| error.to_string())
     }
 
     async fn restart(&self, request: RestartMemberRequest) -> Result<(), String> {
@@ -97,10 +74,7 @@ impl UpgradeClient for SocketClient<'_> {
     }
 
     async fn back_up(&self) -> Result<String, String> {
-        match self.request_plan()? {
-            PlanResponse::Plan(_) => back_up(self.data_dir).map_err(|error| error_chain(&error)),
-            PlanResponse::OlderMember(status) => check_continuous_backup(status.backups),
-        }
+        back_up(self.data_dir).map_err(|error| error_chain(&error))
     }
 
     async fn next_poll(&self) {
@@ -114,22 +88,6 @@ impl UpgradeClient for SocketClient<'_> {
     fn report(&self, message: &str) {
         print(&format!("{}\n", message.trim_end()));
     }
-}
-
-/// Accepts healthy continuous backups in place of a new snapshot, which an older member cannot take on request.
-fn check_continuous_backup(report: Option<BackupReport>) -> Result<String, String> {
-    let report = report.unwrap_or_default();
-    if let Some(problem) = report.problem {
-        return Err(problem);
-    }
-    if report.is_stale || report.verified_unix_ms.is_none() {
-        return Err("there is no recent verified snapshot".to_owned());
-    }
-
-    Ok(format!(
-        "The running version takes no snapshot on request. Its continuous backup is healthy, up to revision {}.",
-        report.archived_revision
-    ))
 }
 
 fn summary(outcome: UpgradeOutcome, plan: &UpgradePlan) -> String {
