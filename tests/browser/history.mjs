@@ -259,6 +259,7 @@ function historyPoint(unix_s, load, fraction) {
   const buckets = Array.from({ length: 18 }, (_, index) => Math.round(900 * Math.exp(-((index - 3 - wave) ** 2) / 2)));
   return {
     unix_s,
+    resolution_s: 0,
     is_leader: load === 1,
     puts_per_s: 900 * wave,
     gets_per_s: 4000 / wave,
@@ -313,6 +314,10 @@ function diskReport(db_mib) {
     quota: 2048 * MIB,
     quota_full_in_s: db_mib > 1000 ? 3 * 86_400 : null,
     disk_full_in_s: null,
+    is_full: false,
+    is_compacting: false,
+    has_alarm: false,
+    is_growth_unknown: false,
   };
 }
 

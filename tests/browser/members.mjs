@@ -10,6 +10,7 @@ const member = (name, role, changes = {}) => ({
   id: `id-${name}`,
   name,
   role,
+  is_arbiter: false,
   is_self: false,
   silent_since_unix_ms: null,
   behind: 0,

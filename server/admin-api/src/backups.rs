@@ -21,20 +21,16 @@ pub struct BackupReport {
     /// Latest revision that can be restored; 0 if it is not known.
     pub archived_revision: i64,
     /// This cluster's folder in the target, as `kvorum restore --from` takes it.
-    #[serde(default)]
     pub folder: Option<String>,
     /// Time of the latest state that can be restored, in Unix milliseconds.
-    #[serde(default)]
     pub latest_unix_ms: Option<u64>,
     /// True if restoring the latest state requires a private key.
-    #[serde(default)]
     pub is_encrypted: bool,
     /// Number of change files queued on the member until the target is writable.
     #[serde(rename = "waiting_files")]
     pub pending_files: u64,
     /// True if no member can save backups now, for example without a quorum. The other fields then show what the
     /// responding member finds in the target, and a missing snapshot means "unknown".
-    #[serde(default)]
     pub is_paused: bool,
     /// Last failure since the last success.
     pub problem: Option<String>,

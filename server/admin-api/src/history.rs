@@ -20,7 +20,6 @@ pub struct HistoryResponse {
     /// or removed member come from the copies that the other members keep.
     pub members: Vec<MemberReport<Vec<HistoryPoint>>>,
     /// Members that did not respond.
-    #[serde(default)]
     pub unreachable: Vec<UnreachableMember>,
 }
 
@@ -43,7 +42,6 @@ pub struct HistoryPoint {
     /// End of the interval, in Unix seconds.
     pub unix_s: u64,
     /// Seconds that the values were averaged over. Exceeds the step where only coarser points are retained.
-    #[serde(default)]
     pub resolution_s: u32,
     /// True if the member was the leader at the end of the interval.
     pub is_leader: bool,
@@ -75,25 +73,18 @@ pub struct HistoryPoint {
     /// Resident memory of the process, in bytes.
     pub memory: u64,
     /// Successful client requests per second; `None` if an older version recorded the point.
-    #[serde(default)]
     pub requests: Option<RequestRates>,
     /// Failed client requests per second.
-    #[serde(default)]
     pub errors_per_s: f64,
     /// Most frequent status codes of the failed requests, most frequent first.
-    #[serde(default)]
     pub errors: Vec<ErrorRate>,
     /// Latency of successful reads from arrival to response, excluding the network.
-    #[serde(default)]
     pub read: Option<LatencyQuantiles>,
     /// CPU usage of the process, in percent of one core; `None` if an older version recorded the point.
-    #[serde(default)]
     pub cpu_percent: Option<f64>,
     /// Network throughput; `None` if an older version recorded the point.
-    #[serde(default)]
     pub network: Option<NetworkRates>,
     /// Round-trip times to the connected peers, slowest first.
-    #[serde(default)]
     pub round_trips: Vec<RoundTrip>,
 }
 
@@ -379,16 +370,12 @@ pub struct DiskReport {
     /// Seconds until the file system is full, estimated likewise.
     pub disk_full_in_s: Option<u64>,
     /// True if the member rejects writes because the file system is full.
-    #[serde(default)]
     pub is_full: bool,
     /// True while a compaction is removing old versions.
-    #[serde(default)]
     pub is_compacting: bool,
     /// True if the `NOSPACE` alarm is active, so all members reject writes.
-    #[serde(default)]
     pub has_alarm: bool,
     /// True if there are less than ten minutes of history since startup or the last large deletion.
-    #[serde(default)]
     pub is_growth_unknown: bool,
 }
 

@@ -22,7 +22,7 @@ pub struct LeaseReport {
     #[serde(rename = "is_cut")]
     pub is_truncated: bool,
     /// Members that did not respond. Renewals through them are unknown.
-    #[serde(default, rename = "silent_members")]
+    #[serde(rename = "silent_members")]
     pub unreachable_members: Vec<String>,
 }
 
@@ -45,7 +45,6 @@ pub struct LeaseSummary {
     /// The first few attached keys, omitting very long ones.
     pub keys: Vec<ByteString>,
     /// Latest renewal; `None` if no member has recorded one.
-    #[serde(default)]
     pub renewal: Option<LeaseRenewal>,
 }
 
@@ -101,7 +100,7 @@ pub struct LockReport {
     #[serde(rename = "is_cut")]
     pub is_truncated: bool,
     /// Members that did not respond. Renewals through them are unknown.
-    #[serde(default, rename = "silent_members")]
+    #[serde(rename = "silent_members")]
     pub unreachable_members: Vec<String>,
 }
 
@@ -130,14 +129,12 @@ pub struct LockEntry {
     /// Start of the value, which is a candidate's proclamation.
     pub value: ByteString,
     /// True if the value is withheld because the key is masked.
-    #[serde(default)]
     pub is_masked: bool,
     /// Time since the key was created, in seconds; `None` if it is unknown.
     pub age_s: Option<u64>,
     /// Lease of the key, 16 hexadecimal digits.
     pub lease_id: String,
     /// The lease; `None` if it has just expired or has keys that the user may not read.
-    #[serde(default)]
     pub lease: Option<LeaseSummary>,
 }
 

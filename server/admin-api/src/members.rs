@@ -15,7 +15,6 @@ pub struct MemberProcess {
     /// Time since its start, in seconds.
     pub uptime_s: u64,
     /// URL of the member's console; `None` if it has none.
-    #[serde(default)]
     pub console_url: Option<String>,
 }
 

@@ -16,12 +16,10 @@ pub struct Overview {
     /// Members of the cluster, sorted by name.
     pub members: Vec<MemberStatus>,
     /// Feature level of the cluster.
-    #[serde(default)]
     pub feature_level: FeatureLevelStatus,
     /// Active alarms.
     pub alarms: Vec<Alarm>,
     /// Health checks of the cluster that are failing or unknown, most urgent first. Some are visible only to root.
-    #[serde(default)]
     pub checks: Vec<HealthCheck>,
     /// Metrics of this second.
     pub now: MetricsSample,
@@ -62,10 +60,8 @@ pub struct RaftStatus {
     /// Number of learners.
     pub learners: u32,
     /// Effective election timeout of the responding member, in milliseconds. A slow disk or link lengthens it.
-    #[serde(default)]
     pub election_timeout_ms: u64,
     /// Election timeout in the member's settings, in milliseconds.
-    #[serde(default)]
     pub configured_election_timeout_ms: u64,
 }
 
@@ -80,7 +76,6 @@ pub struct MemberStatus {
     /// Role in the cluster.
     pub role: MemberRole,
     /// True for an arbiter, which serves no clients. Like any voter it starts as a learner, and may lead briefly.
-    #[serde(default)]
     pub is_arbiter: bool,
     /// True for the responding member.
     pub is_self: bool,
@@ -93,13 +88,10 @@ pub struct MemberStatus {
     /// Client URLs.
     pub client_urls: Vec<String>,
     /// Peer URLs.
-    #[serde(default)]
     pub peer_urls: Vec<String>,
     /// Version of kvorum when the member was last connected; `None` if unknown.
-    #[serde(default)]
     pub version: Option<String>,
     /// Highest feature level that this version supports; `None` if unknown.
-    #[serde(default)]
     pub feature_level_max: Option<u32>,
 }
 
@@ -146,7 +138,6 @@ pub struct MetricsSample {
     /// Successful reads of the store per second on this member.
     pub gets_per_s: f64,
     /// Requests, errors and watchers of all members.
-    #[serde(default)]
     pub cluster: ClusterActivity,
     /// Number of watchers on this member.
     pub watchers: u64,
@@ -162,7 +153,7 @@ pub struct MetricsSample {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterActivity {
-    /// Number of members included. Unreachable members and those of older versions are not.
+    /// Number of members included. Unreachable members are not.
     pub members: u32,
     /// Successful requests per second.
     pub requests: RequestRates,

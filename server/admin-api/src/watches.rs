@@ -109,7 +109,6 @@ pub struct TailEvent {
     /// The previous value; `None` if the key did not exist.
     pub previous: Option<ValuePreview>,
     /// True if both values are withheld because the key is masked.
-    #[serde(default)]
     pub is_masked: bool,
     /// For a Kubernetes object, the fields that changed, or its kind and name.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -49,7 +49,6 @@ pub struct KeySummary {
     /// Start of the value; empty if it is masked.
     pub preview: ByteString,
     /// True if the value is withheld because the key is masked.
-    #[serde(default)]
     pub is_masked: bool,
     /// Kind and name of a Kubernetes object. In a history, the fields that changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -85,7 +84,6 @@ pub struct KeyDetail {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub yaml: Option<String>,
     /// True if the key is masked, and its value was revealed on request.
-    #[serde(default)]
     pub is_revealed: bool,
 }
 

@@ -20,7 +20,6 @@ pub(super) const MEMBER_CHECKS: [CheckName; 10] = [
 
 /// Report of one member. Sent between members as JSON, so field names must stay stable.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub(crate) struct MemberHealth {
     /// Those of [`MEMBER_CHECKS`] that do not pass.
     pub(super) checks: Vec<HealthCheck>,

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use kvorum_admin_api::health::{HealthSummary, Severity};
 use parking_lot::Mutex;
 
 /// Kind of a notice, most urgent first. There is at most one of each.
@@ -64,19 +63,5 @@ impl Notices {
     #[must_use]
     pub fn get(&self, kind: NoticeKind) -> Option<String> {
         self.0.lock().get(&kind).cloned()
-    }
-
-    /// Returns all notices, most urgent first.
-    #[must_use]
-    pub fn list(&self) -> Vec<HealthSummary> {
-        let summary = |(kind, reason): (&NoticeKind, &String)| HealthSummary {
-            severity: match kind {
-                NoticeKind::ServerCertificate => Severity::Critical,
-                _ => Severity::Warning,
-            },
-            title: kind.title().to_owned(),
-            reason: reason.clone(),
-        };
-        self.0.lock().iter().map(summary).collect()
     }
 }
