@@ -72,18 +72,18 @@ pub struct HistoryPoint {
     pub disk_free: u64,
     /// Resident memory of the process, in bytes.
     pub memory: u64,
-    /// Successful client requests per second; `None` if an older version recorded the point.
-    pub requests: Option<RequestRates>,
+    /// Successful client requests per second.
+    pub requests: RequestRates,
     /// Failed client requests per second.
     pub errors_per_s: f64,
     /// Most frequent status codes of the failed requests, most frequent first.
     pub errors: Vec<ErrorRate>,
     /// Latency of successful reads from arrival to response, excluding the network.
     pub read: Option<LatencyQuantiles>,
-    /// CPU usage of the process, in percent of one core; `None` if an older version recorded the point.
-    pub cpu_percent: Option<f64>,
-    /// Network throughput; `None` if an older version recorded the point.
-    pub network: Option<NetworkRates>,
+    /// CPU usage of the process, in percent of one core.
+    pub cpu_percent: f64,
+    /// Network throughput.
+    pub network: NetworkRates,
     /// Round-trip times to the connected peers, slowest first.
     pub round_trips: Vec<RoundTrip>,
 }

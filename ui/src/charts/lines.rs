@@ -116,7 +116,7 @@ impl<'a> Members<'a> {
         let types = RequestRates::NAMES.into_iter().zip(TONES).enumerate();
         let lines = types.filter_map(|(index, (name, tone))| {
             let line = self.sum(name, tone, &|point| {
-                point.requests?.to_array().get(index).copied()
+                point.requests.to_array().get(index).copied()
             });
             (index < 2 || line.exceeds(0.0)).then_some(line)
         });
@@ -138,9 +138,7 @@ impl<'a> Members<'a> {
             };
             if self.reports().flatten().any(|point| rate(point).is_some()) {
                 let tone = ERROR_TONES[lines.len() % ERROR_TONES.len()];
-                lines.push(self.sum(name, tone, &|point| {
-                    point.requests.map(|_| rate(point).unwrap_or(0.0))
-                }));
+                lines.push(self.sum(name, tone, &|point| Some(rate(point).unwrap_or(0.0))));
             }
         }
 
@@ -155,13 +153,8 @@ impl<'a> Members<'a> {
                 .errors
                 .iter()
                 .fold(point.errors_per_s, |rest, error| rest - error.per_s);
-            point.requests.map(|_| {
-                if rest > 0.01 * point.errors_per_s.max(1.0) {
-                    rest
-                } else {
-                    0.0
-                }
-            })
+            let is_significant = rest > 0.01 * point.errors_per_s.max(1.0);
+            Some(if is_significant { rest } else { 0.0 })
         });
         if lines.is_empty() || rest.exceeds(0.0) {
             lines.push(rest);
@@ -301,7 +294,6 @@ mod tests {
         let failing = |name, code, errors_per_s| MemberReport {
             response: MemberResponse::Report(vec![HistoryPoint {
                 unix_s: 100,
-                requests: Some(RequestRates::default()),
                 errors_per_s,
                 errors: vec![ErrorRate { code, per_s: 45.0 }],
                 ..HistoryPoint::default()

@@ -28,8 +28,8 @@ const SECTIONS: [(&str, &[ChartSpec]); 5] = {
         ("Requests", &[
             ("Requests by type", "Successful requests per second", Rate, Lines(|members| members.requests_by_type())),
             ("Errors by code", "Failed requests per second", Rate, Lines(|members| members.errors_by_code())),
-            ("Requests by member", "Successful requests per second", Rate, Each(|point| Some(point.requests?.total()))),
-            ("Errors by member", "Failed requests per second", Rate, Each(|point| point.requests.map(|_| point.errors_per_s))),
+            ("Requests by member", "Successful requests per second", Rate, Each(|point| Some(point.requests.total()))),
+            ("Errors by member", "Failed requests per second", Rate, Each(|point| Some(point.errors_per_s))),
         ]),
         ("Latency", &[
             ("Read latency (p50)", "By the member that served the request", Millis, Each(|point| Some(point.read?.p50_ms))),
@@ -37,13 +37,13 @@ const SECTIONS: [(&str, &[ChartSpec]); 5] = {
             ("Write latency (p99)", "By the member that served the request", Millis, Each(|point| Some(point.commit?.p99_ms))),
         ]),
         ("Resources", &[
-            ("CPU", "100 % is one core", Percent, Each(|point| point.cpu_percent)),
+            ("CPU", "100 % is one core", Percent, Each(|point| Some(point.cpu_percent))),
             ("Memory", "Resident memory of the server process", Bytes, Each(|point| Some(point.memory as f64))),
             ("Watchers", "Open watchers", Count, Each(|point| Some(point.watchers.into()))),
         ]),
         ("Network", &[
             ("Client traffic", "Messages from and to clients", BytesPerSecond, Lines(client_traffic)),
-            ("Peer traffic", "Messages sent to other members", BytesPerSecond, Each(|point| Some(point.network?.peer_sent))),
+            ("Peer traffic", "Messages sent to other members", BytesPerSecond, Each(|point| Some(point.network.peer_sent))),
             ("Round-trip time", "To the slowest peer; select a member to see each", Millis, Lines(|members| members.round_trips())),
         ]),
         ("Storage", &[
@@ -82,9 +82,9 @@ pub(crate) fn MetricsPage() -> impl IntoView {
 
 fn client_traffic(members: Members<'_>) -> Vec<Line> {
     vec![
-        members.sum("sent", "a", &|point| Some(point.network?.client_sent)),
+        members.sum("sent", "a", &|point| Some(point.network.client_sent)),
         members.sum("received", "b", &|point| {
-            Some(point.network?.client_received)
+            Some(point.network.client_received)
         }),
     ]
 }

@@ -1,7 +1,7 @@
 //! Check of the share of failed client requests.
 
 use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
-use kvorum_admin_api::{ErrorRate, HistoryPoint, RequestRates, format};
+use kvorum_admin_api::{ErrorRate, HistoryPoint, format};
 
 use super::tracker::{Tracker, link};
 
@@ -39,8 +39,7 @@ pub(super) fn error_rate(
     tracker: &Tracker,
 ) -> Option<HealthCheck> {
     let name = CheckName::ErrorRate;
-    let requests =
-        |point: &HistoryPoint| point.errors_per_s + point.requests.map_or(0.0, RequestRates::total);
+    let requests = |point: &HistoryPoint| point.errors_per_s + point.requests.total();
     let requests: f64 = points.iter().map(requests).sum();
 
     let exceeded = |(kind, limit): (Fault, f64)| {

@@ -287,10 +287,10 @@ fn error_rate_requires_persistent_errors() {
     let (canceled, denied, unavailable) = (1, 7, 14);
     let fails = |code: u8, percent: f64, seconds: usize| {
         let point = HistoryPoint {
-            requests: Some(RequestRates {
+            requests: RequestRates {
                 range: 100.0 - percent,
                 ..RequestRates::default()
-            }),
+            },
             errors_per_s: percent,
             errors: vec![ErrorRate {
                 code,

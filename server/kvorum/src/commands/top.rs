@@ -104,7 +104,7 @@ fn row(member: &MemberStatus, metrics: Option<&HistoryPoint>) -> [String; COLUMN
         metrics.and_then(format).unwrap_or_else(|| "-".to_owned())
     };
     let rate =
-        |rate: fn(RequestRates) -> f64| cell(&|point| point.requests.map(rate).map(format::rate));
+        |rate: fn(RequestRates) -> f64| cell(&|point| Some(format::rate(rate(point.requests))));
 
     [
         escape_for_terminal(&member_label(member)),
@@ -114,10 +114,10 @@ fn row(member: &MemberStatus, metrics: Option<&HistoryPoint>) -> [String; COLUMN
         rate(|requests| requests.delete),
         rate(|requests| requests.txn),
         rate(|requests| requests.lease + requests.watch + requests.other),
-        cell(&|point| point.requests.map(|_| format::rate(point.errors_per_s))),
+        cell(&|point| Some(format::rate(point.errors_per_s))),
         cell(&|point| Some(format::millis(point.read?.p99_ms))),
         cell(&|point| Some(format::millis(point.commit?.p99_ms))),
-        cell(&|point| Some(format::percent(point.cpu_percent? / 100.0))),
+        cell(&|point| Some(format::percent(point.cpu_percent / 100.0))),
         cell(&|point| Some(format::bytes(point.memory))),
         cell(&|point| Some(format::bytes(point.db_size))),
         cell(&|point| Some(format::count(u64::from(point.watchers)))),

@@ -6,7 +6,6 @@
 
 mod election_slot;
 mod interval;
-mod legacy_slot;
 mod peer_copies;
 mod point_slot;
 mod process_usage;
@@ -16,7 +15,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kvorum_admin_api::{ClusterActivity, ErrorRate, HistoryPoint, RequestRates};
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_storage::{Disk, SLOT_DATA_BYTES, SlotData, SlotFile};
 
 use interval::{IntervalTotals, merge};
@@ -35,7 +33,7 @@ const ELECTIONS: usize = 512;
 const SLOTS: usize = FIRST_ELECTION + ELECTIONS;
 
 const FILE: &str = "history";
-const MAGIC: [u8; 8] = *b"KVHIST\0\x01";
+const MAGIC: [u8; 8] = *b"KVHIST\0\x02";
 
 /// Recorded metrics and elections.
 #[derive(Debug)]
@@ -192,7 +190,7 @@ impl Recorder {
             requests: RequestRates::from_array(std::array::from_fn(|index| {
                 let rates = points
                     .iter()
-                    .filter_map(|point| point.requests?.to_array().get(index).copied());
+                    .filter_map(|point| point.requests.to_array().get(index).copied());
                 rates.fold(0.0, |sum, rate| sum + rate)
             })),
             errors_per_s: points.iter().map(|point| point.errors_per_s).sum(),
@@ -261,18 +259,14 @@ impl Recorder {
         revisions.iter().map(|revision| time(*revision)).collect()
     }
 
-    /// Takes the unwritten slots as runs of consecutive slots, each with the index of its first slot. Until the
-    /// feature level rules out a rollback, points are converted to the encoding that older versions read.
-    pub(crate) fn take_unwritten(&mut self, level: FeatureLevel) -> Vec<(usize, Vec<SlotData>)> {
+    /// Takes the unwritten slots as runs of consecutive slots, each with the index of its first slot.
+    pub(crate) fn take_unwritten(&mut self) -> Vec<(usize, Vec<SlotData>)> {
         let mut series: Vec<(usize, Vec<SlotData>)> = Vec::new();
         for number in std::mem::take(&mut self.unwritten) {
-            let Some(slot) = self.slots.get(number) else {
+            let Some(&slot) = self.slots.get(number) else {
                 continue;
             };
 
-            let is_legacy = level < FeatureLevel::CLUSTER_SETTINGS && number < FIRST_ELECTION;
-            let point = is_legacy.then(|| point_slot::decode(slot)).flatten();
-            let slot = point.as_ref().map_or(*slot, legacy_slot::encode);
             match series.last_mut() {
                 Some((first, slots)) if *first + slots.len() == number => slots.push(slot),
                 _ => series.push((number, vec![slot])),

@@ -194,14 +194,13 @@ impl HistoryWriter {
             BUSY_INTERVAL
         };
 
-        let level = shared.view.read().feature_level.level;
         let mut recorder = shared.recorder.lock();
         let is_due = shared.is_stopping() || recorder.has_new_election();
         if !is_due && self.written.elapsed() < interval {
             return;
         }
 
-        let series = recorder.take_unwritten(level);
+        let series = recorder.take_unwritten();
         drop(recorder);
         self.written = Instant::now();
         self.puts = puts;

@@ -108,17 +108,17 @@ impl IntervalTotals {
             db_size_in_use: gauges.db_size_in_use,
             disk_free: gauges.disk_free,
             memory: gauges.memory,
-            requests: Some(RequestRates::from_array(sum.requests.map(per_second))),
+            requests: RequestRates::from_array(sum.requests.map(per_second)),
             errors_per_s: per_second(sum.errors.iter().sum()),
             errors: most_frequent(sum.errors.map(per_second)),
             read: sum.read.quantiles(),
-            cpu_percent: Some(per_second(sum.cpu_us) / 1e4),
-            network: Some(NetworkRates {
+            cpu_percent: per_second(sum.cpu_us) / 1e4,
+            network: NetworkRates {
                 client_received,
                 client_sent,
                 peer_received,
                 peer_sent,
-            }),
+            },
             round_trips: sum.round_trips,
         }
     }
@@ -151,8 +151,8 @@ fn slowest<'a>(round_trips: impl Iterator<Item = &'a RoundTrip>) -> Vec<RoundTri
     all
 }
 
-/// Returns the mean of each column; `None` if there are no rows.
-fn means<const N: usize>(rows: impl Iterator<Item = [f64; N]>) -> Option<[f64; N]> {
+/// Returns the mean of each column. There must be at least one row.
+fn means<const N: usize>(rows: impl Iterator<Item = [f64; N]>) -> [f64; N] {
     let mut sums = [0.0; N];
     let mut count = 0.0;
     for row in rows {
@@ -162,7 +162,7 @@ fn means<const N: usize>(rows: impl Iterator<Item = [f64; N]>) -> Option<[f64; N
         }
     }
 
-    (count > 0.0).then(|| sums.map(|sum| round(sum / count)))
+    sums.map(|sum| round(sum / count))
 }
 
 fn error_rates(point: &HistoryPoint) -> [f64; STATUS_CODE_NAMES.len()] {
@@ -212,26 +212,19 @@ pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
         }
     }
 
-    let requests = points
-        .iter()
-        .filter_map(|point| Some(point.requests?.to_array()));
-    let network = points
-        .iter()
-        .filter_map(|point| Some(point.network?.to_array()));
-    let cpu = points.iter().filter_map(|point| Some([point.cpu_percent?]));
+    let requests = points.iter().map(|point| point.requests.to_array());
+    let network = points.iter().map(|point| point.network.to_array());
     let resolutions = points.iter().map(|point| point.resolution_s);
 
     HistoryPoint {
         unix_s: last.unix_s.next_multiple_of(step_s),
         resolution_s: resolutions.fold(u32::try_from(step_s).unwrap_or(u32::MAX), u32::max),
-        requests: means(requests).map(RequestRates::from_array),
+        requests: RequestRates::from_array(means(requests)),
         errors_per_s: mean(|point| point.errors_per_s),
-        errors: means(points.iter().map(error_rates))
-            .map(most_frequent)
-            .unwrap_or_default(),
+        errors: most_frequent(means(points.iter().map(error_rates))),
         read: latency(|point| point.read),
-        cpu_percent: means(cpu).map(|[percent]| percent),
-        network: means(network).map(NetworkRates::from_array),
+        cpu_percent: mean(|point| point.cpu_percent),
+        network: NetworkRates::from_array(means(network)),
         round_trips: slowest(points.iter().flat_map(|point| &point.round_trips)),
         puts_per_s: mean(|point| point.puts_per_s),
         gets_per_s: mean(|point| point.gets_per_s),

@@ -1,7 +1,6 @@
 //! Encoding of a history point in memory, on disk and between members. Little-endian, in the order of `encode`.
 //!
-//! The slot is full, and a larger one would increase the memory and disk writes of every idle member. Time, flags and
-//! revision are at the same positions as in [`legacy_slot`].
+//! The slot is full, and a larger one would increase the memory and disk writes of every idle member.
 
 use bytes::{Buf, BufMut};
 use kvorum_admin_api::{
@@ -9,19 +8,14 @@ use kvorum_admin_api::{
 };
 use kvorum_storage::{SLOT_DATA_BYTES, SlotData};
 
-use super::legacy_slot::{self, decode_count, encode_count};
 use crate::metrics::latency::{self, DOUBLINGS};
 
 /// Number of status codes and of peers that a point has space for.
 pub(super) const ERROR_CODES: usize = 3;
 pub(super) const ROUND_TRIPS: usize = 5;
 
-/// Positions of the flags and the revision.
-const FLAGS: usize = 4;
+/// Offset of the revision in a slot.
 const REVISION: usize = 17;
-const IS_LEADER: u8 = 1;
-/// Distinguishes this encoding from the legacy one.
-const IS_COMPACT: u8 = 2;
 
 /// Latency bucket that is encoded as 0, which stands for "no samples". It ends at 288 ns.
 const FIRST_BUCKET: usize = 40;
@@ -29,24 +23,19 @@ const MANTISSA_BITS: u32 = 12;
 const MANTISSA_MAX: u16 = (1 << MANTISSA_BITS) - 1;
 
 pub(super) fn encode(point: &HistoryPoint) -> SlotData {
-    // Keeps the newer metrics absent instead of turning them into zeros.
-    let Some(requests) = point.requests else {
-        return legacy_slot::encode(point);
-    };
-
     let mut slot = [0; SLOT_DATA_BYTES];
     let mut out = &mut slot[..];
     out.put_u32_le(u32::try_from(point.unix_s).unwrap_or(u32::MAX));
-    out.put_u8(IS_COMPACT | u8::from(point.is_leader));
+    out.put_u8(u8::from(point.is_leader));
     for value in [
         point.puts_per_s,
         point.gets_per_s,
         point.written_bytes_per_s,
+        point.cpu_percent,
     ] {
         out.put_u16_le(encode_decimal(value));
     }
 
-    out.put_u16_le(encode_decimal(point.cpu_percent.unwrap_or_default()));
     out.put_u32_le(point.watchers);
     out.put_i64_le(point.revision);
 
@@ -78,8 +67,8 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
         out.put_u32_le(u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX));
     }
 
-    let rates = requests.to_array().into_iter();
-    let rates = rates.chain(point.network.unwrap_or_default().to_array());
+    let rates = point.requests.to_array().into_iter();
+    let rates = rates.chain(point.network.to_array());
     for rate in rates.chain([point.errors_per_s]) {
         out.put_u16_le(encode_decimal(rate));
     }
@@ -109,15 +98,15 @@ pub(super) fn revision(slot: &SlotData) -> Option<(u64, i64)> {
     Some((unix_s(slot), revision)).filter(|(_, revision)| *revision != 0)
 }
 
-/// Returns the point in a slot of either encoding; `None` if it is empty.
+/// Returns the point in a slot; `None` if it is empty.
 pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
-    if slot[FLAGS] & IS_COMPACT == 0 {
-        return legacy_slot::decode(slot);
+    if unix_s(slot) == 0 {
+        return None;
     }
 
     let rest = &mut &slot[..];
     let unix_s = rest.get_u32_le().into();
-    let is_leader = rest.get_u8() & IS_LEADER != 0;
+    let is_leader = rest.get_u8() != 0;
     let [puts_per_s, gets_per_s, written_bytes_per_s, cpu_percent] = decimals(rest);
     let watchers = rest.get_u32_le();
     let revision = rest.get_i64_le();
@@ -163,12 +152,12 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
         db_size_in_use,
         disk_free,
         memory,
-        requests: Some(requests),
+        requests,
         errors_per_s,
         errors,
         read,
-        cpu_percent: Some(cpu_percent),
-        network: Some(network),
+        cpu_percent,
+        network,
         round_trips: round_trips
             .filter(|round_trip| round_trip.ms > 0.0)
             .collect(),
@@ -189,6 +178,16 @@ fn encode_latency(ms: f64) -> u8 {
     // The bound itself belongs to the next bucket, and may have been rounded up.
     let bucket = latency::bucket((ms * 0.97e6) as u64);
     u8::try_from(bucket.saturating_sub(FIRST_BUCKET).max(1)).unwrap_or(u8::MAX)
+}
+
+/// Encodes a count logarithmically, with eight steps per doubling, so that it fits in one byte.
+fn encode_count(count: Option<u32>) -> u8 {
+    let count = f64::from(count.unwrap_or_default());
+    ((1.0 + count).log2() * 8.0).round() as u8
+}
+
+fn decode_count(code: u8) -> u32 {
+    ((f64::from(code) / 8.0).exp2() - 1.0).round() as u32
 }
 
 fn decimals<const N: usize>(rest: &mut &[u8]) -> [f64; N] {

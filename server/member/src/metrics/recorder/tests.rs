@@ -39,7 +39,7 @@ fn record(recorder: &mut Recorder, seconds: std::ops::Range<u64>) {
 }
 
 fn write(recorder: &mut Recorder, file: &SlotFile) {
-    for (first, slots) in recorder.take_unwritten(FeatureLevel::CLUSTER_SETTINGS) {
+    for (first, slots) in recorder.take_unwritten() {
         file.write(first, &slots).expect("the disk works");
     }
 }
@@ -228,33 +228,8 @@ fn slot_holds_every_metric() {
 
     let codes: Vec<_> = point.errors.iter().map(|error| error.name()).collect();
     assert_eq!(codes, ["PermissionDenied", "Unavailable", "OutOfRange"]);
-    assert_eq!((point.errors_per_s, point.cpu_percent), (51.0, Some(125.0)));
+    assert_eq!((point.errors_per_s, point.cpu_percent), (51.0, 125.0));
     assert_eq!(point.round_trips[0].peer, 6);
-}
-
-#[test]
-fn file_stays_readable_by_older_versions_until_the_level_rises() {
-    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
-    let (mut recorder, file) = Recorder::open(&disk);
-    let file = file.expect("the disk works");
-    recorder.push(START + 1, &busy_second(), &gauges(START + 1));
-    for (first, slots) in recorder.take_unwritten(FeatureLevel::ARBITERS) {
-        let old = legacy_slot::decode(&slots[0]).expect("a point");
-        assert_eq!(
-            (old.puts_per_s, old.is_leader, old.db_size),
-            (7.0, false, 1 << 30)
-        );
-        file.write(first, &slots).expect("the disk works");
-    }
-
-    recorder.push(START + 2, &busy_second(), &gauges(START + 2));
-    write(&mut recorder, &file);
-
-    let (_, points) = Recorder::open(&disk).0.history(START + 2, 60);
-    let read = points
-        .iter()
-        .map(|point| (point.puts_per_s, point.cpu_percent));
-    assert_eq!(read.collect::<Vec<_>>(), [(7.0, None), (7.0, Some(125.0))]);
 }
 
 #[test]
