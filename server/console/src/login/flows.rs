@@ -177,7 +177,6 @@ impl Gate {
                 let fail = LoginFailed {
                     user: self.recorded_name(user),
                     source: peer.rate_limit_key(),
-                    ..LoginFailed::default()
                 };
                 self.replicate(Op::Fail(fail)).await;
                 Err(wrong_credentials(error_message))

@@ -5,7 +5,7 @@ use kvorum_proto::kvorumpb::{
 };
 
 use super::persistence::ConsoleTxn;
-use super::{ConsoleError, ConsoleStore, EventKind, RULES_WITHOUT_PURGE, SESSION_KEY_BYTES};
+use super::{ConsoleError, ConsoleStore, EventKind, SESSION_KEY_BYTES};
 use crate::auth::AuthStore;
 use crate::backend::MetadataWrite;
 
@@ -23,15 +23,7 @@ impl ConsoleStore {
             writes,
             auth,
             now_ms: change.now_unix_ms,
-            rules: change.rules,
         };
-        if txn.rules < RULES_WITHOUT_PURGE {
-            txn.purge_expired();
-        }
-
-        if txn.rules >= 1 {
-            txn.delete_obsolete_rows();
-        }
 
         match change.op.as_ref() {
             Some(Op::Fail(fail)) => txn.record_failed_login(fail),
@@ -65,9 +57,6 @@ impl ConsoleTxn<'_> {
             ..Default::default()
         };
         self.push(EventKind::Rejected, event);
-        if !fail.subject.is_empty() {
-            self.count_failed_login(&fail.subject);
-        }
     }
 
     fn check_password_change(

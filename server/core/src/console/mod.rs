@@ -1,34 +1,26 @@
-//! Replicated console tables, which let any member serve the console: audit log, cluster settings, setup links, failed
-//! logins and session state. Start reading at `ConsoleStore::apply` in `apply.rs`.
+//! Replicated console tables, which let any member serve the console: audit log, cluster settings, setup links and
+//! session state. Start reading at `ConsoleStore::apply` in `apply.rs`.
 //!
 //! Users, roles and passwords come from [`crate::auth`]. Link codes are stored as SHA-256 digests. The session signing
 //! key is stored unencrypted, because anyone who can read the data directory can impersonate the member anyway.
-//! Timestamps come from the clock of the member that proposed the change.
+//! Timestamps come from the clock of the member that proposed the change. No row is deleted by date, because a clock
+//! that is ahead would revive terminated sessions.
 
 mod apply;
-mod login_throttle;
 mod persistence;
 mod settings;
 mod setup_links;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{AuditEvent, ClusterSetting, SessionEnd, SetupLink, TaskRecord};
 
 pub use crate::console_error::ConsoleError;
-pub use login_throttle::{FailedLogins, LoginThrottle};
 
-/// Version of the apply rules for new changes. Since version 1, rows of the former console accounts are deleted, and a
-/// setup link cannot give a password to a user who has none. Since version 2, events of non-root users are stored
-/// separately.
-pub const RULES: u32 = 2;
-/// Version of the apply rules from feature level 3. Rows are never deleted by date, because a clock that is ahead would
-/// revive terminated sessions.
-pub const RULES_WITHOUT_PURGE: u32 = 3;
 /// Maximum number of stored events. The oldest are removed first.
 pub const EVENTS_MAX: usize = 1000;
 /// Maximum number of stored failed logins. Separate from the other events, which an attacker could otherwise evict.
@@ -79,12 +71,9 @@ pub struct ConsoleStore {
     links: BTreeMap<Bytes, Arc<SetupLink>>,
     /// Audit log by kind and sequence number. All kinds share one sequence.
     events: [BTreeMap<u64, Arc<AuditEvent>>; EventKind::ALL.len()],
-    throttle: LoginThrottle,
     settings: Arc<SettingsTable>,
     /// State of background tasks, by name.
     records: BTreeMap<String, TaskRecord>,
-    /// Keys of rows left by versions in which the console had its own accounts.
-    obsolete_rows: BTreeSet<String>,
 }
 
 impl std::fmt::Debug for ConsoleStore {
@@ -94,7 +83,6 @@ impl std::fmt::Debug for ConsoleStore {
             .field("ended_sessions", &self.ended_sessions)
             .field("links", &self.links)
             .field("events", &self.events)
-            .field("throttle", &self.throttle)
             .finish_non_exhaustive()
     }
 }
@@ -110,12 +98,6 @@ impl ConsoleStore {
     #[must_use]
     pub fn has_ended(&self, session: &[u8]) -> bool {
         self.ended_sessions.contains_key(session)
-    }
-
-    /// Returns the cluster-wide failed login counters.
-    #[must_use]
-    pub fn throttle(&self) -> &LoginThrottle {
-        &self.throttle
     }
 
     /// Returns the cluster settings. The pointer changes only if a setting does.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use kvorum_proto::kvorumpb::{self, AuditEvent, ClusterSetting, SessionEnd, SetupLink, TaskRecord};
+use kvorum_proto::kvorumpb::{AuditEvent, ClusterSetting, SessionEnd, SetupLink, TaskRecord};
 use prost::Message;
 
-use super::{ConsoleStore, ENDED_MAX, EventKind, FailedLogins, TEXT_BYTES_MAX};
+use super::{ConsoleStore, ENDED_MAX, EventKind, TEXT_BYTES_MAX};
 use crate::auth::{AuthStore, ROOT_ROLE};
 use crate::backend::MetadataWrite;
 
@@ -17,7 +17,6 @@ const META_CONSOLE: &str = "console/";
 const SESSION_KEY: &str = "key";
 const ENDED_SESSION: &str = "ended";
 const LINK: &str = "link";
-const THROTTLE: &str = "throttle";
 const SETTING: &str = "setting";
 const RECORD: &str = "record";
 
@@ -30,14 +29,6 @@ const fn table(kind: EventKind) -> &'static str {
     }
 }
 
-/// Tables of versions in which the console had its own accounts.
-const OBSOLETE: [&str; 3] = ["account", "session", "attempt"];
-
-/// How long expired rows are kept, in milliseconds. The retention is long because the purge uses the clock of whichever
-/// member proposes a change, and that clock may be wrong. Validity is checked on each use, against the clock of the
-/// serving member.
-const RETENTION_MS: i64 = 31 * 24 * 60 * 60 * 1000;
-
 /// Console change in progress, with the metadata writes to persist.
 pub(super) struct ConsoleTxn<'a> {
     pub(super) console_store: &'a mut ConsoleStore,
@@ -45,8 +36,6 @@ pub(super) struct ConsoleTxn<'a> {
     /// Users of the store.
     pub(super) auth: &'a AuthStore,
     pub(super) now_ms: i64,
-    /// Version of the rules for this change, see `RULES`.
-    pub(super) rules: u32,
 }
 
 impl ConsoleTxn<'_> {
@@ -120,7 +109,7 @@ impl ConsoleTxn<'_> {
     pub(super) fn push_event(&mut self, event: AuditEvent) {
         let user = self.auth.user(&event.actor);
         let is_user = user.is_some_and(|user| user.roles.iter().all(|role| role != ROOT_ROLE));
-        let kind = if self.rules >= 2 && is_user {
+        let kind = if is_user {
             EventKind::User
         } else {
             EventKind::Administration
@@ -155,27 +144,6 @@ impl ConsoleTxn<'_> {
         }
     }
 
-    pub(super) fn count_failed_login(&mut self, subject: &str) {
-        let throttle = &mut self.console_store.throttle;
-        let failed = throttle.get(subject, self.now_ms).incremented(self.now_ms);
-        let evicted = throttle.set(subject, failed);
-        let row = kvorumpb::FailedLogins {
-            subject: subject.to_owned(),
-            count: failed.count,
-            last_unix_ms: failed.last_unix_ms,
-        };
-        self.put_row(THROTTLE, subject, &row);
-        if let Some(evicted) = evicted {
-            self.delete_row(THROTTLE, &evicted);
-        }
-    }
-
-    pub(super) fn delete_obsolete_rows(&mut self) {
-        let keys = std::mem::take(&mut self.console_store.obsolete_rows);
-        let deleted = keys.into_iter().map(MetadataWrite::MetaDelete);
-        self.writes.extend(deleted);
-    }
-
     /// Assigns the event's sequence number and timestamp, and truncates its text fields.
     fn prepare_event(&self, mut event: AuditEvent) -> AuditEvent {
         event.number = self.console_store.next_number();
@@ -191,22 +159,6 @@ impl ConsoleTxn<'_> {
         }
 
         event
-    }
-
-    /// Deletes rows that expired long ago. All tables are bounded without this.
-    pub(super) fn purge_expired(&mut self) {
-        let now_ms = self.now_ms.saturating_sub(RETENTION_MS);
-        let ended = self.console_store.ended_sessions.values();
-        let expired = ended.filter(|end| end.expires_unix_ms < now_ms);
-        let expired: Vec<Bytes> = expired.map(|end| end.id.clone()).collect();
-        for id in expired {
-            self.remove_ended_session(&id);
-        }
-
-        for subject in self.console_store.throttle.remove_older(now_ms) {
-            self.delete_row(THROTTLE, &subject);
-        }
-        self.purge_links(now_ms);
     }
 }
 
@@ -237,20 +189,12 @@ impl ConsoleStore {
             LINK => decode_row(value, |row: SetupLink| {
                 self.links.insert(row.digest.clone(), Arc::new(row));
             }),
-            THROTTLE => decode_row(value, |row: kvorumpb::FailedLogins| {
-                let failed = FailedLogins {
-                    count: row.count,
-                    last_unix_ms: row.last_unix_ms,
-                };
-                self.throttle.set(&row.subject, failed);
-            }),
             SETTING => decode_row(value, |row: ClusterSetting| {
                 Arc::make_mut(&mut self.settings).insert(row.name.clone(), row);
             }),
             RECORD => decode_row(value, |row: TaskRecord| {
                 self.records.insert(row.name.clone(), row);
             }),
-            _ if OBSOLETE.contains(&name) => drop(self.obsolete_rows.insert(key.to_owned())),
             name => {
                 let kinds = self.events.iter_mut().zip(EventKind::ALL);
                 let events = kinds.into_iter().find(|(_, kind)| table(*kind) == name);

@@ -1,6 +1,5 @@
 //! One-time setup links, which set the first administrator's password or reset a lost one.
 
-use bytes::Bytes;
 use kvorum_proto::kvorumpb::{AuditEvent, SetupLink, SetupLinkCreate, SetupLinkRedeem};
 
 use super::persistence::ConsoleTxn;
@@ -13,8 +12,6 @@ const DIGEST_BYTES: usize = 32;
 const LINKS_MAX: usize = 16;
 /// Maximum lifetime of a link, in milliseconds.
 const LIFETIME_MAX_MS: i64 = 24 * 60 * 60 * 1000;
-/// Time for which expired links are kept, in milliseconds, so that they can be reported as expired rather than unknown.
-const RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
 
 impl ConsoleStore {
     /// Returns the link with this code digest, if it can be used now.
@@ -115,19 +112,8 @@ impl ConsoleTxn<'_> {
         match auth.user(user) {
             _ if user == ROOT_USER => Ok(()),
             None => Err(ConsoleError::NoUser),
-            Some(user) if self.rules >= 1 && user.password.is_empty() => {
-                Err(ConsoleError::NoPassword)
-            }
+            Some(user) if user.password.is_empty() => Err(ConsoleError::NoPassword),
             Some(_) => Ok(()),
-        }
-    }
-
-    pub(super) fn purge_links(&mut self, now_ms: i64) {
-        let links = self.console_store.links.values();
-        let old = links.filter(|link| now_ms.saturating_sub(link.expires_unix_ms) > RETENTION_MS);
-        let old: Vec<Bytes> = old.map(|link| link.digest.clone()).collect();
-        for digest in old {
-            self.remove_link(&digest);
         }
     }
 }

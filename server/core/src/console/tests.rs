@@ -11,7 +11,6 @@ use kvorum_proto::kvorumpb::{
     console_op::Op,
 };
 
-use super::login_throttle::SUBJECTS_MAX;
 use super::*;
 use crate::auth::{AuthStore, ROOT_USER};
 use crate::backend::MetadataWrite;
@@ -30,14 +29,8 @@ struct Fixture {
 
 impl Fixture {
     fn run(&mut self, op: Op) -> Result<(), ConsoleError> {
-        self.run_under(RULES, op)
-    }
-
-    /// Applies a change under the rules of a version.
-    fn run_under(&mut self, rules: u32, op: Op) -> Result<(), ConsoleError> {
         let change = ConsoleOp {
             now_unix_ms: self.now_ms,
-            rules,
             op: Some(op),
         };
         let mut writes = Vec::new();
@@ -87,21 +80,6 @@ impl Fixture {
         Ok(())
     }
 
-    /// Records a failed login and returns the resulting backoff.
-    fn fail(&mut self, subject: &str) -> i64 {
-        let fail = LoginFailed {
-            subject: subject.into(),
-            ..Default::default()
-        };
-        assert_eq!(self.run(Op::Fail(fail)), Ok(()));
-        self.backoff_ms(subject)
-    }
-
-    fn backoff_ms(&self, subject: &str) -> i64 {
-        let failed = self.console.throttle().get(subject, self.now_ms);
-        failed.retry_after_ms(self.now_ms)
-    }
-
     fn assert_restorable(&self) {
         let mut restored = ConsoleStore::default();
         for (key, value) in &self.rows {
@@ -147,7 +125,7 @@ fn link_expires() {
         (15 * MINUTE - 1, Ok(())),
         (15 * MINUTE, Err(ConsoleError::LinkExpired)),
         (60 * MINUTE, Err(ConsoleError::LinkExpired)),
-        (33 * 24 * 60 * MINUTE, Err(ConsoleError::LinkUnknown)),
+        (33 * 24 * 60 * MINUTE, Err(ConsoleError::LinkExpired)),
     ] {
         let mut fixture = Fixture::default();
         assert_eq!(fixture.create_link(1, true, ROOT_USER), Ok(()));
@@ -198,14 +176,10 @@ fn ended_sessions_are_bounded() {
     assert!(!ended(0) && ended(ENDED_MAX as i64) && ended(2 * ENDED_MAX as i64 - 1));
     fixture.assert_restorable();
 
-    // The clock of the proposing member may be a month ahead.
-    fixture.now_ms = 30 * 24 * 60 * MINUTE;
+    // A proposing member whose clock is far ahead must not revive a session.
+    fixture.now_ms = 3650 * 24 * 60 * MINUTE;
     assert_eq!(fixture.run(Op::Audit(AuditEvent::default())), Ok(()));
-    assert!(fixture.console.has_ended(&(ENDED_MAX as i64).to_be_bytes()));
-
-    fixture.now_ms *= 2;
-    assert_eq!(fixture.run(Op::Audit(AuditEvent::default())), Ok(()));
-    assert!(fixture.console.ended_sessions.is_empty());
+    assert_eq!(fixture.console.ended_sessions.len(), ENDED_MAX);
     fixture.assert_restorable();
 }
 
@@ -261,46 +235,6 @@ fn events_are_bounded_per_kind() {
 }
 
 #[test]
-fn backoff_doubles_and_survives_eviction() {
-    const SECOND: i64 = 1000;
-
-    let mut fixture = Fixture {
-        now_ms: 1_700_000_000_000,
-        ..Default::default()
-    };
-    let backoffs: Vec<i64> = (0..17).map(|_| fixture.fail("user ada") / SECOND).collect();
-    let expected = [
-        0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 900, 900, 900,
-    ];
-    assert_eq!(backoffs, expected);
-
-    for n in 0..2 * SUBJECTS_MAX {
-        assert_eq!(fixture.fail(&format!("user {n}")), 0);
-    }
-
-    assert_eq!(fixture.backoff_ms("user ada"), 15 * MINUTE);
-    let rows = fixture.rows.keys();
-    let counted = rows.filter(|key| key.starts_with("console/throttle/"));
-    assert_eq!(counted.count(), SUBJECTS_MAX);
-
-    fixture.assert_restorable();
-    fixture.now_ms += 15 * MINUTE;
-    assert_eq!(fixture.backoff_ms("user ada"), 0);
-    assert_eq!(fixture.fail("user ada"), 15 * MINUTE);
-
-    fixture.now_ms += 25 * 60 * MINUTE;
-    assert_eq!(
-        fixture.fail("user ada"),
-        0,
-        "the counter resets after a day"
-    );
-    fixture.now_ms += 32 * 24 * 60 * MINUTE;
-    assert_eq!(fixture.run(Op::Audit(AuditEvent::default())), Ok(()));
-    assert_eq!(*fixture.console.throttle(), LoginThrottle::default());
-    fixture.assert_restorable();
-}
-
-#[test]
 fn link_rejects_no_password_user_except_root() {
     let mut fixture = Fixture::default();
     fixture.add_user("app");
@@ -309,27 +243,6 @@ fn link_rejects_no_password_user_except_root() {
     assert_eq!(result, Err(ConsoleError::NoPassword));
     assert_eq!(fixture.create_link(2, false, ROOT_USER), Ok(()));
     assert_eq!(fixture.use_link(2, ROOT_USER), Ok(()));
-    fixture.assert_restorable();
-}
-
-#[test]
-fn deletes_obsolete_rows_under_new_rules() {
-    let old = ["console/account/ada", "console/session/00"];
-    let later = "console/of a later version/1";
-    let mut fixture = Fixture::default();
-    for key in old.into_iter().chain([later]) {
-        fixture.rows.insert(key.into(), Bytes::new());
-        assert!(fixture.console.restore(key, &Bytes::new()));
-    }
-
-    let event = || Op::Audit(AuditEvent::default());
-    assert_eq!(fixture.run_under(0, event()), Ok(()));
-    assert!(old.iter().all(|key| fixture.rows.contains_key(*key)));
-
-    fixture.assert_restorable();
-    assert_eq!(fixture.run(event()), Ok(()));
-    assert!(!old.iter().any(|key| fixture.rows.contains_key(*key)));
-    assert!(fixture.rows.contains_key(later));
     fixture.assert_restorable();
 }
 

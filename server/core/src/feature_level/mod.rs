@@ -205,7 +205,6 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
         {
             FeatureLevel::CLUSTER_SETTINGS
         }
-        Op::Console(change) if change.rules > crate::console::RULES => FeatureLevel::UNATTENDED,
         Op::Put(_)
         | Op::DeleteRange(_)
         | Op::Txn(_)

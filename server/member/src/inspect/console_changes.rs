@@ -6,10 +6,7 @@ use data_encoding::HEXLOWER;
 use kvorum_core::Error;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::command_result::CommandResult;
-use kvorum_core::console::{
-    ConsoleError, ConsoleStore, RULES, RULES_WITHOUT_PURGE, SESSION_KEY_BYTES,
-};
-use kvorum_core::feature_level::FeatureLevel;
+use kvorum_core::console::{ConsoleError, ConsoleStore, SESSION_KEY_BYTES};
 use kvorum_proto::kvorumpb::{
     AuditEvent, ConsoleOp, SessionKey, SetupLinkCreate, command::Op as Command, console_op::Op,
 };
@@ -91,14 +88,8 @@ impl Inspector {
         caller: &AuthInfo,
         op: Op,
     ) -> Result<(), ConsoleRequestError> {
-        let rules = if self.handle.feature_level().level >= FeatureLevel::UNATTENDED {
-            RULES_WITHOUT_PURGE
-        } else {
-            RULES
-        };
         let change = ConsoleOp {
             now_unix_ms: self.handle.time().now_ms,
-            rules,
             op: Some(op),
         };
         let command = Command::Console(Box::new(change));
