@@ -75,16 +75,6 @@ impl RootCa {
         })
     }
 
-    /// Re-signs an issuing CA with the same key and name and without expiry. Certificates that it signed before remain
-    /// valid for peers that know the new certificate.
-    pub fn renew_issuing(&self, issuer: &IssuingCa) -> Result<IssuingCa, PkiError> {
-        Ok(IssuingCa {
-            certificate: self.cross_sign(issuer)?,
-            key: KeyPair::from_pkcs8(issuer.key.pkcs8())?,
-            cross: None,
-        })
-    }
-
     /// Signs the issuing CA of another root, so that clients that trust only this root accept its certificates.
     pub fn cross_sign(&self, issuer: &IssuingCa) -> Result<CertificateDer<'static>, PkiError> {
         let domain = domain_of_ca(&issuer.certificate).ok_or(PkiError::NotCa)?;
@@ -135,8 +125,8 @@ impl IssuingCa {
     }
 
     /// Signs a certificate for the holder of `public`. Server certificates never outlive the issuing CA, because
-    /// clients verify them with the CA certificate in the chain. Client certificates may, because members know the
-    /// renewed issuing CA.
+    /// clients verify them with the CA certificate in the chain. Client certificates may, because members ignore the
+    /// CA's expiry.
     pub fn sign(
         &self,
         public: &impl PublicKeyData,

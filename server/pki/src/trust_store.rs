@@ -35,7 +35,7 @@ pub struct TrustStore {
     pub domain: TrustDomain,
     /// Roots of the cluster CA; several during a root rotation.
     pub roots: Vec<CertificateDer<'static>>,
-    /// Known issuing CAs, for peers that present an older certificate of one, or none.
+    /// Known issuing CAs, for peers that omit them from their chain.
     pub intermediates: Vec<CertificateDer<'static>>,
     /// Serial numbers of revoked certificates.
     pub revoked_serials: BTreeSet<Serial>,

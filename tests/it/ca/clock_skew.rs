@@ -1,4 +1,4 @@
-//! CAs created in the past or future. `unattended::clocks` covers members with skewed clocks.
+//! Certificates issued in the past or future. `unattended::clocks` covers members with skewed clocks.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
@@ -12,7 +12,7 @@ use rustls::{ServerConnection, StreamOwned};
 use super::known_ca::{DAY_S, KnownCa, now};
 use super::{MemberFlags, join_command, text};
 
-/// Creates a member whose CA and certificate an earlier version has issued at `unix_s`.
+/// Creates a member whose certificate was issued at `unix_s`.
 fn with_known_authority(options: &MemberFlags, unix_s: i64) {
     let client = format!("http://127.0.0.1:{}", options.client_port);
     let peer = format!("127.0.0.1:{}", options.peer_port);
@@ -31,43 +31,32 @@ fn with_known_authority(options: &MemberFlags, unix_s: i64) {
     assert!(server.wait_ready_or_exit(), "{}", server.log());
     assert!(server.terminate().success());
 
-    let known = KnownCa::created_at(unix_s);
+    let known = KnownCa::generate();
     let bundle = known.node(&options.data_dir, Validity::from_now(unix_s, 30 * DAY_S));
     known.install(&options.data_dir, &bundle);
 }
 
 #[test]
-fn renews_legacy_ca_after_long_downtime() {
-    // After 400 days its issuing CA has expired, and after nine years its root is about to.
-    for (age_days, roots) in [(400, 1), (9 * 365, 2)] {
-        let dir = TestDir::new("long-off");
-        let options = MemberFlags::new(&dir, "a");
-        with_known_authority(&options, now() - age_days * DAY_S);
+fn renews_certificates_after_long_downtime() {
+    let dir = TestDir::new("long-off");
+    let options = MemberFlags::new(&dir, "a");
+    with_known_authority(&options, now() - 400 * DAY_S);
 
-        let member = options.start();
+    let member = options.start();
 
-        let cert = member.pki("admin.crt");
-        let key = member.pki("admin.key");
-        until(|| {
-            let trusted = std::fs::read_to_string(member.pki("ca.pem")).expect("exists");
-            match member.etcdctl(&cert, &key, &["put", "k", "v"]) {
-                Some(put) if !put.status.success() => Err(text(&put)),
-                _ if trusted.matches("BEGIN").count() < roots
-                    && !member.server.log().contains("removed the old root") =>
-                {
-                    Err(member.server.log())
-                }
-                _ => Ok(()),
-            }
-        });
-    }
+    let cert = member.pki("admin.crt");
+    let key = member.pki("admin.key");
+    until(|| match member.etcdctl(&cert, &key, &["put", "k", "v"]) {
+        Some(put) if !put.status.success() => Err(text(&put)),
+        _ => Ok(()),
+    });
 }
 
 #[test]
 fn join_tolerates_clock_skew() {
     for ahead_s in [-400 * DAY_S, 400 * DAY_S] {
         let dir = TestDir::new("join-clock");
-        let known = KnownCa::created_at(now() + ahead_s);
+        let known = KnownCa::generate();
         let validity = Validity::from_now(now() + ahead_s, DAY_S);
         let config = known.join_server(&known.sign(&CertificateSubject::JoinServer, validity));
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback exists");

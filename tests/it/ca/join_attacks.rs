@@ -224,7 +224,7 @@ impl Rejections {
 }
 
 fn impostor_mode() -> ProxyMode {
-    let known = KnownCa::created_at(now() - DAY_S);
+    let known = KnownCa::generate();
     let bundle = known.sign(
         &CertificateSubject::JoinServer,
         Validity::from_now(now(), DAY_S),

@@ -33,12 +33,11 @@ pub(crate) struct KnownCa {
 }
 
 impl KnownCa {
-    /// Creates a CA as earlier versions did at this time: the root expires after ten years, the issuing CA after one.
-    pub(crate) fn created_at(unix_s: i64) -> Self {
-        let days = |days| Validity::from_now(unix_s, days * DAY_S);
+    pub(crate) fn generate() -> Self {
         let domain = TrustDomain::generate().expect("random");
-        let root = RootCa::generate(&domain, days(3653)).expect("a root");
-        let issuer = root.new_issuing_ca(&domain, days(365)).expect("an issuer");
+        let root = RootCa::generate(&domain, Validity::UNLIMITED).expect("a root");
+        let issuer = root.new_issuing_ca(&domain, Validity::UNLIMITED);
+        let issuer = issuer.expect("an issuer");
         let seal_key = SealKey::generate().expect("random");
 
         Self {

@@ -153,7 +153,7 @@ fn expired_server_certificate_fails_only_readiness() {
         return;
     };
 
-    let ca = KnownCa::created_at(now());
+    let ca = KnownCa::generate();
     let subject = CertificateSubject::Console {
         names: vec!["127.0.0.1".into()],
     };

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use kvorum_proto::kvorumpb::CertificateEntry;
 
 use super::CaState;
+use super::removed_members::self_issuer;
 
 /// How long after its expiration a certificate can still be renewed, in seconds of settled time.
 pub const RENEWAL_GRACE_S: i64 = 30 * 24 * 3600;
@@ -27,8 +28,7 @@ pub enum RenewalError {
     /// The certificate's series or user is revoked.
     #[error("the certificate was revoked")]
     Revoked,
-    /// The certificate was issued with `no_renewal`, before feature level 3 or by a member to itself, or an
-    /// administrator has replaced it.
+    /// The certificate was issued with `no_renewal` or by a member to itself, or an administrator has replaced it.
     #[error("the certificate was issued without the right to renew it, or has been replaced")]
     NotRenewable,
     /// The series has too many unexpired certificates.
@@ -136,7 +136,7 @@ impl CaState {
 
         if self.is_user_revoked(&entry.subject) {
             Err(RenewalError::Revoked)
-        } else if entry.no_renewal || !entry.has_renewal_policy || self.is_superseded(&series) {
+        } else if entry.no_renewal || self_issuer(entry).is_some() || self.is_superseded(&series) {
             Err(RenewalError::NotRenewable)
         } else if settled_unix_s.saturating_sub(entry.not_after_unix_s) > RENEWAL_GRACE_S {
             Err(RenewalError::Unlisted)

@@ -190,11 +190,7 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
             }
             Some(CaOp::Forget(purge)) if purge.keep_revocations => FeatureLevel::UNATTENDED,
             Some(CaOp::RotationBegin(begin)) if begin.waits_for_clients => FeatureLevel::UNATTENDED,
-            Some(CaOp::Issued(certificate))
-                if certificate.no_renewal || certificate.has_renewal_policy =>
-            {
-                FeatureLevel::UNATTENDED
-            }
+            Some(CaOp::Issued(certificate)) if certificate.no_renewal => FeatureLevel::UNATTENDED,
             _ => FeatureLevel::BASE,
         },
         Op::Console(change)

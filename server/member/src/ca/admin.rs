@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_core::Error;
 use kvorum_core::ca::{CaError, CaState};
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::membership::PeerUrl;
 use kvorum_pki::{CertificateChain, JoinToken, RootPin, Serial};
 use kvorum_proto::etcdserverpb as pb;
@@ -158,13 +157,7 @@ impl CaHandle<'_> {
             CaChange::Rotate { grace_s } => {
                 let (keys, ca_state) = self.keys_and_state().await?;
                 let grace_s = (grace_s != 0).then_some(grace_s);
-                rotation::start_op(
-                    &keys,
-                    &ca_state,
-                    self.handle.feature_level().level,
-                    grace_s,
-                    by,
-                )?
+                rotation::start_op(&keys, &ca_state, grace_s, by)?
             }
             CaChange::ForceRotation {
                 without_members,
@@ -365,10 +358,6 @@ impl CaHandle<'_> {
             ),
             requested => requested,
         };
-        if request.no_renewal && self.handle.feature_level().level < FeatureLevel::UNATTENDED {
-            let text = "--no-renewal requires feature level 3: run `kvorum upgrade --finalize`";
-            return Err(CaRequestError::Precondition(text.into()));
-        }
 
         let order = ClientCertificateOrder {
             csr_der: request.csr_der.clone(),

@@ -245,7 +245,6 @@ impl CertificateManager {
                 >= LEADER_SETTLE_TIME,
             keys: &self.keys,
             view,
-            level: handle.feature_level().level,
             unreachable: &handle.cluster().unreachable_members(),
         };
         if let Some((change, step)) = leader.next_step()? {

@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 use kvorum_core::ca::{CaError, CaState, RenewalError, first_serial, renewal_issuer_name};
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_pki::{CertificateChain, CertificateSubject, Validity};
 use kvorum_proto::kvorumpb::{CertificateEntry, CertificateKind, ca_op::Op};
 
@@ -72,11 +71,8 @@ impl CaHandle<'_> {
         self,
         keys: &CaKeyStore,
         ca_state: &CaState,
-        mut order: ClientCertificateOrder,
+        order: ClientCertificateOrder,
     ) -> Result<CertificateChain, CaRequestError> {
-        order.entry.has_renewal_policy =
-            self.handle.feature_level().level >= FeatureLevel::UNATTENDED;
-
         // Use the same timestamp for both, so that the recorded lifetime is exact and does not drift across renewals.
         let now_s = self.handle.time().now_s();
         let (chain, op) = order.sign(keys, ca_state, now_s)?;

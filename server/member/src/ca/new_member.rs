@@ -88,10 +88,7 @@ pub fn migrate_ca(
     let validity =
         Validity::from_now(WallClock::default().time().now_s(), MEMBER_CERT_LIFETIME_S).backdated();
 
-    // An issuing CA created by an older version may have expired, so renew it for this member only. The new cluster's
-    // leader renews it for all members.
-    let (issuer, root) = keys.issuer(ca_state)?;
-    let issuer = keys.root(ca_state, root)?.renew_issuing(&issuer)?;
+    let (issuer, _) = keys.issuer(ca_state)?;
     let node = issuer.issue(&node, &keys.domain, validity)?;
     let roots: Vec<_> = ca_state.roots.values().map(|root| der(&root.der)).collect();
     let bundles = [(on_disk::MEMBER_PEM, node)];

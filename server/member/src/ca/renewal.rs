@@ -44,7 +44,7 @@ pub(super) struct RenewalContext<'a> {
     pub(super) view: &'a ClusterView<'a>,
 }
 
-/// Returns `true` if the chain was signed by the current issuing CA's key, even if that CA has since been renewed.
+/// Returns `true` if the chain was signed by the current issuing CA's key.
 pub(super) fn is_of_issuer(ca_state: &CaState, chain: &CertificateChain) -> bool {
     let issuer = ca_state
         .issuer()
@@ -58,32 +58,17 @@ impl RenewalContext<'_> {
     fn is_outdated(&self, kind: CertUse, validity: Validity) -> bool {
         let time = self.view.time;
         let lifetimes = self.keys.lifetimes;
-        let issuer_expiry = self
-            .view
-            .ca_state
-            .issuer()
-            .map_or(0, |issuer| issuer.not_after_unix_s);
-
         let new = kind.validity(lifetimes, time);
 
-        // An issuing CA created by an older version caps the expiry of server certificates until the leader renews it.
-        let can_extend = kind == CertUse::Admin || issuer_expiry > validity.not_after_unix;
+        let can_extend = kind == CertUse::Admin || !validity.never_expires();
         let is_expiring = validity
             .last(kind.lifetime_s(lifetimes))
             .needs_renewal(time.now_s(), self.options.jitter())
             || new.never_expires();
-        let is_misdated = validity.not_before_unix > time.now_s().max(self.issuer_start())
+        let is_misdated = validity.not_before_unix > time.now_s().max(0)
             || validity.not_after_unix > new.not_after_unix.saturating_add(EXCESS_MAX_S);
 
         can_extend && is_expiring || time.is_known && is_misdated
-    }
-
-    /// Returns the time before which no server certificate can be valid.
-    fn issuer_start(&self) -> i64 {
-        self.view
-            .ca_state
-            .issuer()
-            .map_or(0, |issuer| issuer.not_before_unix_s)
     }
 
     /// Returns `true` if a certificate can be kept.

@@ -1,15 +1,14 @@
-//! The leader's CA duties: renewing the issuing CA and advancing a root CA rotation. Each step is one log entry that is
-//! conditional on the CA state version, so that a new leader can resume safely.
+//! The leader's CA duties: advancing a root CA rotation and deleting expired entries. Each step is one log entry that
+//! is conditional on the CA state version, so that a new leader can resume safely.
 
 use std::collections::BTreeSet;
 
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::ca::{CaState, REVOKED_BY_REMOVAL, RotationStage};
 use kvorum_core::command_result::CommandResult;
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::{Error, MemberId};
-use kvorum_pki::{IssuingCa, RootCa, Validity};
+use kvorum_pki::{RootCa, Validity};
 use kvorum_proto::kvorumpb::{
     CaOp, IssuerChange, Revocation, RotationBegin, RotationFinish, RotationForce, ca_op::Op,
     command, revocation::Subject,
@@ -17,13 +16,11 @@ use kvorum_proto::kvorumpb::{
 
 use super::renewal::ClusterView;
 use crate::handle::{CaHandle, ClusterHandle, MemberHandle};
-use crate::runtime::ca_key_store::{CaKeyStore, MemberCertError, der};
+use crate::runtime::ca_key_store::{CaKeyStore, MemberCertError};
 
 const DAY_S: i64 = 24 * 3600;
 /// Default grace period of a root CA rotation.
 const GRACE_S: i64 = 90 * DAY_S;
-/// How long before its expiry a root created by an older version is rotated.
-const ROOT_RESERVE_S: i64 = 730 * DAY_S;
 
 impl MemberHandle {
     pub(crate) fn is_leader(&self) -> bool {
@@ -78,7 +75,6 @@ pub(super) fn at(now_unix_s: i64, op: Op) -> CaOp {
 pub(super) fn start_op(
     keys: &CaKeyStore,
     ca_state: &CaState,
-    level: FeatureLevel,
     grace_s: Option<i64>,
     by: &str,
 ) -> Result<Op, MemberCertError> {
@@ -90,7 +86,7 @@ pub(super) fn start_op(
         sealed_root_key,
         grace_s: grace_s.unwrap_or(GRACE_S),
         started_by: by.to_owned(),
-        waits_for_clients: grace_s.is_none() && level >= FeatureLevel::UNATTENDED,
+        waits_for_clients: grace_s.is_none(),
     }))
 }
 
@@ -101,25 +97,15 @@ pub(super) type Step = (CaOp, &'static str);
 pub(super) struct Leader<'a> {
     pub(super) keys: &'a CaKeyStore,
     pub(super) view: &'a ClusterView<'a>,
-    pub(super) level: FeatureLevel,
     pub(super) unreachable: &'a [MemberId],
     /// Whether the member has been leader long enough to know which members are reachable.
     pub(super) knows_reachable: bool,
 }
 
 impl Leader<'_> {
-    /// Returns the next due step of a rotation, renewal or cleanup, if any.
+    /// Returns the next due step of a rotation or cleanup, if any.
     pub(super) fn next_step(&self) -> Result<Option<Step>, MemberCertError> {
-        for step_fn in [
-            Self::rotation_step,
-            Self::issuer_renewal,
-            Self::root_renewal,
-        ] {
-            if let Some(step) = step_fn(self)? {
-                return Ok(Some(step));
-            }
-        }
-        Ok(self.cleanup())
+        Ok(self.rotation_step()?.or_else(|| self.cleanup()))
     }
 
     fn step_now(&self, op: Op, description: &'static str) -> Option<Step> {
@@ -129,9 +115,7 @@ impl Leader<'_> {
     fn cleanup(&self) -> Option<Step> {
         let ca_state = self.view.ca_state;
         // Purge first, because it frees space in a full revocation table.
-        if let Some((purge, unix_s)) = ca_state.due_purge(self.view.time.settled_s())
-            && self.level >= FeatureLevel::UNATTENDED
-        {
+        if let Some((purge, unix_s)) = ca_state.due_purge(self.view.time.settled_s()) {
             return Some((at(unix_s, Op::Forget(purge)), "deleted expired entries"));
         }
 
@@ -172,11 +156,17 @@ impl Leader<'_> {
         match ca_state.rotation_progress(&members, settled_s).stage() {
             RotationStage::SwitchIssuer => {
                 let root = keys.root(ca_state, rotation.new_root)?;
-                let issuer = root.new_issuing_ca(&keys.domain, Validity::UNLIMITED)?;
-                Ok(self.step_now(
-                    self.issuer_change(issuer, rotation.new_root)?,
-                    "switched issuance to the new root",
-                ))
+                let mut issuer = root.new_issuing_ca(&keys.domain, Validity::UNLIMITED)?;
+
+                // For clients that do not trust the new root yet.
+                let old_root = keys.root(ca_state, rotation.old_root)?;
+                issuer.cross = Some(old_root.cross_sign(&issuer)?);
+
+                let change = Op::Issuer(IssuerChange {
+                    after,
+                    issuer: Some(keys.to_record(&issuer, rotation.new_root)?),
+                });
+                Ok(self.step_now(change, "switched issuance to the new root"))
             }
             RotationStage::RemoveOldRoot => {
                 // No certificate needs the old root any more, but an unreachable member may not know this yet.
@@ -195,58 +185,5 @@ impl Leader<'_> {
             }
             _ => Ok(None),
         }
-    }
-
-    /// Reissues an older version's issuing CA without an expiry. The key is unchanged, so issued certificates stay
-    /// valid.
-    fn issuer_renewal(&self) -> Result<Option<Step>, MemberCertError> {
-        let keys = self.keys;
-        let ca_state = self.view.ca_state;
-        if ca_state
-            .issuer()
-            .is_some_and(|issuer| issuer.not_after_unix_s == Validity::UNLIMITED.not_after_unix)
-        {
-            return Ok(None);
-        }
-
-        let (issuer, root) = keys.issuer(ca_state)?;
-        let renewed = keys.root(ca_state, root)?.renew_issuing(&issuer)?;
-        Ok(self.step_now(
-            self.issuer_change(renewed, root)?,
-            "renewed the issuing certificate",
-        ))
-    }
-
-    /// Starts a rotation if the root is about to expire. Only roots created by older versions have an expiry.
-    fn root_renewal(&self) -> Result<Option<Step>, MemberCertError> {
-        let ca_state = self.view.ca_state;
-        let (None, Some(root)) = (ca_state.rotation(), ca_state.roots.values().next()) else {
-            return Ok(None);
-        };
-
-        let expiry_s = Validity::from_certificate(&der(&root.der))?.not_after_unix;
-        if expiry_s - ROOT_RESERVE_S > self.view.time.now_s() {
-            return Ok(None);
-        }
-
-        let op = start_op(self.keys, ca_state, self.level, None, "the cluster")?;
-        Ok(self.step_now(op, "started rotating an expiring root"))
-    }
-
-    /// Returns the operation that switches the issuing CA. During a rotation, the old root cross-signs the new issuing
-    /// CA for clients that do not trust the new root yet.
-    fn issuer_change(&self, mut issuer: IssuingCa, root: u64) -> Result<Op, MemberCertError> {
-        let keys = self.keys;
-        let ca_state = self.view.ca_state;
-        if let Some(rotation) = ca_state.rotation().filter(|r| r.new_root == root) {
-            issuer.cross = Some(
-                keys.root(ca_state, rotation.old_root)?
-                    .cross_sign(&issuer)?,
-            );
-        }
-        Ok(Op::Issuer(IssuerChange {
-            after: ca_state.version(),
-            issuer: Some(keys.to_record(&issuer, root)?),
-        }))
     }
 }

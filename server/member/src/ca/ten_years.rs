@@ -12,7 +12,6 @@ use std::time::Duration;
 use kvorum_core::MemberId;
 use kvorum_core::ca::CaState;
 use kvorum_core::cluster_time::{ClusterTime, TimeEstimator};
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_pki::secret_files::PENDING_CA;
 use kvorum_pki::{CertificateChain, CertificatePurpose, KeyPair, certificates_from_pem, csr};
@@ -327,11 +326,9 @@ impl Simulation {
             manager.renew(&view).expect("renews");
 
             let step = (leader == Some(index)).then(|| {
-                let level = FeatureLevel::UNATTENDED;
                 let leader = Leader {
                     keys: &manager.keys,
                     view: &view,
-                    level,
                     unreachable: &unreachable,
                     knows_reachable: true,
                 };
@@ -489,8 +486,7 @@ fn simulate(seed: u64) {
     while sim.now_s < end_s || rotation_s.is_some() {
         if rotation_s.take_if(|at_s| *at_s <= sim.now_s).is_some() {
             let keys = &sim.hosts[0].manager().keys;
-            let op = start_op(keys, &sim.ca_state, FeatureLevel::UNATTENDED, None, "test")
-                .expect("generates");
+            let op = start_op(keys, &sim.ca_state, None, "test").expect("generates");
             sim.apply(&at(sim.now_s, op));
             steps.push("root rotation".to_owned());
         }

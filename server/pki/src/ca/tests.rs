@@ -19,7 +19,7 @@ pub(crate) fn cluster() -> Cluster {
     cluster_valid(Validity::UNLIMITED)
 }
 
-/// Returns a cluster whose CAs have the given validity, like the expiring CAs of earlier versions.
+/// Returns a cluster whose CAs have the given validity.
 pub(crate) fn cluster_valid(validity: Validity) -> Cluster {
     let domain = TrustDomain::generate().expect("random");
     let root = RootCa::generate(&domain, validity).expect("a root");
@@ -113,11 +113,6 @@ fn restores_ca_from_parts() {
         .trust_store()
         .verify_chain(&chain, crate::CertificatePurpose::Client)
         .expect("accepted");
-    let renewed = restored
-        .root
-        .renew_issuing(&restored.issuer)
-        .expect("renewed");
-    assert_eq!(renewed.key.pkcs8(), restored.issuer.key.pkcs8());
 }
 
 #[test]
