@@ -247,7 +247,6 @@ fn replica_options(options: &MemberOptions, id: MemberId) -> Result<ReplicaOptio
         membership: MembershipOptions {
             name: options.name.clone(),
             client_urls: options.client_urls.clone(),
-            peer_urls: options.peer_urls.clone(),
             version: CLUSTER_VERSION.into(),
             strict: options.strict_reconfig_check,
             learners_max: options.learners_max,

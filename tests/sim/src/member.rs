@@ -432,7 +432,6 @@ fn replica_options(
         membership: MembershipOptions {
             name: format!("m{id}"),
             client_urls: Vec::new(),
-            peer_urls: vec![url(id)],
             version: VERSION.into(),
             strict: config.strict,
             learners_max: 2,

@@ -355,16 +355,6 @@ impl ClusterMembership {
         writes: &mut Vec<MetadataWrite>,
     ) {
         let id = MemberId(attributes.member_id);
-        // Older versions wrote an initial state without a member list. There, the first publish creates the member.
-        if self.members.is_empty() && !self.is_removed(id) {
-            let member = pb::Member {
-                id: attributes.member_id,
-                peer_ur_ls: attributes.peer_urls.clone(),
-                ..Default::default()
-            };
-            self.members.insert(id, member);
-        }
-
         let Some(member) = self.members.get_mut(&id) else {
             return;
         };

@@ -73,7 +73,6 @@ impl ElectionTracker {
         self.leader = leader.0;
         self.last_contact_ms = now_ms;
         if kind == MessageType::MsgTimeoutNow as i32 {
-            // A leader of an older version sends no reason.
             self.incoming_transfer = Some(report.unwrap_or_default());
             return None;
         }

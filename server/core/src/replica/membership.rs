@@ -36,8 +36,6 @@ pub struct MembershipOptions {
     pub name: String,
     /// Client URLs of this member.
     pub client_urls: Vec<String>,
-    /// Peer URLs of this member.
-    pub peer_urls: Vec<String>,
     /// API version that this member supports, such as "3.6.0".
     pub version: String,
     /// True if changes that could lose the quorum are rejected.
@@ -357,9 +355,7 @@ impl Replica {
         let publish = internal_command(Op::Publish(PublishMember {
             member_id: id.0,
             name: options.name.clone(),
-            peer_urls: options.peer_urls.clone(),
             client_urls: client_urls.to_vec(),
-            is_learner,
             promote,
             incarnation: incarnation.unwrap_or(0),
         }));

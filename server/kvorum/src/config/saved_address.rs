@@ -99,7 +99,7 @@ impl SingleAddress {
     ) -> Self {
         let fallback = match in_use {
             Some(name) => Fallback::Interface(name),
-            // Earlier builds saved no interface.
+            // No interface is saved if none had the address.
             None if self.is_auto || home.is_none() => Fallback::Any,
             None => Fallback::None,
         };

@@ -6,9 +6,7 @@ use kvorum_core::membership::ClusterMembership;
 use kvorum_core::raft_node::encode_conf_state;
 use kvorum_core::replica::META_CONF_STATE;
 use kvorum_core::{Index, Term};
-use kvorum_storage::{
-    DataDir, MemberOrigin, StateStore, StorageError, StoredIdentity, StoredMember,
-};
+use kvorum_storage::{DataDir, MemberOrigin, StateStore, StorageError, StoredIdentity};
 
 use crate::cluster::bootstrap::{
     BootstrapError, RemoteMembers, bootstrap_new_member, verify_existing_member,
@@ -70,11 +68,11 @@ pub(crate) fn conf_state(
             Err(state_lost_error(&identity).into())
         }
         // After a restore or a log truncation, replaying the log would recover only part of the data.
-        MemberOrigin::Bootstrapped if !identity.members.is_empty() => {
+        MemberOrigin::Bootstrapped => {
             let file = dir.path().join("state.redb");
             Err(StorageError::corrupt_file(file, "the file was missing or empty").into())
         }
-        MemberOrigin::Bootstrapped | MemberOrigin::Bootstrapping => {
+        MemberOrigin::Bootstrapping => {
             let voters = write_initial_state(state, restored, &identity)?;
             mark_bootstrapped(dir, identity)?;
             Ok(voters)
@@ -110,16 +108,7 @@ fn write_initial_state(
     restored: &mut RecoveredState,
     identity: &StoredIdentity,
 ) -> Result<Bytes, StorageError> {
-    let mut members = identity.members.clone();
-    // Directories of older versions contain no members.
-    if members.is_empty() {
-        members.push(StoredMember {
-            id: identity.member_id,
-            name: identity.name.clone(),
-            peer_urls: Vec::new(),
-        });
-    }
-
+    let members = &identity.members;
     let mut ids: Vec<u64> = members.iter().map(|m| m.id.0).collect();
     ids.sort_unstable();
     let voters = encode_conf_state(&ids);

@@ -45,7 +45,7 @@ enum ResponseError {
     Unexpected,
     #[error("the cluster has no member at {0}")]
     UnknownMember(String),
-    #[error("a peer running an older version issued no certificate for the new member ID")]
+    #[error("the peer issued no certificate for the new member ID")]
     NoCertificate,
 }
 

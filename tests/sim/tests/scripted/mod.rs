@@ -96,7 +96,6 @@ pub(crate) fn replica_options(id: u64, boot: u64) -> ReplicaOptions {
         membership: MembershipOptions {
             name: format!("m{id}"),
             client_urls: Vec::new(),
-            peer_urls: vec![format!("http://sim/{id}")],
             version: "3.6.0".into(),
             strict: true,
             learners_max: 1,

@@ -121,7 +121,6 @@ fn member(id: u64, ids: &[u64], level_max: u32) -> Member {
         membership: MembershipOptions {
             name: format!("m{id}"),
             client_urls: vec![format!("http://h{id}:2379")],
-            peer_urls: vec![format!("https://h{id}:2380")],
             version: "3.6.0".into(),
             strict: true,
             learners_max: 1,

@@ -100,7 +100,7 @@ impl Side {
     }
 
     /// Configures a self-signed certificate, generating it if necessary. Returns `false` if the member instead keeps
-    /// the cluster CA certificates that an earlier version created.
+    /// its certificates from the cluster CA.
     pub(super) fn use_self_signed(
         &self,
         merged: &mut MergedConfig,

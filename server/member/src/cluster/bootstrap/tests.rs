@@ -302,14 +302,4 @@ fn rejects_data_of_another_member() {
     let command = format!("kvorum member replace {a} --name a --peer-urls {A}");
     assert!(swapped.contains("holds the files of member"), "{swapped}");
     assert!(swapped.contains(&command), "{swapped}");
-
-    // Directories of older versions contain no members.
-    let old = StoredIdentity {
-        members: Vec::new(),
-        ..of_b.clone()
-    };
-    assert_eq!(
-        verify_existing_member(&old, &options("a", A, THREE, ClusterState::New)),
-        Ok(())
-    );
 }
