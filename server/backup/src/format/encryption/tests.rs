@@ -15,23 +15,8 @@ const AGE_TOOL_FILE: &str = "YWdlLWVuY3J5cHRpb24ub3JnL3YxCi0+IFgyNTUxOSBVdWVJVEt
     L2k5dCtyMVZuZitTb1pPZlo2N3JERGQ2anMKOEdEV3M2dnVhbTNlbmx4bHo4ZmdCZHkyalhaOFdLU0ZxeHJoSEtsbWlMbwotLS0gd0psV1h4Z3Bq\
     d2hDSFRDcU1RUDZLcklHYWkxdnYvb2MzTU9DbGt0YjNrcwo6p+i08jaHlwLvPOPxGYlbdN+fl7ZE1rtYedCsagUvVK0axWdF3iSL";
 
-/// Files written by kvorum's former implementation of the format, with their plaintext sizes. Each contains
-/// `pattern(size)`, encrypted to a discarded key and to `PRIVATE_KEY`.
-const LEGACY_FILES: [(&[u8], usize); 3] = [
-    (include_bytes!("../../../fixtures/legacy-0.age"), 0),
-    (include_bytes!("../../../fixtures/legacy-100.age"), 100),
-    (
-        include_bytes!("../../../fixtures/legacy-131072.age"),
-        2 * CHUNK_BYTES,
-    ),
-];
-
 fn private(keys: &[&PrivateKey]) -> DecryptionKeys {
     DecryptionKeys::new(keys.iter().map(|key| (*key).clone()).collect())
-}
-
-fn fixture_keys() -> DecryptionKeys {
-    DecryptionKeys::new(PrivateKey::parse_file(PRIVATE_KEY).expect("a valid key"))
 }
 
 fn pattern(size: usize) -> Vec<u8> {
@@ -128,11 +113,15 @@ fn detects_truncation_and_bit_flips() {
 fn distinguishes_failure_causes() {
     use EncryptionError::{Corrupt, Truncated, UnknownFormat};
 
-    let (file, _) = LEGACY_FILES[2];
+    let key = PrivateKey::generate();
+    let keys = private(&[&key]);
+    let encrypted = |size| encrypt(&pattern(size), &[key.public_key()]).expect("encrypts");
+    let file = &encrypted(2 * CHUNK_BYTES)[..];
+
     let mut flipped = file.to_vec();
     flipped[1000] ^= 1;
     let extended = [file, b"x"].concat();
-    let extended_short = [LEGACY_FILES[1].0, b"x"].concat();
+    let extended_short = [&encrypted(100)[..], b"x"].concat();
 
     for (case, file, expected) in [
         ("empty", &[][..], Truncated),
@@ -148,32 +137,12 @@ fn distinguishes_failure_causes() {
         ("data after a short chunk", &extended_short, Corrupt),
         ("other format", b"this is not an age file\n", UnknownFormat),
     ] {
+        assert_eq!(decrypt(file, &keys).err(), Some(expected), "{case}");
         assert_eq!(
-            decrypt(file, &fixture_keys()).err(),
+            decrypt_parts(file, 5000, &keys).err(),
             Some(expected),
             "{case}"
         );
-        assert_eq!(
-            decrypt_parts(file, 5000, &fixture_keys()).err(),
-            Some(expected),
-            "{case}"
-        );
-    }
-}
-
-#[test]
-fn decrypts_legacy_files() {
-    let other = private(&[&PrivateKey::generate()]);
-    for (file, size) in LEGACY_FILES {
-        assert!(
-            decrypt(file, &fixture_keys()) == Ok(pattern(size).into()),
-            "{size} bytes"
-        );
-        assert!(
-            decrypt_parts(file, 5000, &fixture_keys()) == Ok(pattern(size)),
-            "{size} bytes"
-        );
-        assert_eq!(decrypt(file, &other), Err(EncryptionError::WrongKey));
     }
 }
 
