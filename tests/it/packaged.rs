@@ -52,6 +52,22 @@ async fn forms_cluster_by_hostname_without_libc() {
     }
 }
 
+#[test]
+#[ignore = "slow tier"]
+fn lacks_the_test_feature_level() {
+    if is_packaged() {
+        let dir = TestDir::new("packaged-levels");
+        let binary = dir.path().join("kvorum");
+        fs::copy(kvorum_bin(), &binary).expect("copy");
+        fs::write(binary.with_extension("test-level"), "").expect("write");
+
+        let mut describe = Command::new(binary);
+        let output = describe.args(["upgrade", "--describe-binary"]).output();
+        let build = String::from_utf8(output.expect("starts").stdout).expect("UTF-8");
+        assert!(build.contains(r#""feature_level_max":1}"#), "{build}");
+    }
+}
+
 /// Address space that the allocator has reserved is unavailable for thread stacks under `ulimit -v`.
 #[test]
 #[ignore = "slow tier"]

@@ -77,11 +77,6 @@ pub enum Error {
     /// The change would leave only arbiters as voters.
     #[error("only arbiters would remain as voters")]
     OnlyArbitersLeft,
-    /// The feature level of the cluster is too low for arbiters.
-    #[error(
-        "an arbiter requires feature level 4: upgrade all members, then run `kvorum upgrade --finalize`"
-    )]
-    ArbitersNotEnabled,
     /// The lease TTL is above 9,000,000,000 s.
     #[error("too large lease TTL")]
     LeaseTtlTooLarge,
@@ -187,7 +182,7 @@ pub enum Error {
 }
 
 /// All errors, in the order of their codes in messages between members. Append new ones at the end.
-const CODES: [Error; 73] = [
+const CODES: [Error; 72] = [
     Error::EmptyKey,
     Error::KeyNotFound,
     Error::ValueProvided,
@@ -260,7 +255,6 @@ const CODES: [Error; 73] = [
     Error::NotExecuted,
     Error::TransfereeIsArbiter,
     Error::OnlyArbitersLeft,
-    Error::ArbitersNotEnabled,
 ];
 
 impl Error {

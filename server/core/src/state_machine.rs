@@ -15,7 +15,7 @@ use crate::ca::CaState;
 use crate::command_result::{AuthResult, CommandResult};
 use crate::console::ConsoleStore;
 use crate::error::Error;
-use crate::feature_level::{FeatureLevelState, META_FEATURE_LEVEL};
+use crate::feature_level::{FeatureLevel, FeatureLevelState, META_FEATURE_LEVEL};
 use crate::lease::Lessor;
 use crate::membership::ClusterMembership;
 use crate::mvcc::flush::decode_meta_i64;
@@ -25,6 +25,8 @@ use crate::proposal_dedup::ProposalSessions;
 use crate::types::{LeaseId, RequestId};
 
 const META_CLUSTER_VERSION: &str = "cluster_version";
+/// Meta key that `TestCommand` writes.
+const META_TEST: &str = "test";
 /// Meta key that marks a state imported from a member of an etcd cluster. Members import at different log indexes, so
 /// their digests differ. The first corruption check in the log resets the digests and removes the key.
 pub const META_IMPORTED: &str = "imported";
@@ -353,6 +355,13 @@ impl StateMachine {
             Op::Console(change) => Ok(self.change_console(store, change, effects)),
             Op::FeatureLevel(update) => {
                 self.feature_level.apply(update, store);
+                Ok(CommandResult::Done)
+            }
+            Op::Test(_) => {
+                // Other builds have stopped in `decode_batch`, so this checks the proposers in tests.
+                assert!(self.feature_level.level >= FeatureLevel::TEST);
+                let row = MetadataWrite::MetaPut(META_TEST.into(), bytes::Bytes::new());
+                store.add_metadata_write(row);
                 Ok(CommandResult::Done)
             }
             Op::ClusterVersion(r) => {

@@ -81,15 +81,8 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// Level of a state that records none.
     pub const BASE: Self = Self(1);
-    /// Members publish their incarnation, and backups include access control files.
-    pub const INCARNATIONS: Self = Self(2);
-    /// Revocations and ended sessions are not deleted by date, a root rotation can wait for all clients, and a
-    /// certificate can be excluded from renewal.
-    pub const UNATTENDED: Self = Self(3);
-    /// A member can be an arbiter.
-    pub const ARBITERS: Self = Self(4);
-    /// Settings and the records of background tasks are replicated.
-    pub const CLUSTER_SETTINGS: Self = Self(5);
+    /// Exists only in test builds, and enables `TestCommand`. It stays one above the highest released level.
+    pub const TEST: Self = Self(2);
 }
 
 impl fmt::Display for FeatureLevel {

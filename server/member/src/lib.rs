@@ -88,3 +88,4 @@ pub use snapshot::download::{SnapshotChunk, SnapshotError, SnapshotStream};
 pub use snapshot::status::SnapshotStatus;
 pub use snapshot::upload_check::{SnapshotUpload, SnapshotUploadError};
 pub use start_error::StartError;
+pub use version::supported_levels;

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 
 use kvorum_core::MemberId;
 use kvorum_core::backend::RecoveredState;
-use kvorum_core::feature_level::{FeatureLevelState, SupportedLevels};
+use kvorum_core::feature_level::FeatureLevelState;
 use kvorum_core::mvcc::MvccStore;
 use kvorum_core::raft_node::{RaftNodeOptions, RaftStart};
 use kvorum_core::replica::{MembershipOptions, Replica, ReplicaOptions, UpgradeOptions};
@@ -47,7 +47,7 @@ use crate::runtime::{peer_bridge, store_recovery};
 use crate::settings::state::SettingsState;
 use crate::snapshot::download::SNAPSHOTS_MAX;
 use crate::start_error::StartError;
-use crate::version::CLUSTER_VERSION;
+use crate::version::{CLUSTER_VERSION, supported_levels};
 
 /// A running member.
 #[derive(Debug)]
@@ -252,7 +252,10 @@ fn replica_options(options: &MemberOptions, id: MemberId) -> Result<ReplicaOptio
             learners_max: options.learners_max,
             auto_promote: options.auto_promote,
         },
-        upgrade: UpgradeOptions::default(),
+        upgrade: UpgradeOptions {
+            supported: supported_levels(),
+            ..UpgradeOptions::default()
+        },
     })
 }
 
@@ -331,7 +334,7 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
     let (state, mut restored) = opened.map_err(storage)?;
 
     // Check before writing anything, and before reading the log, whose format may also be unknown to this build.
-    SupportedLevels::THIS_BUILD.check(FeatureLevelState::from_meta(&restored.meta).level)?;
+    supported_levels().check(FeatureLevelState::from_meta(&restored.meta).level)?;
     let conf_state = initial_state::conf_state(&mut dir, &state, &mut restored)?;
     let base = state.base().map_err(storage)?;
     let log_options = RaftLogOptions {

@@ -142,7 +142,6 @@ impl From<Error> for Status {
             Error::BadLeaderTransferee => (FailedPrecondition, "etcdserver: bad leader transferee"),
             Error::TransfereeIsArbiter => (FailedPrecondition, "kvorum: leadership cannot be transferred to an arbiter: choose another voter"),
             Error::OnlyArbitersLeft => (FailedPrecondition, "kvorum: only arbiters would remain as voters, and they serve no clients: add another member first"),
-            Error::ArbitersNotEnabled => (FailedPrecondition, "kvorum: an arbiter requires feature level 4: upgrade all members, then run `kvorum upgrade --finalize`"),
             Error::RootUserNotExist => (FailedPrecondition, "etcdserver: root user does not exist"),
             Error::RootRoleNotExist => (FailedPrecondition, "etcdserver: root user does not have root role"),
             Error::UserExists => (FailedPrecondition, "etcdserver: user name already exists"),

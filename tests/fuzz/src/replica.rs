@@ -91,7 +91,7 @@ fn new_replica() -> Replica {
     let mut replica = Replica::new(options, start, machine).expect("a valid start");
     let build = PeerBuild {
         version: "3.6.0".into(),
-        levels: SupportedLevels::THIS_BUILD,
+        levels: SupportedLevels::RELEASE,
     };
     replica.on_connected(MemberId(2), build, 0);
     replica

@@ -141,6 +141,71 @@ async fn restarts_one_member_at_a_time_without_losing_writes() {
     );
 }
 
+/// Waits until `kvorum status` on the first member contains `expected`.
+fn wait_for_status(cluster: &Cluster, expected: &str) {
+    until(|| {
+        let status = text(&run_cli(&cluster.members[0].data_dir, &["status"]));
+        if status.contains(expected) {
+            Ok(())
+        } else {
+            Err(status)
+        }
+    });
+}
+
+#[tokio::test]
+async fn rollback_is_possible_until_the_upgrade_is_finalized() {
+    const PENDING: &str = "Feature level 1; will be raised to 2 in";
+
+    let dir = TestDir::new("rollback-binary");
+    let binary = dir.path().join("kvorum");
+    let marker = binary.with_extension("test-level");
+    install(&kvorum_bin(), &binary);
+    let mut cluster = start_from(&binary);
+
+    let install_next = || {
+        fs::write(&marker, "").expect("write");
+        install(&kvorum_bin(), &binary);
+    };
+    let install_previous = || {
+        fs::remove_file(&marker).expect("remove");
+        install(&kvorum_bin(), &binary);
+    };
+
+    let steps: [(&dyn Fn(), &str); 3] = [
+        (&install_next, PENDING),
+        (&install_previous, "Feature level 1\n"),
+        (&install_next, PENDING),
+    ];
+    for (install_version, status) in steps {
+        install_version();
+        cluster.wait_converged().await;
+        let (succeeded, output) = upgrade(&cluster, 0).await;
+        assert!(succeeded, "{output}");
+        wait_for_status(&cluster, status);
+    }
+
+    let finalize = ["upgrade", "--finalize"];
+    let finalized = text(&run_cli(&cluster.members[0].data_dir, &finalize));
+    assert!(finalized.contains("from 1 to 2"), "{finalized}");
+    cluster.wait_converged().await;
+
+    // Neither the command nor a manual restart runs the previous version now.
+    install_previous();
+    let too_old = "the cluster is at feature level 2";
+    let (succeeded, output) = upgrade(&cluster, 0).await;
+    assert!(!succeeded && output.contains(too_old), "{output}");
+
+    cluster.stop(0);
+    cluster.spawn(0);
+    let (status, log) = cluster.wait_exit(0);
+    assert!(status.code() == Some(3) && log.contains(too_old), "{log}");
+
+    install_next();
+    cluster.restart(0);
+    wait_for_status(&cluster, "Feature level 2\n");
+}
+
 #[test]
 fn restart_does_not_repeat_force_new_cluster() {
     const FORCED: &str = "forced a single-member cluster";

@@ -15,7 +15,7 @@ use kvorum_core::mvcc::{MvccStore, RangeScan, txn};
 use kvorum_core::replica::{ReplicaRequest, ReplicaResponse};
 use kvorum_core::{Error, LeaseId, RequestId};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::kvorumpb::{Command, MemberChange, command::Op};
+use kvorum_proto::kvorumpb::{Command, MemberChange, TestCommand, command::Op};
 use kvorum_tests::harness::history::{Reply, Request};
 
 use crate::check::Checked;
@@ -36,6 +36,7 @@ pub(crate) enum ClientOp {
     Change(MemberChange),
     Transfer(u64),
     RaiseLevel,
+    GatedCommand,
 }
 
 /// Outcome of a call.
@@ -593,6 +594,7 @@ fn to_replica_request(id: RequestId, client_op: &ClientOp) -> ReplicaRequest {
             revision: *revision,
             physical: false,
         }),
+        ClientOp::GatedCommand => Op::Test(TestCommand {}),
         ClientOp::KeepAlive(lease) => {
             return ReplicaRequest::KeepAlive(id, LeaseId(*lease), AuthInfo::internal());
         }

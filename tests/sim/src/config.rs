@@ -60,10 +60,12 @@ pub enum Fault {
     Rollback,
     /// The feature level is raised on request.
     RaiseLevel,
+    /// A command of feature level 2 is proposed, whether or not the cluster has reached it.
+    GatedCommand,
 }
 
 /// Faults that are drawn at random: all except `PauseLeader`, which has its own profile.
-pub(crate) const FAULTS: [Fault; 25] = [
+pub(crate) const FAULTS: [Fault; 26] = [
     Fault::Crash,
     Fault::CrashAll,
     Fault::Kill,
@@ -89,6 +91,7 @@ pub(crate) const FAULTS: [Fault; 25] = [
     Fault::Upgrade,
     Fault::Rollback,
     Fault::RaiseLevel,
+    Fault::GatedCommand,
 ];
 
 /// Selects the faults of a run.
@@ -181,6 +184,7 @@ impl Profile {
                 F::Upgrade,
                 F::Rollback,
                 F::RaiseLevel,
+                F::GatedCommand,
                 F::PauseLeader,
                 F::Isolate,
                 F::Crash,

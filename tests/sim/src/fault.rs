@@ -86,6 +86,7 @@ impl Simulation {
             Fault::Upgrade => self.upgrade(),
             Fault::Rollback => self.roll_back(id),
             Fault::RaiseLevel => self.operator_call(ClientOp::RaiseLevel, id),
+            Fault::GatedCommand => self.operator_call(ClientOp::GatedCommand, id),
         }
 
         Ok(())

@@ -295,7 +295,7 @@ impl Member {
         seed: u64,
     ) -> Result<Started, StartError> {
         let (state, restored) = StateStore::open(Arc::new(self.disks.state.clone()), options())?;
-        let supported = SupportedLevels::from_wire(1, self.level_max);
+        let supported = SupportedLevels::new(1, self.level_max);
         let level = FeatureLevelState::from_meta(&restored.meta).level;
         supported.check(level).map_err(StartError::Unsupported)?;
 

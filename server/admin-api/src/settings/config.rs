@@ -52,8 +52,6 @@ pub struct ClusterConfig {
     pub settings: Vec<ClusterSetting>,
     /// Deviations of each member from the cluster settings.
     pub members: Vec<MemberReport<MemberConfig>>,
-    /// Reason why settings cannot be changed, if any.
-    pub read_only_reason: Option<String>,
     /// False if the cluster has no key to seal secrets with.
     pub can_store_secrets: bool,
 }

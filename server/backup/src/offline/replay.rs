@@ -1,7 +1,7 @@
 //! Applies a stopped member's log entries to its state in memory, without modifying any file.
 
 use kvorum_core::backend::{FlushMetadata, Record};
-use kvorum_core::feature_level::{SupportedLevels, decode_batch};
+use kvorum_core::feature_level::decode_batch;
 use kvorum_core::mvcc::MvccStore;
 use kvorum_core::raft_log::{Entry, EntryKind};
 use kvorum_core::raft_node::decode_member_change;
@@ -9,6 +9,7 @@ use kvorum_core::state_machine::ApplyResult;
 use kvorum_core::{ApplyContext, Index, StateMachine, Term};
 use kvorum_member::MemberOptions;
 use kvorum_member::internals::{recover_machine, recover_store};
+use kvorum_member::supported_levels;
 use kvorum_proto::kvorumpb::Command;
 
 use super::inspect::OfflineMember;
@@ -34,7 +35,7 @@ impl Replay {
         let store = recover_store(&files.state, &files.restored, &options)?;
         let machine = recover_machine(&store, &files.restored, &options);
 
-        SupportedLevels::THIS_BUILD.check(machine.feature_level().level)?;
+        supported_levels().check(machine.feature_level().level)?;
         Ok(Self { store, machine })
     }
 
@@ -53,7 +54,7 @@ impl Replay {
 
         let mut results = Vec::new();
         if entry.kind == EntryKind::Normal {
-            for command in decode_batch(entry, SupportedLevels::THIS_BUILD)?.commands {
+            for command in decode_batch(entry, supported_levels())?.commands {
                 let applied = machine.apply(store, context, &command);
                 results.push((command, applied.map_err(|e| rejected(e.to_string()))?));
             }

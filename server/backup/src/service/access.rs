@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_member::console_changes::digest;
 
 use super::status::BackupStep;
@@ -21,11 +20,6 @@ pub(super) struct SavedAccess {
 impl BackupTask {
     /// Saves the access control state if it has changed. Checks at most once per interval, unless `is_last` is set.
     pub(super) async fn save_access(&mut self, is_last: bool) {
-        // Older versions do not write these files, so after a downgrade a restore would mistake the last one for
-        // current.
-        if self.handle.feature_level().level < FeatureLevel::INCARNATIONS {
-            return;
-        }
         let Some(target) = &self.target else { return };
         let latest = target.catalog.access_at(RestorePoint::Latest);
         let mut saved = self

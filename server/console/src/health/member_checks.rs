@@ -152,8 +152,7 @@ impl MemberChecks {
             checks: self.tracker.update(results, now_ms),
             db_size,
             quota,
-            is_quota_locked: settings.is_local(QUOTA_BACKEND_BYTES)
-                || !self.handle.settings().is_enabled(),
+            is_quota_locked: settings.is_local(QUOTA_BACKEND_BYTES),
             disk_free,
             compact_revision,
             failovers: count_failovers(&inspector.leader_changes(), now_ms),

@@ -27,7 +27,7 @@ pub(crate) struct MemberHealth {
     pub(super) db_size: u64,
     /// Effective quota, in bytes; 0 for no limit.
     pub(super) quota: u64,
-    /// True if the member's own configuration sets the quota, or the feature level has no cluster settings.
+    /// True if the member's own configuration sets the quota.
     pub(super) is_quota_locked: bool,
     /// Free disk space, in bytes; `None` before the first measurement.
     pub(super) disk_free: Option<u64>,

@@ -121,9 +121,7 @@ impl From<SettingsError> for ApiError {
             SettingsError::Unknown(_)
             | SettingsError::Invalid { .. }
             | SettingsError::CheckFailed(_) => ErrorCode::Unprocessable,
-            SettingsError::NoSealKey(_)
-            | SettingsError::NotEnabled
-            | SettingsError::RecordChanged => ErrorCode::Conflict,
+            SettingsError::NoSealKey(_) | SettingsError::RecordChanged => ErrorCode::Conflict,
             SettingsError::RecordTooLarge => ErrorCode::TooLarge,
             SettingsError::Request(ConsoleRequestError::Cluster(Error::PermissionDenied)) => {
                 return root_required();

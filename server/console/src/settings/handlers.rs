@@ -8,7 +8,6 @@ use kvorum_admin_api::settings::{
     ClusterConfig, SettingReport, UpdateConfigRequest, VALUE_BYTES_MAX,
 };
 use kvorum_member::ConnectionInfo;
-use kvorum_member::settings::SettingsError;
 
 use crate::error::ApiError;
 use crate::login::{Caller, JsonBody};
@@ -45,7 +44,6 @@ pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
     json_response(&ClusterConfig {
         settings: list,
         members,
-        read_only_reason: (!settings.is_enabled()).then(|| SettingsError::NotEnabled.to_string()),
         can_store_secrets: settings.can_store_secrets(),
     })
 }

@@ -12,17 +12,9 @@ use super::login::assert_error;
 
 const CONFIG: &str = "/admin/v1/config";
 
-async fn enabled(member: TestMember) -> TestConsole {
-    wait_until("settings are enabled", async || {
-        member.handle.settings().is_enabled()
-    })
-    .await;
-    TestConsole::with_login(member)
-}
-
 #[tokio::test]
 async fn rejects_invalid_changes_as_a_whole() {
-    let console = enabled(TestMember::start(member_options()).await).await;
+    let console = TestConsole::with_login(TestMember::start(member_options()).await);
     let mut browser = console.sign_up_ada().await;
     console.member.put("large", &[0; 64 << 10]).await;
 
@@ -73,7 +65,7 @@ async fn any_reachable_member_can_reject_a_change() {
             _ => Ok(()),
         }
     });
-    let console = enabled(cluster.a).await;
+    let console = TestConsole::with_login(cluster.a);
     let mut browser = console.sign_up_ada().await;
     let name = |name: &str| json!({"changes": {"cluster-name": name}});
 
@@ -122,7 +114,7 @@ async fn quota_and_compaction_change_without_restart() {
         quota_backend_bytes: 64 << 10,
         ..member_options()
     };
-    let console = enabled(TestMember::start(options).await).await;
+    let console = TestConsole::with_login(TestMember::start(options).await);
     let mut browser = console.sign_up_ada().await;
     let handle = &console.member.handle;
     tokio::spawn(kvorum_member::auto_compaction::run(handle.clone()));

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_admin_api::upgrade::BinaryState;
 use kvorum_core::feature_level::{FeatureLevel, SupportedLevels};
-use kvorum_member::MemberHandle;
+use kvorum_member::{MemberHandle, supported_levels};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -38,8 +38,8 @@ impl BuildInfo {
     pub fn this_build() -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            feature_level_min: SupportedLevels::THIS_BUILD.min.0,
-            feature_level_max: SupportedLevels::THIS_BUILD.max.0,
+            feature_level_min: supported_levels().min.0,
+            feature_level_max: supported_levels().max.0,
         }
     }
 }
@@ -145,8 +145,7 @@ impl Executable {
 
         let reason = match probe(path) {
             Ok(build) => {
-                let levels =
-                    SupportedLevels::from_wire(build.feature_level_min, build.feature_level_max);
+                let levels = SupportedLevels::new(build.feature_level_min, build.feature_level_max);
                 match levels.check(level) {
                     Ok(()) => {
                         return BinaryState::Replaced {

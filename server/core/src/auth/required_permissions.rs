@@ -158,6 +158,7 @@ pub fn command(op: &Op) -> Vec<RequiredPermission<'_>> {
         | Op::Trust(_)
         | Op::DigestCheck(_)
         | Op::FeatureLevel(_)
+        | Op::Test(_)
         | Op::Console(_) => required.push(RequiredPermission::RootRole),
     }
 

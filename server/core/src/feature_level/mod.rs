@@ -4,15 +4,12 @@
 //! only after a waiting period or on request (`replica/upgrade.rs`). Until then, every member can be rolled back to its
 //! previous binary. A member that encounters unknown data stops instead of skipping it (`decode`).
 //!
-//! To add a feature: add a constant to [`FeatureLevel`], raise [`SupportedLevels::THIS_BUILD`], and return the constant
-//! from `required_level` for the new commands.
+//! To add a feature: add a constant to [`FeatureLevel`], raise [`SupportedLevels::RELEASE`] and [`FeatureLevel::TEST`],
+//! and return the constant from `required_level` for the new commands.
 
 mod decode;
 
-use kvorum_proto::kvorumpb::{
-    Command, FeatureLevelUpdate, MemberChange, TokenRole, ca_op::Op as CaOp, command::Op,
-    console_op::Op as ConsoleOp, member_op,
-};
+use kvorum_proto::kvorumpb::{Command, FeatureLevelUpdate, command::Op};
 use prost::Message as _;
 
 pub use crate::types::FeatureLevel;
@@ -34,18 +31,24 @@ pub struct SupportedLevels {
 }
 
 impl SupportedLevels {
-    /// Levels of this build.
-    pub const THIS_BUILD: Self = Self {
+    /// Levels of a packaged binary.
+    pub const RELEASE: Self = Self {
         min: FeatureLevel::BASE,
-        max: FeatureLevel::CLUSTER_SETTINGS,
+        max: FeatureLevel::BASE,
     };
 
-    /// Converts the range that a peer has reported. Builds that predate feature levels report zeros.
+    /// Levels of a binary that stands in for the next release in tests.
+    pub const TEST: Self = Self {
+        min: Self::RELEASE.min,
+        max: FeatureLevel::TEST,
+    };
+
+    /// Creates the range from `min` to `max`, inclusive.
     #[must_use]
-    pub fn from_wire(min: u32, max: u32) -> Self {
+    pub const fn new(min: u32, max: u32) -> Self {
         Self {
-            min: FeatureLevel(min).max(FeatureLevel::BASE),
-            max: FeatureLevel(max).max(FeatureLevel::BASE),
+            min: FeatureLevel(min),
+            max: FeatureLevel(max),
         }
     }
 
@@ -164,14 +167,7 @@ impl FeatureLevelState {
         }
 
         let row = MetadataWrite::MetaPut(META_FEATURE_LEVEL.into(), update.encode_to_vec().into());
-        // During the waiting period a member may be rolled back to a build that predates this row, so it is not in the
-        // digest.
-        if new.level > self.level {
-            store.add_metadata_write(row)
-        } else {
-            store.add_local_metadata_write(row)
-        }
-
+        store.add_metadata_write(row);
         *self = new;
     }
 }
@@ -183,24 +179,7 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
     };
     // No wildcard: each new command must name its level.
     match op {
-        Op::Publish(publish) if publish.incarnation != 0 => FeatureLevel::INCARNATIONS,
-        Op::Trust(change) => match &change.op {
-            Some(CaOp::TokenCreate(token)) if token.role() == TokenRole::Arbiter => {
-                FeatureLevel::ARBITERS
-            }
-            Some(CaOp::Forget(purge)) if purge.keep_revocations => FeatureLevel::UNATTENDED,
-            Some(CaOp::RotationBegin(begin)) if begin.waits_for_clients => FeatureLevel::UNATTENDED,
-            Some(CaOp::Issued(certificate)) if certificate.no_renewal => FeatureLevel::UNATTENDED,
-            _ => FeatureLevel::BASE,
-        },
-        Op::Console(change)
-            if matches!(
-                change.op,
-                Some(ConsoleOp::Settings(_) | ConsoleOp::Record(_))
-            ) =>
-        {
-            FeatureLevel::CLUSTER_SETTINGS
-        }
+        Op::Test(_) => FeatureLevel::TEST,
         Op::Put(_)
         | Op::DeleteRange(_)
         | Op::Txn(_)
@@ -215,20 +194,8 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
         | Op::MemberUpdate(_)
         | Op::DigestCheck(_)
         | Op::Auth(_)
+        | Op::Trust(_)
         | Op::Console(_)
         | Op::FeatureLevel(_) => FeatureLevel::BASE,
-    }
-}
-
-/// Returns the level from which a membership change may be proposed.
-pub(crate) fn required_change_level(change: &MemberChange) -> FeatureLevel {
-    let adds_arbiter = change.ops.iter().any(|op| {
-        matches!(&op.op, Some(member_op::Op::Add(new) | member_op::Op::AddLearner(new)) if new.arbiter)
-    });
-
-    if adds_arbiter {
-        FeatureLevel::ARBITERS
-    } else {
-        FeatureLevel::BASE
     }
 }

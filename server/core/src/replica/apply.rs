@@ -130,9 +130,6 @@ impl Replica {
             }
 
             self.on_lease_command(command, context.now_ms);
-            if let Some(Op::FeatureLevel(_)) = &command.op {
-                self.publish_soon();
-            }
 
             collect_events(&mut applied, before, context.term, out);
             out.compacted = applied.compacted.or(out.compacted);

@@ -9,15 +9,13 @@ use kvorum_proto::kvorumpb::{IncarnationMismatch, RaftMessage, peer_message::Bod
 use super::Replica;
 use super::output::ReplicaOutput;
 use super::peer_messages::control;
-use crate::feature_level::FeatureLevel;
 use crate::raft_node::MessageError;
 use crate::types::MemberId;
 
 impl Replica {
-    /// Returns the incarnation to publish, if this member has none and the feature level permits it.
+    /// Returns the incarnation to publish, if this member has data but no incarnation.
     pub(super) fn unpublished_incarnation(&self) -> Option<u64> {
-        let is_enabled = self.state_machine.feature_level().level >= FeatureLevel::INCARNATIONS;
-        let is_due = is_enabled && !self.node.is_empty() && self.own_incarnation() == 0;
+        let is_due = !self.node.is_empty() && self.own_incarnation() == 0;
         is_due.then_some(self.options.session.max(1))
     }
 

@@ -14,7 +14,7 @@ use super::output::ReplicaOutput;
 use super::request::ReplicaResponse;
 use crate::command_result::CommandResult;
 use crate::error::Error;
-use crate::feature_level::{SupportedLevels, Unsupported, required_change_level};
+use crate::feature_level::{SupportedLevels, Unsupported};
 use crate::membership::{
     PeerConnectivity, ReconfigContext, check, check_connections, next_cluster_version,
     next_promotion,
@@ -245,12 +245,7 @@ impl Replica {
             }
 
             let context = self.reconfig_context(now_ms);
-            let result =
-                if required_change_level(&next.change) > self.state_machine.feature_level().level {
-                    Err(Error::ArbitersNotEnabled)
-                } else {
-                    check(self.state_machine.members(), &next.change, &context)
-                };
+            let result = check(self.state_machine.members(), &next.change, &context);
             if result.is_ok()
                 && !next.transfer_attempted
                 && self.transfer_before_removal(&next.change)
@@ -323,11 +318,6 @@ impl Replica {
         self.node
             .set_arbiters(self.state_machine.members().arbiters());
         Ok(Some(MembershipChangeResult { change, result }))
-    }
-
-    /// Makes the next tick publish this member's attributes, as a new feature level may enable more of them.
-    pub(super) fn publish_soon(&mut self) {
-        self.membership.publish_at_ms = 0;
     }
 
     /// Publishes this member's name and client URLs if they have changed, and its incarnation.

@@ -30,7 +30,7 @@ pub struct UpgradeOptions {
 impl Default for UpgradeOptions {
     fn default() -> Self {
         Self {
-            supported: SupportedLevels::THIS_BUILD,
+            supported: SupportedLevels::RELEASE,
             wait_ms: 24 * 3600 * 1000,
         }
     }
@@ -124,7 +124,6 @@ impl Replica {
             return out.respond(id, ReplicaResponse::Rejected(Error::Unhealthy));
         }
 
-        // A leader that predates feature levels would strip the command, and all newer members would stop at it.
         if level <= self.state_machine.feature_level().level {
             return out.respond(id, ReplicaResponse::Applied(Ok(CommandResult::Done)));
         }

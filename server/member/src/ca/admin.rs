@@ -210,9 +210,6 @@ impl CaHandle<'_> {
             (lifetime_s, _) => lifetime_s,
         };
         validate::token(&ca_state, &request, lifetime_s)?;
-        if request.role() == TokenRole::Arbiter {
-            self.handle.cluster().check_arbiters_enabled()?;
-        }
         if request.member_id != 0
             && !self
                 .handle

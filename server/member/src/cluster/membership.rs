@@ -5,7 +5,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::command_result::CommandResult;
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::membership::{PeerUrl, peer_urls};
 use kvorum_core::{Error, MemberId};
 use kvorum_proto::etcdserverpb as pb;
@@ -113,7 +112,7 @@ impl ClusterHandle<'_> {
     /// Adds an arbiter as a learner that is promoted automatically.
     ///
     /// # Errors
-    /// Returns an error in the same cases as `member_add`, and if the feature level is too low.
+    /// Returns an error in the same cases as `member_add`.
     pub async fn member_add_arbiter(
         self,
         caller: &AuthInfo,
@@ -121,7 +120,6 @@ impl ClusterHandle<'_> {
     ) -> Result<AddedMember, MembershipError> {
         self.handle
             .authorize(caller, &[RequiredPermission::RootRole])?;
-        self.check_arbiters_enabled()?;
 
         let peer_urls = self.checked_urls(requested_urls, None)?;
         let id = added_member_id(&peer_urls, unix_nanoseconds()).0;
@@ -132,14 +130,6 @@ impl ClusterHandle<'_> {
             arbiter: true,
         });
         added(id, self.change(caller, vec![op(add)]).await?)
-    }
-
-    /// Checks the feature level before a request is sent, as a leader of an older version could not explain it.
-    pub(crate) fn check_arbiters_enabled(self) -> Result<(), Error> {
-        if self.handle.feature_level().level < FeatureLevel::ARBITERS {
-            return Err(Error::ArbitersNotEnabled);
-        }
-        Ok(())
     }
 
     /// Removes a member. Its ID is never reused.

@@ -66,7 +66,7 @@ const fn name_index(op: &Op) -> usize {
         Op::Auth(op) => 12 + auth_index(op.op.as_ref()),
         Op::Trust(_) => 24,
         Op::Console(_) => 25,
-        Op::FeatureLevel(_) => 26,
+        Op::FeatureLevel(_) | Op::Test(_) => 26,
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use kvorum_core::feature_level::SupportedLevels;
 use kvorum_core::replica::PeerBuild;
 use kvorum_core::{ClusterId, MemberId};
 use kvorum_proto::kvorumpb::{HandshakeRejection as Reason, HandshakeRequest};
+
+use crate::version::supported_levels;
 
 /// Protocol version of this build, and the oldest one that it supports.
 pub(crate) const PROTOCOL: u32 = 3;
@@ -18,7 +19,7 @@ pub(crate) const SERVER_VERSION: &str = concat!("3.6.0+kvorum.", env!("CARGO_PKG
 pub fn own_build() -> PeerBuild {
     PeerBuild {
         version: SERVER_VERSION.into(),
-        levels: SupportedLevels::THIS_BUILD,
+        levels: supported_levels(),
     }
 }
 

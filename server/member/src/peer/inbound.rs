@@ -14,7 +14,6 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kvorum_core::MemberId;
-use kvorum_core::feature_level::SupportedLevels;
 use kvorum_proto::kvorumpb::{
     HandshakeRejection as Reason, HandshakeRequest, JoinRequest, JoinResponse, PeerMessage,
     PeerPong, PeerRequest, PeerResponse, SnapshotPart, SnapshotProgress,
@@ -45,6 +44,7 @@ use super::{PeerEvent, rpc, snapshot};
 use crate::clocks::monotonic::system_unix_ms;
 use crate::net::connection_info::address_prefix;
 use crate::net::stream_socket::{Acceptor, set_nodelay};
+use crate::version::supported_levels;
 
 /// Maximum number of unauthenticated connections: those without an accepted call, and those of joining hosts.
 const PENDING_MAX: usize = 64;
@@ -431,8 +431,8 @@ async fn next_pong(
         is_echo,
         applied: state.progress().applied,
         server_version: SERVER_VERSION.into(),
-        feature_level_min: SupportedLevels::THIS_BUILD.min.0,
-        feature_level_max: SupportedLevels::THIS_BUILD.max.0,
+        feature_level_min: supported_levels().min.0,
+        feature_level_max: supported_levels().max.0,
         unix_ms: Some(system_unix_ms()),
         boot: state.identity().unwrap_or_default().boot,
         history: Vec::new(),

@@ -194,7 +194,7 @@ async fn send(
 fn report_connected(state: &TransportState, peer: &RemotePeer, pong: &PeerPong) {
     let build = PeerBuild {
         version: pong.server_version.clone(),
-        levels: SupportedLevels::from_wire(pong.feature_level_min, pong.feature_level_max),
+        levels: SupportedLevels::new(pong.feature_level_min, pong.feature_level_max),
     };
     tracing::info!(
         peer = format!("{:x}", peer.id.0),

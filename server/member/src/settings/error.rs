@@ -2,7 +2,6 @@
 
 use kvorum_core::Error;
 use kvorum_core::console::{ConsoleError, RECORD_BYTES_MAX};
-use kvorum_core::feature_level::FeatureLevel;
 
 use crate::inspect::console_changes::ConsoleRequestError;
 
@@ -29,12 +28,6 @@ pub enum SettingsError {
          credentials"
     )]
     NoSealKey(&'static str),
-    /// The cluster has not finished its upgrade.
-    #[error(
-        "cluster settings require feature level {}: upgrade all members, then run `kvorum upgrade --finalize`",
-        FeatureLevel::CLUSTER_SETTINGS
-    )]
-    NotEnabled,
     /// A record does not have the expected version.
     #[error("the record was changed by another member")]
     RecordChanged,

@@ -14,7 +14,6 @@ use kvorum_admin_api::settings::{
 };
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::console::RECORD_BYTES_MAX;
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_proto::kvorumpb::{
     self, RecordPut, SettingsUpdate, cluster_setting::Value, console_op::Op,
 };
@@ -87,12 +86,6 @@ impl SettingsHandle {
     /// Replaces the local overrides after the member's configuration was reloaded.
     pub fn set_local(&self, local: BTreeMap<String, LocalSetting>) {
         self.state().set_local(local);
-    }
-
-    /// Returns `true` if the cluster's feature level permits changes of settings and records.
-    #[must_use]
-    pub fn is_enabled(&self) -> bool {
-        self.handle.feature_level().level >= FeatureLevel::CLUSTER_SETTINGS
     }
 
     /// Returns `true` if the cluster has a seal key.
@@ -193,10 +186,6 @@ impl SettingsHandle {
     /// # Errors
     /// Returns an error if a name or value is invalid, or the cluster cannot store the values.
     pub fn prepare(&self, changes: &SettingChanges) -> Result<PreparedUpdate, SettingsError> {
-        if !self.is_enabled() {
-            return Err(SettingsError::NotEnabled);
-        }
-
         let keys = self.handle.shared.ca_keys.get();
         let update = PreparedUpdate::new(changes, keys.map(|keys| &keys.seal_key))?;
 
@@ -349,9 +338,6 @@ impl SettingsHandle {
         expected_version: u64,
         value: Bytes,
     ) -> Result<u64, SettingsError> {
-        if !self.is_enabled() {
-            return Err(SettingsError::NotEnabled);
-        }
         if value.len() > RECORD_BYTES_MAX {
             return Err(SettingsError::RecordTooLarge);
         }

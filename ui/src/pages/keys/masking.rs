@@ -77,20 +77,13 @@ fn form(config: &ClusterConfig) -> Form {
         .placeholder("app/credentials/")
         .hint("One per line. Kubernetes Secrets are always masked.")
         .optional();
-    let mut fields = vec![field];
-    fields.extend(
-        config
-            .read_only_reason
-            .iter()
-            .map(|reason| FormField::note(&sentence(reason))),
-    );
 
     let save = |values: FormValues| async move {
         let changes = SettingChanges::default().set(MASKED_PREFIXES, setting(&values));
         api::post::<IgnoredAny>(CONFIG, &UpdateConfigRequest { changes }).await?;
         Ok(FormOutcome::Close)
     };
-    Form::new(TITLE, "Save", fields, save)
+    Form::new(TITLE, "Save", vec![field], save)
         .text(
             "The console hides the values under these prefixes until a user reveals them, which is audited. Clients \
              of the etcd API are not affected.",

@@ -15,20 +15,15 @@ pub(super) fn fetch(_: String) -> TablesFuture {
 }
 
 fn table(config: &ClusterConfig) -> DataTable {
-    let mut notes: Vec<String> = config
-        .read_only_reason
-        .iter()
-        .map(|reason| reason.replace('`', ""))
-        .collect();
     let unreachable = missing(&config.members).into_iter();
-    notes.extend(unreachable.map(|(name, reason)| format!("No data from {name}: {reason}")));
+    let notes = unreachable.map(|(name, reason)| format!("No data from {name}: {reason}"));
 
     let rows = CATALOG
         .iter()
         .filter_map(|definition| row(config, definition));
     DataTable {
         title: "Cluster settings".to_owned(),
-        notes,
+        notes: notes.collect(),
         columns: &["Setting", "Value", "Status"],
         rows: rows.collect(),
         empty: "No settings.".to_owned(),
@@ -60,8 +55,7 @@ fn row(config: &ClusterConfig, definition: &SettingDefinition) -> Option<TableRo
         Some(page) => Cell::Links(vec![(label.to_owned(), page.to_owned())], help.to_owned()),
         None => Cell::Text(label.to_owned(), help.to_owned()),
     };
-    let is_editable =
-        page.is_none() && config.read_only_reason.is_none() && !config.is_locked(name);
+    let is_editable = page.is_none() && !config.is_locked(name);
     let edit = is_editable.then(|| ("Edit", edit::one(config, definition).into()));
 
     Some(TableRow {
@@ -168,7 +162,6 @@ mod tests {
                 ..ClusterSetting::default()
             }],
             members: ["a", "b"].into_iter().zip(local).map(member).collect(),
-            read_only_reason: None,
             can_store_secrets: true,
         };
         table(&config).rows.remove(0)

@@ -5,7 +5,6 @@ use kvorum_proto::kvorumpb::{ElectionCause, MemberChange, MemberOp, NewMember, m
 use super::cluster::{ARBITER, Cluster};
 use crate::backend::MetadataWrite;
 use crate::error::Error;
-use crate::feature_level::FeatureLevel;
 use crate::membership::{ClusterMembership, Role};
 use crate::replica::{ReplicaRequest, ReplicaResponse};
 use crate::types::MemberId;
@@ -178,19 +177,13 @@ fn last_data_voter_cannot_be_removed() {
 }
 
 #[test]
-fn role_needs_feature_level_and_is_stored_until_removal() {
+fn role_is_stored_until_removal() {
     let add = Op::AddLearner(NewMember {
         id: 9,
         peer_urls: vec!["https://h9:2380".into()],
         promote: true,
         arbiter: true,
     });
-    let mut old = Cluster::at_level(&[1], FeatureLevel::UNATTENDED.0);
-    old.elect();
-    assert_eq!(
-        change(&mut old, 1, add.clone()),
-        Err(Error::ArbitersNotEnabled)
-    );
 
     let mut cluster = Cluster::new(&[1]);
     cluster.elect();

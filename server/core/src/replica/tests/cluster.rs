@@ -127,7 +127,7 @@ fn member(id: u64, ids: &[u64], level_max: u32) -> Member {
             auto_promote: false,
         },
         upgrade: UpgradeOptions {
-            supported: SupportedLevels::from_wire(1, level_max),
+            supported: SupportedLevels::new(1, level_max),
             wait_ms: UPGRADE_WAIT_MS,
         },
     };
@@ -162,7 +162,7 @@ fn member(id: u64, ids: &[u64], level_max: u32) -> Member {
 fn build(level_max: u32) -> PeerBuild {
     PeerBuild {
         version: "3.6.0".into(),
-        levels: SupportedLevels::from_wire(1, level_max),
+        levels: SupportedLevels::new(1, level_max),
     }
 }
 
@@ -179,7 +179,7 @@ fn connected_member(id: u64, ids: &[u64], level_max: u32) -> Member {
 
 impl Cluster {
     pub(super) fn new(ids: &[u64]) -> Self {
-        Self::at_level(ids, SupportedLevels::THIS_BUILD.max.0)
+        Self::at_level(ids, SupportedLevels::RELEASE.max.0)
     }
 
     /// Creates a cluster whose members support the feature levels up to `level_max`.
@@ -435,7 +435,7 @@ impl Cluster {
     /// Restarts a founding member with an empty data directory.
     pub(super) fn wipe(&mut self, id: u64) {
         let ids: Vec<u64> = self.members.keys().copied().collect();
-        let mut empty = connected_member(id, &ids, SupportedLevels::THIS_BUILD.max.0);
+        let mut empty = connected_member(id, &ids, SupportedLevels::RELEASE.max.0);
         empty.replica.options.session += 1000;
         self.members.insert(id, empty);
     }

@@ -118,7 +118,7 @@ fn rejects_forwardable_message_with_term() {
 
 #[test]
 fn rejects_stale_or_unsupported_snapshot() {
-    let mut cluster = Cluster::new(&[1, 2, 3]);
+    let mut cluster = Cluster::at_level(&[1, 2, 3], FeatureLevel::TEST.0);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     cluster.put(leader, "k", "1");

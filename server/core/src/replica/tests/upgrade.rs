@@ -2,8 +2,8 @@
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    Command, ForwardedRequest, ForwardedRequests, ProposalId, RaftEntry, RaftMessage, command::Op,
-    forwarded_request::Request, peer_message::Body,
+    Command, ForwardedRequest, ForwardedRequests, ProposalId, RaftEntry, RaftMessage, TestCommand,
+    command::Op, forwarded_request::Request, peer_message::Body,
 };
 use prost::Message as _;
 use prost::encoding::bytes::encode as add_field;
@@ -13,7 +13,7 @@ use super::super::peer_messages::message;
 use super::cluster::{Cluster, UPGRADE_WAIT_MS};
 use crate::auth::AuthInfo;
 use crate::error::Error;
-use crate::feature_level::Unsupported;
+use crate::feature_level::{FeatureLevel, Unsupported};
 use crate::replica::{ReplicaRequest, ReplicaResponse};
 use crate::types::MemberId;
 
@@ -111,6 +111,55 @@ fn redundant_raise_proposes_nothing() {
         "{response:?}"
     );
     assert_eq!(cluster.replica(leader).applied(), before);
+}
+
+fn propose_gated(cluster: &mut Cluster, member: u64) -> Option<ReplicaResponse> {
+    let id = cluster.propose_as(&AuthInfo::internal(), member, Op::Test(TestCommand {}));
+    cluster.response(member, id)
+}
+
+#[test]
+fn gated_command_waits_for_the_cluster_level() {
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    let leader = cluster.elect();
+    let follower = cluster.other_than(leader);
+    (1..=3).for_each(|id| cluster.install_build(id, FeatureLevel::TEST.0));
+
+    for member in [leader, follower] {
+        let response = propose_gated(&mut cluster, member);
+        assert!(
+            matches!(response, Some(ReplicaResponse::Rejected(Error::NotCapable))),
+            "{response:?}"
+        );
+    }
+
+    raise(&mut cluster, leader);
+    for member in [leader, follower] {
+        let response = propose_gated(&mut cluster, member);
+        assert!(
+            matches!(response, Some(ReplicaResponse::Applied(Ok(_)))),
+            "{response:?}"
+        );
+    }
+    cluster.assert_equal();
+}
+
+#[test]
+fn rolled_back_member_stops_before_gated_command() {
+    let mut cluster = Cluster::at_level(&[1, 2, 3], FeatureLevel::TEST.0);
+    let leader = cluster.elect();
+    let follower = cluster.other_than(leader);
+    let applied = cluster.replica(follower).applied();
+
+    cluster.install_build(follower, FeatureLevel::BASE.0);
+    propose_gated(&mut cluster, leader);
+
+    let reason = Unsupported::LevelTooHigh {
+        level: FeatureLevel::TEST,
+        max: FeatureLevel::BASE,
+    };
+    assert_eq!(cluster.unsupported(follower), Some(&reason));
+    assert_eq!(cluster.replica(follower).applied(), applied);
 }
 
 /// Returns encoded commands of a later version: an unknown operation, and a put with an unknown field.

@@ -115,7 +115,6 @@ fn list(config: &ClusterConfig) -> String {
             )));
         }
     }
-    notes.extend(config.read_only_reason.clone());
 
     let mut text = columns(&rows);
     if !notes.is_empty() {
