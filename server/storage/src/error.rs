@@ -1,5 +1,6 @@
 //! Errors of the storage layer. Messages name the file, the position and the recommended action.
 
+use std::cmp::Ordering;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -40,6 +41,15 @@ pub enum StorageError {
         /// Highest version that this build can read.
         supported: u32,
     },
+    /// The file or data directory was written by a build from before the first release. It is intact.
+    #[error(
+        "{} was written by a development build of kvorum, and this version cannot read it; nothing was changed\n\
+         To keep the data, start the member with that build and run its `kvorum snapshot save FILE --data-dir DIR`. \
+         Then stop all members, move their data directories away, and create a new cluster with this version: \
+         `kvorum snapshot restore FILE --data-dir DIR`",
+        .0.display()
+    )]
+    DevelopmentBuild(PathBuf),
     /// The key index of the state store does not fit into the memory limit. The files are intact.
     #[error(
         "the key index needs about {index_mib} MiB of memory, which exceeds the memory limit: set memory-limit, and \
@@ -98,6 +108,19 @@ impl StorageError {
             reason: reason.into(),
             first_missing: None,
             action: RESTORE,
+        }
+    }
+
+    /// Checks the format version of a file. Only development builds wrote a lower one than `supported`.
+    pub(crate) fn check_format(file: &Path, found: u32, supported: u32) -> Result<(), Self> {
+        match found.cmp(&supported) {
+            Ordering::Less => Err(Self::DevelopmentBuild(file.to_path_buf())),
+            Ordering::Equal => Ok(()),
+            Ordering::Greater => Err(Self::UnsupportedVersion {
+                file: file.to_path_buf(),
+                found,
+                supported,
+            }),
         }
     }
 

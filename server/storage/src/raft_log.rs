@@ -39,6 +39,7 @@ pub use recovery::TornTail;
 pub(crate) use recovery::{LogReplay, SegmentListing, SegmentReader};
 pub use recycler::SegmentRecycler;
 pub(crate) use scrubber::SegmentScrubber;
+pub(crate) use segment::is_development_segment;
 
 use crate::aligned_buffer::{AlignedBuffer, BLOCK};
 use crate::disk::{Disk, DiskFile, SyncMethod};

@@ -60,7 +60,7 @@ pub use panic_context::panic_as_corruption;
 pub use view::StateView;
 
 /// Format version that this build writes, and the highest that it can read.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 pub(crate) const FILE: &str = "state.redb";
 /// Name of a new file until it is complete.

@@ -46,7 +46,7 @@ async fn restores_random_revisions_under_load() {
     let is_verified = async || {
         names(&target)
             .iter()
-            .any(|name| name.contains(".proven"))
+            .any(|name| name.contains(".verified"))
             .then_some(())
     };
     cluster.until("there is a snapshot", is_verified).await;

@@ -221,32 +221,3 @@ async fn migrates_native_layout_after_etcd_started_in_it() {
         &["verify", "--data-dir", &data.to_string_lossy()],
     );
 }
-
-#[tokio::test]
-async fn migrates_legacy_takeover_unless_etcd_wrote() {
-    let Some(etcd) = reference::etcd() else {
-        return;
-    };
-
-    let dir = TestDir::new("nested");
-    let kvorum = link_as_etcd(&dir);
-    let data = dir.path().join("etcd");
-    run_once(&etcd, &dir, "old").await;
-    run_once(&kvorum, &dir, "new").await;
-
-    for (from, to) in [
-        ("member/kvorum", "kvorum"),
-        ("member/etcd.old", "old"),
-        ("member", "gone"),
-        ("old", "member"),
-    ] {
-        fs::rename(data.join(from), data.join(to)).expect("renames");
-    }
-
-    fs::write(data.join("kvorum/taken-over"), "5 1 1\nfiles").expect("writes");
-    let log = fail_to_start(&kvorum, &data);
-    assert!(log.contains("both etcd and kvorum data"), "{log}");
-
-    fs::write(data.join("kvorum/taken-over"), "5 2 1\nfiles").expect("writes");
-    assert_eq!(run_once(&kvorum, &dir, "").await, "new");
-}

@@ -97,7 +97,7 @@ fn start_in_future_keeps_access_and_backups() {
             let files = files_below(&target);
             let verified = files
                 .iter()
-                .filter(|file| file.to_string_lossy().contains(".proven"));
+                .filter(|file| file.to_string_lossy().contains(".verified"));
             (verified.count() >= count)
                 .then_some(())
                 .ok_or(format!("{files:?}"))

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-const MAGIC: &[u8; 8] = b"KVACCES1";
+const MAGIC: &[u8; 8] = b"KVACCES2";
 
 #[derive(Message)]
 struct Row {

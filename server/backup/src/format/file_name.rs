@@ -50,11 +50,11 @@ pub struct Access {
 pub enum BackupFile {
     /// `snapshot-REVISION-TIME.db`
     Snapshot(Snapshot),
-    /// `snapshot-REVISION-TIME.proven`: marks a snapshot that was read back and matched the store's hash.
+    /// `snapshot-REVISION-TIME.verified`: marks a snapshot that was read back and matched the store's hash.
     Verified(Snapshot),
     /// `changes-FIRST-LAST-TIME.log`
     Changes(Changes),
-    /// `access-INDEX-REVISION-TIME.rows`
+    /// `access-INDEX-REVISION-TIME.state`
     Access(Access),
 }
 
@@ -97,6 +97,13 @@ impl BackupFile {
         (file.to_string() == name).then_some(file)
     }
 
+    /// Returns `true` for the name of a verification marker or access control file of a development build.
+    pub(crate) fn is_development_name(name: &str) -> bool {
+        let current = name.replace(".proven", ".verified");
+        let current = current.replace(".rows", ".state");
+        current != name && Self::parse(&current).is_some()
+    }
+
     #[must_use]
     pub const fn is_encrypted(&self) -> bool {
         match self {
@@ -111,7 +118,7 @@ impl Display for BackupFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Snapshot(file) => write_snapshot(f, file, "db"),
-            Self::Verified(file) => write_snapshot(f, file, "proven"),
+            Self::Verified(file) => write_snapshot(f, file, "verified"),
             Self::Changes(file) => {
                 let time = format_timestamp(file.unix_ms);
                 write!(
@@ -124,7 +131,7 @@ impl Display for BackupFile {
                 let time = format_timestamp(file.unix_ms);
                 write!(
                     f,
-                    "{ACCESS}-{:020}-{:019}-{time}.rows",
+                    "{ACCESS}-{:020}-{:019}-{time}.state",
                     file.index, file.revision
                 )
             }

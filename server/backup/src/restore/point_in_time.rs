@@ -125,10 +125,14 @@ async fn find_cluster(location: &str) -> Result<(Catalog, BackupTarget), Restore
 
     // The location itself may be a cluster's folder.
     let mut candidates = Vec::new();
+    let mut not_found = RestoreError::NoBackups(location.to_owned());
     for folder in std::iter::once(target.clone()).chain(folders) {
-        let catalog = folder.list().await?;
-        if catalog.latest_unix_ms() > 0 {
-            candidates.push((catalog, folder));
+        match folder.list().await {
+            Ok(catalog) if catalog.latest_unix_ms() > 0 => candidates.push((catalog, folder)),
+            Ok(_) => {}
+            // Such a folder must not hide the backups of the cluster that replaced it.
+            Err(error @ TargetError::DevelopmentBuild(_)) => not_found = error.into(),
+            Err(error) => return Err(error.into()),
         }
     }
 
@@ -145,9 +149,7 @@ async fn find_cluster(location: &str) -> Result<(Catalog, BackupTarget), Restore
         });
     }
 
-    candidates
-        .pop()
-        .ok_or_else(|| RestoreError::NoBackups(location.to_owned()))
+    candidates.pop().ok_or(not_found)
 }
 
 /// Reads the access control state at the restore point and the latest one. Returns `None` without access files.

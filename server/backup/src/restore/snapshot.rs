@@ -25,7 +25,7 @@ use kvorum_member::internals::{known_member, migrate_ca};
 use kvorum_proto::etcdserverpb::{AlarmRequest, alarm_request::AlarmAction};
 use kvorum_proto::leasepb::Lease;
 use kvorum_proto::mvccpb::KeyValue;
-use kvorum_storage::data_dir::{IDENTITY, RESTORING};
+use kvorum_storage::data_dir::{IDENTITY, RESTORING, reject_development_build};
 use kvorum_storage::temp_file::is_temp_file;
 use kvorum_storage::{DataDir, StateStore, StateStoreOptions, StorageError, StoredIdentity};
 use prost::Message as _;
@@ -47,6 +47,8 @@ pub(super) const PKI: &str = "pki";
 const CA_NOT_RESTORED: &str = "the cluster CA was not restored: the new cluster creates its own and rejects \
                                certificates of the old one; to keep the CA, restore with --pki-dir set to the pki \
                                directory of any member of the old cluster";
+const DEVELOPMENT_CA: &str = "the cluster CA was not restored, because a development build wrote it: the new cluster \
+                              creates its own, so clients need the new CA certificate and new client certificates";
 /// Created by file systems at the root of a volume.
 const LOST_AND_FOUND: &str = "lost+found";
 
@@ -187,6 +189,7 @@ pub fn check_empty(dir: &Path) -> Result<bool, OfflineError> {
     if dir.join(RESTORING).exists() && !dir.join(IDENTITY).exists() {
         return Ok(true);
     }
+    reject_development_build(dir)?;
 
     for entry in entries {
         let entry =
@@ -304,6 +307,12 @@ impl RestoreJob {
         let revived_access = access.map(|access| access.apply(&mut job.auth, &mut ca));
 
         match &options.pki_dir {
+            Some(_) if summary.has_development_ca => {
+                return Err(rejected(
+                    "--pki-dir: the CA of a development build cannot be restored; omit this option, and the new \
+                     cluster will create one",
+                ));
+            }
             Some(pki_dir) => {
                 migrate_ca(pki_dir, &options.data_dir.join(PKI), &ca, own)
                     .map_err(|e| rejected(format!("--pki-dir {}: {e}", pki_dir.display())))?;
@@ -519,6 +528,9 @@ pub(crate) fn import_database(
 /// Returns notes about data that is not restored.
 fn notes(summary: &SnapshotSummary) -> Vec<String> {
     let mut notes = Vec::new();
+    if summary.has_development_ca {
+        notes.push(DEVELOPMENT_CA.to_owned());
+    }
     if !summary.tables.alarms.is_empty() {
         notes.push(format!(
             "{} alarms were not restored: they belong to members that are not in this cluster",

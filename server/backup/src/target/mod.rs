@@ -52,6 +52,14 @@ const MESSAGE_CHARS_MAX: usize = 400;
 pub enum TargetError {
     #[error("{0}: the file is corrupt")]
     CorruptAccess(String),
+    /// The folder holds the backups of a build from before the first release.
+    #[error(
+        "{0} was written by a development build of kvorum, and this version cannot read it; nothing was changed\n\
+         To keep the data, restore it with that build, start the member, and run that build's `kvorum snapshot save \
+         FILE --data-dir DIR`. Then create a new cluster with this version: `kvorum snapshot restore FILE --data-dir \
+         NEW_DIR`"
+    )]
+    DevelopmentBuild(String),
     /// The directory does not exist or is not accessible.
     #[error("{}: {cause}: {}", dir.display(), advice(cause))]
     Directory { dir: PathBuf, cause: io::Error },
@@ -264,7 +272,7 @@ impl BackupTarget {
         Ok(names.collect())
     }
 
-    /// Lists the backup files in this folder.
+    /// Lists the backup files in this folder. Fails if a development build wrote them.
     pub async fn list(&self) -> Result<Catalog, TargetError> {
         let mut catalog = Catalog::default();
         let mut listing = self.store.list(Some(&self.folder));
@@ -273,6 +281,9 @@ impl BackupTarget {
             let listed = listed.map_err(|cause| self.store_error(cause))?;
             let is_own = listed.location.parts_count() == self.folder.parts_count() + 1;
             let name = listed.location.filename().filter(|_| is_own);
+            if name.is_some_and(BackupFile::is_development_name) {
+                return Err(TargetError::DevelopmentBuild(self.display_name.clone()));
+            }
             let Some(file) = name.and_then(BackupFile::parse) else {
                 continue;
             };

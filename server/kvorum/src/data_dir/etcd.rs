@@ -15,9 +15,9 @@
 //! conversion completes the renames. Start reading at [`EtcdDir::prepare`].
 
 mod conversion;
-mod earlier_layouts;
 mod files;
 mod layout;
+mod native_layout;
 mod restore;
 mod start;
 

@@ -8,9 +8,9 @@ use kvorum_proto::kvorumpb::{HandshakeRejection as Reason, HandshakeRequest};
 
 use crate::version::supported_levels;
 
-/// Protocol version of this build, and the oldest one that it supports.
-pub(crate) const PROTOCOL: u32 = 3;
-pub(crate) const PROTOCOL_MIN: u32 = 3;
+/// Protocol version of this build, and the oldest one that it supports. Development builds had 3 or lower.
+pub(crate) const PROTOCOL: u32 = 4;
+pub(crate) const PROTOCOL_MIN: u32 = 4;
 /// Version of this build, with the etcd version first.
 pub(crate) const SERVER_VERSION: &str = concat!("3.6.0+kvorum.", env!("CARGO_PKG_VERSION"));
 
@@ -177,7 +177,7 @@ mod tests {
             (|h| h.to = 0, Reason::Malformed),
             (|h| *h = HandshakeRequest::default(), Reason::Protocol),
             (|h| h.protocol_min = 9, Reason::Protocol),
-            (|h| h.protocol = 1, Reason::Protocol),
+            (|h| h.protocol = 3, Reason::Protocol),
         ];
         for kind in [CallKind::Control, CallKind::Append, CallKind::Snapshot] {
             for (change, reason) in cases {

@@ -35,7 +35,7 @@ pub const CLIENT_PROTOCOLS: &[&[u8]] = &[b"h2", b"http/1.1"];
 /// ALPN protocol between members. The version is incremented for incompatible changes.
 pub const PEER_PROTOCOL: &[u8] = b"kvorum-peer/2";
 /// ALPN protocol of joins, enrollments and renewals, on the peer port and the client port.
-pub const JOIN_PROTOCOL: &[u8] = b"kvorum-join/3";
+pub const JOIN_PROTOCOL: &[u8] = b"kvorum-join/4";
 
 /// Returns a verifier that accepts every server certificate, for clients that are configured to skip verification.
 #[must_use]

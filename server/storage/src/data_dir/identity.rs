@@ -60,12 +60,9 @@ struct IdentityJson {
     cluster_id: String,
     member_id: String,
     name: String,
-    #[serde(default)]
     origin: MemberOrigin,
-    #[serde(default)]
     members: Vec<StoredMemberJson>,
     /// CRC-32C of the file content, computed with zeros in this field.
-    #[serde(default)]
     checksum: String,
 }
 
@@ -78,7 +75,7 @@ fn insert_checksum(text: &str) -> String {
     text.replacen(NO_CHECKSUM, &format!("\"checksum\": \"{crc:08x}\""), 1)
 }
 
-/// Returns `true` if the checksum matches. Early versions wrote no checksum, so a missing one is accepted.
+/// Returns `true` if the checksum matches. A missing one is left to the parser, as other formats may have none.
 fn checksum_matches(text: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(text) else {
         return false;
@@ -129,13 +126,7 @@ impl StoredIdentity {
         }
 
         let version: Version = serde_json::from_slice(&text).map_err(|e| corrupt(e.to_string()))?;
-        if version.format > FORMAT {
-            return Err(StorageError::UnsupportedVersion {
-                file: path,
-                found: version.format,
-                supported: FORMAT,
-            });
-        }
+        StorageError::check_format(&path, version.format, FORMAT)?;
 
         let json: IdentityJson =
             serde_json::from_slice(&text).map_err(|e| corrupt(e.to_string()))?;

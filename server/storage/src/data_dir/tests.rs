@@ -212,9 +212,9 @@ fn rejects_corrupt_newer_or_missing_identity() {
         "{",
         "null",
         "[]",
-        r#"{"format":1}"#,
+        r#"{"format":2}"#,
         r#"{"format":-1}"#,
-        r#"{"format":1,"cluster_id":"xyz","member_id":"1","name":""}"#,
+        r#"{"format":2,"cluster_id":"xyz","member_id":"1","name":""}"#,
     ] {
         fs::write(&file, text).expect("write");
         let error = DataDir::open(temp.path()).map(|_| ()).expect_err(text);
@@ -227,7 +227,7 @@ fn rejects_corrupt_newer_or_missing_identity() {
     fs::write(&file, newer).expect("write");
     let error = open_error(temp.path());
     assert!(
-        error.contains("written by a newer kvorum (format 9, this build supports 1)"),
+        error.contains("written by a newer kvorum (format 9, this build supports 2)"),
         "{error}"
     );
 
@@ -237,13 +237,14 @@ fn rejects_corrupt_newer_or_missing_identity() {
 }
 
 #[test]
-fn legacy_identity_defaults_to_bootstrapped() {
+fn rejects_development_build_without_changes() {
     let temp = TempDir::new("dir");
     let text = r#"{"format":1,"cluster_id":"1","member_id":"2","name":"old"}"#;
-    fs::create_dir_all(temp.path()).expect("a directory");
     fs::write(temp.path().join("member.json"), text).expect("write");
-    let dir = DataDir::open(temp.path()).expect("open");
-    let identity = dir.identity().expect("identity");
-    assert_eq!(identity.origin, MemberOrigin::Bootstrapped);
-    assert!(identity.members.is_empty());
+    fs::set_permissions(temp.path(), PermissionsExt::from_mode(0o755)).expect("chmod");
+
+    let error = open_error(temp.path());
+    assert!(error.contains("written by a development build"), "{error}");
+    assert_eq!(fs::read_dir(temp.path()).expect("list").count(), 1);
+    assert_eq!(mode(temp.path()), 0o755);
 }

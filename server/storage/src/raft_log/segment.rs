@@ -13,14 +13,16 @@
 //! All format versions keep this layout of the first 64 bytes, so that an old build can report a newer version. All
 //! numbers are little-endian.
 
+use std::fs::File;
+use std::io::Read as _;
 use std::path::Path;
 
 use super::frame::{array4, array8};
 use crate::aligned_buffer::BLOCK;
 use crate::error::StorageError;
 
-/// Format version that this build writes, and the highest that it can read.
-pub(crate) const FORMAT: u32 = 1;
+/// Format version that this build reads and writes. Development builds wrote version 1.
+pub(crate) const FORMAT: u32 = 2;
 
 const MAGIC: &[u8; 8] = b"KVORUMLG";
 const HEADER_LEN: usize = 64;
@@ -74,13 +76,7 @@ impl SegmentId {
         }
 
         let format = u32::from_le_bytes(array4(&block[8..]));
-        if format > FORMAT {
-            return Err(StorageError::UnsupportedVersion {
-                file: path.to_path_buf(),
-                found: format,
-                supported: FORMAT,
-            });
-        }
+        StorageError::check_format(path, format, FORMAT)?;
 
         let id = Self {
             file_id: u64::from_le_bytes(array8(&block[16..])),
@@ -99,6 +95,17 @@ impl SegmentId {
 
         Ok(id)
     }
+}
+
+/// Returns `true` if the file is a segment with the intact header of a development build.
+pub(crate) fn is_development_segment(path: &Path) -> bool {
+    let mut header = [0; HEADER_LEN];
+    let mut read = || File::open(path)?.read_exact(&mut header);
+    let is_read = path.is_file() && read().is_ok();
+
+    // The format is checked before the file ID and the length.
+    let parsed = SegmentId::parse(&header, 0, 0, path);
+    is_read && matches!(parsed, Err(StorageError::DevelopmentBuild(_)))
 }
 
 fn header_crc(block: &[u8]) -> u32 {

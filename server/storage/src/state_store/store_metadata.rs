@@ -147,14 +147,6 @@ impl StateStore {
         let format = self
             .mark(&marks, MARK_FORMAT)?
             .and_then(|f| u32::try_from(f).ok());
-        match format {
-            Some(FORMAT) => Ok(()),
-            Some(found) if found > FORMAT => Err(StorageError::UnsupportedVersion {
-                file: self.path.clone(),
-                found,
-                supported: FORMAT,
-            }),
-            _ => Err(foreign()),
-        }
+        StorageError::check_format(&self.path, format.ok_or_else(foreign)?, FORMAT)
     }
 }

@@ -506,7 +506,7 @@ fn rejects_newer_format() {
 
     let error = open(&disk).map(|_| ()).expect_err("newer").to_string();
     assert!(
-        error.contains("written by a newer kvorum (format 4, this build supports 1)"),
+        error.contains("written by a newer kvorum (format 5, this build supports 2)"),
         "{error}"
     );
 }

@@ -4,7 +4,9 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use kvorum_backup::{FIRST_WAL_FILE, PLACEHOLDER, StoppedEtcd, is_placeholder};
+use kvorum_backup::{
+    FIRST_WAL_FILE, PLACEHOLDER, StoppedEtcd, is_placeholder, reject_development_build,
+};
 use kvorum_pki::secret_files::DOMAIN;
 
 use super::files::{self, failed};
@@ -76,16 +78,25 @@ impl EtcdDir {
         }
     }
 
+    /// Rejects the files of a development build. Some kept them in `DATA/kvorum`, next to etcd's outdated files, which
+    /// must not be taken over again.
+    pub(super) fn reject_development_build(&self) -> Result<()> {
+        for dir in [self.data_dir(), self.root.clone(), self.root.join("kvorum")] {
+            reject_development_build(&dir)?;
+        }
+        Ok(())
+    }
+
     /// Returns `true` if there is an etcd or kvorum member, in any layout.
     pub(crate) fn has_member(&self) -> bool {
-        let candidates = [self.data_dir(), self.root.clone(), self.root.join("kvorum")];
+        let candidates = [self.data_dir(), self.root.clone()];
         candidates.iter().any(|dir| dir.join(MEMBER).exists())
             || self.etcd_wal_files().is_ok_and(|files| !files.is_empty())
     }
 
     /// Returns `true` if the member has certificates from a cluster CA, in any layout.
     pub(crate) fn has_cluster_ca(&self) -> bool {
-        let candidates = [self.data_dir(), self.root.clone(), self.root.join("kvorum")];
+        let candidates = [self.data_dir(), self.root.clone()];
         candidates
             .iter()
             .any(|dir| dir.join(PKI).join(DOMAIN).exists())

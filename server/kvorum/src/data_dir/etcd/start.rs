@@ -11,14 +11,15 @@ use crate::data_dir::files::MEMBER;
 const TAKING_OVER: &str = "kvorum.new";
 
 impl EtcdDir {
-    /// Ensures that the member's data, if any, is in [`Self::data_dir`], by taking over etcd's files or migrating those
-    /// of an earlier kvorum version. `lease_ttl_min_s` is the minimum lease TTL that etcd enforced.
+    /// Ensures that the member's data, if any, is in [`Self::data_dir`], by taking over etcd's files or moving those
+    /// of `kvorum serve`. `lease_ttl_min_s` is the minimum lease TTL that etcd enforced.
     ///
     /// Fails if the files are in use or corrupt, or if there are two sets of data.
     pub(crate) fn prepare(&self, lease_ttl_min_s: i64) -> Result<()> {
+        self.reject_development_build()?;
         let _lock = self.lock()?;
         self.finish_conversion()?;
-        self.migrate_earlier_layout()?;
+        self.migrate_native_layout()?;
 
         let staging = self.member_dir().join(TAKING_OVER);
         let has_member = files::exists(&self.data_dir().join(MEMBER))?;

@@ -315,7 +315,7 @@ fn rejects_newer_format() {
     bytes[12..16].copy_from_slice(&crc.to_le_bytes());
     let error = open_error(&copy_with(&disk, file, &bytes));
     assert!(
-        error.contains("written by a newer kvorum (format 5, this build supports 1)"),
+        error.contains("written by a newer kvorum (format 6, this build supports 2)"),
         "{error}"
     );
 }

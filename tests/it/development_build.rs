@@ -1,0 +1,150 @@
+//! Files of a build from before the first release: data directory and backups are rejected, and snapshots restore.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::process::{Server, ServerOptions, TestDir, free_port, kvorum_bin, repo_path};
+
+use crate::ca::{run_cli, text};
+use crate::support::compare::{put, range};
+use crate::support::rpc::Rpc;
+
+/// Unpacks the files that `tests/fixtures/README.md` describes.
+fn unpack(name: &str) -> TestDir {
+    let dir = TestDir::new(name);
+    let mut tar = Command::new("tar");
+    tar.args(["--no-same-owner", "-xzf"])
+        .arg(repo_path("tests/fixtures/development-build.tar.gz"))
+        .current_dir(dir.path());
+    assert!(tar.status().expect("tar starts").success());
+    dir
+}
+
+/// Returns everything below `dir`, with the content of the files.
+fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut entries = BTreeMap::new();
+    for entry in fs::read_dir(dir).expect("list") {
+        let path = entry.expect("entry").path();
+        if path.is_dir() {
+            entries.extend(tree(&path));
+            entries.insert(path, Vec::new());
+        } else {
+            let content = fs::read(&path).expect("read");
+            entries.insert(path, content);
+        }
+    }
+    entries
+}
+
+/// Runs a command in `dir`, and checks that it names the way across and changes nothing there.
+fn assert_rejected(dir: &TestDir, args: &str) {
+    let before = tree(dir.path());
+    let mut command = Command::new(kvorum_bin());
+    command.args(args.split(' ')).current_dir(dir.path());
+
+    let mut process = Server::spawn_on(command, "kvorum", 0);
+    let status = process.wait_exit();
+    let output = process.log();
+    assert!(!status.success(), "{args}: {output}");
+    for expected in [
+        "by a development build",
+        "snapshot save",
+        "snapshot restore",
+    ] {
+        assert!(output.contains(expected), "{args}: {output}");
+    }
+    assert!(tree(dir.path()) == before, "{args} changed files");
+}
+
+fn etcd_args(data_dir: &str) -> String {
+    let client = format!("http://127.0.0.1:{}", free_port());
+    let peer = format!("http://127.0.0.1:{}", free_port());
+    format!(
+        "etcd --data-dir {data_dir} --listen-client-urls {client} --advertise-client-urls {client} \
+         --listen-peer-urls {peer}"
+    )
+}
+
+#[test]
+fn rejects_data_dir_without_changes() {
+    let dir = unpack("development-data");
+    for args in [
+        "serve --data-dir data",
+        &etcd_args("data"),
+        "verify --data-dir data",
+        "recover inspect --data-dir data",
+        "convert-to-etcd --data-dir data",
+        "snapshot restore snapshot.db --data-dir data",
+    ] {
+        assert_rejected(&dir, args);
+    }
+}
+
+#[test]
+fn rejects_data_dir_in_etcd_layouts() {
+    for parent in ["etcd/member", "etcd"] {
+        let dir = unpack("development-etcd");
+        let parent = dir.path().join(parent);
+        fs::create_dir_all(&parent).expect("create");
+        fs::rename(dir.path().join("data"), parent.join("kvorum")).expect("rename");
+
+        assert_rejected(&dir, &etcd_args("etcd"));
+    }
+}
+
+/// A repair of the corruption would move the files aside.
+#[test]
+fn rejects_data_dir_with_corrupt_identity() {
+    let dir = unpack("development-corrupt");
+    fs::write(dir.path().join("data/member.json"), "{").expect("write");
+
+    assert_rejected(&dir, "serve --data-dir data");
+}
+
+#[test]
+fn rejects_backups_without_changes() {
+    let dir = unpack("development-backup");
+    assert_rejected(&dir, "restore --from backup --data-dir new");
+}
+
+#[tokio::test]
+async fn restores_snapshots_without_their_ca() {
+    for (file, has_ca) in [("snapshot.db", false), ("snapshot-with-ca.db", true)] {
+        let dir = unpack("development-snapshot");
+        let options = ServerOptions::new(&dir);
+        let file = dir.path().join(file).display().to_string();
+
+        if has_ca {
+            let keep_ca = ["snapshot", "restore", &file, "--pki-dir", "pki"];
+            let output = text(&run_cli(&options.data_dir, &keep_ca));
+            assert!(output.contains("omit this option"), "{output}");
+        }
+
+        let restored = run_cli(&options.data_dir, &["snapshot", "restore", &file]);
+        let output = text(&restored);
+        assert!(restored.status.success(), "{output}");
+        assert_eq!(output.contains("CA was not restored"), has_ca, "{output}");
+        check_content(&options.start()).await;
+    }
+}
+
+async fn check_content(server: &Server) {
+    let rpc = Rpc::connect(&server.url()).await.expect("connects");
+    let found = rpc.call(range("a", "z")).await.expect("range").kvs;
+    let keys: Vec<_> = found.iter().map(|kv| &kv.key).collect();
+    assert_eq!(keys, ["app/config", "compacted", "leased"]);
+    assert_eq!(found[1].value, "new");
+
+    let lease = pb::LeaseTimeToLiveRequest {
+        id: found[2].lease,
+        keys: true,
+    };
+    assert_eq!(rpc.call(lease).await.expect("lease").keys, ["leased"]);
+
+    let user = pb::AuthUserGetRequest { name: "ada".into() };
+    assert_eq!(rpc.call(user).await.expect("user").roles, ["reader"]);
+    rpc.call(put("written", "v")).await.expect("put");
+}
