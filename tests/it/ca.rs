@@ -155,7 +155,7 @@ impl Member {
     /// earlier, but only then do joins work and its files stop changing.
     pub(crate) fn wait_for_ca(&self) {
         until(|| {
-            if self.pki("founding").exists() {
+            if self.pki("pending-ca").exists() {
                 Err("the CA is not initialized yet")
             } else {
                 Ok(())

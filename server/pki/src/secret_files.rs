@@ -31,7 +31,7 @@ pub const ADMIN_KEY: &str = "admin.key";
 /// File with the key of a joining host. The join token is bound to this key, so a retry must reuse it.
 pub const JOINING_KEY: &str = "joining.key";
 /// File with the CA that a new cluster's first member proposes, until it is in the replicated state.
-pub const PENDING_CA: &str = "founding";
+pub const PENDING_CA: &str = "pending-ca";
 /// Mode of a file with access for the owner only.
 pub const SECRET_MODE: u32 = 0o600;
 /// Mode of a file that everyone may read.

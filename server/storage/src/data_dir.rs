@@ -6,12 +6,12 @@
 //! | `member.json` | member identity and format version of the directory |
 //! | `log/` | Raft log |
 //! | `state.redb` | state store |
-//! | `history` | metrics history for the console; may be deleted while the member is stopped |
+//! | `metrics-history` | metrics history for the console; may be deleted while the member is stopped |
 //! | `notifications.json` | notifications that could not be replicated yet; not managed by this crate |
 //! | `state.redb.incoming-*` | incomplete replacement of the state store, left by a crash; removed at the next start |
 //! | `rebuild` | marks the files as unreliable, with the reason; the member then gets its state from its peers |
 //! | `pki/` | keys and certificates, if the cluster has its own CA; not managed by this crate |
-//! | `damaged/` | the most recently quarantined files |
+//! | `corrupt/` | the most recently quarantined files |
 //! | `restore-report` | data loss report of an automatic restore; not managed by this crate |
 //! | `snapshot-*.spool` | incomplete snapshot for a client, left by a crash; removed at the next start |
 
@@ -59,8 +59,8 @@ const LEFTOVERS: [&str; 16] = [
     "client.sock",
     "clock",
     "clock.new",
-    "damaged",
-    "history",
+    "corrupt",
+    "metrics-history",
     "member.json.new",
     "notifications.json",
     "pki",

@@ -70,7 +70,7 @@ impl fmt::Display for VerifyReport {
         }
 
         for finding in &self.findings {
-            writeln!(f, "DAMAGED: {finding}")?;
+            writeln!(f, "CORRUPT: {finding}")?;
         }
         let count = self.findings.len();
         match count {

@@ -99,7 +99,7 @@ impl KnownCa {
             (secret_files::SEAL_KEY, self.seal_key.to_text().as_bytes()),
             (secret_files::CA_PEM, ca.as_bytes()),
             (secret_files::MEMBER_PEM, node.to_pem().as_bytes()),
-            ("founding", &init.encode_to_vec()),
+            ("pending-ca", &init.encode_to_vec()),
             (secret_files::DOMAIN, self.domain.to_string().as_bytes()),
         ] {
             secret_files::write_secret(&dir, name, bytes).expect("written");

@@ -84,7 +84,7 @@ async fn heals_after_lost_replacement_response() {
     cluster.admin(leader, add).await;
 
     let marker = cluster.members[victim].data_dir.join("rebuild");
-    fs::write(marker, "damaged").expect("the data directory is writable");
+    fs::write(marker, "corrupt").expect("the data directory is writable");
     cluster.spawn(victim);
     wait_healed(&mut cluster, victim).await;
     cluster.wait_converged().await;
@@ -149,7 +149,7 @@ fn list(dir: &Path, files: &mut Vec<PathBuf>) {
         let name = entry.file_name().to_string_lossy().into_owned();
         if path.is_dir() {
             // Quarantined files are never read again.
-            if name != "damaged" {
+            if name != "corrupt" {
                 list(&path, files);
             }
         } else if name != "lock" {

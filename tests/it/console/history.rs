@@ -67,7 +67,7 @@ async fn history_survives_restart_and_tolerates_corruption() {
     assert_eq!(second[1..], first[..], "the election before the restart");
 
     assert!(server.terminate().success());
-    let path = dir.path().join("member/history");
+    let path = dir.path().join("member/metrics-history");
     let file = std::fs::File::options().write(true).open(path);
     let file = file.expect("the history file exists");
     file.write_all_at(b"?", 3).expect("the file is writable");

@@ -49,7 +49,7 @@ async fn detects_corruption_without_writing() {
 
     let output = run_failing(&["verify", "--data-dir", path(&options.data_dir)]);
     assert!(
-        output.contains("DAMAGED") && output.contains("state.redb"),
+        output.contains("CORRUPT") && output.contains("state.redb"),
         "{output}"
     );
     assert!(

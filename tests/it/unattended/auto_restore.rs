@@ -112,7 +112,7 @@ fn restores_backup_only_if_enabled() {
             "{found}"
         );
 
-        let kept = fs::read(data_dir.join("damaged").join(file)).expect("kept");
+        let kept = fs::read(data_dir.join("corrupt").join(file)).expect("kept");
         assert!(kept[4096.min(intact_bytes)..] == corrupted[4096.min(intact_bytes)..]);
 
         site.wait_output(1, &["status"], |status| {

@@ -7,9 +7,9 @@
 //! |---|---|
 //! | `backup/source` | name of the cluster's folder in the backup target; exists only while there is one member |
 //! | `backup/settings` | copy of the cluster settings, which backups omit |
-//! | `damaged/restoring/` | restore in progress; discarded after a crash |
-//! | `damaged/restored/` | complete restore, whose files are being swapped in; resumed after a crash |
-//! | `damaged/` | the corrupt files |
+//! | `corrupt/restoring/` | restore in progress; discarded after a crash |
+//! | `corrupt/restored/` | complete restore, whose files are being swapped in; resumed after a crash |
+//! | `corrupt/` | the corrupt files |
 //! | `restore-report` | what was lost; shown by `kvorum status` until the file is removed |
 
 mod settings_copy;
@@ -33,9 +33,9 @@ use crate::target::BackupTarget;
 use crate::target::spool::{DIRECTORY, Spool};
 
 const SOURCE: &str = "source";
-const CORRUPT: &str = "damaged";
-const RESTORING: &str = "damaged/restoring";
-const RESTORED: &str = "damaged/restored";
+const CORRUPT: &str = "corrupt";
+const RESTORING: &str = "corrupt/restoring";
+const RESTORED: &str = "corrupt/restored";
 const REPORT: &str = "restore-report";
 /// Entries of the data directory that a restore replaces, besides certificates.
 const REPLACED: [&str; 4] = ["log", "state.redb", IDENTITY, REPORT];

@@ -12,7 +12,7 @@ use bytes::Bytes;
 /// Subdirectory of the data directory.
 pub(crate) const DIRECTORY: &str = "backup";
 /// File with one revision and its timestamp per line.
-const MARKS: &str = "marks";
+const MARKS: &str = "timestamps";
 /// Disk space reserved for the member: a tenth of the disk, but at most this many bytes.
 const MAX_RESERVED_BYTES: u64 = 1 << 30;
 const RESERVED_DIVISOR: u64 = 10;

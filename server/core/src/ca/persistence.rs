@@ -13,8 +13,8 @@ use crate::backend::MetadataWrite;
 use crate::types::MemberId;
 
 /// Prefix of the meta keys of the CA state.
-const PREFIX: &str = "trust/";
-pub(super) const METADATA_KEY: &str = "trust/head";
+const PREFIX: &str = "ca/";
+pub(super) const METADATA_KEY: &str = "ca/metadata";
 
 /// Key of one CA row in the meta table.
 pub(super) enum CaTableKey<'a> {
@@ -31,8 +31,8 @@ impl CaTableKey<'_> {
         match self {
             Self::Root(id) => format!("{PREFIX}root/{id:016x}"),
             Self::Token(id) => format!("{PREFIX}token/{id}"),
-            Self::RevokedSerial(serial) => format!("{PREFIX}denied-serial/{serial:x}"),
-            Self::RevokedUser(user) => format!("{PREFIX}denied-user/{user}"),
+            Self::RevokedSerial(serial) => format!("{PREFIX}revoked-serial/{serial:x}"),
+            Self::RevokedUser(user) => format!("{PREFIX}revoked-user/{user}"),
             Self::Certificate(serial) => format!("{PREFIX}certificate/{serial:x}"),
             Self::MemberStatus(id) => format!("{PREFIX}member/{:016x}", id.0),
         }
@@ -57,7 +57,7 @@ impl CaState {
         let table = name.split('/').next();
         let value = value.clone();
         match table.unwrap_or_default() {
-            "head" => self.metadata = CaMetadata::decode(value).unwrap_or_default(),
+            "metadata" => self.metadata = CaMetadata::decode(value).unwrap_or_default(),
             "root" => {
                 let row = RootCaRecord::decode(value);
                 self.roots.extend(row.map(|row| (row.id, row)));

@@ -15,17 +15,17 @@ use crate::backend::MetadataWrite;
 /// Prefix of the meta keys of the console.
 const META_CONSOLE: &str = "console/";
 const SESSION_KEY: &str = "key";
-const ENDED_SESSION: &str = "ended";
-const LINK: &str = "link";
+const ENDED_SESSION: &str = "ended-session";
+const LINK: &str = "setup-link";
 const SETTING: &str = "setting";
-const RECORD: &str = "record";
+const RECORD: &str = "task-record";
 
 /// Returns the name of the table for events of this kind.
 const fn table(kind: EventKind) -> &'static str {
     match kind {
-        EventKind::Administration => "event",
+        EventKind::Administration => "admin-event",
         EventKind::User => "user-event",
-        EventKind::Rejected => "refusal",
+        EventKind::Rejected => "rejected-event",
     }
 }
 

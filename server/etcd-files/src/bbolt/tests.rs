@@ -211,7 +211,7 @@ fn users_and_roles_round_trip() {
 
 #[test]
 fn cluster_ca_uses_extra_bucket() {
-    let rows = [("trust/head", "h"), ("trust/root/1", "r")];
+    let rows = [("ca/metadata", "h"), ("ca/root/1", "r")];
     let rows = rows.map(|(name, row)| (name.to_owned(), Bytes::from(row)));
     let with_ca = SnapshotTables {
         ca_rows: rows.to_vec(),

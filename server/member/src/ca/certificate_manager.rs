@@ -263,15 +263,15 @@ impl CertificateManager {
                 return Ok(());
             }
             return Err(MemberCertError::corrupt_state(
-                "it contains no certificate authority, and pki/founding is missing; if these files were copied next to a \
-                 restored snapshot, use `kvorum snapshot restore --pki-dir` to keep the certificate authority",
+                "it contains no certificate authority, and pki/pending-ca is missing; if these files were copied next \
+                 to a restored snapshot, use `kvorum snapshot restore --pki-dir` to keep the certificate authority",
             )
             .into());
         };
 
         let init = CaInit::decode(&pending[..]);
         let init =
-            init.map_err(|_| MemberCertError::corrupt_state("pki/founding is unreadable"))?;
+            init.map_err(|_| MemberCertError::corrupt_state("pki/pending-ca is unreadable"))?;
         handle.ca().propose_ca_change(Op::Init(init)).await?;
         tracing::info!(domain = %self.keys.domain, "replicated the cluster CA");
         Ok(())

@@ -13,7 +13,7 @@ use crate::options::MemberOptions;
 use crate::start_error::StartError;
 
 /// File that stores the reason.
-const MARKER_FILE: &str = "refused";
+const MARKER_FILE: &str = "rejected";
 
 /// Appends recovery instructions to the reason.
 pub(crate) fn advice(id: u64, options: &MemberOptions, reason: &str) -> String {

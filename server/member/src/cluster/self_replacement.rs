@@ -30,7 +30,7 @@ use crate::start_error::StartError;
 const MARKER: &str = "rebuild";
 const MARKER_NEW: &str = "rebuild.new";
 /// Subdirectory for corrupt files. Files from an earlier replacement are deleted.
-const QUARANTINE_DIR: &str = "damaged";
+const QUARANTINE_DIR: &str = "corrupt";
 const IDENTITY: &str = "member.json";
 /// Files of the log and the state store.
 const FILES: [&str; 2] = ["log", "state.redb"];

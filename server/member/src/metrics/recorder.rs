@@ -32,7 +32,7 @@ const FIRST_ELECTION: usize = TIERS[2].end();
 const ELECTIONS: usize = 512;
 const SLOTS: usize = FIRST_ELECTION + ELECTIONS;
 
-const FILE: &str = "history";
+const FILE: &str = "metrics-history";
 const MAGIC: [u8; 8] = *b"KVHIST\0\x02";
 
 /// Recorded metrics and elections.

@@ -23,16 +23,14 @@ pub struct StoredIdentity {
 
 /// How the member entered its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum MemberOrigin {
     /// Initial member of a new cluster whose initial state may not be durable yet.
-    #[serde(rename = "founding")]
     Bootstrapping,
     /// Initial member of a cluster, with durable initial state.
     #[default]
-    #[serde(rename = "founder")]
     Bootstrapped,
     /// Joined an existing cluster and gets its state from the peers.
-    #[serde(rename = "joined")]
     Joined,
 }
 
