@@ -43,7 +43,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Keys and values are passed through the server without copying.
         .bytes(["."])
         // Rare and large: boxing them keeps all other commands small.
-        .boxed(".kvorumpb.Command.op.trust")
+        .boxed(".kvorumpb.Command.op.ca")
         .boxed(".kvorumpb.Command.op.console")
         .compile_fds(descriptors)?;
     Ok(())

@@ -351,7 +351,7 @@ impl StateMachine {
             }
             Op::DigestCheck(_) => Ok(self.start_digest(store)),
             Op::Auth(op) => self.change_auth(store, context, op, effects),
-            Op::Trust(r) => self.change_ca(store, r),
+            Op::Ca(r) => self.change_ca(store, r),
             Op::Console(change) => Ok(self.change_console(store, change, effects)),
             Op::FeatureLevel(update) => {
                 self.feature_level.apply(update, store);
@@ -456,7 +456,7 @@ impl StateMachine {
         let mut writes = Vec::new();
         let result = Arc::make_mut(&mut self.console).apply(change, &self.auth, &mut writes);
         let password = match &change.op {
-            Some(ConsoleChange::LinkUse(used)) => Some((&used.user, &used.password_hash)),
+            Some(ConsoleChange::LinkRedeem(used)) => Some((&used.user, &used.password_hash)),
             Some(ConsoleChange::Password(new)) => Some((&new.user, &new.password_hash)),
             _ => None,
         };

@@ -35,7 +35,7 @@ fn changes_ca(entry: &Entry) -> bool {
     entry.kind == EntryKind::Normal
         && batch.is_ok_and(|batch| {
             let mut commands = batch.commands.iter();
-            commands.any(|command| matches!(command.op, Some(Op::Trust(_))))
+            commands.any(|command| matches!(command.op, Some(Op::Ca(_))))
         })
 }
 

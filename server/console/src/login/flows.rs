@@ -178,7 +178,7 @@ impl Gate {
                     user: self.recorded_name(user),
                     source: peer.rate_limit_key(),
                 };
-                self.replicate(Op::Fail(fail)).await;
+                self.replicate(Op::LoginFailed(fail)).await;
                 Err(wrong_credentials(error_message))
             }
             Err(AuthenticateError::TooMany) => Err(too_many_attempts()),
@@ -277,7 +277,7 @@ impl Gate {
             password_hash: hash.clone(),
             source: peer.rate_limit_key(),
         };
-        self.change(Op::LinkUse(redeem)).await?;
+        self.change(Op::LinkRedeem(redeem)).await?;
         let via = LoginMethod::SetupLink;
         self.open(&user, &hash, via, headers, peer).await
     }

@@ -155,7 +155,7 @@ pub fn command(op: &Op) -> Vec<RequiredPermission<'_>> {
         | Op::LeaseCheckpoint(_)
         | Op::Publish(_)
         | Op::ClusterVersion(_)
-        | Op::Trust(_)
+        | Op::Ca(_)
         | Op::DigestCheck(_)
         | Op::FeatureLevel(_)
         | Op::Test(_)

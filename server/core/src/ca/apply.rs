@@ -43,7 +43,7 @@ impl CaState {
         self.purge_member_statuses(members);
         writes.append(&mut self.writes);
         if self.metadata != previous {
-            self.metadata.authority += 1;
+            self.metadata.version += 1;
             let head = self.metadata.encode_to_vec().into();
             writes.push(MetadataWrite::MetaPut(METADATA_KEY.into(), head));
         }
@@ -65,26 +65,26 @@ impl CaState {
                 let token = self.redeem_token(redeem, now_unix_s)?;
                 return Ok(CommandResult::TokenRedeemed(Box::new(token)));
             }
-            Op::TokenIssued(issued) => self.record_issued(issued)?,
-            Op::Deny(revocation) => self.revoke(revocation, now_unix_s)?,
-            Op::Allow(revocation) => self.undo_revocation(revocation)?,
-            Op::Issued(certificate) => self.add_certificate(certificate, now_unix_s)?,
-            Op::Issuer(change) => self.change_issuer(change, members, now_unix_s)?,
+            Op::TokenRedeemed(issued) => self.record_issued(issued)?,
+            Op::Revoke(revocation) => self.revoke(revocation, now_unix_s)?,
+            Op::Unrevoke(revocation) => self.undo_revocation(revocation)?,
+            Op::CertificateIssued(certificate) => self.add_certificate(certificate, now_unix_s)?,
+            Op::IssuerChange(change) => self.change_issuer(change, members, now_unix_s)?,
             Op::RotationBegin(begin) => self.begin_rotation(begin, now_unix_s)?,
             Op::RotationForce(force) => self.force_rotation(force)?,
-            Op::RotationDrop(drop) => {
-                self.drop_old_root(drop.after, members, now_unix_s)?;
+            Op::RotationFinish(drop) => {
+                self.drop_old_root(drop.expected_version, members, now_unix_s)?;
             }
-            Op::Ack(status) => self.store_member_status(status, members),
-            Op::Forget(purge) => self.purge_expired(*purge, now_unix_s),
-            Op::Seen(seen) => self.record_seen(seen, now_unix_s)?,
+            Op::MemberStatus(status) => self.store_member_status(status, members),
+            Op::PurgeExpired(purge) => self.purge_expired(*purge, now_unix_s),
+            Op::CertificatesSeen(seen) => self.record_seen(seen, now_unix_s)?,
         }
         Ok(CommandResult::Done)
     }
 
     /// Rejects a change to roots, issuer or rotation that is not based on the current version.
-    pub(super) fn check_version(&self, after: u64) -> Result<(), CaError> {
-        if after == self.metadata.authority {
+    pub(super) fn check_version(&self, expected_version: u64) -> Result<(), CaError> {
+        if expected_version == self.metadata.version {
             Ok(())
         } else {
             Err(CaError::VersionMismatch)
@@ -118,7 +118,7 @@ impl CaState {
         members: &ClusterMembership,
         now_unix_s: i64,
     ) -> Result<(), CaError> {
-        self.check_version(change.after)?;
+        self.check_version(change.expected_version)?;
         let issuer = change.issuer.as_ref().filter(|issuer| is_issuer(issuer));
         let issuer = issuer.ok_or(CaError::Malformed)?;
         let stage = self.rotation_progress(members, now_unix_s).stage();

@@ -160,7 +160,7 @@ mod tests {
     }
 
     fn issue(byte: u8, not_after_unix_s: i64) -> Op {
-        Op::Issued(CertificateEntry {
+        Op::CertificateIssued(CertificateEntry {
             serial: serial(byte),
             kind: CertificateKind::Client.into(),
             subject: "ann".into(),
@@ -171,7 +171,7 @@ mod tests {
     }
 
     fn revoke(subject: Subject) -> Op {
-        Op::Deny(Revocation {
+        Op::Revoke(Revocation {
             subject: Some(subject),
             ..Revocation::default()
         })
@@ -188,7 +188,7 @@ mod tests {
     }
 
     fn purge_op() -> Op {
-        Op::Forget(PurgeExpired::default())
+        Op::PurgeExpired(PurgeExpired::default())
     }
 
     #[test]
@@ -210,7 +210,7 @@ mod tests {
         run(&mut ca, NOW + 90 * DAY, purge_op()).expect("purged");
         assert_eq!(ca.certificates.len(), 1);
         let (purge, unix_s) = ca.due_purge(NOW + 121 * DAY).expect("due");
-        run(&mut ca, unix_s, Op::Forget(purge)).expect("purged");
+        run(&mut ca, unix_s, Op::PurgeExpired(purge)).expect("purged");
         assert_eq!(ca.certificates.len(), 0);
         assert!(ca.is_serial_revoked(&serial(1)));
         assert_eq!(ca.due_purge(NOW + 500 * DAY), None);

@@ -80,7 +80,7 @@ impl CaState {
     /// Returns the version of roots, issuer and rotation. A change to any of them carries the version it is based on.
     #[must_use]
     pub fn version(&self) -> u64 {
-        self.metadata.authority
+        self.metadata.version
     }
 
     /// Returns the version of the set of trusted roots.

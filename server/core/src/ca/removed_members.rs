@@ -147,7 +147,7 @@ mod tests {
             issued_by: issued_by.into(),
             ..CertificateEntry::default()
         };
-        run(ca, Op::Issued(certificate)).expect("allowed");
+        run(ca, Op::CertificateIssued(certificate)).expect("allowed");
     }
 
     fn removed(ids: &[u64]) -> BTreeSet<MemberId> {
@@ -196,11 +196,11 @@ mod tests {
         };
         assert_eq!(ca.next_unrecorded_revocation(), Some(&serial(1)));
 
-        run(&mut ca, Op::Deny(revocation.clone())).expect("allowed");
+        run(&mut ca, Op::Revoke(revocation.clone())).expect("allowed");
         assert_eq!(ca.next_unrecorded_revocation(), None);
         assert_eq!(ca.revoked_serials().count(), 1, "no duplicates");
 
-        let result = run(&mut ca, Op::Allow(revocation));
+        let result = run(&mut ca, Op::Unrevoke(revocation));
         assert_eq!(result, Err(CaError::MemberRemoved));
         assert!(ca.is_serial_revoked(&serial(1)));
     }
@@ -237,7 +237,7 @@ mod tests {
         issue(&mut ca, 1, CertificateKind::Admin, "member a1");
         let begin = RotationBegin {
             waits_for_clients: false,
-            after: ca.version(),
+            expected_version: ca.version(),
             root_der: vec![11; 300].into(),
             sealed_root_key: vec![12; 80].into(),
             grace_s: 30 * DAY,
@@ -246,10 +246,10 @@ mod tests {
         run(&mut ca, Op::RotationBegin(begin)).expect("rotation started");
 
         let change = IssuerChange {
-            after: ca.version(),
+            expected_version: ca.version(),
             issuer: Some(issuer(2)),
         };
-        run(&mut ca, Op::Issuer(change)).expect("no members to wait for");
+        run(&mut ca, Op::IssuerChange(change)).expect("no members to wait for");
 
         let no_members = ClusterMembership::default();
         assert_eq!(
@@ -262,6 +262,7 @@ mod tests {
             ca.rotation_progress(&no_members, NOW).stage(),
             RotationStage::RemoveOldRoot
         );
-        run(&mut ca, Op::Ack(MemberCaStatus::default())).expect("unknown member is ignored");
+        run(&mut ca, Op::MemberStatus(MemberCaStatus::default()))
+            .expect("unknown member is ignored");
     }
 }

@@ -108,7 +108,7 @@ impl CaState {
             return Err(CaError::RotationInProgress);
         }
 
-        self.check_version(begin.after)?;
+        self.check_version(begin.expected_version)?;
         let is_valid = is_der(&begin.root_der)
             && is_der(&begin.sealed_root_key)
             && (0..=GRACE_MAX_S).contains(&begin.grace_s)
@@ -132,7 +132,7 @@ impl CaState {
     }
 
     pub(super) fn force_rotation(&mut self, force: &RotationForce) -> Result<(), CaError> {
-        self.check_version(force.after)?;
+        self.check_version(force.expected_version)?;
         let rotation = self.metadata.rotation.as_mut();
         let rotation = rotation.ok_or(CaError::NoRotation)?;
         for id in &force.without_members {
@@ -149,12 +149,12 @@ impl CaState {
 
     pub(super) fn drop_old_root(
         &mut self,
-        after: u64,
+        expected_version: u64,
         members: &ClusterMembership,
         now_unix_s: i64,
     ) -> Result<(), CaError> {
         let rotation = self.rotation().ok_or(CaError::NoRotation)?.clone();
-        self.check_version(after)?;
+        self.check_version(expected_version)?;
         if self.rotation_progress(members, now_unix_s).stage() != RotationStage::RemoveOldRoot {
             return Err(CaError::RotationNotReady);
         }

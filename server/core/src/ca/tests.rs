@@ -67,7 +67,7 @@ fn redeem(id: u8, csr: u8) -> TokenRedeem {
 }
 
 fn certificate(serial: u8, user: &str, root: u64) -> Op {
-    Op::Issued(CertificateEntry {
+    Op::CertificateIssued(CertificateEntry {
         serial: bytes(serial, 16),
         kind: CertificateKind::Client.into(),
         subject: user.into(),
@@ -80,7 +80,7 @@ fn certificate(serial: u8, user: &str, root: u64) -> Op {
 /// Certificate of the second root that replaces another one.
 fn renewed(serial: u8, old: u8, user: &str) -> Op {
     match certificate(serial, user, 2) {
-        Op::Issued(issued) => Op::Issued(CertificateEntry {
+        Op::CertificateIssued(issued) => Op::CertificateIssued(CertificateEntry {
             replaces: vec![bytes(old, 16)],
             ..issued
         }),
@@ -89,7 +89,7 @@ fn renewed(serial: u8, old: u8, user: &str) -> Op {
 }
 
 fn ack(member_id: u64, bundle: u64, root: u64) -> Op {
-    Op::Ack(MemberCaStatus {
+    Op::MemberStatus(MemberCaStatus {
         member_id,
         bundle,
         root,
@@ -176,10 +176,10 @@ impl Cluster {
     }
 
     fn start_rotation(&mut self, grace_s: i64) -> Result<CommandResult, CaError> {
-        let after = self.ca.version();
+        let expected_version = self.ca.version();
         self.apply(Op::RotationBegin(RotationBegin {
             waits_for_clients: false,
-            after,
+            expected_version,
             root_der: bytes(11, 300),
             sealed_root_key: bytes(12, 80),
             grace_s,
@@ -188,14 +188,17 @@ impl Cluster {
     }
 
     fn issue_from(&mut self, root: u64) -> Result<CommandResult, CaError> {
-        let after = self.ca.version();
+        let expected_version = self.ca.version();
         let issuer = Some(issuer(root));
-        self.apply(Op::Issuer(IssuerChange { after, issuer }))
+        self.apply(Op::IssuerChange(IssuerChange {
+            expected_version,
+            issuer,
+        }))
     }
 
     fn drop_old(&mut self) -> Result<CommandResult, CaError> {
-        let after = self.ca.version();
-        self.apply(Op::RotationDrop(RotationFinish { after }))
+        let expected_version = self.ca.version();
+        self.apply(Op::RotationFinish(RotationFinish { expected_version }))
     }
 
     fn ack_all(&mut self, root: u64) {
@@ -301,13 +304,16 @@ fn invalid_tokens_are_rejected() {
 #[test]
 fn only_one_of_two_concurrent_ca_changes_succeeds() {
     let mut cluster = Cluster::ready(&[1]);
-    let after = cluster.ca.version();
+    let expected_version = cluster.ca.version();
     let change = |der: u8| {
         let issuer = Some(IssuingCaRecord {
             der: bytes(der, 300),
             ..issuer(1)
         });
-        Op::Issuer(IssuerChange { after, issuer })
+        Op::IssuerChange(IssuerChange {
+            expected_version,
+            issuer,
+        })
     };
     cluster.must_apply(change(20));
     assert_eq!(cluster.apply(change(21)), Err(CaError::VersionMismatch));
@@ -350,7 +356,7 @@ impl Rng {
 
     fn op(&mut self, cluster: &Cluster) -> Op {
         // Sometimes based on an outdated version.
-        let after = cluster.ca.version() - self.below(8) / 7;
+        let expected_version = cluster.ca.version() - self.below(8) / 7;
         let user = format!("u{}", self.below(3));
         match self.below(14) {
             0 => {
@@ -361,26 +367,26 @@ impl Rng {
             }
             1 => Op::TokenRevoke(format!("{:016}", self.byte(6))),
             2..=4 => Op::TokenRedeem(redeem(self.byte(6), self.byte(4))),
-            5 => Op::TokenIssued(TokenRedeemed {
+            5 => Op::TokenRedeemed(TokenRedeemed {
                 id: format!("{:016}", self.byte(6)),
                 member_id: self.below(5),
             }),
-            6 => Op::Deny(deny(Subject::User(user))),
-            7 => Op::Allow(deny(Subject::User(user))),
-            8 => Op::Issuer(IssuerChange {
-                after,
+            6 => Op::Revoke(deny(Subject::User(user))),
+            7 => Op::Unrevoke(deny(Subject::User(user))),
+            8 => Op::IssuerChange(IssuerChange {
+                expected_version,
                 issuer: Some(issuer(self.below(4))),
             }),
             9 => Op::RotationBegin(RotationBegin {
                 waits_for_clients: false,
-                after,
+                expected_version,
                 root_der: bytes(11, 300),
                 sealed_root_key: bytes(12, 80),
                 grace_s: self.below(2000).cast_signed(),
                 started_by: user,
             }),
-            10 => Op::RotationDrop(RotationFinish { after }),
-            11 => Op::Deny(deny(Subject::Serial(bytes(self.byte(4), 16)))),
+            10 => Op::RotationFinish(RotationFinish { expected_version }),
+            11 => Op::Revoke(deny(Subject::Serial(bytes(self.byte(4), 16)))),
             12 => certificate(self.byte(8), &user, self.below(4)),
             _ => {
                 let bundle = cluster.ca.bundle_version() - self.below(2);
@@ -412,7 +418,7 @@ fn token_never_admits_two_keys() {
                     let known = before.tokens.get(&b.id).expect("token exists");
                     assert!(cluster.now < known.expires_unix_s, "seed {seed}");
                 }
-                (Op::RotationDrop(_), Ok(_)) => {
+                (Op::RotationFinish(_), Ok(_)) => {
                     assert_eq!(stage, RotationStage::RemoveOldRoot, "seed {seed}")
                 }
                 _ => {}
@@ -436,20 +442,20 @@ fn restore_keeps_revocations_and_drops_tokens() {
     let serial = Subject::Serial(bytes(8, 16));
     cluster.must_apply(Op::TokenCreate(token(1, TokenRole::Voter)));
     cluster.must_apply(certificate(5, "alice", 1));
-    cluster.must_apply(Op::Deny(deny(user)));
-    cluster.must_apply(Op::Deny(deny(serial)));
+    cluster.must_apply(Op::Revoke(deny(user)));
+    cluster.must_apply(Op::Revoke(deny(serial)));
     cluster.must_apply(ack(1, 1, 1));
 
     let start_rotation = RotationBegin {
         waits_for_clients: false,
-        after: cluster.ca.version(),
+        expected_version: cluster.ca.version(),
         root_der: bytes(1, 300),
         sealed_root_key: bytes(2, 80),
         ..RotationBegin::default()
     };
     cluster.must_apply(Op::RotationBegin(start_rotation));
     cluster.must_apply(Op::RotationForce(RotationForce {
-        after: cluster.ca.version(),
+        expected_version: cluster.ca.version(),
         without_members: vec![2],
         end_grace: false,
         skip_unreachable: true,

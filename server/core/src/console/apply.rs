@@ -26,9 +26,9 @@ impl ConsoleStore {
         };
 
         match change.op.as_ref() {
-            Some(Op::Fail(fail)) => txn.record_failed_login(fail),
+            Some(Op::LoginFailed(fail)) => txn.record_failed_login(fail),
             Some(Op::LinkCreate(create)) => return txn.create_link(create, auth),
-            Some(Op::LinkUse(redeem)) => return txn.redeem_link(redeem, auth),
+            Some(Op::LinkRedeem(redeem)) => return txn.redeem_link(redeem, auth),
             Some(Op::SessionKey(change)) => return txn.change_session_key(change),
             Some(Op::Password(change)) => return txn.check_password_change(change, auth),
             Some(Op::Settings(update)) => txn.update_settings(update),

@@ -70,7 +70,7 @@ impl Fixture {
 
     /// Uses a link and sets the password, as the state machine does.
     fn use_link(&mut self, code: u8, user: &str) -> Result<(), ConsoleError> {
-        self.run(Op::LinkUse(SetupLinkRedeem {
+        self.run(Op::LinkRedeem(SetupLinkRedeem {
             code: digest(code),
             user: user.into(),
             password_hash: Bytes::from_static(HASH),
@@ -205,7 +205,7 @@ fn events_are_bounded_per_kind() {
     assert_eq!((before.len(), before[0].actor.len()), (EVENTS_MAX, 256));
 
     for _ in 0..2 * FAILED_LOGINS_MAX {
-        assert_eq!(fixture.run(Op::Fail(LoginFailed::default())), Ok(()));
+        assert_eq!(fixture.run(Op::LoginFailed(LoginFailed::default())), Ok(()));
     }
 
     fixture.add_user("bob");

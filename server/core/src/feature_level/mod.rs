@@ -194,7 +194,7 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
         | Op::MemberUpdate(_)
         | Op::DigestCheck(_)
         | Op::Auth(_)
-        | Op::Trust(_)
+        | Op::Ca(_)
         | Op::Console(_)
         | Op::FeatureLevel(_) => FeatureLevel::BASE,
     }

@@ -211,7 +211,7 @@ fn changes_member_view(command: &Command) -> bool {
                 | Op::ClusterVersion(_)
                 | Op::FeatureLevel(_)
                 | Op::MemberUpdate(_)
-                | Op::Trust(_)
+                | Op::Ca(_)
                 | Op::Console(_)
         )
     )

@@ -147,13 +147,13 @@ impl CaHandle<'_> {
                 for other in
                     others.filter(|other| *other != serial && ca_state.is_serial_revoked(other))
                 {
-                    self.propose_ca_change(Op::Allow(revocation(Subject::Serial(other))))
+                    self.propose_ca_change(Op::Unrevoke(revocation(Subject::Serial(other))))
                         .await?;
                 }
-                Op::Allow(revocation(Subject::Serial(serial)))
+                Op::Unrevoke(revocation(Subject::Serial(serial)))
             }
-            CaChange::Revoke(subject) => Op::Deny(revocation(subject)),
-            CaChange::Unrevoke(subject) => Op::Allow(revocation(subject)),
+            CaChange::Revoke(subject) => Op::Revoke(revocation(subject)),
+            CaChange::Unrevoke(subject) => Op::Unrevoke(revocation(subject)),
             CaChange::Rotate { grace_s } => {
                 let (keys, ca_state) = self.keys_and_state().await?;
                 let grace_s = (grace_s != 0).then_some(grace_s);
@@ -163,7 +163,7 @@ impl CaHandle<'_> {
                 without_members,
                 end_grace,
             } => Op::RotationForce(RotationForce {
-                after: self.latest_state().await?.version(),
+                expected_version: self.latest_state().await?.version(),
                 skip_unreachable: without_members,
                 end_grace,
                 ..RotationForce::default()
@@ -182,7 +182,8 @@ impl CaHandle<'_> {
         serial: &Bytes,
         revocation: impl Fn(Subject) -> Revocation,
     ) -> Result<(), CaRequestError> {
-        let revoke = |serial| self.propose_ca_change(Op::Deny(revocation(Subject::Serial(serial))));
+        let revoke =
+            |serial| self.propose_ca_change(Op::Revoke(revocation(Subject::Serial(serial))));
         let lineage = self.latest_state().await?.lineage(serial);
 
         for first in lineage {

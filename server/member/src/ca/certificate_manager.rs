@@ -313,7 +313,7 @@ impl CertificateManager {
         };
         let is_new = ca_state.member_statuses.get(&self.options.member_id) != Some(&status);
 
-        let status = is_new.then_some(Op::Ack(status));
+        let status = is_new.then_some(Op::MemberStatus(status));
         let seen = self.listeners.authenticator.seen.report_old_root(ca_state);
         [status, self.admin_certificate_record(view), seen]
             .into_iter()

@@ -58,7 +58,7 @@ impl ClientCertificateOrder {
 
 /// Returns the operation that records a certificate. `entry` supplies the fields that the certificate lacks.
 pub(super) fn record_op(chain: &CertificateChain, entry: CertificateEntry) -> Op {
-    Op::Issued(CertificateEntry {
+    Op::CertificateIssued(CertificateEntry {
         serial: chain.serial.as_bytes().to_vec().into(),
         not_after_unix_s: chain.validity.not_after_unix,
         ..entry

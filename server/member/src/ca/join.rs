@@ -103,7 +103,7 @@ pub enum JoinError {
 impl From<JoinFailure> for JoinError {
     fn from(failure: JoinFailure) -> Self {
         match failure.reason() {
-            JoinErrorCode::Later => Self::RetryLater(failure.text),
+            JoinErrorCode::Unavailable => Self::RetryLater(failure.text),
             reason => Self::Rejected(reason, failure.text),
         }
     }

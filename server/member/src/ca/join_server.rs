@@ -43,9 +43,9 @@ fn reason(error: &CaRequestError) -> JoinErrorCode {
         CaRequestError::Rejected(Error::Ca(CaError::TokenUsed)) => JoinErrorCode::TokenUsed,
         CaRequestError::Rejected(Error::Ca(CaError::TokenRole)) => JoinErrorCode::TokenRole,
         CaRequestError::Rejected(Error::Ca(CaError::NotInitialized | CaError::VersionMismatch)) => {
-            JoinErrorCode::Later
+            JoinErrorCode::Unavailable
         }
-        CaRequestError::Rejected(error) if error.is_temporary() => JoinErrorCode::Later,
+        CaRequestError::Rejected(error) if error.is_temporary() => JoinErrorCode::Unavailable,
         _ => JoinErrorCode::Member,
     }
 }
@@ -547,7 +547,10 @@ async fn sign(
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,
         };
-        handle.ca().propose_ca_change(Op::Ack(status)).await?;
+        handle
+            .ca()
+            .propose_ca_change(Op::MemberStatus(status))
+            .await?;
     }
 
     let issued = TokenRedeemed {
@@ -556,7 +559,7 @@ async fn sign(
     };
     handle
         .ca()
-        .propose_ca_change(Op::TokenIssued(issued))
+        .propose_ca_change(Op::TokenRedeemed(issued))
         .await?;
 
     Ok(JoinAccepted {

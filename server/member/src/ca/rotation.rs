@@ -35,7 +35,7 @@ impl CaHandle<'_> {
     }
 
     pub(super) async fn propose_ca_op(self, change: CaOp) -> Result<CommandResult, Error> {
-        let op = command::Op::Trust(Box::new(change));
+        let op = command::Op::Ca(Box::new(change));
         self.handle.propose(&AuthInfo::internal(), op).await
     }
 }
@@ -81,7 +81,7 @@ pub(super) fn start_op(
     let root = RootCa::generate(&keys.domain, Validity::UNLIMITED)?;
     let (root_der, sealed_root_key) = keys.sealed_root(&root)?;
     Ok(Op::RotationBegin(RotationBegin {
-        after: ca_state.version(),
+        expected_version: ca_state.version(),
         root_der,
         sealed_root_key,
         grace_s: grace_s.unwrap_or(GRACE_S),
@@ -116,7 +116,10 @@ impl Leader<'_> {
         let ca_state = self.view.ca_state;
         // Purge first, because it frees space in a full revocation table.
         if let Some((purge, unix_s)) = ca_state.due_purge(self.view.time.settled_s()) {
-            return Some((at(unix_s, Op::Forget(purge)), "deleted expired entries"));
+            return Some((
+                at(unix_s, Op::PurgeExpired(purge)),
+                "deleted expired entries",
+            ));
         }
 
         // The certificate is already rejected. The entry records the revocation time and survives a restore.
@@ -128,7 +131,7 @@ impl Leader<'_> {
             ..Revocation::default()
         };
         self.step_now(
-            Op::Deny(revocation),
+            Op::Revoke(revocation),
             "revoked a removed member's certificate",
         )
     }
@@ -136,14 +139,14 @@ impl Leader<'_> {
     fn rotation_step(&self) -> Result<Option<Step>, MemberCertError> {
         let keys = self.keys;
         let ca_state = self.view.ca_state;
-        let (after, Some(rotation)) = (ca_state.version(), ca_state.rotation()) else {
+        let (expected_version, Some(rotation)) = (ca_state.version(), ca_state.rotation()) else {
             return Ok(None);
         };
 
         let unreachable = self.unreachable.iter().map(|id| id.0);
         if rotation.skip_unreachable && self.knows_reachable {
             let force = RotationForce {
-                after,
+                expected_version,
                 without_members: unreachable.collect(),
                 unreachable_listed: true,
                 ..RotationForce::default()
@@ -162,8 +165,8 @@ impl Leader<'_> {
                 let old_root = keys.root(ca_state, rotation.old_root)?;
                 issuer.cross = Some(old_root.cross_sign(&issuer)?);
 
-                let change = Op::Issuer(IssuerChange {
-                    after,
+                let change = Op::IssuerChange(IssuerChange {
+                    expected_version,
                     issuer: Some(keys.to_record(&issuer, rotation.new_root)?),
                 });
                 Ok(self.step_now(change, "switched issuance to the new root"))
@@ -180,7 +183,7 @@ impl Leader<'_> {
                     return Ok(None);
                 }
 
-                let finish = Op::RotationDrop(RotationFinish { after });
+                let finish = Op::RotationFinish(RotationFinish { expected_version });
                 Ok(Some((at(settled_s, finish), "removed the old root")))
             }
             _ => Ok(None),

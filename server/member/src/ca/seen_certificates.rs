@@ -85,7 +85,7 @@ impl SeenCertificates {
         });
         let serials = unreported.map(|(serial, _)| Bytes::from(serial.clone()));
         let serials: Vec<_> = serials.take(SEEN_CERTIFICATES_MAX).collect();
-        (!serials.is_empty()).then_some(Op::Seen(CertificatesSeen { serials }))
+        (!serials.is_empty()).then_some(Op::CertificatesSeen(CertificatesSeen { serials }))
     }
 
     /// Updates the metric, and describes the certificates in use that expire soon.

@@ -133,7 +133,7 @@ impl Simulation {
             subject: Some(Subject::Serial(revoked.serial.as_bytes().to_vec().into())),
             ..Revocation::default()
         };
-        sim.apply(&at(sim.now_s, Op::Deny(revocation)));
+        sim.apply(&at(sim.now_s, Op::Revoke(revocation)));
         sim.rejected.push(revoked);
 
         let (managed, chain) = sim.issue("app", 90 * DAY_S);

@@ -37,7 +37,7 @@ const NAMES: [&str; 27] = [
     "AuthRoleGrantPermission",
     "AuthRoleRevokePermission",
     "Authenticate",
-    "Trust",
+    "Ca",
     "Console",
     "FeatureLevel",
 ];
@@ -64,7 +64,7 @@ const fn name_index(op: &Op) -> usize {
         Op::MemberUpdate(_) => 10,
         Op::DigestCheck(_) => 11,
         Op::Auth(op) => 12 + auth_index(op.op.as_ref()),
-        Op::Trust(_) => 24,
+        Op::Ca(_) => 24,
         Op::Console(_) => 25,
         Op::FeatureLevel(_) | Op::Test(_) => 26,
     }

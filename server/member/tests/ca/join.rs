@@ -346,7 +346,7 @@ async fn concurrent_redemptions_admit_one_host() {
                 let url = format!("https://127.0.0.1:{url}");
                 let result = exchange(stream, &request(&token, csr_der, url)).await;
                 match result {
-                    JoinResult::Rejected(r) if r.reason() == JoinErrorCode::Later => {}
+                    JoinResult::Rejected(r) if r.reason() == JoinErrorCode::Unavailable => {}
                     result => return result,
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;

@@ -42,7 +42,7 @@ fn waits_for_presented_certificate_until_grace_period_ends() {
     cluster.must_apply(certificate(1, "ann", 1));
     let seen = |byte: u8| {
         let serials = vec![bytes(byte, 16)];
-        Op::Seen(CertificatesSeen { serials })
+        Op::CertificatesSeen(CertificatesSeen { serials })
     };
     assert_eq!(cluster.apply(seen(1)), Err(CaError::NoRotation));
 
@@ -95,10 +95,10 @@ fn waits_for_presented_certificate_until_grace_period_ends() {
     );
 
     let many = vec![bytes(1, 16); SEEN_CERTIFICATES_MAX + 1];
-    let many = cluster.apply(Op::Seen(CertificatesSeen { serials: many }));
+    let many = cluster.apply(Op::CertificatesSeen(CertificatesSeen { serials: many }));
     assert_eq!(many, Err(CaError::Malformed));
 
-    cluster.must_apply(Op::Deny(deny(Subject::Serial(bytes(1, 16)))));
+    cluster.must_apply(Op::Revoke(deny(Subject::Serial(bytes(1, 16)))));
     assert_eq!(
         stage_and_deadlines(&cluster),
         (RotationStage::RemoveOldRoot, vec![])
@@ -110,11 +110,11 @@ fn waits_for_certificate_replaced_before_rotation() {
     let mut cluster = Cluster::ready(&[1]);
     cluster.ack_all(1);
     cluster.must_apply(certificate(1, "ann", 1));
-    let Op::Issued(next) = renewed(2, 1, "ann") else {
-        panic!("expected Op::Issued");
+    let Op::CertificateIssued(next) = renewed(2, 1, "ann") else {
+        panic!("expected Op::CertificateIssued");
     };
 
-    cluster.must_apply(Op::Issued(CertificateEntry { root: 1, ..next }));
+    cluster.must_apply(Op::CertificateIssued(CertificateEntry { root: 1, ..next }));
     cluster.now += 40 * DAY;
     cluster.start_rotation(10 * DAY).expect("rotation started");
     cluster.ack_all(1);
@@ -140,7 +140,7 @@ fn skipping_members_does_not_end_grace_period() {
     let bundle = cluster.ca.bundle_version();
     cluster.must_apply(ack(1, bundle, 1));
     let force = |cluster: &Cluster| RotationForce {
-        after: cluster.ca.version(),
+        expected_version: cluster.ca.version(),
         ..RotationForce::default()
     };
     let skip_unreachable = RotationForce {
@@ -265,7 +265,7 @@ fn grace_period_ends_by_timeout_or_force() {
             cluster.must_apply(ack(2, bundle, 1));
         } else {
             let force = RotationForce {
-                after: cluster.ca.version(),
+                expected_version: cluster.ca.version(),
                 without_members: vec![2],
                 end_grace: true,
                 ..RotationForce::default()
