@@ -149,7 +149,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-pki",
-        workspace: &["kvorum-admin-api"],
+        workspace: &[],
         only: None,
         deny_direct: &["raft", "redb"],
         deny_transitive: &[],

@@ -49,8 +49,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use kvorum_admin_api::PublicCertificateStatus;
 use kvorum_member::MemberHandle;
+use kvorum_pki::acme::AcmeStatus;
 use tokio::sync::watch;
 
 use state::ConsoleState;
@@ -72,7 +72,7 @@ pub struct ConsoleOptions {
     /// Browsers reach the console over TLS, directly or through a proxy whose name is in `host_names`.
     pub https: bool,
     /// Status of the certificate of a public CA, if configured. Its names are accepted as host names.
-    pub public: Option<watch::Receiver<PublicCertificateStatus>>,
+    pub public: Option<watch::Receiver<AcmeStatus>>,
     /// Becomes true at shutdown. Ends the event streams, which would otherwise keep their connections open.
     pub stopping: Option<watch::Receiver<bool>>,
 }

@@ -9,9 +9,9 @@ use axum::response::sse::{self, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::ready;
 use futures_util::{Stream, StreamExt};
-use kvorum_admin_api::PublicCertificateStatus;
 use kvorum_backup::BackupService;
 use kvorum_member::{ConnectionInfo, MemberHandle};
+use kvorum_pki::acme::AcmeStatus;
 use tokio::sync::watch;
 
 use crate::ConsoleOptions;
@@ -40,7 +40,7 @@ pub(crate) struct ConsoleState {
     pub(crate) backups: BackupService,
     pub(crate) backup_views: ViewSlots,
     pub(crate) bulk: BulkChanges,
-    pub(crate) public: Option<watch::Receiver<PublicCertificateStatus>>,
+    pub(crate) public: Option<watch::Receiver<AcmeStatus>>,
 }
 
 impl ConsoleState {

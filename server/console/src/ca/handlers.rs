@@ -12,7 +12,7 @@ use kvorum_member::{ConnectionInfo, Error};
 use kvorum_pki::Serial;
 use kvorum_proto::kvorumpb::{TokenCreateRequest, revocation::Subject};
 
-use super::status::{ca_status, token_role};
+use super::status::{ca_status, public_certificate, token_role};
 use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
 use crate::login::{Caller, JsonBody};
@@ -31,7 +31,7 @@ pub(crate) async fn authority(State(console): ConsoleStateExt) -> Response {
     let public = console.public.as_ref();
     json_response(&CaResponse {
         cluster_ca: ca_status(&console.member),
-        public: public.map(|public| public.borrow().clone()),
+        public: public.map(|public| public_certificate(public.borrow().clone())),
     })
 }
 

@@ -2,10 +2,12 @@
 
 use kvorum_admin_api::{
     CertificateKind, CertificateSummary, ClusterCaStatus, JoinTokenRole, JoinTokenSummary,
-    Revocation, RevocationTarget, RootCertificate, RotationStage, RotationStatus, TokenState,
+    PublicCertificateStatus, Revocation, RevocationTarget, RootCertificate, RotationStage,
+    RotationStatus, TokenState,
 };
 use kvorum_core::ca::{self, CaState};
 use kvorum_member::MemberHandle;
+use kvorum_pki::acme::AcmeStatus;
 use kvorum_pki::{Serial, Validity, fingerprint};
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{self, JoinToken, RootCaRecord, TokenRole, revocation::Subject};
@@ -34,6 +36,18 @@ pub(super) fn ca_status(handle: &MemberHandle) -> Option<ClusterCaStatus> {
     ca_state
         .is_initialized()
         .then(|| describe(handle, &ca_state))
+}
+
+pub(super) fn public_certificate(status: AcmeStatus) -> PublicCertificateStatus {
+    PublicCertificateStatus {
+        names: status.names,
+        directory_url: status.directory_url,
+        ordering: status.ordering,
+        not_after_unix_s: status.not_after_unix_s,
+        next_attempt_unix_s: status.next_attempt_unix_s,
+        failures: status.failures,
+        last_error: status.last_error,
+    }
 }
 
 fn describe(handle: &MemberHandle, ca_state: &CaState) -> ClusterCaStatus {

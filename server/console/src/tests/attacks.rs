@@ -20,8 +20,9 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use kvorum_admin_api::{ErrorBody, ErrorCode, PublicCertificateStatus};
+use kvorum_admin_api::{ErrorBody, ErrorCode};
 use kvorum_member::ConnectionInfo;
+use kvorum_pki::acme::AcmeStatus;
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -380,11 +381,11 @@ async fn rejects_invalid_body_without_echoing_it() {
 
 #[tokio::test]
 async fn sends_hsts_only_with_public_certificate() {
-    let certificate = |not_after_unix_s| PublicCertificateStatus {
+    let certificate = |not_after_unix_s| AcmeStatus {
         names: vec!["console.example".into()],
         directory_url: "https://ca.example/dir".into(),
         not_after_unix_s,
-        ..PublicCertificateStatus::default()
+        ..AcmeStatus::default()
     };
     let (status, seen) = watch::channel(certificate(None));
 

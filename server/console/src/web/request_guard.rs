@@ -10,8 +10,9 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::Response;
-use kvorum_admin_api::{ErrorCode, PublicCertificateStatus};
+use kvorum_admin_api::ErrorCode;
 use kvorum_member::ConnectionInfo;
+use kvorum_pki::acme::AcmeStatus;
 use tokio::sync::watch;
 
 use crate::ConsoleOptions;
@@ -92,7 +93,7 @@ struct RequestGuard {
     hosts: AllowedHosts,
     gate: Arc<Gate>,
     https: bool,
-    public: Option<watch::Receiver<PublicCertificateStatus>>,
+    public: Option<watch::Receiver<AcmeStatus>>,
 }
 
 /// Adds the guard to all routes.

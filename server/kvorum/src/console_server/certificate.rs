@@ -3,9 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_admin_api::PublicCertificateStatus;
 use kvorum_member::ca::{CertificateManager, ClientCertAuthenticator};
-use kvorum_pki::acme::{ACME_TLS_ALPN_NAME, AcmeManager, AcmeResolver};
+use kvorum_pki::acme::{ACME_TLS_ALPN_NAME, AcmeManager, AcmeResolver, AcmeStatus};
 use kvorum_pki::{PkiError, ReloadableTls, tls};
 use kvorum_v3rpc::ListenerTls;
 use rustls::ServerConfig;
@@ -107,7 +106,7 @@ impl ConsoleCertificate {
 /// ACME certificate for the console's public names. It is renewed in the background until this is dropped.
 pub(super) struct PublicCertificate {
     resolver: Arc<AcmeResolver>,
-    pub(super) status: watch::Receiver<PublicCertificateStatus>,
+    pub(super) status: watch::Receiver<AcmeStatus>,
     _renewal: JoinSet<()>,
 }
 

@@ -15,7 +15,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_admin_api::PublicCertificateStatus;
 use rustls_pki_types::DnsName;
 use tokio::sync::watch;
 
@@ -71,12 +70,31 @@ impl AcmeOptions {
     }
 }
 
+/// State of the certificate and of its next order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AcmeStatus {
+    /// DNS names in the certificate, as configured.
+    pub names: Vec<String>,
+    /// ACME directory of the CA.
+    pub directory_url: String,
+    /// True while an order is in progress.
+    pub ordering: bool,
+    /// Expiry time of the current certificate; `None` before the first one.
+    pub not_after_unix_s: Option<i64>,
+    /// Earliest time of the next order.
+    pub next_attempt_unix_s: i64,
+    /// Number of failed orders since the last success.
+    pub failures: u32,
+    /// Error of the last order, or of loading the stored certificate.
+    pub last_error: Option<String>,
+}
+
 /// Obtains and renews the certificate.
 pub struct AcmeManager {
     options: AcmeOptions,
     store: AcmeStore,
     resolver: Arc<AcmeResolver>,
-    status: watch::Sender<PublicCertificateStatus>,
+    status: watch::Sender<AcmeStatus>,
 }
 
 impl AcmeManager {
@@ -84,10 +102,10 @@ impl AcmeManager {
     /// is available. Read errors are reported in the status.
     #[must_use]
     pub fn new(options: AcmeOptions, fallback: ReloadableTls) -> Self {
-        let mut status = PublicCertificateStatus {
+        let mut status = AcmeStatus {
             names: options.names.clone(),
             directory_url: options.directory_url.clone(),
-            ..PublicCertificateStatus::default()
+            ..AcmeStatus::default()
         };
         let options = options.normalized();
         let store = AcmeStore::new(&options);
@@ -104,8 +122,7 @@ impl AcmeManager {
         };
         if let Err(error) = manager.load_certificate() {
             tracing::warn!(%error, "failed to load public console certificate");
-            let set_error =
-                |status: &mut PublicCertificateStatus| status.last_error = Some(error.to_string());
+            let set_error = |status: &mut AcmeStatus| status.last_error = Some(error.to_string());
             manager.status.send_modify(set_error);
         }
 
@@ -121,7 +138,7 @@ impl AcmeManager {
 
     /// Returns a receiver for the status and its changes.
     #[must_use]
-    pub fn status(&self) -> watch::Receiver<PublicCertificateStatus> {
+    pub fn status(&self) -> watch::Receiver<AcmeStatus> {
         self.status.subscribe()
     }
 

@@ -152,9 +152,9 @@ impl rustls::client::danger::ServerCertVerifier for AcceptAll {
 }
 
 pub(super) async fn wait_for(
-    status: &mut watch::Receiver<PublicCertificateStatus>,
-    condition: impl FnMut(&PublicCertificateStatus) -> bool,
-) -> PublicCertificateStatus {
+    status: &mut watch::Receiver<AcmeStatus>,
+    condition: impl FnMut(&AcmeStatus) -> bool,
+) -> AcmeStatus {
     let found = tokio::time::timeout(Duration::from_secs(120), status.wait_for(condition)).await;
     found.expect("in time").expect("manager is running").clone()
 }
@@ -165,7 +165,7 @@ pub(super) async fn order_error(options: &AcmeOptions) -> String {
     options.retry_delay_s = RETRY_DELAY_S;
     let manager = AcmeManager::new(options, fallback().0);
     let mut status = manager.status();
-    let is_finished = |status: &PublicCertificateStatus| status.next_attempt_unix_s > now_unix();
+    let is_finished = |status: &AcmeStatus| status.next_attempt_unix_s > now_unix();
     assert!(!is_finished(&status.borrow()), "an order is due");
 
     let failed = tokio::select! {
@@ -249,10 +249,10 @@ async fn restart_restores_certificate_and_failure_count() {
     let start = || AcmeManager::new(options.clone(), fallback().0);
     let status = |manager: &AcmeManager| manager.status().borrow().clone();
     let first = start();
-    let due_now = |options: &AcmeOptions| PublicCertificateStatus {
+    let due_now = |options: &AcmeOptions| AcmeStatus {
         names: options.names.clone(),
         directory_url: options.directory_url.clone(),
-        ..PublicCertificateStatus::default()
+        ..AcmeStatus::default()
     };
     assert_eq!(status(&first), due_now(&options));
 
@@ -275,7 +275,7 @@ async fn restart_restores_certificate_and_failure_count() {
     stored.expect("stored");
 
     let second = start();
-    let expected = PublicCertificateStatus {
+    let expected = AcmeStatus {
         not_after_unix_s: Some(validity.not_after_unix),
         next_attempt_unix_s: validity.renew_at_unix(0),
         ..due_now(&options)

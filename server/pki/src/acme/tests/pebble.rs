@@ -195,8 +195,7 @@ async fn renewal_keeps_connections_open() {
     assert_eq!(leaf(port, "own.kvorum.test").await, fallback_leaf);
 
     let mut browser = connect(port, "a.kvorum.test").await;
-    let renewed =
-        |status: &PublicCertificateStatus| status.not_after_unix_s > first.not_after_unix_s;
+    let renewed = |status: &AcmeStatus| status.not_after_unix_s > first.not_after_unix_s;
     wait_for(&mut status, renewed).await;
     assert_ne!(leaf(port, "a.kvorum.test").await, first_leaf);
 
