@@ -20,6 +20,7 @@ pub(crate) mod etcdutl;
 mod import;
 mod init;
 mod join;
+mod join_token;
 mod logs;
 mod member;
 mod notify;

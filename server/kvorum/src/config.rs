@@ -35,7 +35,6 @@ mod user_dir;
 
 pub(crate) use certificates::tls::{TlsFilePaths, check_leaf, names_in};
 pub(crate) use error::{ConfigError, InvalidValue};
-pub(crate) use logging::{LogConfig, LogFormat};
 pub(crate) use options::{
     ADVERTISE, CONFIG, ConfigOption, DATA_DIR, DATA_DIR_DEFAULT, NAME, OPTIONS,
 };
@@ -43,13 +42,13 @@ pub(crate) use saved_address::{
     SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, SingleAddress, saved_interface,
 };
 pub(crate) use saved_name::default_name;
-pub(crate) use settings::{ClientAddress, Config, EtcdSettings};
+pub(crate) use settings::{Config, EtcdSettings};
 use sources::{ConfigSource, MergedConfig, RawValue};
 pub(crate) use traces::TraceConfig;
 pub(crate) use units::days;
 
 use kvorum_member::settings::values as units;
-pub(crate) use url::{ListenUrl, Scheme, UnixUrl};
+pub(crate) use url::{ClientAddress, ListenUrl, Scheme, UnixUrl};
 use user_dir::Selection;
 pub(crate) use user_dir::default_data_dir;
 

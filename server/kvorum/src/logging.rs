@@ -21,13 +21,29 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Registry, reload};
 
-use crate::config::{LogConfig, LogFormat};
 pub(crate) use recent_lines::read as read_recent;
 use writer::LogWriter;
 pub(crate) use writer::flush;
 
 /// Handle for changing the log level at runtime.
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogConfig {
+    /// Least severe level that is logged.
+    pub(crate) level: Level,
+    pub(crate) format: LogFormat,
+    /// Print getting-started instructions once the member is ready.
+    pub(crate) welcome: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LogFormat {
+    /// One JSON object with etcd's field names.
+    Json,
+    /// Human-readable text.
+    Text,
+}
 
 /// Returns the filter for a level. Libraries log only warnings and errors.
 fn filter(level: Level) -> Targets {

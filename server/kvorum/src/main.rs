@@ -20,6 +20,7 @@ mod peer_transport;
 mod reload;
 mod server;
 mod slow_start;
+mod startup;
 mod traces;
 mod welcome;
 
@@ -77,7 +78,7 @@ fn serve(read: ReadSettings<'_>, require_existing: bool) -> ProcessExit {
 
     let exit = if require_existing && !member_pki::is_initialized(&settings) {
         member_pki::report_uninitialized(&settings)
-    } else if let Err(error) = data_dir::setup::prepare(&settings) {
+    } else if let Err(error) = startup::data_dir_setup::prepare(&settings) {
         tracing::error!(
             error = error_chain(&error),
             "failed to prepare the data directory"

@@ -26,10 +26,11 @@ use crate::console_server::{self, ConsoleServer};
 use crate::error_chain::error_chain;
 use crate::exit::{ProcessExit, system_error};
 use crate::host::memory_limits::{self, MemoryLimits};
-use crate::host::{allocator, launch, own_address, process, systemd};
+use crate::host::{allocator, process, systemd};
 use crate::listeners::{self, AdvertisedUrls, Listeners};
 use crate::member_pki::{self, AddressMonitor, EndpointsFile};
 use crate::reload::{LiveSettings, ReadSettings};
+use crate::startup::{launch, own_address};
 use crate::traces::Traces;
 use crate::{logging, peer_transport, slow_start, welcome};
 

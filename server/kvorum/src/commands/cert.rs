@@ -134,7 +134,7 @@ impl CertCommand {
         match self {
             Self::Client(args) => match &args.token {
                 Some(token) => {
-                    let token = super::join::read_token(token)?;
+                    let token = super::join_token::read_token(token)?;
                     enroll(
                         &token,
                         &args.issue.out_dir,

@@ -10,8 +10,9 @@ use crate::config::{self, Config, Flags, SingleAddress};
 use crate::data_dir::files::{MEMBER, PKI};
 use crate::data_dir::owner;
 use crate::host::network::HostNetwork;
-use crate::host::{own_address, sudo};
+use crate::host::sudo;
 use crate::listeners::AdvertisedUrls;
+use crate::startup::own_address;
 use crate::{member_pki, welcome};
 
 const AFTER_HELP: &str = "\

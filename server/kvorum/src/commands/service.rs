@@ -16,8 +16,8 @@ use kvorum_pki::shell_quote;
 use crate::commands::output::progress::Progress;
 use crate::config::{self, CONFIG, Config, DATA_DIR, Flags};
 use crate::host::file_owner::{ids, user};
-use crate::host::own_address;
 use crate::listeners;
+use crate::startup::own_address;
 
 const UNIT: &str = "kvorum.service";
 const UNIT_DIRS: [&str; 3] = [

@@ -6,11 +6,12 @@ use std::fmt::Display;
 use kvorum_admin_api::SettingReport;
 use kvorum_admin_api::settings::{self as catalog, LocalSetting};
 
-use super::logging::LogFormat;
 use super::options::{self, ConfigOption, OPTIONS};
-use super::settings::{ClientAddress, Config};
+use super::settings::Config;
 use super::sources::ConfigSource;
 use super::units;
+use super::url::ClientAddress;
+use crate::logging::LogFormat;
 
 impl Config {
     /// Returns the effective value of every setting. No secrets are included: keys are configured as files, and only

@@ -6,23 +6,7 @@ use tracing::Level;
 
 use super::options;
 use super::parser::ConfigParser;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LogConfig {
-    /// Least severe level that is logged.
-    pub(crate) level: Level,
-    pub(crate) format: LogFormat,
-    /// Print getting-started instructions once the member is ready.
-    pub(crate) welcome: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LogFormat {
-    /// One JSON object with etcd's field names.
-    Json,
-    /// Human-readable text.
-    Text,
-}
+use crate::logging::{LogConfig, LogFormat};
 
 pub(super) fn read(parser: &mut ConfigParser) -> Option<LogConfig> {
     let is_configured = parser.is_set(options::LOG_LEVEL) || parser.is_set(options::LOG_FORMAT);

@@ -1,6 +1,5 @@
 //! Parses the merged settings into a validated [`Config`].
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +17,18 @@ use super::advertise::AdvertiseAddress;
 use super::backup;
 use super::cluster::{self, ClusterSettings};
 use super::error::ConfigError;
-use super::logging::{self, LogConfig};
 use super::parser::ConfigParser;
 use super::peers::{self, PeerSettings};
 use super::saved_address::SavedAddress;
 use super::sources::MergedConfig;
 use super::traces::{self, TraceConfig};
-use super::url::{ListenUrl, Scheme, UnixUrl};
+use super::url::{ClientAddress, ListenUrl, ListenUrls, Scheme};
 use super::user_dir::is_writable;
-use super::{auth, compaction, http_access, options, units};
+use super::{auth, compaction, http_access, logging, options, units};
 use crate::config::certificates::ca::{self, CaConfig};
 use crate::config::certificates::{acme, plaintext, tls, tls_policy};
 use crate::data_dir::etcd::EtcdDir;
+use crate::logging::LogConfig;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
@@ -84,45 +83,6 @@ pub(crate) struct EtcdSettings {
     pub(crate) dir: EtcdDir,
     /// Remove all other members at startup.
     pub(crate) force_new_cluster: bool,
-}
-
-/// Addresses of all listeners.
-#[derive(Clone, Debug)]
-pub(crate) struct ListenUrls {
-    /// Client listeners, one entry per address even if several schemes share it.
-    pub(crate) clients: Vec<ClientAddress>,
-    /// Listeners for metrics and health checks.
-    pub(crate) metrics: Vec<ListenUrl>,
-    pub(crate) console: Option<ListenUrl>,
-    pub(crate) peers: Vec<ListenUrl>,
-    /// Unix sockets for clients.
-    pub(crate) unix_clients: Vec<UnixUrl>,
-    /// Unix sockets for metrics and health checks.
-    pub(crate) unix_metrics: Vec<UnixUrl>,
-    /// Unix sockets for peers.
-    pub(crate) unix_peers: Vec<UnixUrl>,
-}
-
-/// Address of a client listener and its protocols.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ClientAddress {
-    pub(crate) address: SocketAddr,
-    /// Accepts plaintext.
-    pub(crate) plain: bool,
-    /// Accepts TLS.
-    pub(crate) tls: bool,
-}
-
-impl ClientAddress {
-    /// Returns a URL for each protocol.
-    pub(crate) fn urls(self) -> impl Iterator<Item = ListenUrl> {
-        let schemes = [(self.plain, Scheme::Http), (self.tls, Scheme::Https)];
-        let enabled = schemes.into_iter().filter(|(enabled, _)| *enabled);
-        enabled.map(move |(_, scheme)| ListenUrl {
-            scheme,
-            address: self.address,
-        })
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

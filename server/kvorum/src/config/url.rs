@@ -179,3 +179,42 @@ fn address(host: &str) -> Option<IpAddr> {
     }
     host.parse::<Ipv4Addr>().ok().map(IpAddr::V4)
 }
+
+/// Addresses of all listeners.
+#[derive(Clone, Debug)]
+pub(crate) struct ListenUrls {
+    /// Client listeners, one entry per address even if several schemes share it.
+    pub(crate) clients: Vec<ClientAddress>,
+    /// Listeners for metrics and health checks.
+    pub(crate) metrics: Vec<ListenUrl>,
+    pub(crate) console: Option<ListenUrl>,
+    pub(crate) peers: Vec<ListenUrl>,
+    /// Unix sockets for clients.
+    pub(crate) unix_clients: Vec<UnixUrl>,
+    /// Unix sockets for metrics and health checks.
+    pub(crate) unix_metrics: Vec<UnixUrl>,
+    /// Unix sockets for peers.
+    pub(crate) unix_peers: Vec<UnixUrl>,
+}
+
+/// Address of a client listener and its protocols.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ClientAddress {
+    pub(crate) address: SocketAddr,
+    /// Accepts plaintext.
+    pub(crate) plain: bool,
+    /// Accepts TLS.
+    pub(crate) tls: bool,
+}
+
+impl ClientAddress {
+    /// Returns a URL for each protocol.
+    pub(crate) fn urls(self) -> impl Iterator<Item = ListenUrl> {
+        let schemes = [(self.plain, Scheme::Http), (self.tls, Scheme::Https)];
+        let enabled = schemes.into_iter().filter(|(enabled, _)| *enabled);
+        enabled.map(move |(_, scheme)| ListenUrl {
+            scheme,
+            address: self.address,
+        })
+    }
+}

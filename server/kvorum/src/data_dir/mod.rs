@@ -1,8 +1,7 @@
-//! Preparation of the data directory before the member opens it: well-known files, ownership, and etcd's layout.
+//! The data directory: well-known files, ownership, and etcd's layout.
 //!
-//! Start reading at [`setup`].
+//! Start reading at [`files`].
 
 pub(crate) mod etcd;
 pub(crate) mod files;
 pub(crate) mod owner;
-pub(crate) mod setup;

@@ -4,10 +4,8 @@
 
 pub(crate) mod allocator;
 pub(crate) mod file_owner;
-pub(crate) mod launch;
 pub(crate) mod memory_limits;
 pub(crate) mod network;
-pub(crate) mod own_address;
 pub(crate) mod port_user;
 pub(crate) mod process;
 pub(crate) mod sudo;

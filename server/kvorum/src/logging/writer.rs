@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn flushes_before_abort() {
-        use crate::config::{LogConfig, LogFormat};
+        use crate::logging::{LogConfig, LogFormat};
         const CHILD: &str = "KVORUM_TEST_ABORT";
         const NAME: &str = "logging::writer::tests::flushes_before_abort";
 

@@ -10,7 +10,7 @@ use kvorum_pki::{JoinToken, KeyPair};
 
 use super::output_files::{self, OutputFiles};
 use super::{certificates, renew, usage_hint};
-use crate::commands::join::JOIN_TIMEOUT;
+use crate::commands::join_token::JOIN_TIMEOUT;
 
 /// Obtains and saves the certificate. If `user` is not empty, the token must have been issued for that user.
 ///

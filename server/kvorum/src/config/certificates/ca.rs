@@ -7,8 +7,7 @@ use kvorum_member::ca::CertificateLifetimes;
 use super::tls;
 use crate::config::cluster::ClusterSettings;
 use crate::config::parser::ConfigParser;
-use crate::config::settings::ListenUrls;
-use crate::config::url::{ListenUrl, Scheme};
+use crate::config::url::{ListenUrl, ListenUrls, Scheme};
 use crate::config::{options, units};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

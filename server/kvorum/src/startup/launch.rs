@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use kvorum_console::{ClientTls, HostInfo, Launch, Supervisor};
 
-use super::file_owner;
 use crate::config::{self, Config};
+use crate::host::file_owner;
 
 const PROGRAM: &str = "kvorum";
 /// Directory that is in every search path, including that of `sudo`.

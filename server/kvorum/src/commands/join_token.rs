@@ -1,0 +1,52 @@
+//! The join token argument of `join`, `rejoin` and `cert`.
+
+use std::io::{Read as _, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use kvorum_pki::JoinToken;
+use zeroize::Zeroizing;
+
+/// Token argument that means "read from standard input".
+const STDIN: &str = "-";
+const TOKEN_BYTES_MAX: u64 = 4096;
+/// Long enough to outlast an election or another membership change.
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Reads the token from standard input.
+///
+/// Command lines are visible to all users of a host. If `arg` is the token itself, the process therefore re-executes
+/// itself with the token on standard input, and this function returns only on failure.
+pub(super) fn read_token(arg: &str) -> Result<JoinToken> {
+    if arg != STDIN {
+        let error = exec_without_token(arg).unwrap_or_else(|error| error);
+        return Err(anyhow!(
+            "failed to hide the token from the process list: {error}; pass - and provide the token on standard input"
+        ));
+    }
+
+    let mut text = Zeroizing::new(String::new());
+    std::io::stdin()
+        .take(TOKEN_BYTES_MAX)
+        .read_to_string(&mut text)
+        .context("failed to read the token from standard input")?;
+    Ok(JoinToken::parse(text.trim())?)
+}
+
+/// Returns only on failure: `Ok` holds the error of `exec`.
+fn exec_without_token(token: &str) -> std::io::Result<std::io::Error> {
+    let (reader, mut writer) = std::io::pipe()?;
+    writer.write_all(token.as_bytes())?;
+    drop(writer);
+
+    let args = std::env::args_os().skip(1);
+    let args = args.map(|arg| match arg.to_string_lossy().strip_suffix(token) {
+        Some("") => STDIN.into(),
+        Some(flag @ "--token=") => format!("{flag}{STDIN}").into(),
+        _ => arg,
+    });
+    let mut command = std::process::Command::new("/proc/self/exe");
+    Ok(command.args(args).stdin(Stdio::from(reader)).exec())
+}
