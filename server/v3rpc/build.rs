@@ -38,7 +38,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut builder = tonic_prost_build::configure()
         .build_client(false)
         .build_transport(false)
-        .codec_path("crate::grpc::message_codec::MessageCodec");
+        .codec_path("crate::message_codec::MessageCodec");
     for (package, module) in MESSAGES {
         builder = builder.extern_path(format!(".{package}"), format!("::kvorum_proto::{module}"));
     }

@@ -7,9 +7,9 @@ mod vars;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 
+use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::limits::client::DetachedPermit;
-use crate::listener::connection_info::ConnectionInfo;
 use crate::options::ListenerScope;
 use crate::version::{CLUSTER_VERSION, SERVER_VERSION, STORAGE_VERSION};
 

@@ -6,9 +6,12 @@
 //! limits.
 //!
 //! The member validates requests; this crate only translates them. `error` maps errors to gRPC codes and etcd's texts,
-//! and `route` has the table of RPCs.
+//! and `route` has the table of RPCs. A request passes from `listener` through `gateway`, if it is JSON, to `call` and then
+//! `services`; imports point in the same direction.
 
 mod access;
+mod call;
+mod connection;
 mod context;
 mod error;
 pub mod fuzz;
@@ -18,6 +21,7 @@ mod grpc;
 mod http;
 mod limits;
 mod listener;
+mod message_codec;
 mod metrics;
 mod options;
 mod route;

@@ -3,9 +3,7 @@
 //! Start reading at [`rule`].
 
 pub(crate) mod ca_admin;
-pub(crate) mod caller;
 pub(crate) mod cert_connections;
 pub(crate) mod client_identity;
 pub(crate) mod credentials;
-pub(crate) mod learner;
 pub(crate) mod rule;

@@ -7,7 +7,7 @@ use kvorum_core::{Error, auth::required_permissions};
 use kvorum_member::{AuthInfo, MemberHandle, RequiredPermission};
 
 use crate::error::Status;
-use crate::grpc::framing::decode;
+use crate::message_codec::decode;
 
 /// Permission that a call requires while authentication is enabled. While it is disabled every call is allowed, except
 /// for [`AccessRule::CaAdmin`] and [`AccessRule::RootOrCaAdmin`].

@@ -1,5 +1,8 @@
 //! A single gateway call: resolves the path to an RPC and converts the HTTP body and headers to requests and metadata.
 
+mod streaming;
+mod unary;
+
 use std::{rc::Rc, sync::Arc, time::Duration};
 
 use futures_util::stream::{self, StreamExt as _};
@@ -10,12 +13,12 @@ use tokio::time::timeout;
 
 use super::json_body::{BodyError, JsonBody};
 use super::reply::ReplyBody;
-use super::{HttpBody, streaming, transcode, unary};
+use super::{HttpBody, transcode};
+use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::error::{Code, Status};
 use crate::grpc::message_stream::RequestBody;
 use crate::grpc::{framing, headers};
-use crate::listener::connection_info::ConnectionInfo;
 use crate::route::{self, Route, Rpc};
 
 /// Prefix of HTTP headers that are passed on as metadata.
@@ -25,12 +28,12 @@ const TIMEOUT_HEADER: &str = "grpc-timeout";
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// Call through the gateway.
-pub(super) struct Call {
+struct Call {
     /// Client connection with a gateway identity, so that only the token authenticates the call.
-    pub(super) info: Rc<ConnectionInfo>,
-    pub(super) route: Rc<Route>,
-    pub(super) metadata: HeaderMap,
-    pub(super) response: MessageDescriptor,
+    info: Rc<ConnectionInfo>,
+    route: Rc<Route>,
+    metadata: HeaderMap,
+    response: MessageDescriptor,
 }
 
 /// Executes the RPC for `path` and returns its response as JSON.

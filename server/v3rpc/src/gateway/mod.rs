@@ -8,9 +8,7 @@ mod access;
 mod call;
 mod json_body;
 mod reply;
-mod streaming;
 pub mod transcode;
-mod unary;
 mod websocket;
 
 use std::{future::ready, net::Ipv4Addr, rc::Rc, time::Duration};
@@ -26,10 +24,10 @@ pub(crate) use json_body::HttpBody;
 pub(crate) use reply::ReplyBody;
 
 use crate::access::client_identity::ClientIdentity;
+use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::http as endpoints;
 use crate::limits::client::{ClientKey, QueuedMessage};
-use crate::listener::connection_info::ConnectionInfo;
 use crate::options::ListenerScope;
 
 /// Path of the `Authenticate` RPC.

@@ -22,8 +22,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::reply::{self, ReplyBody};
 use super::{call, json_body};
+use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
-use crate::listener::connection_info::ConnectionInfo;
 
 /// Entry before the token in `Sec-WebSocket-Protocol`, the only header that scripts in a browser can set.
 const BEARER: &str = "Bearer";

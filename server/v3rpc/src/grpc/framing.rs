@@ -7,10 +7,10 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, header::CONTENT_TYPE};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use prost::Message;
 
+use crate::connection::calls::OpenCall;
 use crate::error::{Code, Status};
 use crate::grpc::compression::Encoding;
 use crate::limits::unread_responses::UnreadCharge;
-use crate::listener::calls::OpenCall;
 
 /// One flag byte and a big-endian length.
 pub(crate) const PREFIX_BYTES: usize = 5;
@@ -56,37 +56,6 @@ pub(crate) fn encode_message(message: &impl Message) -> Result<Bytes, Status> {
         .encode(&mut buffer)
         .map_err(|error| Status::internal(format!("grpc: error while marshaling: {error}")))?;
     Ok(buffer.freeze())
-}
-
-/// Decodes the message of a unary call.
-pub(crate) fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> {
-    M::decode(message).map_err(|error| {
-        Status::internal(format!(
-            "grpc: error unmarshalling request: {}",
-            describe_decode_error(&error)
-        ))
-    })
-}
-
-/// Decodes a message of a stream. grpc-go's error text differs from the one for unary calls.
-pub(crate) fn decode_streamed<M: Message + Default>(message: Bytes) -> Result<M, Status> {
-    M::decode(message).map_err(|error| {
-        Status::internal(format!(
-            "grpc: failed to unmarshal the received message: {}",
-            describe_decode_error(&error)
-        ))
-    })
-}
-
-/// Describes a decoding error, with Go's text where that does not depend on the message. prost's errors can be
-/// distinguished only by their text.
-fn describe_decode_error(error: &prost::DecodeError) -> String {
-    let text = error.to_string();
-    if text.ends_with("buffer underflow") || text.ends_with("invalid varint") {
-        return "unexpected EOF".to_owned();
-    }
-    let text = text.strip_prefix("failed to decode Protobuf message: ");
-    format!("proto: {}", text.unwrap_or("invalid message"))
 }
 
 /// Buffer for h2: one `Bytes`, or two of which the second may be shared by several streams.

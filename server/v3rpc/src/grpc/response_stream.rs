@@ -5,12 +5,13 @@ use std::{any::Any, cell::RefCell, future::poll_fn, rc::Rc, task::Poll};
 use bytes::Buf as _;
 use prost::Message;
 
+use crate::connection::info::ConnectionInfo;
 use crate::error::Status;
-use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, decode_streamed, encode_message};
+use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, encode_message};
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_writer::{EncodedResponse, LargeCall};
 use crate::grpc::stream_traffic::StreamTraffic;
-use crate::listener::connection_info::ConnectionInfo;
+use crate::message_codec::decode_streamed;
 use crate::metrics::ByteMetrics;
 use crate::route::Route;
 

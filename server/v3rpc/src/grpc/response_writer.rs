@@ -19,14 +19,15 @@ use prost::{
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len},
 };
 
+use crate::connection::calls::{OpenCall, Watchdog};
+use crate::connection::info::ConnectionInfo;
 use crate::error::Status;
-use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, decode, encode_message, put_prefix};
+use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, encode_message, put_prefix};
+use crate::grpc::range_response::{RangeResponseParts, range_frame};
 use crate::limits::client::ClientLimiter;
 use crate::limits::txn::has_too_many_ops;
 use crate::limits::unread_responses::{UnreadCharge, UnreadResponses};
-use crate::listener::calls::{OpenCall, Watchdog};
-use crate::listener::connection_info::ConnectionInfo;
-use crate::services::kv::{RangeResponseParts, range_frame};
+use crate::message_codec::decode;
 
 /// Time without read progress after which a response is abandoned. Large responses are abandoned only if other calls
 /// are waiting for their memory.

@@ -5,7 +5,7 @@ use http::{HeaderValue, Response, StatusCode};
 use kvorum_member::{MemberHandle, MemberStatus};
 
 use super::{go_error, quoted, text};
-use crate::listener::connection_info::ConnectionInfo;
+use crate::connection::info::ConnectionInfo;
 use crate::metrics::process;
 use crate::options::ListenerScope;
 

@@ -21,12 +21,12 @@ use tokio_rustls::LazyConfigAcceptor;
 
 use crate::access::cert_connections::CertConnections;
 use crate::access::client_identity::ClientIdentity;
+use crate::connection::calls::CallExecutor;
+use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::limits::client::ClientKey;
 use crate::limits::paced_reads::PacedReads;
 use crate::limits::unread_responses::UnreadResponses;
-use crate::listener::calls::CallExecutor;
-use crate::listener::connection_info::ConnectionInfo;
 use crate::listener::rejection_log::RejectionLog;
 use crate::listener::{http1, http2, https_redirect};
 use crate::options::{ListenerConfig, ListenerScope, ServerOptions};

@@ -22,9 +22,9 @@ use tokio_util::io::InspectReader;
 use tower::ServiceExt as _;
 
 use crate::access::client_identity::ClientIdentity;
+use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::gateway::{self, HttpBody};
-use crate::listener::connection_info::ConnectionInfo;
 use crate::options::{ListenerScope, ServerOptions};
 use crate::shutdown::ShutdownSignal;
 

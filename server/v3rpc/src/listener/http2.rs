@@ -25,16 +25,17 @@ use tokio::{
 };
 
 use crate::access::client_identity::ClientIdentity;
+use crate::call::{server_streaming, unary};
+use crate::connection::calls::{OpenCall, OpenCalls};
+use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::error::Status;
 use crate::gateway;
-use crate::grpc::call_body::CallBody;
 use crate::grpc::message_stream::RequestBody;
 use crate::grpc::response_writer::{self, LargeCall};
-use crate::grpc::{framing, headers, server_streaming, unary};
-use crate::listener::calls::{OpenCall, OpenCalls};
+use crate::grpc::{framing, headers};
+use crate::listener::call_body::CallBody;
 use crate::listener::coalescing_io::CoalescingIo;
-use crate::listener::connection_info::ConnectionInfo;
 use crate::options::{ListenerScope, ServerOptions};
 use crate::route::Rpc;
 use crate::services::reflection;

@@ -4,10 +4,9 @@
 
 pub(crate) mod acceptor;
 pub(crate) mod authority_filter;
-pub(crate) mod calls;
+pub(crate) mod call_body;
 pub(crate) mod coalescing_io;
 pub(crate) mod connection;
-pub(crate) mod connection_info;
 pub(crate) mod frame_monitor;
 pub(crate) mod http1;
 pub(crate) mod http2;

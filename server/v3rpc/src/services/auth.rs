@@ -14,9 +14,9 @@ use kvorum_proto::{
 use tonic::{Request, Response};
 use zeroize::Zeroizing;
 
-use crate::access::caller::{Caller, Reply, to_reply, to_status, unpack};
 use crate::error::{Code, Status};
 use crate::generated::etcdserverpb::auth_server::Auth;
+use crate::services::caller::{Caller, Reply, to_reply, to_status, unpack};
 use crate::services::service_context::ServiceContext;
 
 impl ServiceContext {

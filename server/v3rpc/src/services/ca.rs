@@ -18,9 +18,9 @@ use kvorum_proto::kvorumpb::{
 };
 use tonic::{Request, Response};
 
-use crate::access::caller::{Caller, Reply, to_status, unpack};
 use crate::error::{Code, Status};
 use crate::generated::kvorumpb::trust_server::Trust;
+use crate::services::caller::{Caller, Reply, to_status, unpack};
 use crate::services::service_context::ServiceContext;
 
 impl From<CaRequestError> for Status {

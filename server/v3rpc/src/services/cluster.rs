@@ -5,9 +5,9 @@ use kvorum_member::Replacement;
 use kvorum_proto::{etcdserverpb::*, kvorumpb};
 use tonic::{Request, Response};
 
-use crate::access::caller::{Reply, to_reply, to_status, unpack};
 use crate::generated::etcdserverpb::cluster_server::Cluster;
 use crate::generated::kvorumpb::membership_server::Membership;
+use crate::services::caller::{Reply, to_reply, to_status, unpack};
 use crate::services::service_context::ServiceContext;
 
 impl ServiceContext {

@@ -12,7 +12,6 @@ use kvorum_member::MemberHandle;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
 
-use crate::access::caller::Caller;
 use crate::error::Status;
 use crate::generated::etcdserverpb::auth_server::AuthServer;
 use crate::generated::etcdserverpb::cluster_server::ClusterServer;
@@ -24,6 +23,7 @@ use crate::generated::kvorumpb::trust_server::TrustServer;
 use crate::generated::v3electionpb::election_server::ElectionServer;
 use crate::generated::v3lockpb::lock_server::LockServer;
 use crate::grpc::framing;
+use crate::services::caller::Caller;
 use crate::services::detached_tasks::DetachedTasks;
 use crate::services::health::HealthService;
 use crate::services::service_context::ServiceContext;

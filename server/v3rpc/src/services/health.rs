@@ -9,11 +9,11 @@ use kvorum_proto::healthpb::{
 };
 use tonic::{Request, Response};
 
-use crate::access::caller::Reply;
 use crate::error::Status;
 use crate::generated::healthpb::health_server::Health;
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_stream::ResponseStream;
+use crate::services::caller::Reply;
 
 /// Health service.
 pub(crate) struct HealthService;

@@ -7,14 +7,14 @@ use kvorum_member::{ClientOrigin, MemberHandle};
 use kvorum_proto::etcdserverpb::*;
 use tonic::Request;
 
-use crate::access::caller::{Reply, to_reply, unpack};
 use crate::access::credentials::Credentials;
 use crate::error::Status;
 use crate::generated::etcdserverpb::lease_server::Lease;
-use crate::grpc::framing::decode_streamed;
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_stream::ResponseStream;
 use crate::limits::client::ClientLimiter;
+use crate::message_codec::decode_streamed;
+use crate::services::caller::{Reply, to_reply, unpack};
 use crate::services::service_context::ServiceContext;
 
 /// Maximum number of renewals in flight on one stream. They share the round trips that confirm the leader.

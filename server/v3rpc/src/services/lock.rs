@@ -12,12 +12,12 @@ use kvorum_proto::{
 };
 use tonic::{Request, Response};
 
-use crate::access::caller::{Caller, Reply, unpack};
 use crate::error::Status;
 use crate::generated::v3electionpb::election_server::Election;
 use crate::generated::v3lockpb::lock_server::Lock;
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_stream::ResponseStream;
+use crate::services::caller::{Caller, Reply, unpack};
 use crate::services::internal_client::InternalClient;
 use crate::services::lock_queue::{self, LockKey, LockQueue, execute_if_created_at};
 use crate::services::service_context::ServiceContext;

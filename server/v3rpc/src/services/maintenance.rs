@@ -6,9 +6,9 @@ use kvorum_proto::etcdserverpb::{downgrade_request::DowngradeAction, *};
 use semver::Version;
 use tonic::{Request, Response};
 
-use crate::access::caller::{Reply, to_reply, to_status, unpack};
 use crate::error::{Code, Status};
 use crate::generated::etcdserverpb::maintenance_server::Maintenance;
+use crate::services::caller::{Reply, to_reply, to_status, unpack};
 use crate::services::service_context::ServiceContext;
 use crate::version::{CLUSTER_VERSION, DOWNGRADE_VERSION, SERVER_VERSION, STORAGE_VERSION};
 

@@ -4,6 +4,7 @@
 
 pub(crate) mod auth;
 pub(crate) mod ca;
+pub(crate) mod caller;
 pub(crate) mod cluster;
 pub(crate) mod detached_tasks;
 pub(crate) mod dispatch;

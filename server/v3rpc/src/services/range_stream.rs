@@ -3,26 +3,26 @@
 use std::{any::Any, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
-use kvorum_member::RangeChunk;
+use kvorum_member::{MemberHandle, RangeChunk};
 use kvorum_proto::etcdserverpb::{
     RangeRequest, ResponseHeader,
     range_request::{SortOrder, SortTarget},
 };
 
 use crate::access::credentials::Credentials;
-use crate::context::IoContext;
 use crate::error::Status;
 use crate::grpc::framing::new_message_buffer;
 use crate::grpc::message_stream::MessageStream;
+use crate::grpc::range_response::{RangeResponseParts, field_bytes, put_length};
 use crate::grpc::response_stream::ResponseStream;
 use crate::grpc::response_writer::EncodedResponse;
 use crate::limits::client::ClientLimiter;
-use crate::services::kv::{RangeResponseParts, field_bytes, put_length};
 
 /// Sends a range in chunks. The next chunk is read once the client has taken the previous one, so a slow client costs
 /// the memory of two, one of them counted in the reply budget. Each chunk acquires a call permit.
 pub(crate) async fn range_stream(
-    cx: &IoContext,
+    handle: &MemberHandle,
+    chunk_bytes: usize,
     limiter: &ClientLimiter,
     credentials: &Credentials,
     messages: &mut MessageStream,
@@ -32,25 +32,24 @@ pub(crate) async fn range_stream(
     check_streamable(&request)?;
     let held: Rc<dyn Any> = Rc::new(Arc::clone(limiter.range_streams()).acquire_owned().await);
     let permit = limiter.acquire_step().await;
-    let auth_info = credentials.auth_info(&cx.handle).await?;
+    let auth_info = credentials.auth_info(handle).await?;
     out.traffic.set_user(&auth_info);
     out.traffic.key = Some(request.key.clone());
 
-    let chunk_bytes = cx.options.max_request_bytes;
-    let chunks = cx.handle.range_stream(&auth_info, request, chunk_bytes);
+    let chunks = handle.range_stream(&auth_info, request, chunk_bytes);
     let mut chunks = chunks.await?;
     drop(permit);
 
     loop {
         out.wait_for_capacity().await;
         let permit = limiter.acquire_step().await;
-        let mut reservation = cx.handle.reply_budget().reserve();
+        let mut reservation = handle.reply_budget().reserve();
         reservation.grow(chunk_bytes).await?;
 
         let chunk = chunks.next().await?;
         drop(permit);
         let last = chunk.last.is_some();
-        let header = chunk.last.map(|last| cx.handle.header(last.revision));
+        let header = chunk.last.map(|last| handle.header(last.revision));
         let message = chunk_frame(&chunk, header)?;
         drop(chunk);
 

@@ -7,8 +7,8 @@ use kvorum_core::Error;
 use kvorum_member::MemberHandle;
 use kvorum_proto::{etcdserverpb::ResponseHeader, kvorumpb::AuditEvent};
 
-use crate::access::caller::Caller;
 use crate::error::Status;
+use crate::services::caller::Caller;
 use crate::services::detached_tasks::DetachedTasks;
 
 /// Implements all tonic services except health.

@@ -1,9 +1,9 @@
 //! `Maintenance.Snapshot`: the file in chunks, followed by its checksum. As in etcd, responses have no header.
 
+use kvorum_member::MemberHandle;
 use kvorum_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 
 use crate::access::credentials::Credentials;
-use crate::context::IoContext;
 use crate::error::Status;
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_stream::ResponseStream;
@@ -12,7 +12,7 @@ use crate::version::STORAGE_VERSION;
 
 /// Sends the snapshot as fast as the client reads. Stops creating it when the client cancels the call.
 pub(crate) async fn snapshot(
-    cx: &IoContext,
+    handle: &MemberHandle,
     limiter: &ClientLimiter,
     credentials: &Credentials,
     messages: &mut MessageStream,
@@ -20,11 +20,11 @@ pub(crate) async fn snapshot(
 ) -> Result<(), Status> {
     let SnapshotRequest {} = out.receive_single(messages).await?;
     let permit = limiter.acquire_step().await;
-    let auth_info = credentials.auth_info(&cx.handle).await?;
+    let auth_info = credentials.auth_info(handle).await?;
 
     // The member creates only a few snapshots concurrently; no client may use all of them.
     let _snapshot_permit = limiter.acquire_snapshot()?;
-    let mut stream = cx.handle.maintenance().snapshot(&auth_info).await?;
+    let mut stream = handle.maintenance().snapshot(&auth_info).await?;
     drop(permit);
     while let Some(chunk) = stream.next().await? {
         let response = SnapshotResponse {

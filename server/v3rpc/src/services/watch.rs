@@ -10,14 +10,14 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use kvorum_member::{ClientOrigin, WatchFrame, WatchStream};
+use kvorum_member::{ClientOrigin, MemberHandle, WatchFrame, WatchStream};
 
 use crate::access::credentials::Credentials;
-use crate::context::IoContext;
 use crate::error::Status;
-use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, decode_streamed, put_prefix};
+use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, put_prefix};
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_stream::ResponseStream;
+use crate::message_codec::decode_streamed;
 
 /// Maximum size of events that are copied into a common buffer; larger ones are shared.
 const COPY_BYTES_MAX: usize = 4 * 1024;
@@ -38,13 +38,14 @@ enum WatchCallEvent {
 
 /// Serves one watch stream until the client or the member ends it.
 pub(crate) async fn watch(
-    cx: &IoContext,
+    handle: &MemberHandle,
+    message_bytes_max: usize,
     credentials: &Credentials,
     origin: ClientOrigin,
     messages: &mut MessageStream,
     out: &mut ResponseStream,
 ) -> Result<(), Status> {
-    let mut stream = cx.handle.watch(origin, cx.options.message_bytes_max());
+    let mut stream = handle.watch(origin, message_bytes_max);
     let mut half_closed = false;
     let mut requests = 0_u32;
     loop {
@@ -55,7 +56,7 @@ pub(crate) async fn watch(
 
                 // A stream may outlive its token, so each request is authenticated, as in etcd. A rejected watch
                 // does not end the stream.
-                match credentials.auth_info(&cx.handle).await {
+                match credentials.auth_info(handle).await {
                     Ok(auth_info) => {
                         out.traffic.set_user(&auth_info);
                         stream.request(&auth_info, request);

@@ -15,22 +15,22 @@ use kvorum_core::Error;
 use kvorum_member::AuthInfo;
 use tokio::{sync::SemaphorePermit, time::Sleep};
 
-use crate::access::caller::Caller;
+use crate::access::ca_admin;
 use crate::access::client_identity::ClientIdentity;
 use crate::access::credentials::Credentials;
 use crate::access::rule::AccessRule;
-use crate::access::{ca_admin, learner};
+use crate::call::slow_request::{self, CompletedCall};
+use crate::call::{learner, server_streaming, trace, traffic};
+use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::error::{Code, Status};
 use crate::grpc::compression::Encoding;
 use crate::grpc::message_stream::{MessageStream, RequestBody};
 use crate::grpc::response_writer::{self, EncodedResponse};
-use crate::grpc::slow_request::{self, CompletedCall};
-use crate::grpc::{call_trace, server_streaming, traffic};
 use crate::limits::client::{ClientLimiter, OpenStreamGuard, QueuedMessage};
-use crate::listener::connection_info::ConnectionInfo;
 use crate::metrics::CallRecord;
 use crate::route::{Route, Unary};
+use crate::services::caller::Caller;
 use crate::services::kv;
 
 /// Response with the call permit, which is released once the response can be sent.
@@ -233,7 +233,7 @@ async fn handle_call<'a>(
         error: result.as_ref().err(),
     };
     if cx.options.sends_traces {
-        call_trace::record(route, &completed);
+        trace::record(route, &completed);
     }
 
     let sent_bytes = result.as_ref().map_or(0, EncodedResponse::message_bytes);

@@ -17,8 +17,10 @@ use kvorum_member::ClientOrigin;
 
 use crate::access::client_identity::ClientIdentity;
 use crate::access::credentials::Credentials;
-use crate::access::learner;
 use crate::access::rule::AccessRule;
+use crate::call::learner;
+use crate::connection::calls::Watchdog;
+use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::error::{Code, Status};
 use crate::grpc::framing::FrameBuf;
@@ -27,8 +29,6 @@ use crate::grpc::metadata::Metadata;
 use crate::grpc::response_stream::ResponseStream;
 use crate::grpc::stream_traffic::StreamTraffic;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
-use crate::listener::calls::Watchdog;
-use crate::listener::connection_info::ConnectionInfo;
 use crate::metrics::CallRecord;
 use crate::route::{Route, Stream};
 use crate::services::internal_client::InternalClient;
@@ -264,12 +264,24 @@ impl StreamCall {
         let messages = &mut messages;
         let out = &mut out;
         match rpc {
-            Stream::Watch => watch::watch(cx, &credentials, origin, messages, out).await,
+            Stream::Watch => {
+                let bytes_max = cx.options.message_bytes_max();
+                watch::watch(handle, bytes_max, &credentials, origin, messages, out).await
+            }
             Stream::LeaseKeepAlive => {
                 lease::keep_alive(handle, limiter, &credentials, origin, messages, out).await
             }
             Stream::Range => {
-                range_stream::range_stream(cx, limiter, &credentials, messages, out).await
+                let chunk_bytes = cx.options.max_request_bytes;
+                range_stream::range_stream(
+                    handle,
+                    chunk_bytes,
+                    limiter,
+                    &credentials,
+                    messages,
+                    out,
+                )
+                .await
             }
             Stream::Observe => {
                 let client = InternalClient {
@@ -281,7 +293,9 @@ impl StreamCall {
                 lock::observe(&client, messages, out).await
             }
             Stream::HealthWatch => health::watch(messages, out).await,
-            Stream::Snapshot => snapshot::snapshot(cx, limiter, &credentials, messages, out).await,
+            Stream::Snapshot => {
+                snapshot::snapshot(handle, limiter, &credentials, messages, out).await
+            }
         }
     }
 }

@@ -6,9 +6,9 @@ use http::{HeaderMap, HeaderValue, header};
 use kvorum_member::ClientOrigin;
 
 use crate::access::client_identity::ClientIdentity;
+use crate::connection::calls::CallExecutor;
 use crate::limits::client::ClientLimiter;
 use crate::limits::unread_responses::UnreadResponses;
-use crate::listener::calls::CallExecutor;
 use crate::options::ListenerScope;
 
 /// Length in characters at which user names and user agents are truncated.

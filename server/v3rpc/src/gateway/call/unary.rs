@@ -7,14 +7,14 @@ use kvorum_core::Error;
 use kvorum_member::REPLY_FREE_BYTES;
 use tokio::time::timeout;
 
-use super::call::Call;
-use super::reply::{self, ReplyBody};
-use super::transcode;
+use super::Call;
+use crate::call::unary;
 use crate::context::IoContext;
 use crate::error::Status;
+use crate::gateway::reply::{self, ReplyBody};
+use crate::gateway::transcode;
 use crate::grpc::message_stream::RequestBody;
 use crate::grpc::response_writer::STALL_TIMEOUT;
-use crate::grpc::unary;
 use crate::limits::limit_error::ClientLimitError;
 use crate::route::Unary;
 

@@ -4,8 +4,8 @@ use http::{HeaderValue, header};
 use kvorum_member::TrafficSample;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
+use crate::call::slow_request::CompletedCall;
 use crate::context::IoContext;
-use crate::grpc::slow_request::CompletedCall;
 use crate::route::{Route, Unary};
 
 /// Counts a unary call whose response has `sent_bytes`.

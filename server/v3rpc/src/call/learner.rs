@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kvorum_proto::etcdserverpb::RangeRequest;
 
 use crate::error::Status;
-use crate::grpc::framing::decode;
+use crate::message_codec::decode;
 use crate::route::{Stream, Unary};
 
 /// Returns `true` if a learner serves this call.

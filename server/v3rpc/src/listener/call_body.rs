@@ -12,12 +12,12 @@ use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use http::HeaderMap;
 use hyper::body::{Body, Frame, SizeHint};
 
+use crate::call::server_streaming::ResponseEvents;
+use crate::connection::calls::OpenCall;
 use crate::gateway::ReplyBody;
 use crate::grpc::framing::{self, FrameBuf};
 use crate::grpc::response_writer::LargeMessage;
-use crate::grpc::server_streaming::ResponseEvents;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
-use crate::listener::calls::OpenCall;
 
 /// Future that resolves when a message may be sent; see [`crate::grpc::response_writer::wait_charge`].
 type WaitingMessage = Pin<Box<dyn Future<Output = Option<FrameBuf>>>>;

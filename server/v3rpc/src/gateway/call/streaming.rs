@@ -8,15 +8,15 @@ use http::{Response, StatusCode};
 use kvorum_core::Error;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::call::Call;
-use super::reply::{self, ReplyBody};
-use super::transcode;
+use super::Call;
+use crate::call::server_streaming::{self, ResponseEvents};
 use crate::context::IoContext;
 use crate::error::Status;
+use crate::gateway::reply::{self, ReplyBody};
+use crate::gateway::transcode;
 use crate::grpc::compression::Encoding;
 use crate::grpc::framing::MessageDecoder;
 use crate::grpc::message_stream::RequestBody;
-use crate::grpc::server_streaming::{self, ResponseEvents};
 use crate::route::Stream;
 use crate::shutdown::ShutdownSignal;
 

@@ -9,9 +9,9 @@ use kvorum_member::{AuthInfo, CompletedRequest, SLOW_REQUEST};
 use kvorum_proto::etcdserverpb::request_op::Request as Operation;
 use prost::Message;
 
+use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::error::Status;
-use crate::listener::connection_info::ConnectionInfo;
 use crate::route::{Route, Unary};
 
 /// Completed unary call.

@@ -9,7 +9,7 @@ use opentelemetry::{
     trace::{Span as _, SpanBuilder, SpanKind, Status as SpanStatus},
 };
 
-use crate::grpc::slow_request::CompletedCall;
+use crate::call::slow_request::CompletedCall;
 use crate::route::Route;
 
 /// Extracts the W3C Trace Context from request headers.
