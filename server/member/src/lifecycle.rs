@@ -23,7 +23,7 @@ use crate::auth::authenticator::Authenticator;
 use crate::auth::shared_store::SharedAuthStore;
 use crate::clocks::monotonic::MonotonicClock;
 use crate::cluster::identity::MemberIdentity;
-use crate::cluster::{initial_state, rejected_data_dir, self_replacement};
+use crate::cluster::{initial_state, rejected_data_dir};
 use crate::exit_reason::ExitReason;
 use crate::handle::MemberHandle;
 use crate::inspect::notices::Notices;
@@ -33,10 +33,10 @@ use crate::metrics::recorder::Recorder;
 use crate::metrics::sampler::{self, HistoryWriter};
 use crate::options::MemberOptions;
 use crate::peer::Peers;
+use crate::random::random;
 use crate::runtime::batch_queue::BatchQueue;
 use crate::runtime::log_writer::LogWriter;
 use crate::runtime::memory_budget::{MemoryBudget, RECEIVE_FREE_BYTES, REPLY_FREE_BYTES};
-use crate::runtime::random::random;
 use crate::runtime::replica_channel::boot_of;
 use crate::runtime::replica_thread::{ReplicaThread, TAIL_BYTES};
 use crate::runtime::state::{
@@ -44,6 +44,7 @@ use crate::runtime::state::{
 };
 use crate::runtime::store_thread::StoreThread;
 use crate::runtime::{peer_bridge, store_recovery};
+use crate::self_replacement;
 use crate::settings::state::SettingsState;
 use crate::snapshot::download::SNAPSHOTS_MAX;
 use crate::start_error::StartError;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kvorum_admin_api::settings::LocalSetting;
 use kvorum_core::compactor::Retention;
 
-use crate::auth::tokens::AuthOptions;
+use crate::auth_tokens::AuthOptions;
 
 /// Bootstrap mode of a member with an empty data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

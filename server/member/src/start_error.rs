@@ -3,8 +3,7 @@
 use kvorum_core::feature_level::Unsupported;
 use kvorum_storage::{DataDirError, StorageError};
 
-use crate::cluster::bootstrap::BootstrapError;
-use crate::runtime::ca_key_store::MemberCertError;
+use crate::ca_key_store::MemberCertError;
 
 /// Error that prevents a member from starting.
 #[derive(Debug, thiserror::Error)]
@@ -46,4 +45,18 @@ impl StartError {
     pub fn is_corruption(&self) -> bool {
         matches!(self, Self::Storage(error) | Self::Directory(DataDirError::Storage(error)) if error.is_corruption())
     }
+}
+
+/// Reason why the settings or the cluster do not permit a start.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BootstrapError {
+    /// The settings contradict each other or the cluster. Uses etcd's message where there is one.
+    #[error("{0}")]
+    InvalidConfig(String),
+    /// The member has run before, or the data belongs to another member. The message includes recovery steps.
+    #[error("{0}")]
+    AlreadyStarted(String),
+    /// The cluster has removed this member.
+    #[error("{0}")]
+    Removed(String),
 }

@@ -12,8 +12,8 @@ use zeroize::Zeroizing;
 use crate::auth::authenticator::Authenticator;
 use crate::auth::login_rate_limit::{LoginAdmission, LoginAttempt};
 use crate::auth::password_hasher::{PasswordError, cost_of};
-use crate::auth::tokens::jwt::{Claims, JwtSignError};
-use crate::auth::tokens::{self, SimpleToken, TokenProvider, token_fingerprint};
+use crate::auth_tokens::jwt::{Claims, JwtSignError};
+use crate::auth_tokens::{self, SimpleToken, TokenProvider, token_fingerprint};
 use crate::handle::AuthHandle;
 
 /// Maximum attempts to verify a password and issue a token. The auth store may change between the two steps.
@@ -239,7 +239,7 @@ impl<'a> AuthHandle<'a> {
     }
 
     async fn simple_token_auth_info(self, token: &str) -> Result<Option<AuthInfo>, Error> {
-        let Some((digest, index)) = tokens::parse(token) else {
+        let Some((digest, index)) = auth_tokens::parse(token) else {
             return Ok(None);
         };
 

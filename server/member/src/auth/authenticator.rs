@@ -4,7 +4,7 @@ use kvorum_core::auth::AuthEvent;
 
 use crate::auth::login_rate_limit::LoginRateLimiter;
 use crate::auth::password_hasher::PasswordHasher;
-use crate::auth::tokens::{AuthOptions, SimpleTokenStore, TokenProvider};
+use crate::auth_tokens::{AuthOptions, SimpleTokenStore, TokenProvider};
 
 /// Token provider, password hasher and rate limiter of a member.
 #[derive(Debug)]

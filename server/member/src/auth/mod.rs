@@ -1,4 +1,4 @@
-//! Authentication and authorization: passwords, tokens, permissions, users and roles.
+//! Authentication and authorization: passwords, logins, permissions, users and roles.
 //!
 //! Start reading at [`authentication`] for logins and at [`permissions`] for request authorization.
 
@@ -10,4 +10,3 @@ pub(crate) mod password_hasher;
 pub(crate) mod permissions;
 pub(crate) mod requests;
 pub(crate) mod shared_store;
-pub mod tokens;

@@ -23,8 +23,8 @@ use super::managed::{MANAGED_ISSUER, Managed, blocking};
 use super::options::{ROOT_USER, seconds};
 use super::pki_dir::{PKI, PkiDir};
 use super::{rotation, validate};
+use crate::ca_key_store::{CaKeyStore, CaRequestError, der, to_bytes};
 use crate::handle::CaHandle;
-use crate::runtime::ca_key_store::{CaKeyStore, CaRequestError, der, to_bytes};
 
 const DAY_S: i64 = 24 * 3600;
 /// How long to wait for a new cluster's CA to be committed after the first election.

@@ -22,11 +22,11 @@ use super::pki_dir::PkiDir;
 use super::renewal::{ClusterView, MemberCerts, RenewalContext, is_of_issuer};
 use super::rotation::Leader;
 use super::{join_server, managed};
+use crate::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError};
 use crate::handle::MemberHandle;
 use crate::inspect::notices::NoticeKind;
-use crate::metrics::families::gauges;
+use crate::metric_families::gauges;
 use crate::peer::IncomingJoin;
-use crate::runtime::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError};
 
 /// Maximum number of queued join requests.
 const JOIN_QUEUE_LEN: usize = 16;

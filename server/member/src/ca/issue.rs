@@ -6,8 +6,8 @@ use kvorum_core::ca::{CaError, CaState, RenewalError, first_serial, renewal_issu
 use kvorum_pki::{CertificateChain, CertificateSubject, Validity};
 use kvorum_proto::kvorumpb::{CertificateEntry, CertificateKind, ca_op::Op};
 
+use crate::ca_key_store::{CaKeyStore, CaRequestError};
 use crate::handle::CaHandle;
-use crate::runtime::ca_key_store::{CaKeyStore, CaRequestError};
 
 /// Client certificate to be issued.
 #[derive(Debug)]

@@ -24,9 +24,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::pki_dir::{PKI, PkiDir};
+use crate::ca_key_store::{MemberCertError, der, received};
 use crate::cluster::identity::known_member;
 use crate::peer::send_join_request;
-use crate::runtime::ca_key_store::{MemberCertError, der, received};
 
 /// Timeout for connecting and completing the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

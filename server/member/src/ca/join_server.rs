@@ -19,11 +19,11 @@ use subtle::ConstantTimeEq as _;
 use super::issue::ClientCertificateOrder;
 use super::options::seconds;
 use super::validate;
+use crate::ca_key_store::{CaRequestError, der, to_bytes};
 use crate::cluster::identity::u64_prefix;
 use crate::cluster::membership::MembershipError;
 use crate::handle::MemberHandle;
 use crate::peer::IncomingJoin;
-use crate::runtime::ca_key_store::{CaRequestError, der, to_bytes};
 
 /// Maximum length of a member name in bytes.
 const NAME_BYTES_MAX: usize = 256;

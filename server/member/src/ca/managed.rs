@@ -19,10 +19,10 @@ use tokio::task::spawn_blocking;
 
 use super::issue::ClientCertificateOrder;
 use super::pki_dir::PkiDir;
+use crate::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError, der};
 use crate::cluster::identity::u64_prefix;
 use crate::handle::MemberHandle;
 use crate::inspect::notices::NoticeKind;
-use crate::runtime::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError, der};
 
 /// Issuer name of the first certificate of a managed series.
 pub(super) const MANAGED_ISSUER: &str = "managed";

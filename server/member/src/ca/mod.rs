@@ -27,7 +27,7 @@ mod seen_certificates;
 mod ten_years;
 mod validate;
 
-pub use crate::runtime::ca_key_store::{CaRequestError, CertificateLifetimes, MemberCertError};
+pub use crate::ca_key_store::{CaRequestError, CertificateLifetimes, MemberCertError};
 pub use admin::CaChange;
 pub use certificate_manager::CertificateManager;
 pub use client_auth::{ClientCertAuthenticator, ClientCertError, VerifiedClient};

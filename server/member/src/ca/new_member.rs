@@ -15,8 +15,8 @@ use zeroize::Zeroizing;
 use super::options::{CaOptions, CertUse};
 use super::pki_dir::PkiDir;
 use super::replacement::member_subject;
+use crate::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertError, der};
 use crate::clocks::wall::WallClock;
-use crate::runtime::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertError, der};
 
 /// Names included in addition to the peer URL hosts. The running member adds any others.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];

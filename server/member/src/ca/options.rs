@@ -7,8 +7,8 @@ use kvorum_core::MemberId;
 use kvorum_pki::secret_files as on_disk;
 use kvorum_pki::{CertificateSubject, IssuingCa, KeyPairChain, Validity};
 
+use crate::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertError};
 use crate::clocks::wall::{ClusterTime, WallClock};
-use crate::runtime::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertError};
 
 /// User of the administrator certificate that each member has.
 pub(super) const ROOT_USER: &str = "root";

@@ -9,7 +9,7 @@ use kvorum_pki::{CertificateChain, KeyPairChain, PkiError, TrustDomain, certific
 use rustls_pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
-use crate::runtime::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertError};
+use crate::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertError};
 
 /// Name of the directory in a data directory.
 pub(crate) const PKI: &str = "pki";

@@ -9,8 +9,8 @@ use kvorum_proto::etcdserverpb as pb;
 
 use super::options::{CaOptions, CertUse};
 use super::pki_dir::PkiDir;
+use crate::ca_key_store::{CaKeyStore, MemberCertError, der};
 use crate::clocks::wall::ClusterTime;
-use crate::runtime::ca_key_store::{CaKeyStore, MemberCertError, der};
 
 /// A node certificate is replaced if it expires more than this long after a new one would. Below that margin the
 /// current clock may be the wrong one, and clients would reject the replacement.

@@ -12,8 +12,8 @@ use kvorum_proto::etcdserverpb as pb;
 
 use super::options::CertUse;
 use super::pki_dir::{PKI, PkiDir};
+use crate::ca_key_store::{CaRequestError, MemberCertError, received, to_bytes};
 use crate::handle::CaHandle;
-use crate::runtime::ca_key_store::{CaRequestError, MemberCertError, received, to_bytes};
 
 /// Returns the subject of a member certificate. Host names come from the member list and `extra_names`, never from a
 /// request. The member name is informational.

@@ -15,8 +15,8 @@ use kvorum_proto::kvorumpb::{
 };
 
 use super::renewal::ClusterView;
+use crate::ca_key_store::{CaKeyStore, MemberCertError};
 use crate::handle::{CaHandle, ClusterHandle, MemberHandle};
-use crate::runtime::ca_key_store::{CaKeyStore, MemberCertError};
 
 const DAY_S: i64 = 24 * 3600;
 /// Default grace period of a root CA rotation.

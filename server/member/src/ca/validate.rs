@@ -4,7 +4,7 @@ use kvorum_core::ca::{CaState, TOKEN_LIFETIME_MAX_S};
 use kvorum_pki::{check_subject_name, shell_quote};
 use kvorum_proto::kvorumpb::{TokenCreateRequest, TokenRole};
 
-use crate::runtime::ca_key_store::CaRequestError;
+use crate::ca_key_store::CaRequestError;
 
 /// Checks the options of a new join token.
 pub(super) fn token(

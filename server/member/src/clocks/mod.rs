@@ -2,6 +2,5 @@
 //!
 //! Start reading at [`monotonic`].
 
-pub(crate) mod monitor;
 pub(crate) mod monotonic;
 pub(crate) mod wall;

@@ -23,26 +23,13 @@ use kvorum_storage::{MemberOrigin, StoredIdentity, StoredMember};
 use crate::cluster::identity::{cluster_id, known_member, member_id};
 use crate::options::{ClusterState, InitialMember, MemberOptions};
 use crate::peer::Peers;
+use crate::start_error::BootstrapError;
 use crate::version::CLUSTER_VERSION;
 
 /// How long the members of a new cluster wait for each other's responses. (etcd: bootstrap timeout)
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a joining member waits for its peers to apply the configuration change that added it.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Error that prevents a member from starting.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BootstrapError {
-    /// The settings contradict each other or the cluster. Uses etcd's message where there is one.
-    #[error("{0}")]
-    InvalidConfig(String),
-    /// The member has run before, or the data belongs to another member. The message includes recovery steps.
-    #[error("{0}")]
-    AlreadyStarted(String),
-    /// The cluster has removed this member.
-    #[error("{0}")]
-    Removed(String),
-}
 
 /// Queries members of an existing cluster.
 pub(crate) trait RemoteMembers {

@@ -8,12 +8,10 @@ use kvorum_core::replica::META_CONF_STATE;
 use kvorum_core::{Index, Term};
 use kvorum_storage::{DataDir, MemberOrigin, StateStore, StorageError, StoredIdentity};
 
-use crate::cluster::bootstrap::{
-    BootstrapError, RemoteMembers, bootstrap_new_member, verify_existing_member,
-};
+use crate::cluster::bootstrap::{RemoteMembers, bootstrap_new_member, verify_existing_member};
 use crate::cluster::identity::member_of;
 use crate::options::MemberOptions;
-use crate::start_error::StartError;
+use crate::start_error::{BootstrapError, StartError};
 
 /// Log position of the initial state. That state holds the member list and is not in the log, so members that join
 /// later start from a snapshot.

@@ -9,11 +9,11 @@ use kvorum_proto::kvorumpb::{
     peer_response::Response as ResponseBody,
 };
 
+use crate::ca_key_store::CaRequestError;
 use crate::cluster::membership::{MembershipError, Replacement};
 use crate::handle::MemberHandle;
 use crate::kv::watch_service::WatchService;
 use crate::peer::IncomingRequest;
-use crate::runtime::ca_key_store::CaRequestError;
 use crate::runtime::replica_channel::ReplicaChannel;
 use crate::runtime::state::MemberState;
 

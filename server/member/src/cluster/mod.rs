@@ -11,5 +11,4 @@ pub(crate) mod member_replacement;
 pub(crate) mod membership;
 pub(crate) mod planned_identity;
 pub(crate) mod rejected_data_dir;
-pub mod self_replacement;
 pub(crate) mod upgrade;

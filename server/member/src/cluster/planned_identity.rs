@@ -6,9 +6,8 @@ use kvorum_core::MemberId;
 use kvorum_core::membership::peer_urls as normalize_urls;
 use kvorum_storage::DataDir;
 
-use crate::cluster::bootstrap::BootstrapError;
 use crate::cluster::identity::member_id;
-use crate::start_error::StartError;
+use crate::start_error::{BootstrapError, StartError};
 
 /// Identity that a member will have.
 #[derive(Clone, Debug, PartialEq, Eq)]

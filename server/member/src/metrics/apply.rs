@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvorum_proto::kvorumpb::{auth_op, command::Op};
 use prometheus::{Histogram, HistogramVec, IntCounter, Registry};
 
-use crate::metrics::families::{ExponentialBuckets, counter, histograms};
+use crate::metric_families::{ExponentialBuckets, counter, histograms};
 
 /// Commands that take longer count as slow. (etcd: --warning-apply-duration)
 const SLOW: Duration = Duration::from_millis(100);

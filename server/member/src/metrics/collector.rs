@@ -6,7 +6,7 @@ use kvorum_proto::etcdserverpb as pb;
 use prometheus::{GaugeVec, IntGauge, Registry};
 
 use crate::member_status::MemberStatus;
-use crate::metrics::families::{gauge, gauges};
+use crate::metric_families::{gauge, gauges};
 
 /// Values of one scrape.
 pub(crate) struct MetricsSnapshot {

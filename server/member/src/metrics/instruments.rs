@@ -12,9 +12,9 @@ use kvorum_storage::{AppendStats, FlushStats};
 use parking_lot::Mutex;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntGauge, Registry};
 
+use crate::metric_families::{ExponentialBuckets, counter, gauge, histogram, histograms};
 use crate::metrics::apply::ApplyMetrics;
 use crate::metrics::commit_timeline::CommitMetrics;
-use crate::metrics::families::{ExponentialBuckets, counter, gauge, histogram, histograms};
 use crate::metrics::latency::LatencyHistogram;
 use crate::metrics::requests::RequestCounters;
 

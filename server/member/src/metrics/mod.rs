@@ -5,7 +5,6 @@
 pub(crate) mod apply;
 pub(crate) mod collector;
 pub(crate) mod commit_timeline;
-pub mod families;
 pub(crate) mod instruments;
 pub(crate) mod latency;
 pub(crate) mod recorder;

@@ -11,6 +11,8 @@ use prost::Message;
 use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
+/// Maximum message size: the largest configurable request size plus overhead.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 72 << 20;
 const CHECKSUM_BYTES: usize = 4;
 /// Queued messages are coalesced into one write up to this size.
 const WRITE_BYTES: usize = 1 << 20;

@@ -25,13 +25,12 @@ use tonic::{Request, Response, Status};
 use tower::Service as _;
 use tower::util::BoxService;
 
+use super::codec::MESSAGE_BYTES_MAX;
 use super::error::{TransportError, describe};
 use super::generated::peer_transport_client::PeerTransportClient;
 use super::tls::{PresentedCertificate, describe_dial_error};
 use super::transport_state::{RemotePeer, TransportState};
 
-/// Maximum message size: the largest configurable request size plus overhead.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 72 << 20;
 /// HTTP/2 ping interval on an idle connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 

@@ -31,7 +31,8 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Request, Response, Status, Streaming};
 use tower::ServiceExt as _;
 
-use super::connection::{BoxedPeerIo, MESSAGE_BYTES_MAX};
+use super::codec::MESSAGE_BYTES_MAX;
+use super::connection::BoxedPeerIo;
 use super::error::{TransportError, describe};
 use super::generated::peer_transport_server::{PeerTransport, PeerTransportServer};
 use super::handshake::{self, CallKind, SERVER_VERSION};

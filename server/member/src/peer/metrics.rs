@@ -6,7 +6,7 @@ use kvorum_core::MemberId;
 use prometheus::core::Collector as _;
 use prometheus::{GaugeVec, HistogramVec, IntCounterVec, Registry};
 
-use crate::metrics::families::{ExponentialBuckets, counters, gauges, histograms};
+use crate::metric_families::{ExponentialBuckets, counters, gauges, histograms};
 
 /// All metrics of the transport, by peer.
 pub(crate) struct PeerMetrics {

@@ -3,8 +3,8 @@
 //! Start reading at [`state`], then follow a write through [`replica_thread`], [`log_thread`] and [`store_thread`].
 
 pub(crate) mod batch_queue;
-pub(crate) mod ca_key_store;
 pub(crate) mod catch_up;
+pub(crate) mod clock_monitor;
 pub(crate) mod defrag;
 pub(crate) mod free_space;
 pub(crate) mod liveness;
@@ -14,7 +14,6 @@ pub(crate) mod memory_budget;
 pub(crate) mod nospace_recovery;
 pub(crate) mod output_dispatcher;
 pub(crate) mod peer_bridge;
-pub(crate) mod random;
 pub(crate) mod replica_channel;
 pub(crate) mod replica_thread;
 pub(crate) mod scrub;

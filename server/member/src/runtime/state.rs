@@ -22,6 +22,7 @@ use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
 use crate::auth::authenticator::Authenticator;
 use crate::auth::shared_store::SharedAuthStore;
+use crate::ca_key_store::CaKeyStore;
 use crate::clocks::monotonic::MonotonicClock;
 use crate::clocks::wall::WallClock;
 use crate::cluster::identity::MemberIdentity;
@@ -38,7 +39,6 @@ use crate::metrics::recorder::Recorder;
 use crate::options::MemberOptions;
 use crate::peer::{PeerEvent, Peers};
 use crate::runtime::batch_queue::BatchQueue;
-use crate::runtime::ca_key_store::CaKeyStore;
 use crate::runtime::log_writer::LogWriter;
 use crate::runtime::memory_budget::MemoryBudget;
 use crate::runtime::replica_channel::{CHANNELS_MAX, ReplicaChannel, ReplicaRequest};

@@ -13,9 +13,9 @@ use kvorum_storage::{
 };
 use parking_lot::Mutex;
 
-use crate::clocks::monitor::ClockMonitor;
 use crate::metrics::sampler::HistoryWriter;
 use crate::runtime::catch_up::{self, SentSnapshots};
+use crate::runtime::clock_monitor::ClockMonitor;
 use crate::runtime::defrag::DefragScheduler;
 use crate::runtime::free_space::{self, DiskSpace, QuotaWarning};
 use crate::runtime::peer_bridge;

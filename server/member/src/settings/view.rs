@@ -9,7 +9,7 @@ use kvorum_core::console::SettingsTable;
 use kvorum_pki::seal;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 
-use crate::runtime::ca_key_store::CaKeyStore;
+use crate::ca_key_store::CaKeyStore;
 
 /// Immutable view of the effective settings of this member. Debug output shows no values.
 #[derive(Clone)]

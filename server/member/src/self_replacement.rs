@@ -23,7 +23,7 @@ use crate::ca::{ReplacementCert, has_certificate_for};
 use crate::cluster::identity::known_member;
 use crate::options::MemberOptions;
 use crate::peer::{LocalMember, PeerIdentity, PeerRequestError, Peers};
-use crate::runtime::random::random;
+use crate::random::random;
 use crate::start_error::StartError;
 
 /// File that marks a data directory as corrupt, with the reason.

@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn reads_key_files() {
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/auth/tokens/jwt");
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/auth_tokens/jwt");
         let file = |name| dir.join(name).display().to_string();
         let text = format!(
             "jwt,pub-key={},priv-key={},sign-method=RS256,ttl=10m",

@@ -8,7 +8,7 @@ use prometheus::IntGauge;
 
 use crate::clocks::monotonic::system_unix_ms;
 use crate::inspect::notices::NoticeKind;
-use crate::metrics::families::gauge;
+use crate::metric_families::gauge;
 use crate::runtime::state::MemberState;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
