@@ -3,13 +3,10 @@
 use bytes::Bytes;
 use kvorum_proto::kvorumpb;
 use prost::Message;
-use raft::eraftpb::{self, ConfChangeTransition, ConfChangeType};
+use raft::eraftpb::{self, ConfChangeTransition, ConfChangeType, MessageType};
 
-use super::error::RaftStateError;
-use super::message_check::{self, MessageError};
-use super::snapshot::SnapshotMetadata;
+use super::error::{MessageError, RaftStateError, malformed};
 use crate::raft_log::{Entry, EntryKind, HardState};
-use crate::types::{Index, Term};
 
 pub(super) fn entry(e: eraftpb::Entry) -> Entry {
     let kind = match e.entry_type {
@@ -170,16 +167,6 @@ fn raft_conf_state(s: kvorumpb::ConfState) -> eraftpb::ConfState {
     }
 }
 
-/// Returns index, term and configuration of a snapshot.
-pub(super) fn snapshot_metadata(snapshot: &eraftpb::Snapshot) -> SnapshotMetadata {
-    let metadata = snapshot.get_metadata();
-    SnapshotMetadata {
-        index: Index(metadata.index),
-        term: Term(metadata.term),
-        conf_state: encode(metadata.get_conf_state()),
-    }
-}
-
 /// Converts a Raft message for sending to a peer.
 pub(super) fn message(mut m: eraftpb::Message) -> kvorumpb::RaftMessage {
     let entries = m.take_entries().into_iter().map(|e| kvorumpb::RaftEntry {
@@ -234,10 +221,37 @@ fn received_entry(e: kvorumpb::RaftEntry) -> eraftpb::Entry {
     }
 }
 
+/// Returns the type of a message, if peers may send it.
+pub(super) fn message_type(value: i32) -> Result<MessageType, MessageError> {
+    use MessageType as T;
+
+    let all = [
+        T::MsgAppend,
+        T::MsgAppendResponse,
+        T::MsgRequestVote,
+        T::MsgRequestVoteResponse,
+        T::MsgSnapshot,
+        T::MsgHeartbeat,
+        T::MsgHeartbeatResponse,
+        T::MsgTimeoutNow,
+        T::MsgReadIndex,
+        T::MsgReadIndexResp,
+        T::MsgRequestPreVote,
+        T::MsgRequestPreVoteResponse,
+    ];
+
+    let known = all.into_iter().find(|t| *t as i32 == value);
+    known.ok_or_else(|| {
+        malformed(format!(
+            "message type {value} is not allowed between members"
+        ))
+    })
+}
+
 /// Converts a received message, which `message_check` has validated, for Raft.
 pub(super) fn raft_message(m: kvorumpb::RaftMessage) -> Result<eraftpb::Message, MessageError> {
     let mut message = eraftpb::Message {
-        msg_type: message_check::message_type(m.kind)?,
+        msg_type: message_type(m.kind)?,
         to: m.to,
         from: m.from,
         term: m.term,

@@ -6,88 +6,14 @@ use kvorum_proto::kvorumpb::{ConfState, RaftMessage};
 use raft::eraftpb::MessageType;
 use raft::{RawNode, StateRole};
 
+use super::convert::message_type;
+use super::error::{MessageError, malformed};
 use super::mem_storage::MemStorage;
 
 /// Maximum size of an entry, in bytes. This is far above any request that a member accepts.
 const ENTRY_MAX: usize = 64 << 20;
 /// Upper bound for plausible terms and indexes.
 const NUMBER_MAX: u64 = 1 << 62;
-
-/// Reason to reject a message.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MessageError {
-    /// The message is invalid; a correct peer would never send it.
-    #[error("{0}")]
-    Malformed(String),
-    /// The leader relies on entries that this member has acknowledged but no longer has.
-    #[error(
-        "the leader expects {expected} log entries on this member, but the log ends at {last}: the data directory was \
-         wiped or replaced by an older one"
-    )]
-    LostEntries {
-        /// Commit index sent by the leader.
-        expected: u64,
-        /// Index of the last entry in this member's log.
-        last: u64,
-    },
-    /// The leader has a different entry at an index that is committed here.
-    #[error(
-        "the leader has a conflicting entry at committed index {index}: the data directory belongs to another history \
-         of this cluster"
-    )]
-    Conflict {
-        /// Index of the entry.
-        index: u64,
-    },
-    /// A peer has recorded a different incarnation for this member.
-    #[error(
-        "member {by:x} reports that this member has lost its data: the data directory was emptied or replaced"
-    )]
-    OwnDataLost {
-        /// ID of the peer.
-        by: u64,
-    },
-    /// The sender has lost its data since it last ran. It is notified.
-    #[error("the sender has lost its data and must be replaced")]
-    SenderDataLost,
-    /// A snapshot has a feature level that this build does not support.
-    #[error(transparent)]
-    Unsupported(#[from] crate::feature_level::Unsupported),
-    /// A snapshot is being installed. The peer will resend the message.
-    #[error("a snapshot is being installed")]
-    InstallingSnapshot,
-}
-
-fn malformed(reason: impl Into<String>) -> MessageError {
-    MessageError::Malformed(reason.into())
-}
-
-/// Returns the type of a message, if peers may send it.
-pub(super) fn message_type(value: i32) -> Result<MessageType, MessageError> {
-    use MessageType as T;
-
-    let all = [
-        T::MsgAppend,
-        T::MsgAppendResponse,
-        T::MsgRequestVote,
-        T::MsgRequestVoteResponse,
-        T::MsgSnapshot,
-        T::MsgHeartbeat,
-        T::MsgHeartbeatResponse,
-        T::MsgTimeoutNow,
-        T::MsgReadIndex,
-        T::MsgReadIndexResp,
-        T::MsgRequestPreVote,
-        T::MsgRequestPreVoteResponse,
-    ];
-
-    let known = all.into_iter().find(|t| *t as i32 == value);
-    known.ok_or_else(|| {
-        malformed(format!(
-            "message type {value} is not allowed between members"
-        ))
-    })
-}
 
 pub(super) fn check(
     raw: &RawNode<MemStorage>,

@@ -35,9 +35,8 @@ use mem_storage::MemStorage;
 
 pub use conf_change::{PeerProgress, decode_member_change, encode_member_change};
 pub use convert::{decode_conf_state, encode_conf_state, sole_voter};
-pub use error::RaftStateError;
+pub use error::{MessageError, RaftStateError};
 pub use mem_storage::RaftStart;
-pub use message_check::MessageError;
 pub use snapshot::SnapshotMetadata;
 
 /// Target size of an entry, in bytes. Larger entries would delay others. A larger request gets its own entry.

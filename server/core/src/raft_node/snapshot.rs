@@ -33,6 +33,16 @@ impl SnapshotMetadata {
     }
 }
 
+/// Returns index, term and configuration of a snapshot.
+fn snapshot_metadata(snapshot: &Snapshot) -> SnapshotMetadata {
+    let metadata = snapshot.get_metadata();
+    SnapshotMetadata {
+        index: Index(metadata.index),
+        term: Term(metadata.term),
+        conf_state: convert::encode(metadata.get_conf_state()),
+    }
+}
+
 impl RaftNode {
     /// Records that the state store contains everything up to `index`, so that a snapshot can be created there.
     pub fn on_flushed(&mut self, index: Index) {
@@ -61,7 +71,7 @@ impl RaftNode {
             return;
         }
 
-        let metadata = convert::snapshot_metadata(snapshot);
+        let metadata = snapshot_metadata(snapshot);
         self.raw.mut_store().restore(snapshot);
         self.is_sole_voter =
             convert::is_sole_voter(snapshot.get_metadata().get_conf_state(), self.raw.raft.id);
