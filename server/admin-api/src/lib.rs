@@ -19,6 +19,7 @@ mod ca;
 mod error;
 mod event;
 pub mod format;
+mod health_check;
 mod history;
 mod keys;
 mod leases;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::assessment::check::HealthCheck;
+use crate::health_check::HealthCheck;
 use crate::{Alarm, ErrorRate, LatencyQuantiles, RequestRates};
 
 /// Data of the Overview page, without the history of the charts.

@@ -1,10 +1,10 @@
 //! Health checks and their one-sentence summary, shared by the console and `kvorum status`.
 
-pub use crate::assessment::check::{
-    CheckName, CheckRemedy, CheckSeverity, DismissAdviceRequest, HealthCheck, is_passing,
-};
 use crate::assessment::quorum::Quorum;
 pub use crate::assessment::summary::{HealthSummary, Severity};
+pub use crate::health_check::{
+    CheckName, CheckRemedy, CheckSeverity, DismissAdviceRequest, HealthCheck, is_passing,
+};
 use crate::{MemberStatus, Overview};
 
 /// Returns the most urgent warning among the checks, or the failure tolerance of a healthy cluster. A warning that

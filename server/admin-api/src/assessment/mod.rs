@@ -2,7 +2,6 @@
 //!
 //! Start reading at [`health`].
 
-pub(crate) mod check;
 pub mod explain;
 pub mod health;
 pub mod quorum;
