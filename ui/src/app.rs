@@ -9,7 +9,6 @@ use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;
 
 use crate::auth::{AuthContext, use_auth};
-use crate::components::{CommandPalette, Nav, OtherConsoles, ShortcutDialog, TopBar};
 use crate::live::LiveState;
 use crate::live_context::{LiveContext, use_live};
 use crate::pages::{
@@ -19,6 +18,7 @@ use crate::pages::{
     UpgradePage, UsersPage, WatchesPage,
 };
 use crate::settings::Settings;
+use crate::shell::{CommandPalette, Nav, OtherConsoles, ShortcutDialog, TopBar};
 use crate::shortcuts::{self, EscapeTarget};
 use crate::{api, page_list};
 

@@ -1,4 +1,4 @@
-//! Components shared by the pages: layout, forms, dialogs, tables and charts.
+//! Components shared by the pages: forms, dialogs, tables and charts.
 //!
 //! Start reading at `tables` and `dialogs`, on which most administration pages are built.
 
@@ -16,7 +16,6 @@ mod page_header;
 mod placeholders;
 mod polled_view;
 mod relative_time;
-mod shell;
 mod tables;
 mod timestamp;
 mod usage_bar;
@@ -38,10 +37,6 @@ pub(crate) use page_header::{PageHeader, PrimaryLink};
 pub(crate) use placeholders::{CommandLine, EmptyView, ErrorView, Skeleton};
 pub(crate) use polled_view::{MissingMembers, PolledView};
 pub(crate) use relative_time::RelativeTime;
-pub(crate) use shell::{
-    CommandPalette, Nav, OtherConsoles, ShortcutDialog, Shortcuts, SignedOutLayout, ThemeSwitch,
-    TopBar,
-};
 pub(crate) use tables::{Cell, DataTable, DataTables, TableRow, TablesFuture, table_card};
 pub(crate) use timestamp::Timestamp;
 pub(crate) use usage_bar::UsageBar;

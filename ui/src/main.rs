@@ -23,6 +23,7 @@ mod pages;
 mod polling;
 mod query;
 mod settings;
+mod shell;
 mod shortcuts;
 mod tab_storage;
 mod text;

@@ -5,9 +5,10 @@ use kvorum_admin_api::format;
 use leptos::prelude::*;
 
 use crate::auth::use_auth;
-use crate::components::{CopyButton, Shortcuts};
+use crate::components::CopyButton;
 use crate::live_context::use_live;
 use crate::settings::{Theme, settings};
+use crate::shell::Shortcuts;
 
 #[component]
 pub(crate) fn AboutPage() -> impl IntoView {

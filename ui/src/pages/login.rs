@@ -8,8 +8,9 @@ use leptos_router::hooks::use_navigate;
 
 use crate::api::{self, ApiError};
 use crate::auth::{AuthStatus, use_auth};
-use crate::components::{CommandLine, Field, FormError, SignedOutLayout, Skeleton, SubmitButton};
+use crate::components::{CommandLine, Field, FormError, Skeleton, SubmitButton};
 use crate::pages::setup;
+use crate::shell::SignedOutLayout;
 
 /// Command that creates a setup link when run on a member's host.
 const LOGIN_LINK: &str = "kvorum admin login-link";

@@ -5,6 +5,7 @@ mod card;
 mod join;
 mod replace;
 
+use kvorum_admin_api::MemberStatus;
 use kvorum_admin_api::quorum::Quorum;
 use leptos::prelude::*;
 
@@ -13,6 +14,7 @@ use crate::auth::use_auth;
 use crate::components::{ConfirmContext, ConfirmDialog, Icon, IconName, Skeleton};
 use crate::keys_url::escape;
 use crate::last_response::{self, use_polled_value};
+use crate::live::LiveState;
 use crate::live_context::use_live;
 use crate::polling::poll_while_mounted;
 use crate::query::use_query;
@@ -217,6 +219,12 @@ fn MemberList(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView 
         </div>
     }
     .into_any()
+}
+
+/// Looks up a member by ID.
+fn find_member<'a>(live: &'a LiveState, id: &str) -> Option<&'a MemberStatus> {
+    let mut members = live.overview.iter().flat_map(|overview| &overview.members);
+    members.find(|member| member.id == id)
 }
 
 #[cfg(test)]

@@ -10,9 +10,8 @@ use leptos_router::hooks::use_navigate;
 
 use crate::api::{self, ApiError};
 use crate::auth::{AuthStatus, use_auth};
-use crate::components::{
-    CommandLine, Field, FormError, SignedOutLayout, Skeleton, SubmitButton, sentence,
-};
+use crate::components::{CommandLine, Field, FormError, Skeleton, SubmitButton, sentence};
+use crate::shell::SignedOutLayout;
 
 thread_local! {
     /// Code from the setup link. It is kept out of the URL so that it does not end up in the browser history or in

@@ -3,6 +3,7 @@
 mod access;
 mod changes;
 mod forms;
+mod roles;
 mod tables;
 mod url;
 

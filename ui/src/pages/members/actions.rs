@@ -5,7 +5,7 @@ use kvorum_admin_api::{MemberAction, MemberRole, Overview};
 use leptos::prelude::*;
 
 use super::Guide;
-use super::card::find;
+use super::find_member;
 use crate::api;
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, Confirmation};
@@ -38,7 +38,7 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
     let id = StoredValue::new(id);
     let member = Memo::new(move |_| {
         context.live.with(|live| {
-            let member = id.with_value(|id| find(live, id))?;
+            let member = id.with_value(|id| find_member(live, id))?;
             let is_unreachable = member.unreachable_since_unix_ms.is_some();
             let actions = available_actions(member.role, member.is_arbiter);
             Some((member_label(member), actions, is_unreachable))
@@ -52,7 +52,7 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
     });
     let blocker = move |action: MemberAction| {
         context.live.with(|live| {
-            let member = id.with_value(|id| find(live, id))?;
+            let member = id.with_value(|id| find_member(live, id))?;
             action.blocker(live.overview.as_ref()?, member)
         })
     };

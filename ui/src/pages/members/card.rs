@@ -6,8 +6,8 @@ use kvorum_admin_api::{MemberProcess, MemberReport, MemberRole, MemberStatus, fo
 use leptos::prelude::*;
 
 use super::actions::Actions;
+use super::find_member;
 use crate::components::{ConfirmContext, CopyButton, Timestamp};
-use crate::live::LiveState;
 use crate::live_context::use_live;
 use crate::text::member_summary::{MemberSummary, summarize};
 
@@ -61,7 +61,11 @@ fn Facts(id: String, processes: Processes) -> impl IntoView {
     let member_id = id.clone();
     let member_fact = move |value: fn(&MemberStatus) -> String| {
         let member_id = member_id.clone();
-        Memo::new(move |_| context.live.with(|live| find(live, &member_id).map(value)))
+        Memo::new(move |_| {
+            context
+                .live
+                .with(|live| find_member(live, &member_id).map(value))
+        })
     };
     let vote = member_fact(|member| match member.role {
         MemberRole::Learner => "no".to_owned(),
@@ -99,12 +103,6 @@ fn Facts(id: String, processes: Processes) -> impl IntoView {
         </dl>
     }
     .into_any()
-}
-
-/// Looks up a member by ID.
-pub(super) fn find<'a>(live: &'a LiveState, id: &str) -> Option<&'a MemberStatus> {
-    let mut members = live.overview.iter().flat_map(|overview| &overview.members);
-    members.find(|member| member.id == id)
 }
 
 fn format_urls(urls: &[String]) -> String {

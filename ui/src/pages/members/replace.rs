@@ -5,7 +5,7 @@ use kvorum_admin_api::members::describe_replacement;
 use leptos::prelude::*;
 
 use super::actions::confirm_action;
-use super::card::find;
+use super::find_member;
 use super::join::JoinSteps;
 use crate::auth::use_auth;
 use crate::components::ConfirmContext;
@@ -15,10 +15,14 @@ use crate::live_context::use_live;
 pub(super) fn ReplaceSteps(id: String, confirm: ConfirmContext) -> impl IntoView {
     let context = use_live();
     let member_id = id.clone();
-    let is_member = Memo::new(move |_| context.live.with(|live| find(live, &member_id).is_some()));
+    let is_member = Memo::new(move |_| {
+        context
+            .live
+            .with(|live| find_member(live, &member_id).is_some())
+    });
     let is_arbiter = context
         .live
-        .with_untracked(|live| find(live, &id).is_some_and(|member| member.is_arbiter));
+        .with_untracked(|live| find_member(live, &id).is_some_and(|member| member.is_arbiter));
 
     // The current step is derived from the membership, so it survives a reload.
     let state = move |step| match (step, is_member.get()) {
@@ -51,7 +55,7 @@ fn Removal(id: String, confirm: ConfirmContext) -> impl IntoView {
     // Effect on the quorum, the reason why removal is blocked, and whether the member is online again.
     let plan = Memo::new(move |_| {
         context.live.with(|live| {
-            let member = id.with_value(|id| find(live, id))?;
+            let member = id.with_value(|id| find_member(live, id))?;
             let overview = live.overview.as_ref()?;
             Some((
                 describe_replacement(&overview.members, member),

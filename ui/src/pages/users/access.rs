@@ -6,7 +6,7 @@ use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use super::tables::access;
+use super::roles::access;
 use super::url::{ACCESS_HREF, AccessCheck};
 use crate::api;
 use crate::components::{

@@ -1,9 +1,11 @@
-//! Changes to users and roles, and the equivalent etcdctl command for each.
+//! Changes to users and roles, their confirmations, and the equivalent etcdctl command for each.
 
-use kvorum_admin_api::{ByteString, GrantedAccess, KeyRange, UserChange};
+use kvorum_admin_api::{
+    ByteString, GrantedAccess, KeyRange, UserChange, UserSummary, UsersResponse,
+};
 
 use crate::api;
-use crate::components::ChangeFuture;
+use crate::components::{ChangeFuture, Confirmation};
 use crate::text::bytes::{prefix_end, shell_word};
 
 /// Name of both the role with full access and the user that is required to enable authentication.
@@ -65,6 +67,62 @@ fn range_arguments(keys: &KeyRange) -> String {
         Some(end) if end == [0] => format!("{word} --from-key"),
         Some(end) => format!("{word} {}", shell_word(&end)),
     }
+}
+
+/// Builds a row action that applies `change` after confirmation.
+pub(super) fn action(
+    title: String,
+    text: String,
+    confirm_label: &'static str,
+    change: UserChange,
+) -> (&'static str, Confirmation) {
+    let command = command(&change);
+    let run = move || apply(change.clone());
+    (
+        confirm_label,
+        Confirmation::new(title, text, confirm_label, command, run),
+    )
+}
+
+/// If `is_last`, adds a warning and a typed confirmation to an action that removes the last user with both a password
+/// and the root role.
+pub(super) fn guard_last_root(
+    (confirm_label, mut confirmation): (&'static str, Confirmation),
+    is_last: bool,
+    word: &str,
+) -> (&'static str, Confirmation) {
+    if is_last {
+        confirmation.text += " Warning: no user with a password and the root role will remain, so users, roles and \
+                          members can no longer be managed in the console.";
+        let hint = "To regain access, run kvorum admin login-link on a member's host.";
+        confirmation.challenge =
+            Some((word.to_owned(), format!("{hint} To confirm, type: {word}")));
+    }
+    (confirm_label, confirmation)
+}
+
+/// Returns `true` if `name` is the only user with both a password and the root role.
+pub(super) fn is_last_root(store: &UsersResponse, name: &str) -> bool {
+    let mut roots = store.users.iter().filter(|user| is_root(user));
+    roots.next().is_some_and(|user| user.name == name) && roots.next().is_none()
+}
+
+pub(super) fn is_root(user: &UserSummary) -> bool {
+    user.has_password && user.roles.iter().any(|role| role == ROOT)
+}
+
+/// Returns the confirmation for revoking the root role from the last user who can sign in with it.
+pub(super) fn revoke_last_root(user: &str) -> Confirmation {
+    let revoke = action(
+        format!("Revoke role {ROOT} from {user}?"),
+        "The user loses full access.".to_owned(),
+        "Revoke",
+        UserChange::RevokeRole {
+            user: user.to_owned(),
+            role: ROOT.to_owned(),
+        },
+    );
+    guard_last_root(revoke, true, user).1
 }
 
 #[cfg(test)]

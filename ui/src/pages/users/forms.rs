@@ -5,8 +5,8 @@ use kvorum_admin_api::{
     UsersResponse,
 };
 
-use super::changes::{ROOT, apply, command};
-use super::tables::{is_last_root, revoke_last_root, role_names, summarize_role};
+use super::changes::{ROOT, apply, command, is_last_root, revoke_last_root};
+use super::roles::{role_names, summarize_role};
 use crate::api::ApiError;
 use crate::components::{Form, FormField, FormOutcome, FormValues};
 use crate::text::bytes::prefix_end;

@@ -1,16 +1,16 @@
 //! User, role and permission tables, and the confirmations for their actions.
 
 use kvorum_admin_api::{
-    ByteString, ClientOrigin, GrantedAccess, KeyPermission, KeyRange, MemberReport, UserChange,
-    UserSummary, UsersResponse, WatchReport,
+    ClientOrigin, KeyPermission, MemberReport, UserChange, UserSummary, UsersResponse, WatchReport,
 };
 
-use super::changes::{ROOT, apply, command};
+use super::changes::{ROOT, action, guard_last_root, is_last_root, is_root};
 use super::forms;
+use super::roles::{access, format_range, role_names, summarize_role};
 use super::url::role_href;
 use crate::api;
 use crate::components::{Cell, Confirmation, DataTable, TableRow, TablesFuture};
-use crate::text::bytes::{self, escaped, prefix_end};
+use crate::text::bytes::escaped;
 use crate::text::client_name::describe_client;
 
 /// Fetches the users and the authentication status.
@@ -37,48 +37,6 @@ pub(super) fn fetch_roles(_: String) -> TablesFuture {
 /// Fetches a role's permissions.
 pub(super) fn fetch_role(name: String) -> TablesFuture {
     Box::pin(async move { Ok(vec![permissions_of(&api::users().await?, &name)]) })
-}
-
-/// Builds a row action that applies `change` after confirmation.
-fn action(
-    title: String,
-    text: String,
-    confirm_label: &'static str,
-    change: UserChange,
-) -> (&'static str, Confirmation) {
-    let command = command(&change);
-    let run = move || apply(change.clone());
-    (
-        confirm_label,
-        Confirmation::new(title, text, confirm_label, command, run),
-    )
-}
-
-/// If `is_last`, adds a warning and a typed confirmation to an action that removes the last user with both a password
-/// and the root role.
-fn guard_last_root(
-    (confirm_label, mut confirmation): (&'static str, Confirmation),
-    is_last: bool,
-    word: &str,
-) -> (&'static str, Confirmation) {
-    if is_last {
-        confirmation.text += " Warning: no user with a password and the root role will remain, so users, roles and \
-                          members can no longer be managed in the console.";
-        let hint = "To regain access, run kvorum admin login-link on a member's host.";
-        confirmation.challenge =
-            Some((word.to_owned(), format!("{hint} To confirm, type: {word}")));
-    }
-    (confirm_label, confirmation)
-}
-
-/// Returns `true` if `name` is the only user with both a password and the root role.
-pub(super) fn is_last_root(store: &UsersResponse, name: &str) -> bool {
-    let mut roots = store.users.iter().filter(|user| is_root(user));
-    roots.next().is_some_and(|user| user.name == name) && roots.next().is_none()
-}
-
-fn is_root(user: &UserSummary) -> bool {
-    user.has_password && user.roles.iter().any(|role| role == ROOT)
 }
 
 fn list_users(store: &UsersResponse) -> DataTable {
@@ -142,55 +100,6 @@ fn delete_user(store: &UsersResponse, name: &str) -> (&'static str, Confirmation
         },
     );
     guard_last_root(delete, is_last_root(store, name), name)
-}
-
-/// Returns all role names, including the built-in root role even if it was never added.
-pub(super) fn role_names(store: &UsersResponse) -> Vec<&str> {
-    let names = store.roles.iter().map(|role| role.name.as_str());
-    let mut names: Vec<&str> = names.collect();
-    if !names.contains(&ROOT) {
-        names.push(ROOT);
-    }
-    names
-}
-
-/// Summarizes the permissions of a role.
-pub(super) fn summarize_role(store: &UsersResponse, name: &str) -> String {
-    if name == ROOT {
-        return "full access".to_owned();
-    }
-    let role = store.roles.iter().find(|role| role.name == name);
-    let permissions = role.into_iter().flat_map(|role| &role.permissions);
-    let permission = |permission: &KeyPermission| {
-        format!(
-            "{} {}",
-            access(permission.access),
-            format_range(&permission.keys)
-        )
-    };
-    match permissions.map(permission).collect::<Vec<_>>() {
-        permissions if permissions.is_empty() => "no permissions".to_owned(),
-        permissions => permissions.join(", "),
-    }
-}
-
-pub(super) const fn access(access: GrantedAccess) -> &'static str {
-    match access {
-        GrantedAccess::Read => "read",
-        GrantedAccess::Write => "write",
-        GrantedAccess::ReadWrite => "read and write",
-    }
-}
-
-/// Formats a range for a table: `/app/…` for a prefix.
-fn format_range(keys: &KeyRange) -> String {
-    let key = keys.key.bytes();
-    let end = keys.range_end.as_ref();
-    match end.map(ByteString::bytes) {
-        Some(end) if key != [0] && end == prefix_end(&key) => format!("{}…", escaped(&key)),
-        // A key that ends with an ellipsis must not look like a prefix.
-        end => bytes::range(&key, end.as_deref()).replace('…', "\\u{2026}"),
-    }
 }
 
 fn list_roles(store: &UsersResponse) -> DataTable {
@@ -359,20 +268,6 @@ fn disable_auth() -> (&'static str, Confirmation) {
     )
 }
 
-/// Returns the confirmation for revoking the root role from the last user who can sign in with it.
-pub(super) fn revoke_last_root(user: &str) -> Confirmation {
-    let revoke = action(
-        format!("Revoke role {ROOT} from {user}?"),
-        "The user loses full access.".to_owned(),
-        "Revoke",
-        UserChange::RevokeRole {
-            user: user.to_owned(),
-            role: ROOT.to_owned(),
-        },
-    );
-    guard_last_root(revoke, true, user).1
-}
-
 fn permissions_of(store: &UsersResponse, name: &str) -> DataTable {
     let role = store.roles.iter().find(|role| role.name == name);
     if role.is_none() && name != ROOT {
@@ -422,7 +317,9 @@ fn unknown_role(name: &str) -> DataTable {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_admin_api::{MemberResponse, RoleSummary, WatchClient};
+    use kvorum_admin_api::{
+        ByteString, GrantedAccess, KeyRange, MemberResponse, RoleSummary, WatchClient,
+    };
 
     use super::*;
 

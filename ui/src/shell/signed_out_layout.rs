@@ -2,7 +2,8 @@
 
 use leptos::prelude::*;
 
-use crate::components::{Logo, ThemeSwitch};
+use crate::components::Logo;
+use crate::shell::ThemeSwitch;
 
 #[component]
 pub(crate) fn SignedOutLayout(title: &'static str, children: Children) -> impl IntoView {

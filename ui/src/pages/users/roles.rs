@@ -1,0 +1,55 @@
+//! Roles and their permissions as text.
+
+use kvorum_admin_api::{ByteString, GrantedAccess, KeyPermission, KeyRange, UsersResponse};
+
+use super::changes::ROOT;
+use crate::text::bytes::{self, escaped, prefix_end};
+
+/// Returns all role names, including the built-in root role even if it was never added.
+pub(super) fn role_names(store: &UsersResponse) -> Vec<&str> {
+    let names = store.roles.iter().map(|role| role.name.as_str());
+    let mut names: Vec<&str> = names.collect();
+    if !names.contains(&ROOT) {
+        names.push(ROOT);
+    }
+    names
+}
+
+/// Summarizes the permissions of a role.
+pub(super) fn summarize_role(store: &UsersResponse, name: &str) -> String {
+    if name == ROOT {
+        return "full access".to_owned();
+    }
+    let role = store.roles.iter().find(|role| role.name == name);
+    let permissions = role.into_iter().flat_map(|role| &role.permissions);
+    let permission = |permission: &KeyPermission| {
+        format!(
+            "{} {}",
+            access(permission.access),
+            format_range(&permission.keys)
+        )
+    };
+    match permissions.map(permission).collect::<Vec<_>>() {
+        permissions if permissions.is_empty() => "no permissions".to_owned(),
+        permissions => permissions.join(", "),
+    }
+}
+
+pub(super) const fn access(access: GrantedAccess) -> &'static str {
+    match access {
+        GrantedAccess::Read => "read",
+        GrantedAccess::Write => "write",
+        GrantedAccess::ReadWrite => "read and write",
+    }
+}
+
+/// Formats a range for a table: `/app/…` for a prefix.
+pub(super) fn format_range(keys: &KeyRange) -> String {
+    let key = keys.key.bytes();
+    let end = keys.range_end.as_ref();
+    match end.map(ByteString::bytes) {
+        Some(end) if key != [0] && end == prefix_end(&key) => format!("{}…", escaped(&key)),
+        // A key that ends with an ellipsis must not look like a prefix.
+        end => bytes::range(&key, end.as_deref()).replace('…', "\\u{2026}"),
+    }
+}
