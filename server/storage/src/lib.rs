@@ -10,6 +10,7 @@
 //! file abstraction, and [`mod@verify`] checks the files for corruption.
 
 mod aligned_buffer;
+mod byte_array;
 pub mod data_dir;
 pub mod disk;
 pub mod error;

@@ -44,7 +44,6 @@ pub(crate) use segment::is_development_segment;
 use crate::aligned_buffer::{AlignedBuffer, BLOCK};
 use crate::disk::{Disk, DiskFile, SyncMethod};
 use crate::error::StorageError;
-pub(crate) use frame::{array4, array8};
 
 use frame::{FrameWriter, LastEntry, OVERHEAD, batch_len};
 use segment::{SegmentId, round_up_to_block};

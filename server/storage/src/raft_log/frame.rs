@@ -21,6 +21,7 @@ use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
 
 use super::segment::{SegmentId, round_up_to_block};
 use crate::aligned_buffer::AlignedBuffer;
+use crate::byte_array::{array4, array8};
 
 const MAGIC: &[u8; 4] = b"KVFR";
 pub(crate) const HEADER_LEN: usize = 48;
@@ -273,16 +274,4 @@ fn crc_from(id: SegmentId, bytes: &[u8]) -> u32 {
     prefix[..8].copy_from_slice(&id.file_id.to_le_bytes());
     prefix[8..].copy_from_slice(&id.salt.to_le_bytes());
     crc32c::crc32c_append(crc32c::crc32c(&prefix), bytes)
-}
-
-pub(crate) fn array4(bytes: &[u8]) -> [u8; 4] {
-    let mut out = [0; 4];
-    out.copy_from_slice(&bytes[..4]);
-    out
-}
-
-pub(crate) fn array8(bytes: &[u8]) -> [u8; 8] {
-    let mut out = [0; 8];
-    out.copy_from_slice(&bytes[..8]);
-    out
 }

@@ -17,8 +17,8 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use super::frame::{array4, array8};
 use crate::aligned_buffer::BLOCK;
+use crate::byte_array::{array4, array8};
 use crate::error::StorageError;
 
 /// Format version that this build reads and writes. Development builds wrote version 1.

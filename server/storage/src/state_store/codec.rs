@@ -13,7 +13,7 @@ use std::cmp::Ordering;
 use kvorum_core::types::Revision;
 use redb::{Key, TypeName, Value};
 
-use crate::raft_log::{array4, array8};
+use crate::byte_array::{array4, array8};
 
 pub(super) const KEY_LEN: usize = 12;
 /// Length of the checksum and the tombstone flag before the key-value pair.

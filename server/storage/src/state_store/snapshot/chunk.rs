@@ -4,7 +4,7 @@ use bytes::{BufMut as _, Bytes};
 use sha2::{Digest as _, Sha256};
 
 use super::Digest;
-use crate::raft_log::{array4, array8};
+use crate::byte_array::{array4, array8};
 
 const MAGIC: &[u8; 4] = b"KVSC";
 const CRC_START: usize = 8;
