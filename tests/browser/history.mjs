@@ -217,7 +217,7 @@ async function mockCluster(page, base) {
         leader: "b",
         previous: "a",
         leaderless_ms: 1400,
-        cause: { silent: { silent_ms: 1200 } },
+        cause: { unresponsive: { duration_ms: 1200 } },
       });
     },
     /** About two updates per second on an idle host. */
@@ -277,8 +277,8 @@ function historyPoint(unix_s, load, fraction) {
     written_bytes_per_s: 3 * MIB * wave,
     db_size: Math.round((1800 - 100 * fraction) * MIB),
     db_size_in_use: 1500 * MIB,
-    disk_free: (40_000 - 500 * load) * MIB,
-    memory: 90 * MIB,
+    disk_free_bytes: (40_000 - 500 * load) * MIB,
+    memory_bytes: 90 * MIB,
     requests: { range: 4000 / wave, put: 900 * wave, delete: 40, txn: 0, lease: 0, watch: 0, other: 0 },
     errors_per_s: 45,
     errors: [{ code: 7, per_s: 45 }],
@@ -296,7 +296,7 @@ function slowRequest(unix_ms) {
     key: bytes("app/config/web"),
     range_end: null,
     client: { address: "10.0.0.7:51234", user: "root", user_agent: "grpc-go/1.71.1" },
-    took_ms: 492,
+    duration_ms: 492,
     stages: { waiting: 1, log_sync: 410, replication: 80, apply: 1 },
     error: null,
   };
@@ -305,13 +305,13 @@ function slowRequest(unix_ms) {
 function diskReport(db_mib) {
   return {
     data_dir: "/var/lib/kvorum",
-    disk_size: 100_000 * MIB,
-    disk_free: 40_000 * MIB,
+    disk_size_bytes: 100_000 * MIB,
+    disk_free_bytes: 40_000 * MIB,
     log_bytes: 96 * MIB,
     state_bytes: (db_mib + 60) * MIB,
     db_size: db_mib * MIB,
     db_size_in_use: (db_mib - 200) * MIB,
-    quota: 2048 * MIB,
+    quota_bytes: 2048 * MIB,
     quota_full_in_s: db_mib > 1000 ? 3 * 86_400 : null,
     disk_full_in_s: null,
     is_full: false,

@@ -46,11 +46,11 @@ export async function checkLogs(browser, base, capture) {
       const line = (number) => ({
         time: `2026-01-31T08:00:00.${String(number).padStart(6, "0")}Z`,
         level: number % 50 ? "info" : "warn",
-        part: "member",
+        component: "member",
         text: `line ${number} <b>bold</b>`,
       });
       const lines = Array.from({ length: written - known }, (_, index) => line(known + index + 1));
-      const report = { lines, last: written, is_cut: false };
+      const report = { lines, last: written, is_truncated: false };
       return route.fulfill({ json: [{ member_id: "1", member_name: "a", is_self: true, report }] });
     });
     await field("Filter").fill("line");

@@ -19,11 +19,11 @@ export async function checkMaintenance(browser, base, capture) {
     const overview = await read("overview");
     const disks = await read("disk");
     const own = overview.members.find((member) => member.is_self);
-    const plan = { kept: { revisions: 1000 }, revision: 5000, unix_s: null, versions: 3999, bytes: 60 * MIB };
+    const plan = { retention: { revisions: 1000 }, revision: 5000, unix_s: null, versions: 3999, bytes: 60 * MIB };
     let submitted = null;
     const bodies = {
       overview: () => ({ ...overview, alarms: submitted ? [] : [{ kind: "NOSPACE", member_id: own.id }] }),
-      disk: () => disks.map((disk) => ({ ...disk, report: { ...disk.report, db_size: 100 * MIB, quota: 100 * MIB } })),
+      disk: () => disks.map((disk) => ({ ...disk, report: { ...disk.report, db_size: 100 * MIB, quota_bytes: 100 * MIB } })),
       compactions: (request) => {
         if (request.method() === "GET") return [plan];
         submitted = request.postDataJSON();
@@ -63,7 +63,7 @@ export async function checkMaintenance(browser, base, capture) {
     await dialog.getByRole("button", { name: "Compact", exact: true }).click();
     await dialog.waitFor({ state: "hidden" });
     const plans = await read("compactions?keep=3");
-    expect(!plans.some((plan) => plan.kept.revisions === 3), JSON.stringify(plans));
+    expect(!plans.some((plan) => plan.retention.revisions === 3), JSON.stringify(plans));
   });
 
   await check("downloads and verifies a snapshot, and rejects a corrupt one", async () => {

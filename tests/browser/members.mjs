@@ -12,8 +12,8 @@ const member = (name, role, changes = {}) => ({
   role,
   is_arbiter: false,
   is_self: false,
-  silent_since_unix_ms: null,
-  behind: 0,
+  unreachable_since_unix_ms: null,
+  entries_behind: 0,
   client_urls: [`https://${name}.example:2379`],
   peer_urls: [`https://${name}.example:2380`],
   ...changes,
@@ -25,14 +25,14 @@ function state(own, members) {
   const now = { ...own.now, unix_ms: Date.now() };
   const identity = { ...own.identity, member_name: "a" };
   const raft = { ...own.raft, leader_id: leader.id, leader_name: leader.name };
-  const down = members.filter((member) => member.silent_since_unix_ms);
-  const checks = down.map(({ name, silent_since_unix_ms }) => ({
+  const down = members.filter((member) => member.unreachable_since_unix_ms);
+  const checks = down.map(({ name, unreachable_since_unix_ms }) => ({
     name: "member-down",
     severity: "warning",
     subject: name,
     title: "Member down",
     detail: `${name} is unreachable.`,
-    since_unix_ms: silent_since_unix_ms,
+    since_unix_ms: unreachable_since_unix_ms,
     is_dismissed: false,
   }));
   const event = { full: { overview: { ...own, identity, raft, members, checks, now }, samples: [now] } };
@@ -46,8 +46,8 @@ export async function checkMembers(browser, base, out) {
   const started = Date.now();
   const members = [
     member("a", "leader", { is_self: true }),
-    member("b", "follower", { silent_since_unix_ms: started - 60_000, behind: null }),
-    member("c", "follower", { behind: 1203 }),
+    member("b", "follower", { unreachable_since_unix_ms: started - 60_000, entries_behind: null }),
+    member("c", "follower", { entries_behind: 1203 }),
     member("d", "learner"),
     member("", "learner", { id: "id-new" }),
   ];
@@ -123,7 +123,7 @@ export async function checkMemberChanges(browser, base, capture) {
     member("a", "leader", { is_self: true }),
     member("b", "follower"),
     member("c", "follower"),
-    member("d", "learner", { behind: 4000 }),
+    member("d", "learner", { entries_behind: 4000 }),
   ];
   const [a, b, c, d] = members;
   const cluster = await mockCluster(page, committed, () => members, {
@@ -154,7 +154,7 @@ export async function checkMemberChanges(browser, base, capture) {
   await check("promotes a learner once it has caught up", async () => {
     await page.getByText("d is 4,000 entries behind: wait until it has caught up.").waitFor();
     expect(await button("Promote: d").isDisabled(), "a lagging learner can be promoted");
-    d.behind = 0;
+    d.entries_behind = 0;
     await button("Promote: d").click();
     await dialog.getByText(/After promoting d, there are 4 voters and 3 must be online/).waitFor();
     cluster.reject("this member has not caught up with the leader: wait until it is up to date");
@@ -167,7 +167,7 @@ export async function checkMemberChanges(browser, base, capture) {
   });
 
   await check("replaces a failed member", async () => {
-    c.silent_since_unix_ms = Date.now() - 60_000;
+    c.unreachable_since_unix_ms = Date.now() - 60_000;
     await page.getByRole("link", { name: "Replace: c" }).click();
     await page.getByText(/Once its replacement has caught up, there are 4 voters again/).waitFor();
     const notes = [await capture("members-replace")];
@@ -200,7 +200,7 @@ export async function checkMemberChanges(browser, base, capture) {
   });
 
   await check("disables unsafe actions and explains why", async () => {
-    b.silent_since_unix_ms = Date.now() - 5000;
+    b.unreachable_since_unix_ms = Date.now() - 5000;
     b.role = "follower";
     a.role = "leader";
     await card("d").getByText("Without d there would be no quorum: restart b first.").waitFor();
@@ -222,7 +222,7 @@ async function mockCluster(page, own, members, changes) {
     issuer_not_after_unix_s: 0,
     certificates: [],
     tokens: [],
-    denied: [],
+    revocations: [],
     rotation: null,
   };
   const process = ({ id, name, is_self }) => {
@@ -244,7 +244,7 @@ async function mockCluster(page, own, members, changes) {
   const handlers = {
     "overview/stream": (route) => route.fulfill(state(own, members())),
     members: (route) => route.fulfill({ json: members().map(process) }),
-    ca: (route) => route.fulfill({ json: { own: authority, public: null } }),
+    ca: (route) => route.fulfill({ json: { cluster_ca: authority, public: null } }),
     "ca/tokens": (route) => route.fulfill({ json: token }),
   };
   for (const [name, apply] of Object.entries(changes)) handlers[`members/${name}`] = (route) => change(route, apply);

@@ -74,15 +74,15 @@ export async function checkWatches(browser, base, capture) {
       client,
       streams: 1,
       watches: 1,
-      late: 0,
+      lagging: 0,
       behind_revisions: 0,
-      waiting_bytes: 0,
+      buffered_bytes: 0,
       opened_last_minute: 0,
       ...changes,
     });
-    const late = { late: 1, behind_revisions: 48_211, waiting_bytes: 1_100_000 };
+    const lag = { lagging: 1, behind_revisions: 48_211, buffered_bytes: 1_100_000 };
     const clients = [
-      totals(origin("10.0.0.7", "billing", "grpc-go/1.71.1"), { watches: 2, ...late }),
+      totals(origin("10.0.0.7", "billing", "grpc-go/1.71.1"), { watches: 2, ...lag }),
       totals(origin("10.0.0.9", "", "etcd-client/0.15"), { watches: 3, opened_last_minute: 412 }),
       totals(origin("10.0.0.4", "kube-apiserver", "grpc-go/1.71.1"), { watches: 180, streams: 2 }),
     ];
@@ -93,22 +93,22 @@ export async function checkWatches(browser, base, capture) {
       port: 40_000 + client,
       key: { base64: toBase64(key), text: key },
       range_end: end && { base64: toBase64(end), text: end },
-      range_cut: false,
+      is_range_truncated: false,
       start_revision: 1200,
       behind_revisions: 0,
-      waiting_bytes: 0,
-      is_late: false,
+      buffered_bytes: 0,
+      is_lagging: false,
       events: Math.round((Date.now() - started) / 50),
       age_ms: 3_600_000 + Date.now() - started,
       ...changes,
     });
     await page.route(LIST, (route) => {
       const watches = [
-        watch("1-0-1", 0, "billing/", "billing0", { is_late: true, ...late }),
+        watch("1-0-1", 0, "billing/", "billing0", { is_lagging: true, ...lag }),
         watch("1-0-2", 0, "rates/eur", null),
         watch("1-0-3", 2, "/registry/pods/", "/registry/pods0"),
       ];
-      const report = { total: 185, late: 1, clients, watches };
+      const report = { total: 185, lagging: 1, clients, watches };
       const json = [
         { member_id: "1", member_name: "a", is_self: true, report },
         { member_id: "2", member_name: "b", is_self: false, missing: "no response" },

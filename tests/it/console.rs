@@ -188,7 +188,7 @@ fn setup_login_crash_and_reset() {
     let again = browser.post("/admin/v1/setup", &setup);
     assert_eq!(
         (again.status, again.body["code"].as_str()),
-        (410, Some("link_unusable"))
+        (410, Some("invalid_setup_link"))
     );
 
     // The session is a cookie whose key the members store, so it survives a crash.
@@ -235,7 +235,7 @@ fn setup_login_crash_and_reset() {
     assert!(
         events
             .iter()
-            .any(|event| event["what"] == "all sessions ended"),
+            .any(|event| event["operation"] == "all sessions ended"),
         "{audit}"
     );
 }

@@ -11,7 +11,6 @@ use crate::Secret;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CaResponse {
     /// Cluster CA; `None` if the cluster uses operator-provided certificate files.
-    #[serde(rename = "own")]
     pub cluster_ca: Option<ClusterCaStatus>,
     /// Public certificate of the console; `None` if ACME is not configured.
     pub public: Option<PublicCertificateStatus>,
@@ -32,7 +31,6 @@ pub struct ClusterCaStatus {
     /// Join tokens, newest first. Includes recently used and expired ones.
     pub tokens: Vec<JoinTokenSummary>,
     /// Revocations, newest first.
-    #[serde(rename = "denied")]
     pub revocations: Vec<Revocation>,
     /// Root rotation in progress.
     pub rotation: Option<RotationStatus>,
@@ -49,7 +47,6 @@ pub struct RootCertificate {
     /// Expiry time.
     pub not_after_unix_s: i64,
     /// True if new certificates are issued under this root.
-    #[serde(rename = "signs")]
     pub is_active: bool,
 }
 
@@ -84,10 +81,8 @@ pub struct CertificateSummary {
     /// Administrator who requested the certificate; empty for members, which request their own.
     pub issued_by: String,
     /// False if the certificate was issued under a root that is being replaced.
-    #[serde(rename = "of_newest_root")]
     pub is_from_latest_root: bool,
     /// True if the certificate or its user is revoked.
-    #[serde(rename = "denied")]
     pub is_revoked: bool,
 }
 
@@ -137,7 +132,7 @@ impl JoinTokenRole {
 pub enum TokenState {
     /// Unused and valid.
     #[default]
-    Open,
+    Active,
     /// Already used.
     Used,
     /// Expired.
@@ -171,7 +166,6 @@ pub struct Revocation {
     /// Time of the revocation.
     pub since_unix_s: i64,
     /// Administrator who revoked it.
-    #[serde(rename = "denied_by")]
     pub revoked_by: String,
 }
 
@@ -218,16 +212,12 @@ pub struct RotationStatus {
     /// Current stage.
     pub stage: RotationStage,
     /// Administrator who started the rotation.
-    #[serde(rename = "begun_by")]
     pub started_by: String,
     /// Start time.
-    #[serde(rename = "begun_unix_s")]
     pub started_unix_s: i64,
     /// Names of members that the stage waits for.
-    #[serde(rename = "waits_for")]
     pub pending_members: Vec<String>,
     /// Names of members that are currently unreachable. The old root is not removed while there are any.
-    #[serde(rename = "unreached")]
     pub unreachable_members: Vec<String>,
     /// Users whose certificates were all issued under the old root.
     pub old_users: Vec<String>,
@@ -266,7 +256,7 @@ pub struct CreateJoinTokenRequest {
     #[serde(default)]
     pub name: String,
     /// Lifetime of the token, in seconds. 0 selects the default: 30 minutes, or 10 minutes for administrators.
-    #[serde(default, rename = "life_s")]
+    #[serde(default)]
     pub ttl_s: i64,
 }
 

@@ -22,15 +22,15 @@ pub enum ErrorCode {
     /// The client is not signed in, or its session has ended.
     SignInRequired,
     /// Wrong account name or password.
-    WrongCredentials,
+    InvalidCredentials,
     /// Too many failed logins; the Retry-After header contains the waiting time.
     TooManyAttempts,
     /// The setup link was already used, has expired or is no longer needed.
-    LinkUnusable,
+    InvalidSetupLink,
     /// The request body is too large for this route.
     TooLarge,
     /// The content type of the request is not JSON.
-    NotJson,
+    UnsupportedMediaType,
     /// The key was modified after it was read, or the cluster's state does not permit the change.
     Conflict,
     /// The requested revision has been compacted.

@@ -69,9 +69,9 @@ pub struct HistoryPoint {
     /// Part of `db_size` that is in use, in bytes.
     pub db_size_in_use: u64,
     /// Free space of the file system with the data directory, in bytes.
-    pub disk_free: u64,
+    pub disk_free_bytes: u64,
     /// Resident memory of the process, in bytes.
-    pub memory: u64,
+    pub memory_bytes: u64,
     /// Successful client requests per second.
     pub requests: RequestRates,
     /// Failed client requests per second.
@@ -289,17 +289,15 @@ pub enum LeaderChangeCause {
     /// Initial election after the members started.
     Started,
     /// The leader stopped responding.
-    #[serde(rename = "silent")]
     Unresponsive {
         /// Time since its last message, in milliseconds.
-        silent_ms: u64,
+        duration_ms: u64,
     },
     /// The leader transferred leadership before shutting down.
     Stopped,
     /// The leader's disk stalled, so it transferred leadership.
     SlowDisk,
     /// The leader's state diverged from the other members', so it transferred leadership.
-    #[serde(rename = "damaged")]
     Corrupt,
     /// The leader was an arbiter, so it transferred leadership to a data member that had caught up.
     Arbiter,
@@ -325,7 +323,6 @@ pub struct SlowRequest {
     /// Client that sent it.
     pub client: ClientOrigin,
     /// Latency from arrival to response, in milliseconds.
-    #[serde(rename = "took_ms")]
     pub duration_ms: f64,
     /// Latency breakdown, in milliseconds; `None` for a read.
     pub stages: Option<CommitStages<f64>>,
@@ -352,9 +349,9 @@ pub struct DiskReport {
     /// Data directory.
     pub data_dir: String,
     /// Size of the file system with the data directory, in bytes.
-    pub disk_size: u64,
+    pub disk_size_bytes: u64,
     /// Free space on that file system, in bytes.
-    pub disk_free: u64,
+    pub disk_free_bytes: u64,
     /// Size of the Raft log files, in bytes.
     pub log_bytes: u64,
     /// Size of the state store file, in bytes.
@@ -364,7 +361,7 @@ pub struct DiskReport {
     /// Part of `db_size` that is in use, in bytes.
     pub db_size_in_use: u64,
     /// Size above which writes are rejected, in bytes; 0 for no limit.
-    pub quota: u64,
+    pub quota_bytes: u64,
     /// Seconds until the quota is reached at the current growth rate; `None` without growth or enough history.
     pub quota_full_in_s: Option<u64>,
     /// Seconds until the file system is full, estimated likewise.

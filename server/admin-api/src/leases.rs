@@ -12,17 +12,14 @@ pub struct LeaseReport {
     pub total: u64,
     /// Number of leases not renewed for more than half their TTL. For users who may not read all keys, this and `keys`
     /// cover only the listed leases.
-    #[serde(rename = "late")]
     pub overdue: u64,
     /// Number of keys that are attached to any lease.
     pub keys: u64,
     /// The requested leases, or those closest to expiry. Leases with keys that the user may not read are omitted.
     pub leases: Vec<LeaseSummary>,
     /// True if there may be more leases to list.
-    #[serde(rename = "is_cut")]
     pub is_truncated: bool,
     /// Members that did not respond. Renewals through them are unknown.
-    #[serde(rename = "silent_members")]
     pub unreachable_members: Vec<String>,
 }
 
@@ -33,12 +30,10 @@ pub struct LeaseSummary {
     /// ID, 16 hexadecimal digits.
     pub id: String,
     /// Granted TTL, in seconds.
-    pub granted_s: u64,
+    pub ttl_s: u64,
     /// Remaining TTL, in milliseconds.
-    #[serde(rename = "left_ms")]
     pub remaining_ms: u64,
     /// True if the lease has not been renewed for more than half its TTL. Clients renew after a third.
-    #[serde(rename = "is_late")]
     pub is_overdue: bool,
     /// Number of attached keys, which are deleted with the lease.
     pub key_count: u64,
@@ -97,10 +92,8 @@ pub struct LockReport {
     /// Locks and elections, contended ones first, then by name.
     pub locks: Vec<LockSummary>,
     /// True if there are more.
-    #[serde(rename = "is_cut")]
     pub is_truncated: bool,
     /// Members that did not respond. Renewals through them are unknown.
-    #[serde(rename = "silent_members")]
     pub unreachable_members: Vec<String>,
 }
 
@@ -113,10 +106,8 @@ pub struct LockSummary {
     /// True for an election: its keys have values.
     pub is_election: bool,
     /// Number of keys in the queue, including the holder's.
-    #[serde(rename = "place_count")]
     pub queue_length: u64,
     /// Head of the queue: the holder, then the waiters in order.
-    #[serde(rename = "places")]
     pub queue: Vec<LockEntry>,
 }
 

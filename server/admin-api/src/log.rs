@@ -38,7 +38,6 @@ pub struct LogRequest {
     /// Minimum level.
     pub level: LogLevel,
     /// Component that logged the lines, such as `member`; empty for all.
-    #[serde(rename = "part")]
     pub component: String,
     /// Case-insensitive text filter; empty for all lines.
     pub text: String,
@@ -55,7 +54,6 @@ pub struct LogPage {
     /// Sequence number of the member's latest line. Pass it as `LogRequest::after` to get newer lines.
     pub last: u64,
     /// True if lines after the requested number are missing, because there were too many or the member restarted.
-    #[serde(rename = "is_cut")]
     pub is_truncated: bool,
 }
 
@@ -68,7 +66,6 @@ pub struct LogLine {
     /// Level.
     pub level: LogLevel,
     /// Component that logged the line.
-    #[serde(rename = "part")]
     pub component: String,
     /// Message with its fields, truncated if long.
     pub text: String,

@@ -43,7 +43,6 @@ pub enum SessionState {
         /// Prefixes and keys that the user may read; an empty prefix means all keys. Empty for the root role.
         readable: Vec<ByteString>,
         /// Absolute expiry time of the session, in Unix milliseconds.
-        #[serde(rename = "ends_unix_ms")]
         expires_unix_ms: i64,
     },
 }
@@ -127,12 +126,10 @@ pub struct AuditEvent {
     /// Time of the event, in Unix milliseconds.
     pub unix_ms: i64,
     /// User who caused the event; empty if unknown.
-    #[serde(rename = "who")]
     pub actor: String,
     /// Network address of the client; empty for local events.
-    pub from: String,
+    pub source: String,
     /// Action, whether successful or not.
-    #[serde(rename = "what")]
     pub operation: String,
     /// `ok`, or the error message.
     pub result: String,
@@ -156,10 +153,10 @@ impl AuditEvent {
     /// Returns the client's address, or `local`.
     #[must_use]
     pub fn source_label(&self) -> &str {
-        if self.from.is_empty() {
+        if self.source.is_empty() {
             "local"
         } else {
-            &self.from
+            &self.source
         }
     }
 

@@ -18,7 +18,6 @@ pub enum HistoryRetention {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CompactionPlan {
     /// History that it keeps.
-    #[serde(rename = "kept")]
     pub retention: HistoryRetention,
     /// Revision at which to compact. Earlier ones can no longer be read.
     pub revision: i64,

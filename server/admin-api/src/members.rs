@@ -118,7 +118,7 @@ impl MemberAction {
                 Some(format!("{name} is already a voter."))
             }
             Self::Promote => member
-                .behind
+                .entries_behind
                 .filter(|behind| is_far_behind(*behind, overview.now.committed))
                 .map(|behind| {
                     let behind = format::plural(behind, "entry", "entries");
@@ -236,7 +236,7 @@ mod tests {
             },
             is_self: name == 'a',
             unreachable_since_unix_ms: name.is_uppercase().then_some(1),
-            behind: Some(0),
+            entries_behind: Some(0),
             ..MemberStatus::default()
         };
         Overview {
@@ -396,7 +396,7 @@ mod tests {
                 Some("x is 101 entries behind: wait until it has caught up."),
             ),
         ] {
-            overview.members[2].behind = Some(behind);
+            overview.members[2].entries_behind = Some(behind);
             let obstacle = Promote.blocker(&overview, find(&overview, "x"));
             assert_eq!(obstacle.as_deref(), expected);
         }

@@ -81,10 +81,9 @@ pub struct MemberStatus {
     pub is_self: bool,
     /// Time of the last message from the member, in Unix milliseconds, or the start time of the responding member
     /// if there was none. `None` while the member responds.
-    #[serde(rename = "silent_since_unix_ms")]
     pub unreachable_since_unix_ms: Option<u64>,
     /// Committed log entries that it has yet to apply; `None` if unknown.
-    pub behind: Option<u64>,
+    pub entries_behind: Option<u64>,
     /// Client URLs.
     pub client_urls: Vec<String>,
     /// Peer URLs.
@@ -180,5 +179,5 @@ pub struct StoreStatus {
     /// Used part of the logical size, in bytes.
     pub db_size_in_use: u64,
     /// Size above which writes are rejected, in bytes; 0 for no limit.
-    pub quota: u64,
+    pub quota_bytes: u64,
 }

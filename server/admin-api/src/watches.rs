@@ -11,7 +11,6 @@ pub struct WatchReport {
     /// Number of watches of all clients.
     pub total: u64,
     /// Number of watches whose client is lagging.
-    #[serde(rename = "late")]
     pub lagging: u64,
     /// Clients that have watches or have opened some within the last minute, those furthest behind first.
     pub clients: Vec<WatchClient>,
@@ -30,12 +29,10 @@ pub struct WatchClient {
     /// Number of watches.
     pub watches: u64,
     /// Number of lagging watches, whose client has unread events older than half a second.
-    #[serde(rename = "late")]
     pub lagging: u64,
     /// Largest lag among the watches, in revisions.
     pub behind_revisions: u64,
     /// Size of the responses queued for the client, in bytes.
-    #[serde(rename = "waiting_bytes")]
     pub buffered_bytes: u64,
     /// Number of watches opened within the last minute, including closed ones.
     pub opened_last_minute: u64,
@@ -56,17 +53,14 @@ pub struct WatchSummary {
     /// End of the range, exclusive; `None` for a single key. One zero byte stands for all keys from `key` on.
     pub range_end: Option<ByteString>,
     /// True if `key` or `range_end` was truncated.
-    #[serde(rename = "range_cut")]
     pub is_range_truncated: bool,
     /// First revision that the watch receives.
     pub start_revision: i64,
     /// Lag in revisions, including those without an event for this watch.
     pub behind_revisions: u64,
     /// Size of the responses queued for the client, in bytes.
-    #[serde(rename = "waiting_bytes")]
     pub buffered_bytes: u64,
     /// True if the client has unread events older than half a second.
-    #[serde(rename = "is_late")]
     pub is_lagging: bool,
     /// Number of events for this watch so far.
     pub events: u64,

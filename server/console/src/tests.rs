@@ -171,13 +171,13 @@ async fn reports_capped_counts() {
     let console = console().await;
     let exact: serde_json::Value = get(&console, "/admin/v1/keys?delimiter=/").await;
     assert_eq!(exact["count"], 6);
-    assert_eq!(exact["count_capped"], false);
+    assert_eq!(exact["is_count_capped"], false);
 
     console.member.put_many("app/more", 1000).await;
     let capped: serde_json::Value = get(&console, "/admin/v1/keys?delimiter=/").await;
     assert_eq!(capped["folders"][0]["count"], 1000);
-    assert_eq!(capped["folders"][0]["count_capped"], true);
-    assert_eq!(capped["folders"][1]["count_capped"], false);
+    assert_eq!(capped["folders"][0]["is_count_capped"], true);
+    assert_eq!(capped["folders"][1]["is_count_capped"], false);
 
     for batch in 0..9 {
         console
@@ -187,7 +187,7 @@ async fn reports_capped_counts() {
     }
     let capped: serde_json::Value = get(&console, "/admin/v1/keys?prefix=app/").await;
     assert_eq!(capped["count"], 10_000);
-    assert_eq!(capped["count_capped"], true);
+    assert_eq!(capped["is_count_capped"], true);
 }
 
 #[tokio::test]

@@ -108,13 +108,13 @@ fn authority(https: &Https, cookie: &str) -> Value {
     until(|| {
         let body = https.send("GET", "/admin/v1/ca", "localhost", cookie, "");
         let body = body.expect("the server responds").body;
-        let rows = body["own"]["certificates"].as_array().cloned();
+        let rows = body["cluster_ca"]["certificates"].as_array().cloned();
         let rows = rows.unwrap_or_default();
         let kinds = ["member", "admin"];
         let has_both = kinds
             .iter()
             .all(|kind| rows.iter().any(|row| row["kind"] == **kind));
-        has_both.then(|| body["own"].clone()).ok_or(body)
+        has_both.then(|| body["cluster_ca"].clone()).ok_or(body)
     })
 }
 
@@ -175,9 +175,12 @@ fn admin_certificate_logs_in_until_revoked() {
     let read = plain.send("GET", "/admin/v1/overview", "localhost", &cookie, "");
     assert_eq!(read.expect("the server responds").status, 200);
 
-    let denied = &authority(&plain, &cookie)["denied"];
-    assert_eq!(denied[0]["target"]["serial"], serial, "{denied}");
-    assert_eq!(denied[0]["denied_by"], "root (console)", "{denied}");
+    let revocations = &authority(&plain, &cookie)["revocations"];
+    assert_eq!(revocations[0]["target"]["serial"], serial, "{revocations}");
+    assert_eq!(
+        revocations[0]["revoked_by"], "root (console)",
+        "{revocations}"
+    );
 
     let events = plain.send("GET", "/admin/v1/audit", "localhost", &cookie, "");
     let events = events.expect("the server responds").body.to_string();

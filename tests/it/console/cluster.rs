@@ -283,7 +283,7 @@ fn follower_transfers_leadership_and_removes_member() {
         (count == Some(2)).then_some(()).ok_or(left)
     });
     let log = browser.get("/admin/v1/audit").body;
-    assert_eq!(log["events"][0]["what"], "member removed", "{log}");
+    assert_eq!(log["events"][0]["operation"], "member removed", "{log}");
 }
 
 #[test]
@@ -374,7 +374,7 @@ fn commands_print_logs_and_audit_log() {
     );
     prints(
         &["audit", "--json", "--filter", "link used"],
-        &[r#""what":"setup link used""#],
+        &[r#""operation":"setup link used""#],
         1,
     );
     prints(&["audit", "--failed"], &[], 0);

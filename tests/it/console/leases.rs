@@ -63,7 +63,7 @@ async fn wait_for_queue(browser: &mut Browser) -> Value {
     until_async(async || {
         let locks = browser.get("/admin/v1/locks").body;
         let first = locks["locks"][0].clone();
-        let has_two = first["place_count"] == 2;
+        let has_two = first["queue_length"] == 2;
         has_two.then_some(first).ok_or(locks)
     })
     .await
@@ -86,8 +86,8 @@ async fn revoking_lease_passes_lock_to_waiter() {
 
     let lock = wait_for_queue(&mut browser).await;
     assert_eq!(lock["name"]["text"], "deploy");
-    let first = &lock["places"][0];
-    let second = &lock["places"][1];
+    let first = &lock["queue"][0];
+    let second = &lock["queue"][1];
     assert_eq!(first["lease_id"], "000000000000001a");
     assert_eq!(second["lease_id"], "000000000000002b");
 
@@ -98,9 +98,9 @@ async fn revoking_lease_passes_lock_to_waiter() {
     let leases = browser.get("/admin/v1/leases?id=1a").body;
     assert_eq!((&leases["total"], &leases["keys"]), (&json!(2), &json!(2)));
     let lease = &leases["leases"][0];
-    assert_eq!(lease["granted_s"], TTL_S);
+    assert_eq!(lease["ttl_s"], TTL_S);
     assert_eq!(lease["keys"][0]["text"], "deploy/1a");
-    assert_eq!(lease["is_late"], false);
+    assert_eq!(lease["is_overdue"], false);
 
     let request = json!({"id": "1a"});
     let revoked = browser.post("/admin/v1/leases/revoke", &request);
@@ -127,7 +127,7 @@ async fn revoking_lease_passes_lock_to_waiter() {
     let recorded = audit["events"].as_array().expect("events");
     let mut revoked = recorded
         .iter()
-        .filter(|event| event["what"] == "lease revoked");
+        .filter(|event| event["operation"] == "lease revoked");
     assert!(
         revoked.any(|event| event["detail"] == "000000000000001a, with the keys \"deploy/1a\"")
     );

@@ -59,7 +59,7 @@ async fn compaction_recovers_full_store() {
 
     let plans = browser.get(&plans).body;
     let plan = &plans[0];
-    assert_eq!(plan["kept"], json!({"revisions": 5}), "{plans}");
+    assert_eq!(plan["retention"], json!({"revisions": 5}), "{plans}");
     assert!(plan["bytes"].as_u64() > Some(100_000), "{plans}");
 
     let request = json!({"revision": plan["revision"], "clear_alarm": true});
@@ -70,7 +70,7 @@ async fn compaction_recovers_full_store() {
 
     let audit = browser.get("/admin/v1/audit").body;
     let recorded = audit["events"].as_array().expect("events").iter();
-    let recorded: Vec<&Value> = recorded.map(|event| &event["what"]).take(2).collect();
+    let recorded: Vec<&Value> = recorded.map(|event| &event["operation"]).take(2).collect();
     assert_eq!(recorded, ["alarm cleared", "history compacted"]);
 }
 

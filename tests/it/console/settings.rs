@@ -18,7 +18,7 @@ fn config(member: &Member) -> Value {
 /// Returns the quota that a member enforces.
 fn quota(member: &Member) -> Option<u64> {
     let response = admin_socket_request(&member.data_dir, &json!({"do": "status"}));
-    response["status"]["now"]["store"]["quota"].as_u64()
+    response["status"]["now"]["store"]["quota_bytes"].as_u64()
 }
 
 #[test]

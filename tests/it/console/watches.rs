@@ -48,7 +48,7 @@ async fn next(stream: &mut Duplex<pb::WatchRequest>) -> pb::WatchResponse {
 async fn wait_until_late(browser: &mut Browser) -> Value {
     until_async(async || {
         let member = browser.get("/admin/v1/watches").body[0].clone();
-        if member["report"]["clients"][0]["late"] == 1 {
+        if member["report"]["clients"][0]["lagging"] == 1 {
             Ok(member)
         } else {
             Err(member)
@@ -84,10 +84,10 @@ async fn lists_slow_watcher_first_and_cancels_it() {
         .map(|index| &clients[index]["client"]["address"])
         .into();
     assert_eq!(addresses, ["127.0.0.3", "127.0.0.2"]);
-    assert_eq!(clients[1]["late"], 0, "{clients}");
+    assert_eq!(clients[1]["lagging"], 0, "{clients}");
     assert_eq!(clients[1]["opened_last_minute"], 1, "{clients}");
     assert_eq!(
-        (&slow["client"], &slow["is_late"]),
+        (&slow["client"], &slow["is_lagging"]),
         (&json!(0), &json!(true))
     );
     assert_eq!(slow["key"]["text"], "app/");
@@ -97,7 +97,7 @@ async fn lists_slow_watcher_first_and_cancels_it() {
         (1..=PUTS as u64).contains(&behind.expect("a number")),
         "{slow}"
     );
-    assert!(slow["waiting_bytes"].as_u64() > Some(0), "{slow}");
+    assert!(slow["buffered_bytes"].as_u64() > Some(0), "{slow}");
 
     let request = json!({"member_id": member["member_id"], "id": slow["id"]});
     let ended = browser.post("/admin/v1/watches/cancel", &request);
@@ -127,6 +127,6 @@ async fn lists_slow_watcher_first_and_cancels_it() {
     let recorded = audit["events"].as_array().expect("events");
     let mut canceled = recorded
         .iter()
-        .filter(|event| event["what"] == "watch canceled");
+        .filter(|event| event["operation"] == "watch canceled");
     assert!(canceled.any(|event| event["result"] == "ok"), "{audit}");
 }

@@ -20,7 +20,7 @@ pub(crate) fn DiskPage() -> impl IntoView {
     let syncs = history.by_member(|point| Some(point.sync?.p99_ms));
     let written = history.by_member(|point| Some(point.written_bytes_per_s));
     let size = history.by_member(|point| Some(point.db_size as f64));
-    let free = history.by_member(|point| Some(point.disk_free as f64));
+    let free = history.by_member(|point| Some(point.disk_free_bytes as f64));
     let chart = |title, note, lines, unit| {
         view! { <div class="half"><Chart title note lines unit/></div> }.into_any()
     };

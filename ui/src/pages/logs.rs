@@ -22,7 +22,7 @@ use lines::{LogEntry, LogLines};
 /// Polling interval for new lines.
 const REFRESH_MS: u32 = 1500;
 /// Filter parameters, named the same in the page URL and in the API request.
-const FILTER: [&str; 4] = ["level", "part", "member", "text"];
+const FILTER: [&str; 4] = ["level", "component", "member", "text"];
 const LEVELS: [(&str, &str); 4] = [
     ("", "All levels"),
     ("info", "Info and above"),
@@ -139,7 +139,7 @@ pub(crate) fn LogsPage() -> impl IntoView {
                 <QueryTabs label="Level" parameter="level" options=fixed_options(&LEVELS)/>
             </div>
             <div class="toolbar">
-                <QueryTabs label="Component" parameter="part" options=fixed_options(&COMPONENTS)/>
+                <QueryTabs label="Component" parameter="component" options=fixed_options(&COMPONENTS)/>
                 <QueryTabs label="Member" parameter="member" options=members()/>
             </div>
             <PolledView status refresh=state.refresh lines=9>

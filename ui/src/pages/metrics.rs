@@ -38,7 +38,7 @@ const SECTIONS: [(&str, &[ChartSpec]); 5] = {
         ]),
         ("Resources", &[
             ("CPU", "100 % is one core", Percent, Each(|point| Some(point.cpu_percent))),
-            ("Memory", "Resident memory of the server process", Bytes, Each(|point| Some(point.memory as f64))),
+            ("Memory", "Resident memory of the server process", Bytes, Each(|point| Some(point.memory_bytes as f64))),
             ("Watchers", "Open watchers", Count, Each(|point| Some(point.watchers.into()))),
         ]),
         ("Network", &[

@@ -78,7 +78,7 @@ fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
         );
     }
 
-    let behind = match member.behind {
+    let behind = match member.entries_behind {
         None => String::new(),
         Some(0) => ", up to date".to_owned(),
         Some(behind) => format!(", {} behind", format::plural(behind, "entry", "entries")),
@@ -127,7 +127,7 @@ mod tests {
             id: id.into(),
             name: id.into(),
             role,
-            behind: Some(0),
+            entries_behind: Some(0),
             ..MemberStatus::default()
         }
     }
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn describes_each_state() {
         let mut lagging = member("b", MemberRole::Follower);
-        lagging.behind = Some(1203);
+        lagging.entries_behind = Some(1203);
         let mut unreachable = member("c", MemberRole::Follower);
         unreachable.unreachable_since_unix_ms = Some(88_000);
 

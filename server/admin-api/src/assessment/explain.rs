@@ -26,8 +26,8 @@ pub fn explain_leader_change(change: &LeaderChange) -> String {
     let reason = match &change.cause {
         LeaderChangeCause::Unknown => "cause unknown".to_owned(),
         LeaderChangeCause::Started => "initial election".to_owned(),
-        LeaderChangeCause::Unresponsive { silent_ms } => {
-            let duration = format::short_duration(*silent_ms);
+        LeaderChangeCause::Unresponsive { duration_ms } => {
+            let duration = format::short_duration(*duration_ms);
             format!("{previous} was unresponsive for {duration}")
         }
         LeaderChangeCause::Stopped => {
@@ -64,7 +64,7 @@ pub fn predict_full_disk(disk: &DiskReport) -> (Severity, String) {
         let text = "The file system is almost full: writes are rejected until space is freed.";
         return (Severity::Critical, text.to_owned());
     }
-    if disk.quota > 0 && disk.db_size >= disk.quota {
+    if disk.quota_bytes > 0 && disk.db_size >= disk.quota_bytes {
         let text = "The database has reached its quota: writes are rejected.";
         return (Severity::Critical, text.to_owned());
     }
@@ -119,7 +119,7 @@ mod tests {
             })
         };
 
-        let unresponsive = LeaderChangeCause::Unresponsive { silent_ms: 1200 };
+        let unresponsive = LeaderChangeCause::Unresponsive { duration_ms: 1200 };
         let by = |by: &str| LeaderChangeCause::Requested { by: by.into() };
         for (text, expected) in [
             (
@@ -156,7 +156,7 @@ mod tests {
     fn forecasts_earliest_limit() {
         let disk = DiskReport {
             db_size: 10,
-            quota: 100,
+            quota_bytes: 100,
             quota_full_in_s: Some(3 * 86_400),
             disk_full_in_s: Some(9 * 86_400),
             ..DiskReport::default()

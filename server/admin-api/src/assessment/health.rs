@@ -47,7 +47,7 @@ pub fn needing_attention(checks: &[HealthCheck]) -> impl Iterator<Item = &Health
 #[must_use]
 pub fn quota_used(overview: &Overview) -> Option<f64> {
     let store = overview.now.store;
-    (store.quota > 0).then(|| store.db_size as f64 / store.quota as f64)
+    (store.quota_bytes > 0).then(|| store.db_size as f64 / store.quota_bytes as f64)
 }
 
 /// Returns the name of a member, or its ID if it has not started yet.

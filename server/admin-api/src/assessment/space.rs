@@ -66,7 +66,7 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
     let mut advice = Vec::new();
     let full = disks(members).filter(|(_, disk)| disk.is_full);
     advice.extend(full.map(|(name, disk)| {
-        let free = format::bytes(disk.disk_free);
+        let free = format::bytes(disk.disk_free_bytes);
         let text = format!(
             "The file system of {name} has only {free} free, so {name} rejects writes and cannot compact. Delete \
              other files there, or enlarge it; writes then resume automatically."
@@ -74,12 +74,13 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
         Advice::new(Remedy::FreeDisk, Benefit::Sufficient, text)
     }));
 
-    let with_quota = disks(members).filter(|(_, disk)| disk.quota > 0);
-    let Some((name, disk)) = with_quota.max_by_key(|(_, disk)| percent(disk.db_size, disk.quota))
+    let with_quota = disks(members).filter(|(_, disk)| disk.quota_bytes > 0);
+    let Some((name, disk)) =
+        with_quota.max_by_key(|(_, disk)| percent(disk.db_size, disk.quota_bytes))
     else {
         return advice;
     };
-    if percent(disk.db_size, disk.quota) < ADVICE_PERCENT {
+    if percent(disk.db_size, disk.quota_bytes) < ADVICE_PERCENT {
         return advice;
     }
     if disk.is_compacting {
@@ -89,9 +90,9 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
     }
 
     let live_bytes = disk.db_size.saturating_sub(old_bytes);
-    let compact = match percent(live_bytes, disk.quota) {
+    let compact = match percent(live_bytes, disk.quota_bytes) {
         ..ADVICE_PERCENT => Benefit::Sufficient,
-        _ if percent(old_bytes, disk.quota) >= FREE_MIN_PERCENT => Benefit::Partial,
+        _ if percent(old_bytes, disk.quota_bytes) >= FREE_MIN_PERCENT => Benefit::Partial,
         _ => Benefit::Ineffective,
     };
     let is_enough = compact == Benefit::Sufficient;
@@ -131,13 +132,16 @@ fn advise_deletion(is_compaction_enough: bool, live_bytes: u64) -> Advice {
 }
 
 fn advise_quota(is_compaction_enough: bool, name: &str, disk: &DiskReport) -> Advice {
-    let (benefit, text) = match (is_compaction_enough, disk.disk_free > disk.quota) {
+    let (benefit, text) = match (
+        is_compaction_enough,
+        disk.disk_free_bytes > disk.quota_bytes,
+    ) {
         (true, _) => (Benefit::Ineffective, "Not needed.".to_owned()),
         (false, false) => (
             Benefit::Ineffective,
             format!(
                 "The file system of {name} has only {} free, too little for a larger quota.",
-                format::bytes(disk.disk_free)
+                format::bytes(disk.disk_free_bytes)
             ),
         ),
         (false, true) => (
@@ -145,7 +149,7 @@ fn advise_quota(is_compaction_enough: bool, name: &str, disk: &DiskReport) -> Ad
             format!(
                 "Raise the quota to {}. It takes effect without a restart, except on members whose own configuration sets \
                  quota-backend-bytes.",
-                setting(disk.quota.saturating_mul(2))
+                setting(disk.quota_bytes.saturating_mul(2))
             ),
         ),
     };
@@ -168,18 +172,19 @@ pub fn has_headroom(db_size: u64, quota: u64) -> bool {
 /// Explains why the `NOSPACE` alarm would soon recur if cleared; `None` if there is enough space.
 #[must_use]
 pub fn alarm_clear_blocker(members: &[MemberReport<DiskReport>]) -> Option<String> {
-    let (name, disk) = disks(members).find(|(_, disk)| !has_headroom(disk.db_size, disk.quota))?;
+    let (name, disk) =
+        disks(members).find(|(_, disk)| !has_headroom(disk.db_size, disk.quota_bytes))?;
     Some(format!(
         "the next write could raise the alarm again: {name} uses {} of its quota of {}; free up space first",
         format::bytes(disk.db_size),
-        format::bytes(disk.quota)
+        format::bytes(disk.quota_bytes)
     ))
 }
 
 /// Explains why a snapshot file is too large to upload for verification; `None` if it fits. Sizes are in bytes.
 #[must_use]
-pub fn upload_blocker(file_bytes: u64, disk_free: u64) -> Option<String> {
-    let bytes_max = disk_free / 2;
+pub fn upload_blocker(file_bytes: u64, disk_free_bytes: u64) -> Option<String> {
+    let bytes_max = disk_free_bytes / 2;
     (file_bytes > bytes_max).then(|| {
         format!(
             "the file is larger than {}, half of this member's free disk space: verify it elsewhere with `kvorum \
@@ -223,7 +228,7 @@ mod tests {
     /// Members `a`, which has a quota of 100 MiB, and `b`, which is unreachable.
     fn members(disk: DiskReport) -> [MemberReport<DiskReport>; 2] {
         let disk = DiskReport {
-            quota: 100 * MIB,
+            quota_bytes: 100 * MIB,
             ..disk
         };
         let report = |name: &str, response| MemberReport {
@@ -245,7 +250,7 @@ mod tests {
 
         let disk = |db_mib: u64, free_mib: u64| DiskReport {
             db_size: db_mib * MIB,
-            disk_free: free_mib * MIB,
+            disk_free_bytes: free_mib * MIB,
             ..DiskReport::default()
         };
         let is_full = DiskReport {

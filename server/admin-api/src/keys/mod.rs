@@ -19,7 +19,7 @@ pub struct KeyListing {
     /// Number of keys under the prefix at that revision, including those in folders.
     pub count: u64,
     /// True if there are more keys than were counted.
-    pub count_capped: bool,
+    pub is_count_capped: bool,
     /// Common prefixes (folders) on this page, in key order. Empty without a delimiter.
     pub folders: Vec<CommonPrefix>,
     /// Keys on this page, in key order.
@@ -37,7 +37,7 @@ pub struct CommonPrefix {
     /// Number of keys with this prefix.
     pub count: u64,
     /// True if there are more keys than were counted.
-    pub count_capped: bool,
+    pub is_count_capped: bool,
 }
 
 /// Key in a listing.
@@ -78,7 +78,6 @@ pub struct KeyDetail {
     /// The value, or its start if `is_value_truncated` is true. Empty if `row.is_masked` is true.
     pub value: ByteString,
     /// True if the value was truncated.
-    #[serde(rename = "value_cut")]
     pub is_value_truncated: bool,
     /// The value as YAML, if it is JSON or an object that Kubernetes has stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -193,7 +192,6 @@ pub struct KeyHistory {
     /// Latest revision of the store at the time of the request.
     pub current_revision: i64,
     /// True if more retained changes exist than were sent.
-    #[serde(rename = "cut")]
     pub is_truncated: bool,
 }
 

@@ -19,5 +19,5 @@ pub struct SettingReport {
     /// True if set explicitly, false for a default.
     pub is_set: bool,
     /// True if the value is expected to differ between members, like names and addresses.
-    pub is_own: bool,
+    pub is_per_member: bool,
 }

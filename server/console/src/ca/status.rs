@@ -140,7 +140,7 @@ fn token(token: &JoinToken) -> JoinTokenSummary {
     } else if token.expires_unix_s <= unix_s() {
         TokenState::Expired
     } else {
-        TokenState::Open
+        TokenState::Active
     };
 
     let role = ROLES.iter().find(|role| role.1 == token.role());

@@ -76,7 +76,7 @@ pub(super) fn member_lag(overview: &Overview, tracker: &Tracker) -> Vec<HealthCh
     let check = |member: &MemberStatus| {
         let subject = member_label(member);
         let is_reachable = member.unreachable_since_unix_ms.is_none();
-        let Some(behind) = member.behind.filter(|_| is_reachable) else {
+        let Some(behind) = member.entries_behind.filter(|_| is_reachable) else {
             return Some(HealthCheck::unknown(name).about(&subject));
         };
         if behind <= tracker.threshold(name, &subject, LAG_FAIL, LAG_CLEAR) {

@@ -72,7 +72,7 @@ impl<T: Send + 'static> BlockingJob<T> {
 #[derive(Clone, Copy)]
 struct Forecast {
     at: Instant,
-    disk_free: u64,
+    disk_free_bytes: u64,
     full_in_s: Option<u64>,
 }
 
@@ -123,9 +123,10 @@ impl MemberChecks {
             quota => quota.unsigned_abs(),
         };
         let latest = inspector.latest_metrics();
-        let disk_free = (latest.unix_s > 0).then_some(latest.disk_free);
+        let disk_free_bytes = (latest.unix_s > 0).then_some(latest.disk_free_bytes);
 
-        self.update_forecast(disk_free.unwrap_or_default()).await;
+        self.update_forecast(disk_free_bytes.unwrap_or_default())
+            .await;
         let compact_revision = self
             .plan_compaction(db_size, quota, status.compact_revision)
             .await;
@@ -153,7 +154,7 @@ impl MemberChecks {
             db_size,
             quota,
             is_quota_locked: settings.is_local(QUOTA_BACKEND_BYTES),
-            disk_free,
+            disk_free_bytes,
             compact_revision,
             failovers: count_failovers(&inspector.leader_changes(), now_ms),
             has_backup_target: settings.get(BACKUP_TO).is_some(),
@@ -176,14 +177,14 @@ impl MemberChecks {
 
     /// Updates the disk forecast once a minute. It reads hours of history, so it is skipped while the disk fills too
     /// slowly to matter.
-    async fn update_forecast(&mut self, disk_free: u64) {
+    async fn update_forecast(&mut self, disk_free_bytes: u64) {
         let at = Instant::now();
         let is_needed = match self.forecast {
             Some(last) if at - last.at < FORECAST_INTERVAL => return,
             Some(last) => {
-                let used = last.disk_free.saturating_sub(disk_free);
+                let used = last.disk_free_bytes.saturating_sub(disk_free_bytes);
                 let intervals = FORECAST_CLEAR_S / FORECAST_INTERVAL.as_secs();
-                used.saturating_mul(intervals) >= disk_free
+                used.saturating_mul(intervals) >= disk_free_bytes
                     || last.full_in_s.is_some_and(|s| s < FORECAST_CLEAR_S)
             }
             None => true,
@@ -199,7 +200,7 @@ impl MemberChecks {
         if let Some(full_in_s) = full_in_s {
             self.forecast = Some(Forecast {
                 at,
-                disk_free,
+                disk_free_bytes,
                 full_in_s,
             });
         }

@@ -30,7 +30,7 @@ pub(crate) struct MemberHealth {
     /// True if the member's own configuration sets the quota.
     pub(super) is_quota_locked: bool,
     /// Free disk space, in bytes; `None` before the first measurement.
-    pub(super) disk_free: Option<u64>,
+    pub(super) disk_free_bytes: Option<u64>,
     /// Revision of the smallest compaction that resolves the `quota` check; `None` if none does, or none is needed.
     pub(super) compact_revision: Option<i64>,
     /// Number of recent leader changes that a failure caused.

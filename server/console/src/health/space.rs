@@ -84,7 +84,7 @@ fn raise_blocker(input: &ClusterInput<'_>, bytes: u64) -> Option<String> {
 
     if let Some(member) = find(&|_, report| {
         let needed = bytes.saturating_sub(report.db_size);
-        report.disk_free.is_some_and(|free| free < needed)
+        report.disk_free_bytes.is_some_and(|free| free < needed)
     }) {
         return Some(format!(
             "The disk of {member} is too small for a larger quota: delete keys and compact, or enlarge the disk."

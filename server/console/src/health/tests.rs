@@ -30,7 +30,7 @@ impl Cluster {
         let member = |name: &str| MemberStatus {
             id: name.into(),
             name: name.into(),
-            behind: Some(0),
+            entries_behind: Some(0),
             version: Some("1.0.0".into()),
             ..MemberStatus::default()
         };
@@ -43,7 +43,7 @@ impl Cluster {
 
         let report = MemberHealth {
             quota: 100,
-            disk_free: Some(1000),
+            disk_free_bytes: Some(1000),
             ..MemberHealth::default()
         };
         Self {
@@ -166,7 +166,7 @@ fn thresholds_have_hysteresis() {
     ] {
         cluster.reports[2].db_size = db_size;
         cluster.reports[2].failovers = failovers;
-        cluster.overview.members[2].behind = Some(behind);
+        cluster.overview.members[2].entries_behind = Some(behind);
         assert_eq!(cluster.evaluate().len(), alerts, "at {db_size} %");
     }
 }
@@ -196,7 +196,7 @@ fn offers_only_remedies_that_work() {
         ..full.clone()
     };
     let small_disk = MemberHealth {
-        disk_free: Some(200),
+        disk_free_bytes: Some(200),
         ..full.clone()
     };
     for (name, report) in [
@@ -316,7 +316,7 @@ fn counts_only_recent_unplanned_leader_changes() {
     let changes = [
         change(1, LeaderChangeCause::SlowDisk),
         change(19, LeaderChangeCause::Stopped),
-        change(19, LeaderChangeCause::Unresponsive { silent_ms: 1000 }),
+        change(19, LeaderChangeCause::Unresponsive { duration_ms: 1000 }),
     ];
     assert_eq!(count_failovers(&changes, 20 * MINUTE_MS), 1);
 }

@@ -27,7 +27,7 @@ pub(crate) fn listing(
         revision: page.revision,
         current_revision: page.current_revision,
         count: page.count,
-        count_capped: page.count_capped,
+        is_count_capped: page.is_count_capped,
         next_cursor: page.next.as_deref().map(base64::encode_url),
         ..KeyListing::default()
     };
@@ -37,12 +37,12 @@ pub(crate) fn listing(
             KeyListingEntry::CommonPrefix {
                 prefix,
                 count,
-                count_capped,
+                is_count_capped,
             } => {
                 listing.folders.push(CommonPrefix {
                     prefix: ByteString::new(&prefix),
                     count,
-                    count_capped,
+                    is_count_capped,
                 });
             }
             KeyListingEntry::Key { pair, value_bytes } => {

@@ -66,7 +66,7 @@ fn event(event: &kvorumpb::AuditEvent) -> AuditEvent {
         number: event.number,
         unix_ms: event.unix_ms,
         actor: event.actor.clone(),
-        from: event.from.clone(),
+        source: event.from.clone(),
         operation: event.operation.clone(),
         result: event.result.clone(),
         detail: event.detail.clone(),

@@ -28,24 +28,24 @@ const LINK_REMAINING_MAX_MS: i64 = kvorum_member::console_changes::LINK_LIFETIME
 /// How long a login waits for its audit event. After that it proceeds, so that logins work without a quorum.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-fn wrong_credentials(message: &str) -> ApiError {
-    ApiError::new(ErrorCode::WrongCredentials, message)
+fn invalid_credentials(message: &str) -> ApiError {
+    ApiError::new(ErrorCode::InvalidCredentials, message)
 }
 
 fn api_error(error: ConsoleRequestError) -> ApiError {
     let (code, advice) = match error {
         ConsoleRequestError::Rejected(rejection) => match rejection {
             ConsoleError::LinkUnknown | ConsoleError::LinkExpired => (
-                ErrorCode::LinkUnusable,
+                ErrorCode::InvalidSetupLink,
                 "create a new one on the member's host: kvorum admin login-link",
             ),
             ConsoleError::LinkNotNeeded => (
-                ErrorCode::LinkUnusable,
+                ErrorCode::InvalidSetupLink,
                 "sign in, or create a password reset link on the member's host: kvorum admin login-link",
             ),
             ConsoleError::NoUser => (ErrorCode::NotFound, "it was deleted"),
-            ConsoleError::NoPassword => (ErrorCode::LinkUnusable, "then create another link"),
-            ConsoleError::PasswordChanged => (ErrorCode::WrongCredentials, "try again"),
+            ConsoleError::NoPassword => (ErrorCode::InvalidSetupLink, "then create another link"),
+            ConsoleError::PasswordChanged => (ErrorCode::InvalidCredentials, "try again"),
             ConsoleError::Malformed => (ErrorCode::Unprocessable, "check the request"),
             ConsoleError::RecordChanged => (ErrorCode::Conflict, "try again"),
         },
@@ -179,7 +179,7 @@ impl Gate {
                     source: peer.rate_limit_key(),
                 };
                 self.replicate(Op::LoginFailed(fail)).await;
-                Err(wrong_credentials(error_message))
+                Err(invalid_credentials(error_message))
             }
             Err(AuthenticateError::TooMany) => Err(too_many_attempts()),
             Err(error) => Err(ApiError::new(ErrorCode::Unavailable, error.to_string())),
@@ -220,13 +220,12 @@ impl Gate {
         peer: &ConnectionInfo,
     ) -> Result<Session, ApiError> {
         self.require_login()?;
-        let admin = peer
-            .admin
-            .as_ref()
-            .ok_or_else(|| wrong_credentials("this connection has no administrator certificate"))?;
+        let admin = peer.admin.as_ref().ok_or_else(|| {
+            invalid_credentials("this connection has no administrator certificate")
+        })?;
         let users = self.member.auth().store();
         let user = users.user(&admin.user).ok_or_else(|| {
-            wrong_credentials(&format!(
+            invalid_credentials(&format!(
                 "the certificate is for {}, but no such user exists; create the user first, without a password",
                 admin.user
             ))

@@ -151,7 +151,7 @@ fn find_successor(overview: &Overview, member: &MemberStatus) -> Option<MemberId
             && voter.unreachable_since_unix_ms.is_none()
             && voter.id != member.id
     });
-    let most_current = voters.min_by_key(|voter| voter.behind.unwrap_or(u64::MAX))?;
+    let most_current = voters.min_by_key(|voter| voter.entries_behind.unwrap_or(u64::MAX))?;
     let is_leader = member.role == MemberRole::Leader;
     is_leader.then(|| parse_hex_id(&most_current.id).map(MemberId))?
 }

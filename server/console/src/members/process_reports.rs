@@ -42,7 +42,6 @@ pub(crate) struct LogQuery {
     /// Minimum level.
     level: LogLevel,
     /// Component; empty for all.
-    #[serde(rename = "part")]
     component: String,
     /// Text that the lines contain; empty for all.
     text: String,

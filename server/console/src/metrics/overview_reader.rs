@@ -105,7 +105,7 @@ impl OverviewReader {
                 is_arbiter: self.handle.is_arbiter(kvorum_core::MemberId(member.id)),
                 is_self: member.id == local_id,
                 unreachable_since_unix_ms: disconnected.map(|peer| self.unix_ms_at(peer.since)),
-                behind: if member.id == local_id {
+                entries_behind: if member.id == local_id {
                     Some(0)
                 } else {
                     peer.and_then(|peer| peer.behind)
@@ -161,7 +161,7 @@ impl OverviewReader {
                     keys: status.keys,
                     db_size: unsigned(status.db_size),
                     db_size_in_use: unsigned(status.db_size_in_use),
-                    quota: unsigned(status.quota),
+                    quota_bytes: unsigned(status.quota),
                 },
                 committed: status.committed,
                 applied: status.applied,

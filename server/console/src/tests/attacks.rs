@@ -81,7 +81,7 @@ async fn login_requires_same_origin() {
     let older_browser = sign_in_with(&console, "POST", &[("sec-fetch-site", None)]).await;
     assert_eq!(older_browser.message, "signed in");
     let before = console.member.handle.console();
-    use ErrorCode::{Forbidden, HostNotAllowed, MethodNotAllowed, NotJson};
+    use ErrorCode::{Forbidden, HostNotAllowed, MethodNotAllowed, UnsupportedMediaType};
 
     for (header, value, code) in [
         ("x-kvorum", None, Forbidden),
@@ -100,24 +100,28 @@ async fn login_requires_same_origin() {
         ("sec-fetch-site", Some("cross-site"), HostNotAllowed),
         ("sec-fetch-site", Some("same-site"), HostNotAllowed),
         ("sec-fetch-site", Some("none"), Forbidden),
-        ("content-type", None, NotJson),
-        ("content-type", Some("text/plain"), NotJson),
+        ("content-type", None, UnsupportedMediaType),
+        ("content-type", Some("text/plain"), UnsupportedMediaType),
         (
             "content-type",
             Some("application/x-www-form-urlencoded"),
-            NotJson,
+            UnsupportedMediaType,
         ),
         (
             "content-type",
             Some("multipart/form-data; boundary=x"),
-            NotJson,
+            UnsupportedMediaType,
         ),
         (
             "content-type",
             Some("text/plain; application/json"),
-            NotJson,
+            UnsupportedMediaType,
         ),
-        ("content-type", Some("application/jsonp"), NotJson),
+        (
+            "content-type",
+            Some("application/jsonp"),
+            UnsupportedMediaType,
+        ),
         ("host", Some("evil.example"), HostNotAllowed),
         ("host", Some("console.example.evil.example"), HostNotAllowed),
     ] {
@@ -307,7 +311,7 @@ async fn rejects_reused_expired_or_unneeded_link() {
     let response = browser.set_up(CODE, PASSWORD).await;
     assert_error(
         &response,
-        ErrorCode::LinkUnusable,
+        ErrorCode::InvalidSetupLink,
         "kvorum admin login-link",
     );
     assert_eq!(console.member.create_link(CODE).await, Ok(()));
@@ -315,7 +319,7 @@ async fn rejects_reused_expired_or_unneeded_link() {
 
     console.advance_clock(15 * 60 * 1000);
     let response = browser.set_up(CODE, PASSWORD).await;
-    assert_error(&response, ErrorCode::LinkUnusable, "expired");
+    assert_error(&response, ErrorCode::InvalidSetupLink, "expired");
     console.advance_clock(-15 * 60 * 1000);
 
     assert_eq!(console.member.create_link("third").await, Ok(()));
@@ -327,9 +331,13 @@ async fn rejects_reused_expired_or_unneeded_link() {
 
     let mut thief = console.browser_at("203.0.113.7");
     let response = thief.set_up("third", PASSWORD).await;
-    assert_error(&response, ErrorCode::LinkUnusable, "used already");
+    assert_error(&response, ErrorCode::InvalidSetupLink, "used already");
     let response = thief.set_up("fourth", PASSWORD).await;
-    assert_error(&response, ErrorCode::LinkUnusable, "there is one already");
+    assert_error(
+        &response,
+        ErrorCode::InvalidSetupLink,
+        "there is one already",
+    );
     assert!(!thief.may_read().await && thief.cookie.is_none());
 }
 

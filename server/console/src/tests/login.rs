@@ -214,7 +214,7 @@ async fn password_change_ends_other_sessions() {
     let response = current.post("/admin/v1/password", wrong).await;
     assert_error(
         &response,
-        ErrorCode::WrongCredentials,
+        ErrorCode::InvalidCredentials,
         "current password is incorrect",
     );
 
@@ -234,7 +234,7 @@ async fn password_change_ends_other_sessions() {
     assert!(!current.may_read().await);
     let mut again = console.browser();
     let response = again.sign_in("ada", PASSWORD).await;
-    assert_error(&response, ErrorCode::WrongCredentials, "invalid");
+    assert_error(&response, ErrorCode::InvalidCredentials, "invalid");
     assert_eq!(again.sign_in("ada", new).await.status, StatusCode::OK);
 }
 
@@ -279,7 +279,7 @@ async fn certificate_session_requires_same_certificate() {
     let response = browser.post("/admin/v1/login/certificate", json!({})).await;
     assert_error(
         &response,
-        ErrorCode::WrongCredentials,
+        ErrorCode::InvalidCredentials,
         "no administrator certificate",
     );
     browser.peer.admin = Some(AdminIdentity {
@@ -288,7 +288,7 @@ async fn certificate_session_requires_same_certificate() {
     });
 
     let response = browser.post("/admin/v1/login/certificate", json!({})).await;
-    assert_error(&response, ErrorCode::WrongCredentials, "no such user");
+    assert_error(&response, ErrorCode::InvalidCredentials, "no such user");
     console.member.add_admin("root", "").await;
     let state: SessionState = browser.get("/admin/v1/session").await.json();
     let expected = SessionState::SignedOut {
@@ -360,7 +360,7 @@ async fn audit_log_contains_no_secrets() {
         lines[1]
     );
     assert_eq!(lines[2], "ada sign in refused");
-    assert_eq!(audit.events[0].from, "192.0.2.9");
+    assert_eq!(audit.events[0].source, "192.0.2.9");
 
     let id = browser.cookie.clone().expect("signed in");
     let id = id.split_once('=').expect("a pair").1.to_owned();

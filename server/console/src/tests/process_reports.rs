@@ -39,7 +39,7 @@ async fn administrators_read_settings_and_logs() {
         "the unreachable member is listed too"
     );
 
-    let query = format!("?level=warn&part=member&text=a%20b&after={b:x}:9,{a:x}:7,");
+    let query = format!("?level=warn&component=member&text=a%20b&after={b:x}:9,{a:x}:7,");
     let pages: Vec<MemberReport<LogPage>> = browser.get(&format!("{LOG}{query}")).await.json();
     assert_eq!(pages.len(), 3);
 

@@ -289,7 +289,7 @@ impl RequestGuard {
         }
         if !is_json(headers) {
             return Err(ApiError::new(
-                ErrorCode::NotJson,
+                ErrorCode::UnsupportedMediaType,
                 "changes require Content-Type: application/json",
             ));
         }

@@ -48,7 +48,7 @@ pub enum PrefixEntry {
         /// Number of counted keys with this prefix.
         count: u64,
         /// True if there may be more keys than counted.
-        count_capped: bool,
+        is_count_capped: bool,
     },
     /// Key without a common prefix.
     Key {
@@ -69,7 +69,7 @@ pub struct PrefixListingPage {
     /// Number of counted keys below the prefix, including those in groups.
     pub count: u64,
     /// True if there may be more keys than counted.
-    pub count_capped: bool,
+    pub is_count_capped: bool,
     /// Entries in key order. May be fewer than the limit, even none, although `next` is set.
     pub entries: Vec<PrefixEntry>,
     /// Start of the next page; `None` after the last one.
@@ -125,7 +125,7 @@ impl PrefixScan {
                 revision: at,
                 current,
                 count: total.unwrap_or_default(),
-                count_capped: false,
+                is_count_capped: false,
                 entries: Vec::new(),
                 next: None,
             },
@@ -202,9 +202,9 @@ impl PrefixScan {
     /// Adds the next live key.
     fn visit(&mut self, key: &[u8], revision: Revision) -> VisitResult {
         let is_skipping = self.to_skip > 0;
-        if let Some((count, count_capped)) = self.last_common_prefix(key) {
+        if let Some((count, is_count_capped)) = self.last_common_prefix(key) {
             if *count == COMMON_PREFIX_COUNT_MAX || is_skipping {
-                *count_capped = true;
+                *is_count_capped = true;
                 return VisitResult::PrefixDone;
             }
             *count += 1;
@@ -226,7 +226,7 @@ impl PrefixScan {
                 Some(prefix) => PrefixEntry::CommonPrefix {
                     prefix: prefix.to_vec(),
                     count: 1,
-                    count_capped: false,
+                    is_count_capped: false,
                 },
                 None => PrefixEntry::Key {
                     key: key.to_vec(),
@@ -242,8 +242,8 @@ impl PrefixScan {
             Some(PrefixEntry::CommonPrefix {
                 prefix,
                 count,
-                count_capped,
-            }) if key.starts_with(prefix) => Some((count, count_capped)),
+                is_count_capped,
+            }) if key.starts_with(prefix) => Some((count, is_count_capped)),
             _ => None,
         }
     }
@@ -260,8 +260,8 @@ impl PrefixScan {
 
     /// Ends the page before the limit, after too many visited keys.
     fn end_early(&mut self, key: &[u8]) {
-        if let Some((_, count_capped)) = self.last_common_prefix(key) {
-            *count_capped = true;
+        if let Some((_, is_count_capped)) = self.last_common_prefix(key) {
+            *is_count_capped = true;
         }
         self.page.next = self.next_scan_key(key);
     }
@@ -273,7 +273,7 @@ impl PrefixScan {
         };
         for (key, index) in store.index.range::<[u8], _>(bounds) {
             if self.count_budget == 0 {
-                self.page.count_capped = true;
+                self.page.is_count_capped = true;
                 return;
             }
             if *lock_budget == 0 {
@@ -294,7 +294,7 @@ impl PrefixScan {
             self.page.entries.clear();
         }
 
-        if self.page.count_capped {
+        if self.page.is_count_capped {
             // Both counts are lower bounds.
             let listed = self.page.entries.iter().map(|entry| match entry {
                 PrefixEntry::CommonPrefix { count, .. } => *count,

@@ -146,7 +146,7 @@ pub(super) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
 fn describe_size(store: &StoreStatus) -> String {
     let size = format::bytes(store.db_size);
     let in_use = format::bytes(store.db_size_in_use);
-    match store.quota {
+    match store.quota_bytes {
         0 => format!("Size {size} ({in_use} in use), no quota"),
         quota => format!(
             "Size {size} ({in_use} in use), quota {}",
@@ -247,7 +247,7 @@ fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
     };
 
     let behind = member
-        .behind
+        .entries_behind
         .filter(|_| member.unreachable_since_unix_ms.is_none());
     [
         escape_for_terminal(&member_label(member)),
@@ -268,7 +268,7 @@ mod tests {
         let member = MemberStatus {
             name: "b".into(),
             unreachable_since_unix_ms: Some(1000),
-            behind: Some(4),
+            entries_behind: Some(4),
             ..MemberStatus::default()
         };
         assert_eq!(

@@ -118,7 +118,7 @@ fn row(member: &MemberStatus, metrics: Option<&HistoryPoint>) -> [String; COLUMN
         cell(&|point| Some(format::millis(point.read?.p99_ms))),
         cell(&|point| Some(format::millis(point.commit?.p99_ms))),
         cell(&|point| Some(format::percent(point.cpu_percent / 100.0))),
-        cell(&|point| Some(format::bytes(point.memory))),
+        cell(&|point| Some(format::bytes(point.memory_bytes))),
         cell(&|point| Some(format::bytes(point.db_size))),
         cell(&|point| Some(format::count(u64::from(point.watchers)))),
     ]

@@ -105,7 +105,7 @@ impl Config {
             default,
             source,
             is_set: given.is_some(),
-            is_own: option.is_per_member,
+            is_per_member: option.is_per_member,
         }
     }
 

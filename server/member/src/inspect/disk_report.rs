@@ -42,28 +42,29 @@ impl Inspector {
             .ok()
             .filter(|fs| fs.f_blocks > 0);
         let disk = fs.map(|fs| (fs.f_blocks * fs.f_frsize, fs.f_bavail * fs.f_frsize));
-        let (disk_size, disk_free) = disk.unwrap_or_default();
+        let (disk_size_bytes, disk_free_bytes) = disk.unwrap_or_default();
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let (_, points) = self.history(now.unwrap_or_default().as_secs(), WINDOW_S);
         let db_size = bytes(status.db_size);
 
         let quota = bytes(status.quota);
         let growth = growth_per_s(&points, |point| point.db_size as f64);
-        let used = |point: &HistoryPoint| disk_size.saturating_sub(point.disk_free) as f64;
+        let used =
+            |point: &HistoryPoint| disk_size_bytes.saturating_sub(point.disk_free_bytes) as f64;
         let shrinkage = fastest_growth_per_s(&points, used);
 
         DiskReport {
             data_dir: dir.display().to_string(),
-            disk_size,
-            disk_free,
+            disk_size_bytes,
+            disk_free_bytes,
             log_bytes: file_bytes(&dir.join("log")),
             state_bytes: file_bytes(&dir.join("state.redb")),
             db_size,
             db_size_in_use: bytes(status.db_size_in_use),
-            quota: if status.quota == i64::MAX { 0 } else { quota },
+            quota_bytes: if status.quota == i64::MAX { 0 } else { quota },
             quota_full_in_s: full_in_s(quota.saturating_sub(db_size), growth)
                 .filter(|_| status.quota != i64::MAX),
-            disk_full_in_s: full_in_s(disk_free, shrinkage),
+            disk_full_in_s: full_in_s(disk_free_bytes, shrinkage),
             is_full: self.is_disk_full(),
             is_compacting: published.is_compacting.load(Ordering::SeqCst)
                 || published.compaction.load(Ordering::SeqCst) > 0,

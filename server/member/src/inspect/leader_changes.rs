@@ -34,7 +34,7 @@ pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
             ElectionCause::Unspecified => LeaderChangeCause::Unknown,
             ElectionCause::Started => LeaderChangeCause::Started,
             ElectionCause::Silent => LeaderChangeCause::Unresponsive {
-                silent_ms: report.silent_ms,
+                duration_ms: report.silent_ms,
             },
             ElectionCause::Stopped => LeaderChangeCause::Stopped,
             ElectionCause::SlowDisk => LeaderChangeCause::SlowDisk,

@@ -95,7 +95,7 @@ fn describe(report: lease::LeaseReport) -> LeaseReport {
 fn summary(lease: LeaseStatus) -> LeaseSummary {
     LeaseSummary {
         id: lease_id_text(lease.id.0),
-        granted_s: u64::try_from(lease.granted_s).unwrap_or_default(),
+        ttl_s: u64::try_from(lease.granted_s).unwrap_or_default(),
         remaining_ms: lease.remaining_ms,
         is_overdue: lease.is_overdue,
         key_count: lease.key_count as u64,

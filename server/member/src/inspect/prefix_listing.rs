@@ -27,7 +27,7 @@ pub enum KeyListingEntry {
         /// Number of counted keys.
         count: u64,
         /// Counting stopped before the end of the group.
-        count_capped: bool,
+        is_count_capped: bool,
     },
     /// Key outside of any group.
     Key {
@@ -48,7 +48,7 @@ pub struct KeyListing {
     /// Keys counted under the prefix, including those in groups.
     pub count: u64,
     /// Counting stopped before the end of the prefix.
-    pub count_capped: bool,
+    pub is_count_capped: bool,
     /// Entries in key order. There may be fewer than the limit, or none, even if `next` is set.
     pub entries: Vec<KeyListingEntry>,
     /// Start of the next page; `None` on the last one.
@@ -89,7 +89,7 @@ impl Inspector {
             revision: page.revision,
             current_revision: page.current,
             count: page.count,
-            count_capped: page.count_capped,
+            is_count_capped: page.is_count_capped,
             entries,
             next: page.next,
         })
@@ -109,11 +109,11 @@ impl Inspector {
                 PrefixEntry::CommonPrefix {
                     prefix,
                     count,
-                    count_capped,
+                    is_count_capped,
                 } => entries.push(KeyListingEntry::CommonPrefix {
                     prefix: prefix.clone(),
                     count: *count,
-                    count_capped: *count_capped,
+                    is_count_capped: *is_count_capped,
                 }),
                 PrefixEntry::Key { .. } => {
                     let kv = pairs

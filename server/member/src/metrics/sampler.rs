@@ -159,8 +159,8 @@ fn gauges(shared: &MemberState, leader: u64) -> Gauges {
         revision,
         db_size: u64::try_from(size.total()).unwrap_or_default(),
         db_size_in_use: u64::try_from(size.in_use()).unwrap_or_default(),
-        disk_free: DataDir::free_bytes(&shared.options.data_dir).unwrap_or_default(),
-        memory: resident_bytes().unwrap_or_default(),
+        disk_free_bytes: DataDir::free_bytes(&shared.options.data_dir).unwrap_or_default(),
+        memory_bytes: resident_bytes().unwrap_or_default(),
     }
 }
 

@@ -43,8 +43,8 @@ fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {
     let (severity, prediction) = explain::predict_full_disk(disk);
 
     // Blocks reserved for the root user count as used, because the server cannot use them.
-    let used_bytes = disk.disk_size.saturating_sub(disk.disk_free);
-    let database = match disk.quota {
+    let used_bytes = disk.disk_size_bytes.saturating_sub(disk.disk_free_bytes);
+    let database = match disk.quota_bytes {
         0 => format!("{}, no quota", format::bytes(disk.db_size)),
         quota => format!(
             "{} of {}",
@@ -53,11 +53,11 @@ fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {
         ),
     };
 
-    let free = match disk.disk_size {
+    let free = match disk.disk_size_bytes {
         0 => "size unknown".to_owned(),
         size => format!(
             "{} free of {}",
-            format::bytes(disk.disk_free),
+            format::bytes(disk.disk_free_bytes),
             format::bytes(size)
         ),
     };
@@ -74,14 +74,14 @@ fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {
             <dl class="facts">{fact("Database", database)}</dl>
             <UsageBar
                 label="Quota usage"
-                used=ratio(disk.db_size_in_use, disk.quota)
-                allocated=ratio(disk.db_size, disk.quota)
+                used=ratio(disk.db_size_in_use, disk.quota_bytes)
+                allocated=ratio(disk.db_size, disk.quota_bytes)
             />
             <dl class="facts">{fact("File system", free)}</dl>
             <UsageBar
                 label="File system usage"
-                used=ratio(disk.log_bytes + disk.state_bytes, disk.disk_size)
-                allocated=ratio(used_bytes, disk.disk_size)
+                used=ratio(disk.log_bytes + disk.state_bytes, disk.disk_size_bytes)
+                allocated=ratio(used_bytes, disk.disk_size_bytes)
             />
             <dl class="facts">
                 {fact("Raft log", format::bytes(disk.log_bytes))}

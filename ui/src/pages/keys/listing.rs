@@ -76,7 +76,7 @@ fn folder_row(url: &KeysUrl, folder: &CommonPrefix) -> AnyView {
     let prefix = folder.prefix.bytes();
     let parent = parent_of(url, &url.prefix);
     let name = bytes::escaped(bytes::last_segment(&prefix, &parent));
-    let count = format_count(folder.count, folder.count_capped);
+    let count = format_count(folder.count, folder.is_count_capped);
 
     view! {
         <tr class="folder">
@@ -153,7 +153,7 @@ fn format_count(keys: u64, capped: bool) -> String {
 /// Describes the page's position. A page can be empty even though more follow, because deleted keys are skipped.
 fn describe_position(page: &KeyListing, position: Option<u64>) -> String {
     let lines = (page.folders.len() + page.keys.len()) as u64;
-    let keys = format_count(page.count, page.count_capped);
+    let keys = format_count(page.count, page.is_count_capped);
     let lines = match (lines, position) {
         (0, _) if page.next_cursor.is_some() => "Only deleted keys in this range".to_owned(),
         (0, _) => "No more keys".to_owned(),
@@ -167,7 +167,7 @@ fn describe_position(page: &KeyListing, position: Option<u64>) -> String {
 
     // Omit a capped count, because the slider below shows the exact total.
     let has_pages = page.next_cursor.is_some() || position != Some(0);
-    if has_pages && page.count_capped {
+    if has_pages && page.is_count_capped {
         lines
     } else {
         format!("{lines} · {keys} under this prefix")
@@ -245,7 +245,7 @@ mod tests {
             keys: vec![KeySummary::default(); lines],
             count: 7,
             next_cursor: next.map(str::to_owned),
-            count_capped: true,
+            is_count_capped: true,
             ..KeyListing::default()
         };
         let first = describe_position(&listed(2, None), Some(0));

@@ -89,7 +89,7 @@ fn row(lease: &LeaseSummary) -> TableRow {
 
 /// Returns the remaining TTL, highlighted if renewal is overdue.
 pub(super) fn remaining_ttl(lease: &LeaseSummary) -> Cell {
-    let granted_ms = lease.granted_s.saturating_mul(1000);
+    let granted_ms = lease.ttl_s.saturating_mul(1000);
     let left = format::duration(lease.remaining_ms);
     let granted = format::duration(granted_ms);
     if lease.is_overdue {
@@ -181,7 +181,7 @@ pub(super) fn revoke(
 
 fn confirm_renew(lease: &LeaseSummary) -> Confirmation {
     let id = lease.id.clone();
-    let time = format::duration(lease.granted_s.saturating_mul(1000));
+    let time = format::duration(lease.ttl_s.saturating_mul(1000));
     Confirmation::new(
         format!("Renew lease {id}?"),
         format!(
@@ -206,7 +206,7 @@ mod tests {
     fn lease(left_s: u64, keys: &[&str], key_count: u64) -> LeaseSummary {
         LeaseSummary {
             id: "7a".into(),
-            granted_s: 60,
+            ttl_s: 60,
             remaining_ms: left_s * 1000,
             is_overdue: left_s < 30,
             key_count,

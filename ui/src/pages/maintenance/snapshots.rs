@@ -79,7 +79,7 @@ async fn verify(file: File) -> Result<SnapshotSummary, ApiError> {
     let local = local.and_then(|member| member.report());
 
     // Check the size first, because browsers upload the whole file before they report a rejection.
-    let blocker = local.and_then(|disk| upload_blocker(file.size() as u64, disk.disk_free));
+    let blocker = local.and_then(|disk| upload_blocker(file.size() as u64, disk.disk_free_bytes));
     match blocker {
         Some(message) => Err(ApiError {
             code: None,

@@ -114,7 +114,7 @@ fn largest_prefixes(usage: &[PrefixUsage], disks: &[MemberReport<DiskReport>]) -
         let name = &member.member_name;
         let disk = member.report()?;
         let size = format::bytes(disk.db_size);
-        Some(match disk.quota {
+        Some(match disk.quota_bytes {
             0 => format!("database size on {name}: {size} (no quota)"),
             quota => format!(
                 "database size on {name}: {size} of {} quota",
@@ -302,8 +302,8 @@ mod tests {
     fn disks(db_size: u64) -> Vec<MemberReport<DiskReport>> {
         let disk = DiskReport {
             db_size,
-            quota: 100 << 20,
-            disk_free: 1 << 40,
+            quota_bytes: 100 << 20,
+            disk_free_bytes: 1 << 40,
             ..DiskReport::default()
         };
         vec![MemberReport {

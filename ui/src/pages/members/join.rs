@@ -65,7 +65,7 @@ fn use_members() -> Memo<Vec<MemberStatus>> {
         context.live.with(|live| {
             let members = live.overview.iter().flat_map(|overview| &overview.members);
             let members = members.map(|member| MemberStatus {
-                behind: None,
+                entries_behind: None,
                 ..member.clone()
             });
             members.collect()

@@ -47,7 +47,7 @@ pub(super) fn DatabaseCard() -> impl IntoView {
 }
 
 fn quota_ratio(overview: &Overview, bytes: u64) -> f64 {
-    match overview.now.store.quota {
+    match overview.now.store.quota_bytes {
         0 => 0.0,
         quota => bytes as f64 / quota as f64,
     }
@@ -59,7 +59,7 @@ fn quota_note(overview: &Overview) -> String {
             format!(
                 "{} of {}",
                 format::percent(used),
-                format::bytes(overview.now.store.quota)
+                format::bytes(overview.now.store.quota_bytes)
             )
         }
         None => "no quota".to_owned(),
@@ -67,7 +67,7 @@ fn quota_note(overview: &Overview) -> String {
 }
 
 fn available(overview: &Overview) -> String {
-    match overview.now.store.quota {
+    match overview.now.store.quota_bytes {
         0 => "unlimited".to_owned(),
         quota => format::bytes(quota.saturating_sub(overview.now.store.db_size)),
     }

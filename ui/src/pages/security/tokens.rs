@@ -30,7 +30,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
             NO_CLUSTER_CA
         };
         let tokens = ca.iter().flat_map(|ca| &ca.tokens);
-        let active = tokens.filter(|token| token.state == TokenState::Open);
+        let active = tokens.filter(|token| token.state == TokenState::Active);
 
         Ok(vec![DataTable {
             title: "Join tokens".to_owned(),

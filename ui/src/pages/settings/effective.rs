@@ -83,7 +83,7 @@ fn merge(reports: &[MemberReport<Vec<SettingReport>>]) -> Vec<ClusterSetting<'_>
 impl ClusterSetting<'_> {
     fn differs(&self) -> bool {
         let first = self.0[0].1;
-        !first.is_own
+        !first.is_per_member
             && self
                 .0
                 .iter()
@@ -165,7 +165,7 @@ mod tests {
             default: Some("1".into()),
             source: source.into(),
             is_set: source != "default",
-            is_own: name == "name",
+            is_per_member: name == "name",
         }
     }
 

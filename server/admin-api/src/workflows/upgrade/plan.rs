@@ -59,7 +59,9 @@ impl UpgradeMember {
     pub fn from_status(member: &MemberStatus, binary: BinaryState) -> Self {
         let is_healthy = binary != BinaryState::Unknown
             && member.unreachable_since_unix_ms.is_none()
-            && member.behind.is_none_or(|behind| behind <= BEHIND_MAX);
+            && member
+                .entries_behind
+                .is_none_or(|behind| behind <= BEHIND_MAX);
         Self {
             id: member.id.clone(),
             name: member_label(member),

@@ -122,7 +122,7 @@ fn folder(prefix: &[u8], count: u64) -> PrefixEntry {
     PrefixEntry::CommonPrefix {
         prefix: prefix.to_vec(),
         count,
-        count_capped: false,
+        is_count_capped: false,
     }
 }
 
@@ -217,7 +217,7 @@ fn matches_naive_listing_on_random_keys() {
             let keys = state.keys().filter(|key| key.starts_with(&request.prefix));
             let (page, _) = list_page(&store, &request);
             assert_eq!(
-                (page.count, page.count_capped),
+                (page.count, page.is_count_capped),
                 (keys.count() as u64, false)
             );
 
@@ -278,14 +278,14 @@ fn caps_count_and_skips_large_folder() {
     let capped = |name: &[u8]| PrefixEntry::CommonPrefix {
         prefix: name.to_vec(),
         count: COMMON_PREFIX_COUNT_MAX,
-        count_capped: true,
+        is_count_capped: true,
     };
     assert_eq!(page.entries[0], folder(b"a/", COMMON_PREFIX_COUNT_MAX));
     assert_eq!(page.entries[1..3], [capped(b"b/"), capped(b"c/")]);
     assert_eq!(names(&page.entries)[3], b"d");
     assert!(locks <= 4, "{locks} locks for three folders and a key");
     assert_eq!(
-        (page.count, page.count_capped),
+        (page.count, page.is_count_capped),
         (52_002, false),
         "the total is exact"
     );
@@ -319,13 +319,13 @@ fn flat_listing_caps_count() {
         (100, Some(b"k0000100".to_vec()))
     );
     assert_eq!(
-        (page.count, page.count_capped),
+        (page.count, page.is_count_capped),
         (COUNTED_KEYS_MAX as u64, true)
     );
     assert!(locks <= COUNTED_KEYS_MAX / PAGE_KEYS + 1, "{locks} locks");
 
     let (all, locks) = list_page(&store, &listing_request(b"", b"", 100));
-    assert_eq!((all.count, all.count_capped), (60_001, false));
+    assert_eq!((all.count, all.is_count_capped), (60_001, false));
     assert_eq!(locks, 1);
 }
 
@@ -403,7 +403,7 @@ fn lists_folder_with_trailing_tombstones_once() {
         entries[0],
         PrefixEntry::CommonPrefix {
             count: 1,
-            count_capped: true,
+            is_count_capped: true,
             ..
         }
     ));

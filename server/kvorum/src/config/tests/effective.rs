@@ -60,5 +60,5 @@ fn reports_value_and_source() {
 
     assert_eq!(find("cors").value, find("cors").default);
     assert_eq!(find("trusted-ca-file").value, None);
-    assert!(find("name").is_own && !find("max-txn-ops").is_own);
+    assert!(find("name").is_per_member && !find("max-txn-ops").is_per_member);
 }

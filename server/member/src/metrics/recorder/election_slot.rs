@@ -30,10 +30,10 @@ pub(super) fn encode(election: &RecordedElection) -> SlotData {
     out.put_u64_le(election.previous.0);
     out.put_u32_le(election.leaderless_ms);
 
-    let (code, silent_ms, by) = match &election.cause {
+    let (code, duration_ms, by) = match &election.cause {
         LeaderChangeCause::Unknown => (0, 0, ""),
         LeaderChangeCause::Started => (1, 0, ""),
-        LeaderChangeCause::Unresponsive { silent_ms } => (2, *silent_ms, ""),
+        LeaderChangeCause::Unresponsive { duration_ms } => (2, *duration_ms, ""),
         LeaderChangeCause::Stopped => (3, 0, ""),
         LeaderChangeCause::SlowDisk => (4, 0, ""),
         LeaderChangeCause::Requested { by } => (5, 0, by.as_str()),
@@ -41,7 +41,7 @@ pub(super) fn encode(election: &RecordedElection) -> SlotData {
         LeaderChangeCause::Arbiter => (7, 0, ""),
     };
     out.put_u8(code);
-    out.put_u32_le(u32::try_from(silent_ms).unwrap_or(u32::MAX));
+    out.put_u32_le(u32::try_from(duration_ms).unwrap_or(u32::MAX));
     for name in [&election.leader.1, &election.previous.1, by] {
         let name = &name[..name.floor_char_boundary(NAME_BYTES)];
         out.put_u8(name.len() as u8);
@@ -60,7 +60,7 @@ pub(super) fn decode(slot: &SlotData) -> Option<RecordedElection> {
     let previous = rest.get_u64_le();
     let leaderless_ms = rest.get_u32_le();
     let code = rest.get_u8();
-    let silent_ms = rest.get_u32_le().into();
+    let duration_ms = rest.get_u32_le().into();
 
     let mut name = || {
         let (len, after) = rest.split_first()?;
@@ -74,7 +74,7 @@ pub(super) fn decode(slot: &SlotData) -> Option<RecordedElection> {
 
     let cause = match code {
         1 => LeaderChangeCause::Started,
-        2 => LeaderChangeCause::Unresponsive { silent_ms },
+        2 => LeaderChangeCause::Unresponsive { duration_ms },
         3 => LeaderChangeCause::Stopped,
         4 => LeaderChangeCause::SlowDisk,
         5 => LeaderChangeCause::Requested { by },

@@ -38,8 +38,8 @@ pub(crate) struct Gauges {
     pub(crate) revision: i64,
     pub(crate) db_size: u64,
     pub(crate) db_size_in_use: u64,
-    pub(crate) disk_free: u64,
-    pub(crate) memory: u64,
+    pub(crate) disk_free_bytes: u64,
+    pub(crate) memory_bytes: u64,
 }
 
 /// Sum of the per-second samples in an interval.
@@ -106,8 +106,8 @@ impl IntervalTotals {
             written_bytes_per_s: per_second(sum.written_bytes),
             db_size: gauges.db_size,
             db_size_in_use: gauges.db_size_in_use,
-            disk_free: gauges.disk_free,
-            memory: gauges.memory,
+            disk_free_bytes: gauges.disk_free_bytes,
+            memory_bytes: gauges.memory_bytes,
             requests: RequestRates::from_array(sum.requests.map(per_second)),
             errors_per_s: per_second(sum.errors.iter().sum()),
             errors: most_frequent(sum.errors.map(per_second)),

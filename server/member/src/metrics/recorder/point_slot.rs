@@ -61,8 +61,8 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
     for bytes in [
         point.db_size,
         point.db_size_in_use,
-        point.disk_free,
-        point.memory,
+        point.disk_free_bytes,
+        point.memory_bytes,
     ] {
         out.put_u32_le(u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX));
     }
@@ -114,7 +114,7 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
     let [commit, waiting, log_sync, replication, apply, sync, read] =
         std::array::from_fn(|_| quantiles(rest));
     let counts: [u32; DOUBLINGS] = std::array::from_fn(|_| decode_count(rest.get_u8()));
-    let [db_size, db_size_in_use, disk_free, memory] =
+    let [db_size, db_size_in_use, disk_free_bytes, memory_bytes] =
         std::array::from_fn(|_| u64::from(rest.get_u32_le()) * 1024);
 
     let requests = RequestRates::from_array(decimals(rest));
@@ -150,8 +150,8 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
         written_bytes_per_s,
         db_size,
         db_size_in_use,
-        disk_free,
-        memory,
+        disk_free_bytes,
+        memory_bytes,
         requests,
         errors_per_s,
         errors,

@@ -160,7 +160,7 @@ fn elections_survive_restart() {
     let (mut recorder, file) = Recorder::open(&disk);
     let causes = [
         LeaderChangeCause::Started,
-        LeaderChangeCause::Unresponsive { silent_ms: 1234 },
+        LeaderChangeCause::Unresponsive { duration_ms: 1234 },
         LeaderChangeCause::Stopped,
         LeaderChangeCause::SlowDisk,
         LeaderChangeCause::Requested { by: "ada".into() },

@@ -123,7 +123,7 @@ fn status(report: &StatusReport) -> Value {
             "is_arbiter": member.is_arbiter,
             "is_self": member.is_self,
             "unreachable_since_unix_ms": member.unreachable_since_unix_ms,
-            "entries_behind": member.behind,
+            "entries_behind": member.entries_behind,
             "version": member.version,
         })
     });
