@@ -181,7 +181,7 @@ await check("signs in with an administrator certificate", async () => {
   await other.goto(base);
   await other.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
   await other.goto(`${base}/audit`);
-  await other.getByRole("row", { name: /sign in by certificate/ }).first().waitFor();
+  await other.getByRole("row", { name: /user signed in by certificate/ }).first().waitFor();
   // After an explicit sign-out, the certificate must not sign the user in automatically.
   await other.getByRole("button", { name: "Sign out", exact: true }).click();
   await other.getByRole("button", { name: "Sign in as root with certificate" }).waitFor();

@@ -331,12 +331,12 @@ async fn audits_ca_and_auth_changes_without_secrets() {
         [
             line("user deleted", "ann"),
             line("role deleted", "reader"),
-            line("role's permission revoked", "reader"),
+            line("permission revoked", "reader"),
             line("role revoked", "reader from user ann"),
             line("role granted", "reader to user ann"),
-            line("role's permission granted", "reader"),
+            line("permission granted", "reader"),
             line("role added", "reader"),
-            line("user's password changed", "ann"),
+            line("user password changed", "ann"),
             line("user added", "ann"),
             line("certificate revoked", "user eve"),
         ]

@@ -129,15 +129,15 @@ pub struct AuditEvent {
     pub actor: String,
     /// Network address of the client; empty for local events.
     pub source: String,
-    /// Action, whether successful or not.
+    /// Operation that was attempted, such as `member removed`.
     pub operation: String,
-    /// `ok`, or the error message.
+    /// `ok`, `rejected` or the error message.
     pub result: String,
     /// Further details.
     pub detail: String,
 }
 
-/// Display texts. The stored values never change, because API clients match them.
+/// Display texts.
 impl AuditEvent {
     /// Returns the user's name, or a dash for an event without a user.
     #[must_use]
@@ -157,38 +157,6 @@ impl AuditEvent {
             "local"
         } else {
             &self.source
-        }
-    }
-
-    /// Returns the name of the action. Actions that are not listed here are shown as stored.
-    #[must_use]
-    pub fn operation_label(&self) -> &str {
-        match self.operation.as_str() {
-            "authentication switched on" | "authentication turned on" => "authentication enabled",
-            "authentication switched off" | "authentication turned off" => {
-                "authentication disabled"
-            }
-            "certificate issued by a token" => "certificate enrolled",
-            "change of the root begun" => "root CA rotation started",
-            "change of the root forced on" => "root CA rotation forced",
-            "join token made" => "join token created",
-            "join token used a second time" => "join token reused",
-            "leadership handed over" => "leadership transferred",
-            "member let in by a token" => "member joined",
-            "password of a user changed" | "user's password changed" => "user password changed",
-            "revocation taken back" => "revocation removed",
-            "role's permission granted" => "permission granted",
-            "role's permission revoked" => "permission revoked",
-            other => other,
-        }
-    }
-
-    /// Returns `ok`, `rejected` or the error message.
-    #[must_use]
-    pub fn result_label(&self) -> &str {
-        match self.result.as_str() {
-            "refused" => "rejected",
-            other => other,
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::future::Future;
 
+use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
 
 use kvorum_admin_api::ErrorCode;
@@ -14,7 +15,7 @@ use crate::login::{Caller, Gate};
 /// Description of an attempted change. Must not contain secrets.
 #[derive(Clone, Debug)]
 pub(crate) struct AuditRecord {
-    pub(crate) operation: &'static str,
+    pub(crate) operation: AuditOperation,
     pub(crate) detail: String,
 }
 
@@ -38,7 +39,7 @@ pub(crate) async fn record<T, E: Display>(
     result: &Result<T, E>,
 ) -> Result<(), ApiError> {
     let event = AuditEvent {
-        operation: operation.to_owned(),
+        operation: operation.into(),
         detail,
         ..AuditEvent::default()
     };

@@ -4,12 +4,14 @@
 //! lists all RPCs; the server builds its routes and authorization table from it. Field names and numbers are those of
 //! etcd 3.6. Unknown fields are ignored, as in all of proto3.
 
+mod audit;
 pub mod descriptor;
 mod duration;
 mod methods;
 #[cfg(test)]
 mod tests;
 
+pub use audit::AuditOperation;
 pub use duration::{DurationError, parse_duration};
 pub use methods::{METHODS, Method};
 

@@ -184,7 +184,7 @@ fn admin_certificate_logs_in_until_revoked() {
 
     let events = plain.send("GET", "/admin/v1/audit", "localhost", &cookie, "");
     let events = events.expect("the server responds").body.to_string();
-    for body in ["certificate revoked", "sign in", "root"] {
+    for body in ["certificate revoked", "user signed in", "root"] {
         assert!(events.contains(body), "{body:?} is not in {events}");
     }
 

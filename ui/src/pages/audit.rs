@@ -113,7 +113,7 @@ fn table(page: &EventPage) -> DataTable {
 }
 
 fn row(event: &AuditEvent) -> TableRow {
-    let result = match event.result_label() {
+    let result = match event.result.as_str() {
         "ok" => Cell::Badge("good", "ok".to_owned(), String::new()),
         "rejected" => Cell::Warning("rejected".to_owned(), String::new()),
         error => Cell::Warning("failed".to_owned(), error.to_owned()),
@@ -125,7 +125,7 @@ fn row(event: &AuditEvent) -> TableRow {
             Cell::Time(event.unix_ms.unsigned_abs()),
             Cell::text(event.user_label()),
             Cell::text(event.source_label()),
-            Cell::Text(event.operation_label().to_owned(), event.detail.clone()),
+            Cell::Text(event.operation.clone(), event.detail.clone()),
             result,
         ],
         actions: Vec::new(),

@@ -12,6 +12,7 @@ use kvorum_admin_api::settings::{BACKUP_TO, NOTIFICATION_CHANNELS};
 use kvorum_admin_api::{Empty, ErrorCode, GrantedAccess};
 use kvorum_member::ConnectionInfo;
 use kvorum_pki::is_terminal_control;
+use kvorum_proto::AuditOperation;
 use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::kvorumpb::CertificateKind;
 use kvorum_proto::prefix_range_end;
@@ -85,7 +86,7 @@ pub(crate) async fn create(
             "read and write"
         };
         let attempt = AuditRecord {
-            operation: "application created",
+            operation: AuditOperation::ApplicationCreated,
             detail: format!(
                 "{}, {access} {}",
                 quote(request.name.as_bytes()),
@@ -99,7 +100,7 @@ pub(crate) async fn create(
         if request.enable_auth && !console.member.auth().is_enabled() {
             let enabled = accounts(&console, &caller).enable_auth().await;
             let attempt = AuditRecord {
-                operation: "authentication turned on",
+                operation: AuditOperation::AuthenticationEnabled,
                 detail: String::new(),
             };
             record(&console.gate, &caller, &peer, attempt, &enabled).await?;
@@ -121,7 +122,7 @@ pub(crate) async fn reissue(
     run_to_completion(async move {
         let issued = reissue_credentials(&console, &caller, &request).await;
         let attempt = AuditRecord {
-            operation: "application credentials reissued",
+            operation: AuditOperation::ApplicationCredentialsReissued,
             detail: quote(request.name.as_bytes()),
         };
         record(&console.gate, &caller, &peer, attempt, &issued).await?;
@@ -143,7 +144,7 @@ pub(crate) async fn delete(
         };
         let deleted = deleted.await;
         let attempt = AuditRecord {
-            operation: "application deleted",
+            operation: AuditOperation::ApplicationDeleted,
             detail: quote(name.as_bytes()),
         };
         record(&console.gate, &caller, &peer, attempt, &deleted).await?;

@@ -19,6 +19,7 @@ use kvorum_backup::{
     format_time,
 };
 use kvorum_member::ConnectionInfo;
+use kvorum_proto::AuditOperation;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use zeroize::Zeroizing;
@@ -68,7 +69,7 @@ pub(crate) async fn open(
 
     let view = run_to_completion(async move {
         let attempt = AuditRecord {
-            operation: "backup opened",
+            operation: AuditOperation::BackupOpened,
             detail: describe(plan.point),
         };
         record(

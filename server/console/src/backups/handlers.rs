@@ -17,6 +17,7 @@ use kvorum_admin_api::settings::{self as catalog, CATALOG, SettingChanges, Setti
 use kvorum_admin_api::{Empty, ErrorCode};
 use kvorum_backup::BackupFile;
 use kvorum_member::ConnectionInfo;
+use kvorum_proto::AuditOperation;
 use serde::Deserialize;
 
 use super::member_requests::{BackupRequest, TestStep};
@@ -86,7 +87,7 @@ pub(crate) async fn test(
 
         let failure = results.iter().find_map(|result| result.error.as_ref());
         let outcome = failure.map_or(Ok(()), Err);
-        let operation = "backup target tested";
+        let operation = AuditOperation::BackupTargetTested;
         let attempt = AuditRecord { operation, detail };
         record(&console.gate, &caller, &peer, attempt, &outcome).await?;
         Ok(results)
@@ -210,7 +211,7 @@ pub(crate) async fn snapshot(
     run_to_completion(async move {
         let requested = request_snapshot(&console).await;
         let attempt = AuditRecord {
-            operation: "backup requested",
+            operation: AuditOperation::BackupRequested,
             detail: requested.clone().unwrap_or_default(),
         };
         record(&console.gate, &caller, &peer, attempt, &requested).await?;
@@ -257,7 +258,7 @@ pub(crate) async fn download(
     let source = BackupSource::readable(&console).await?;
     let opened = source.clone().open(file).await;
     let attempt = AuditRecord {
-        operation: "backup downloaded",
+        operation: AuditOperation::BackupDownloaded,
         detail: name.clone(),
     };
     record(&console.gate, &caller, &peer, attempt, &opened).await?;

@@ -16,6 +16,7 @@ use kvorum_admin_api::{
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::ConnectionInfo;
+use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
 
 use crate::audit_record::{AuditRecord, record, record_event, run_to_completion};
@@ -253,7 +254,7 @@ impl BulkPermit {
         result: &Result<(), StoreError>,
     ) -> Result<(), ApiError> {
         let event = AuditEvent {
-            operation: audit_action(self.kind).to_owned(),
+            operation: audit_operation(self.kind).into(),
             detail,
             prefix_change: prefix_change(change, result),
             ..AuditEvent::default()
@@ -292,7 +293,7 @@ pub(crate) async fn stop(
         let stopped = is_visible.then(|| console.bulk.stop(request.number));
         if let Some(change) = stopped.flatten() {
             let event = AuditRecord {
-                operation: audit_action(change.kind),
+                operation: audit_operation(change.kind),
                 detail: format!("stop requested; {}", quote(&change.prefix.bytes())),
             };
             let result = Ok::<(), StoreError>(());
@@ -381,13 +382,13 @@ async fn start(
     Ok(state)
 }
 
-const fn audit_action(kind: BulkChangeKind) -> &'static str {
+const fn audit_operation(kind: BulkChangeKind) -> AuditOperation {
     match kind {
-        BulkChangeKind::Delete => "prefix deleted",
-        BulkChangeKind::Restore => "prefix restored",
-        BulkChangeKind::RestoreBackup => "keys restored from backup",
-        BulkChangeKind::Compare => "file compared",
-        BulkChangeKind::Import => "file imported",
+        BulkChangeKind::Delete => AuditOperation::PrefixDeleted,
+        BulkChangeKind::Restore => AuditOperation::PrefixRestored,
+        BulkChangeKind::RestoreBackup => AuditOperation::KeysRestoredFromBackup,
+        BulkChangeKind::Compare => AuditOperation::FileCompared,
+        BulkChangeKind::Import => AuditOperation::FileImported,
     }
 }
 

@@ -10,6 +10,7 @@ use kvorum_admin_api::{
     parse_lease_id,
 };
 use kvorum_member::ConnectionInfo;
+use kvorum_proto::AuditOperation;
 
 use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
@@ -72,9 +73,9 @@ async fn apply(
 ) -> Result<Response, ApiError> {
     let key = quote(&change.key);
     let operation = match (&change.value, change.seen_revision) {
-        (None, _) => "key deleted",
-        (Some(_), 0) => "key created",
-        (Some(_), _) => "key changed",
+        (None, _) => AuditOperation::KeyDeleted,
+        (Some(_), 0) => AuditOperation::KeyCreated,
+        (Some(_), _) => AuditOperation::KeyChanged,
     };
 
     let revision = run_to_completion(async move {

@@ -16,6 +16,7 @@ use futures_util::stream;
 use kvorum_admin_api::base64;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::ConnectionInfo;
+use kvorum_proto::AuditOperation;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
@@ -129,7 +130,7 @@ impl Export {
             gate,
             &self.caller,
             &self.peer,
-            "masked values exported",
+            AuditOperation::MaskedValuesExported,
             detail,
         )
         .await

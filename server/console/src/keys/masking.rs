@@ -7,6 +7,7 @@
 use kvorum_admin_api::settings::MASKED_PREFIXES;
 use kvorum_admin_api::{ErrorCode, KeyMask};
 use kvorum_member::{ConnectionInfo, MemberHandle};
+use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
 
 use crate::error::ApiError;
@@ -33,13 +34,13 @@ pub(crate) async fn record_disclosure(
     gate: &Gate,
     caller: &Caller,
     peer: &ConnectionInfo,
-    operation: &'static str,
+    operation: AuditOperation,
     detail: String,
 ) -> Result<(), ApiError> {
     let event = AuditEvent {
         actor: caller.user().unwrap_or(ANONYMOUS).to_owned(),
         from: peer.rate_limit_key(),
-        operation: operation.to_owned(),
+        operation: operation.into(),
         detail,
         result: "ok".to_owned(),
         ..AuditEvent::default()

@@ -7,6 +7,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use kvorum_admin_api::ErrorCode;
 use kvorum_member::ConnectionInfo;
+use kvorum_proto::AuditOperation;
 use kvorum_proto::mvccpb::KeyValue;
 
 use crate::error::ApiError;
@@ -63,7 +64,14 @@ async fn record_reveal(
     kv: &KeyValue,
 ) -> Result<(), ApiError> {
     let detail = format!("{} at revision {}", quote(&kv.key), kv.mod_revision);
-    record_disclosure(&console.gate, caller, peer, "value revealed", detail).await
+    record_disclosure(
+        &console.gate,
+        caller,
+        peer,
+        AuditOperation::ValueRevealed,
+        detail,
+    )
+    .await
 }
 
 /// Returns the full value of a key as a download. Browsers take the file name from the link.

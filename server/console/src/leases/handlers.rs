@@ -15,6 +15,7 @@ use kvorum_admin_api::{
 };
 use kvorum_core::MemberId;
 use kvorum_member::{AuthInfo, ClientOrigin, ConnectionInfo, Error};
+use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
 use serde::Deserialize;
 
@@ -173,7 +174,7 @@ pub(crate) async fn grant(
         Ok(lease_id_text(response.id))
     };
     let attempt = AuditRecord {
-        operation: "lease granted",
+        operation: AuditOperation::LeaseGranted,
         detail: format!("for {ttl_s} s"),
     };
     let id = change(console, caller, peer, attempt, granted).await?;
@@ -208,7 +209,7 @@ pub(crate) async fn keep_alive(
         }
     };
     let attempt = AuditRecord {
-        operation: "lease renewed",
+        operation: AuditOperation::LeaseRenewed,
         detail: lease_id_text(id),
     };
     change(console, caller, peer, attempt, renewed).await?;
@@ -236,7 +237,7 @@ pub(crate) async fn revoke(
         ))
     };
     let attempt = AuditRecord {
-        operation: "lease revoked",
+        operation: AuditOperation::LeaseRevoked,
         detail: lease_id_text(id),
     };
     change(console, caller, peer, attempt, revoked).await?;

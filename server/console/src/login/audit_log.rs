@@ -78,9 +78,9 @@ fn texts(event: &AuditEvent) -> [&str; 5] {
     [
         event.user_label(),
         event.source_label(),
-        event.operation_label(),
+        &event.operation,
         &event.detail,
-        event.result_label(),
+        &event.result,
     ]
 }
 

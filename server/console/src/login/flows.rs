@@ -11,6 +11,7 @@ use kvorum_admin_api::{
 use kvorum_core::console::{ConsoleError, SESSION_KEY_BYTES};
 use kvorum_member::console_changes::{ConsoleRequestError, digest};
 use kvorum_member::{AuthenticateError, ConnectionInfo, Error, PasswordError};
+use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
     AuditEvent, LoginFailed, PasswordChange, SessionEnd, SessionKey, SetupLinkRedeem,
     console_op::Op,
@@ -148,7 +149,7 @@ impl Gate {
         self.replicate(Op::Audit(AuditEvent {
             actor: user.to_owned(),
             from: peer.rate_limit_key(),
-            operation: "sign in".into(),
+            operation: AuditOperation::UserSignedIn.into(),
             result: "ok".into(),
             detail: detail.into(),
             ..AuditEvent::default()

@@ -13,6 +13,7 @@ use kvorum_admin_api::{
     parse_hex_id,
 };
 use kvorum_member::{ConnectionInfo, Error};
+use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
 use serde::Deserialize;
@@ -73,7 +74,7 @@ pub(crate) async fn compact(
         let compacted = console.member.compact(&auth_info, compaction).await;
         let compacted = compacted.map_err(api_error);
         let attempt = AuditRecord {
-            operation: "history compacted",
+            operation: AuditOperation::HistoryCompacted,
             detail: format!("at revision {}", format::signed(request.revision)),
         };
         record(&console.gate, &caller, &peer, attempt, &compacted).await?;
@@ -177,7 +178,7 @@ async fn clear(
             .map_err(api_error),
     };
     let attempt = AuditRecord {
-        operation: "alarm cleared",
+        operation: AuditOperation::AlarmCleared,
         detail: format!("{} of member {member_id:x}", alarm.kind),
     };
     record(&console.gate, caller, peer, attempt, &cleared).await?;

@@ -12,6 +12,7 @@ use kvorum_admin_api::{ErrorCode, MemberIdentity, SnapshotSummary, format};
 use kvorum_member::{
     ConnectionInfo, SnapshotChunk, SnapshotError, SnapshotStream, SnapshotUploadError,
 };
+use kvorum_proto::AuditOperation;
 
 use crate::audit_record::{AuditRecord, record};
 use crate::error::ApiError;
@@ -33,7 +34,7 @@ pub(crate) async fn download(
 ) -> Result<Response, ApiError> {
     let started = start(&console, &caller).await;
     let attempt = AuditRecord {
-        operation: "snapshot downloaded",
+        operation: AuditOperation::SnapshotDownloaded,
         detail: match &started {
             Ok((_, first)) => format!("at revision {}", format::signed(first.revision)),
             Err(_) => String::new(),

@@ -13,6 +13,7 @@ use kvorum_admin_api::{
 };
 use kvorum_core::MemberId;
 use kvorum_member::{ConnectionInfo, Error};
+use kvorum_proto::AuditOperation;
 
 use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
@@ -76,9 +77,9 @@ async fn change(
     let id = parse_hex_id(&request.member_id);
     let id = id.ok_or_else(|| ApiError::invalid("member_id is not hexadecimal"))?;
     let operation = match action {
-        MemberAction::TransferLeadership => "leadership handed over",
-        MemberAction::Promote => "member promoted",
-        MemberAction::Remove => "member removed",
+        MemberAction::TransferLeadership => AuditOperation::LeadershipTransferred,
+        MemberAction::Promote => AuditOperation::MemberPromoted,
+        MemberAction::Remove => AuditOperation::MemberRemoved,
     };
     run_to_completion(async move {
         let (name, changed) = attempt(&console, &caller, action, MemberId(id)).await;

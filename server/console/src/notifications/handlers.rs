@@ -13,6 +13,7 @@ use kvorum_admin_api::settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS, Se
 use kvorum_admin_api::{Empty, ErrorCode};
 use kvorum_member::ConnectionInfo;
 use kvorum_notify::{ChannelError, Channels, deliver};
+use kvorum_proto::AuditOperation;
 
 use super::context;
 use crate::audit_record::{AuditRecord, record, run_to_completion};
@@ -188,7 +189,7 @@ async fn send_test(
 
     let result = result.map_err(|error| ApiError::unprocessable(format!("test failed: {error}")));
     let attempt = AuditRecord {
-        operation: "notification channel tested",
+        operation: AuditOperation::NotificationChannelTested,
         detail: format!("{name}: {}", target.destination()),
     };
     record(&console.gate, caller, peer, attempt, &result).await?;

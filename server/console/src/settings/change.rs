@@ -7,6 +7,7 @@ use kvorum_admin_api::{ErrorCode, MemberResponse};
 use kvorum_member::console_changes::ConsoleRequestError;
 use kvorum_member::settings::{ChangeAuthor, PreparedUpdate, SettingsError};
 use kvorum_member::{ConnectionInfo, Error};
+use kvorum_proto::AuditOperation;
 
 use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
@@ -49,7 +50,7 @@ pub(crate) async fn update(
             let names = changes.0.keys().filter_map(|name| catalog::find(name));
             let names: Vec<_> = names.map(|definition| definition.name).collect();
             let attempt = AuditRecord {
-                operation: "setting changed",
+                operation: AuditOperation::SettingChanged,
                 detail: names.join(", "),
             };
             record(&console.gate, &caller, &peer, attempt, &result).await?;

@@ -161,12 +161,12 @@ async fn applies_and_audits_ca_changes() {
 
     let audit: AuditPage = browser.get("/admin/v1/audit").await.json();
     for (operation, is_ok) in [
-        ("join token made", true),
+        ("join token created", true),
         ("join token revoked", true),
         ("certificate revoked", true),
-        ("revocation taken back", false),
-        ("change of the root begun", true),
-        ("change of the root forced on", true),
+        ("revocation removed", false),
+        ("root CA rotation started", true),
+        ("root CA rotation forced", true),
     ] {
         let event = audit
             .events

@@ -285,7 +285,7 @@ impl TestMember {
         }
 
         assert!(
-            text.contains("sign in"),
+            text.contains("user signed in"),
             "audit events are readable in the log"
         );
         text

@@ -353,13 +353,13 @@ async fn audit_log_contains_no_secrets() {
         format!("{} {} {}", event.actor, event.operation, event.result)
     };
     let lines: Vec<String> = audit.events.iter().map(line).collect();
-    assert_eq!(lines[0], "ada sign in ok");
+    assert_eq!(lines[0], "ada user signed in ok");
     assert!(
-        lines[1].starts_with('?') && lines[1].ends_with(" sign in refused"),
+        lines[1].starts_with('?') && lines[1].ends_with(" sign-in failed rejected"),
         "{}",
         lines[1]
     );
-    assert_eq!(lines[2], "ada sign in refused");
+    assert_eq!(lines[2], "ada sign-in failed rejected");
     assert_eq!(audit.events[0].source, "192.0.2.9");
 
     let id = browser.cookie.clone().expect("signed in");
@@ -401,7 +401,7 @@ async fn filter_and_export_cover_whole_audit_log() {
     let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
-    let oldest = ("join token made", "=cmd|\"x\"", "refused");
+    let oldest = ("join token created", "=cmd|\"x\"", "rejected");
     for (operation, detail, result) in [oldest].into_iter().chain([("filler", "", "ok"); 150]) {
         let event = kvorum_proto::kvorumpb::AuditEvent {
             operation: operation.to_owned(),

@@ -66,7 +66,7 @@ async fn changes_members_or_explains_obstacle() {
 
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
     let changes = log.events.iter().filter(|event| {
-        event.operation.starts_with("member ") || event.operation == "leadership handed over"
+        event.operation.starts_with("member ") || event.operation == "leadership transferred"
     });
     let changes: Vec<_> = changes
         .map(|event| (&*event.operation, &*event.detail, event.result == "ok"))
@@ -76,7 +76,7 @@ async fn changes_members_or_explains_obstacle() {
     assert_eq!(
         changes[..2],
         [
-            ("leadership handed over", &*format!("c, id {c}"), true),
+            ("leadership transferred", &*format!("c, id {c}"), true),
             ("member removed", &*format!("b, id {b}"), true),
         ]
     );

@@ -8,6 +8,7 @@ use kvorum_admin_api::upgrade::{BinaryState, RestartMemberRequest, UpgradeMember
 use kvorum_admin_api::{Empty, ErrorCode, MemberStatus, parse_hex_id};
 use kvorum_core::MemberId;
 use kvorum_member::{ConnectionInfo, Error};
+use kvorum_proto::AuditOperation;
 
 use super::executable::UpgradeReport;
 use crate::audit_record::{AuditRecord, record, run_to_completion};
@@ -38,7 +39,7 @@ pub(crate) async fn restart(
             .iter()
             .find(|member| parse_hex_id(&member.id) == Some(id));
         let attempt = AuditRecord {
-            operation: "member restart requested",
+            operation: AuditOperation::MemberRestartRequested,
             detail: match member {
                 Some(member) => format!("{}, id {id:x}", member.name),
                 None => format!("id {id:x}"),
@@ -82,7 +83,7 @@ pub(crate) async fn finalize(
         });
 
         let attempt = AuditRecord {
-            operation: "upgrade finalized",
+            operation: AuditOperation::UpgradeFinalized,
             detail: format!("feature level {}", console.member.feature_level().level.0),
         };
         record(&console.gate, &caller, &peer, attempt, &raised).await?;

@@ -15,6 +15,7 @@ use kvorum_core::auth::{self, AuthStore, KeyAccess};
 use kvorum_core::mvcc::Interval;
 use kvorum_member::{ConnectionInfo, Error, MemberHandle, PasswordError, RequiredPermission};
 use kvorum_pki::check_subject_name;
+use kvorum_proto::AuditOperation;
 use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::kvorumpb::{
     AuthDisable, AuthEnable, RoleGrant, RoleInterval, UserAdd, UserPassword, UserRole, auth_op::Op,
@@ -219,7 +220,7 @@ fn interval(keys: &KeyRange) -> Result<(Bytes, Bytes), ApiError> {
 }
 
 /// Describes a change for the audit log, without its password.
-fn describe(change: &UserChange) -> (&'static str, String) {
+fn describe(change: &UserChange) -> (AuditOperation, String) {
     let name = |name: &String| quote(name.as_bytes());
     // Only the base64 is authoritative; a client could send different text.
     let raw = |encoded: &ByteString| quote(&base64::decode(&encoded.base64).unwrap_or_default());
@@ -229,19 +230,21 @@ fn describe(change: &UserChange) -> (&'static str, String) {
     };
 
     match change {
-        UserChange::AddUser { name: user, .. } => ("user added", name(user)),
-        UserChange::DeleteUser { name: user } => ("user deleted", name(user)),
-        UserChange::SetPassword { name: user, .. } => ("password of a user changed", name(user)),
+        UserChange::AddUser { name: user, .. } => (AuditOperation::UserAdded, name(user)),
+        UserChange::DeleteUser { name: user } => (AuditOperation::UserDeleted, name(user)),
+        UserChange::SetPassword { name: user, .. } => {
+            (AuditOperation::UserPasswordChanged, name(user))
+        }
         UserChange::GrantRole { user, role } => (
-            "role granted",
+            AuditOperation::RoleGranted,
             format!("{} to user {}", name(role), name(user)),
         ),
         UserChange::RevokeRole { user, role } => (
-            "role revoked",
+            AuditOperation::RoleRevoked,
             format!("{} from user {}", name(role), name(user)),
         ),
-        UserChange::AddRole { name: role } => ("role added", name(role)),
-        UserChange::DeleteRole { name: role } => ("role deleted", name(role)),
+        UserChange::AddRole { name: role } => (AuditOperation::RoleAdded, name(role)),
+        UserChange::DeleteRole { name: role } => (AuditOperation::RoleDeleted, name(role)),
         UserChange::GrantPermission { role, permission } => {
             let access = match permission.access {
                 GrantedAccess::Read => "read",
@@ -250,17 +253,17 @@ fn describe(change: &UserChange) -> (&'static str, String) {
             };
             let keys = range(&permission.keys);
             let detail = format!("{access} {keys}, to role {}", name(role));
-            ("permission granted", detail)
+            (AuditOperation::PermissionGranted, detail)
         }
         UserChange::RevokePermission { role, keys } => (
-            "permission revoked",
+            AuditOperation::PermissionRevoked,
             format!("{}, from role {}", range(keys), name(role)),
         ),
         UserChange::SetAuthentication { enabled: true } => {
-            ("authentication turned on", String::new())
+            (AuditOperation::AuthenticationEnabled, String::new())
         }
         UserChange::SetAuthentication { enabled: false } => {
-            ("authentication turned off", String::new())
+            (AuditOperation::AuthenticationDisabled, String::new())
         }
     }
 }

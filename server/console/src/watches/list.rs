@@ -6,6 +6,7 @@ use axum::response::Response;
 use kvorum_admin_api::{CancelWatchRequest, Empty, ErrorCode, WatchReport, parse_hex_id};
 use kvorum_core::MemberId;
 use kvorum_member::ConnectionInfo;
+use kvorum_proto::AuditOperation;
 
 use crate::audit_record::{AuditRecord, record, run_to_completion};
 use crate::error::ApiError;
@@ -64,7 +65,7 @@ pub(crate) async fn cancel(
 
         let watch = canceled.clone().unwrap_or(request.id);
         let attempt = AuditRecord {
-            operation: "watch canceled",
+            operation: AuditOperation::WatchCanceled,
             detail: format!("{watch} at member {}", request.member_id),
         };
         record(&console.gate, &caller, &peer, attempt, &canceled).await?;

@@ -1,5 +1,6 @@
 //! Applies changes to the console tables atomically.
 
+use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
     AuditEvent, ConsoleOp, LoginFailed, PasswordChange, SessionEnd, SessionKey, console_op::Op,
 };
@@ -51,9 +52,8 @@ impl ConsoleTxn<'_> {
         let event = AuditEvent {
             actor: fail.user.clone(),
             from: fail.source.clone(),
-            operation: "sign in".into(),
-            // Stored in the replicated audit log, so the wording is fixed.
-            result: "refused".into(),
+            operation: AuditOperation::SignInFailed.into(),
+            result: "rejected".into(),
             ..Default::default()
         };
         self.push(EventKind::Rejected, event);
@@ -72,7 +72,7 @@ impl ConsoleTxn<'_> {
         self.push_event(AuditEvent {
             actor: change.user.clone(),
             from: change.source.clone(),
-            operation: "password changed".into(),
+            operation: AuditOperation::PasswordChanged.into(),
             result: "ok".into(),
             detail: "other sessions ended".into(),
             ..Default::default()
@@ -94,7 +94,7 @@ impl ConsoleTxn<'_> {
         if change.replace {
             self.push_event(AuditEvent {
                 actor: change.by.clone(),
-                operation: "all sessions ended".into(),
+                operation: AuditOperation::AllSessionsEnded.into(),
                 result: "ok".into(),
                 ..Default::default()
             });
@@ -112,7 +112,7 @@ impl ConsoleTxn<'_> {
         self.push_event(AuditEvent {
             actor: end.user.clone(),
             from: end.source.clone(),
-            operation: "sign out".into(),
+            operation: AuditOperation::UserSignedOut.into(),
             result: "ok".into(),
             ..Default::default()
         });

@@ -1,5 +1,6 @@
 //! Changes of cluster settings and task records.
 
+use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_proto::kvorumpb::{AuditEvent, ClusterSetting, RecordPut, SettingsUpdate, TaskRecord};
 
@@ -25,11 +26,14 @@ impl ConsoleTxn<'_> {
                 None => self.remove_setting(name),
             }
 
-            // Stored in the replicated audit log, so the wording is fixed.
             let (operation, detail) = match &setting.value {
-                Some(Value::Text(text)) => ("setting changed", format!("{name} = {text}")),
-                Some(Value::Sealed(_)) => ("setting changed", format!("{name} (secret)")),
-                None => ("setting unset", name.clone()),
+                Some(Value::Text(text)) => {
+                    (AuditOperation::SettingChanged, format!("{name} = {text}"))
+                }
+                Some(Value::Sealed(_)) => {
+                    (AuditOperation::SettingChanged, format!("{name} (secret)"))
+                }
+                None => (AuditOperation::SettingUnset, name.clone()),
             };
             self.push_event(AuditEvent {
                 actor: update.by.clone(),

@@ -1,5 +1,6 @@
 //! One-time setup links, which set the first administrator's password or reset a lost one.
 
+use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{AuditEvent, SetupLink, SetupLinkCreate, SetupLinkRedeem};
 
 use super::persistence::ConsoleTxn;
@@ -65,7 +66,7 @@ impl ConsoleTxn<'_> {
         });
         self.push_event(AuditEvent {
             actor: create.by.clone(),
-            operation: "setup link created".into(),
+            operation: AuditOperation::SetupLinkCreated.into(),
             result: "ok".into(),
             detail: format!("for {}", create.user),
             ..Default::default()
@@ -87,7 +88,7 @@ impl ConsoleTxn<'_> {
         self.push_event(AuditEvent {
             actor: redeem.user.clone(),
             from: redeem.source.clone(),
-            operation: "setup link used".into(),
+            operation: AuditOperation::SetupLinkUsed.into(),
             result: match &result {
                 Ok(()) => "ok".to_owned(),
                 Err(error) => error.to_string(),

@@ -198,7 +198,7 @@ fn events_are_bounded_per_kind() {
     let admin_events = |fixture: &Fixture| {
         let events = fixture.console.events(u64::MAX);
         let admin_events =
-            events.filter(|event| event.result != "refused" && event.actor.starts_with('é'));
+            events.filter(|event| event.result != "rejected" && event.actor.starts_with('é'));
         admin_events.cloned().collect::<Vec<_>>()
     };
     let before = admin_events(&fixture);

@@ -9,6 +9,7 @@ use kvorum_core::Error;
 use kvorum_core::ca::{CaError, CaState};
 use kvorum_core::membership::PeerUrl;
 use kvorum_pki::{CertificateChain, JoinToken, RootPin, Serial};
+use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
     CertificateEntry, CertificateIssueRequest, CertificateIssueResponse, CertificateKind,
@@ -67,19 +68,21 @@ pub enum CaChange {
 }
 
 impl CaChange {
-    /// Returns the audit event kind and its detail, without secrets. The kinds are persisted and must not change.
+    /// Returns the operation and the detail of the audit event, without secrets.
     #[must_use]
-    pub fn describe(&self) -> (&'static str, String) {
+    pub fn describe(&self) -> (AuditOperation, String) {
         let describe = |subject: &Subject| match subject {
             Subject::Serial(serial) => format!("certificate {serial:x}"),
             Subject::User(user) => format!("user {user}"),
         };
         match self {
-            Self::CreateToken(request) => ("join token made", describe_token(request)),
-            Self::RevokeToken(id) => ("join token revoked", id.clone()),
-            Self::Revoke(subject) => ("certificate revoked", describe(subject)),
-            Self::Unrevoke(subject) => ("revocation taken back", describe(subject)),
-            Self::Rotate { .. } => ("change of the root begun", String::new()),
+            Self::CreateToken(request) => {
+                (AuditOperation::JoinTokenCreated, describe_token(request))
+            }
+            Self::RevokeToken(id) => (AuditOperation::JoinTokenRevoked, id.clone()),
+            Self::Revoke(subject) => (AuditOperation::CertificateRevoked, describe(subject)),
+            Self::Unrevoke(subject) => (AuditOperation::RevocationRemoved, describe(subject)),
+            Self::Rotate { .. } => (AuditOperation::RootCaRotationStarted, String::new()),
             Self::ForceRotation {
                 without_members,
                 end_grace,
@@ -91,7 +94,7 @@ impl CaChange {
                 let without = without.iter().filter(|(is_skipped, _)| *is_skipped);
                 let without = without.map(|(_, operation)| *operation).collect::<Vec<_>>();
                 let detail = format!("without {}", without.join(" and "));
-                ("change of the root forced on", detail)
+                (AuditOperation::RootCaRotationForced, detail)
             }
         }
     }

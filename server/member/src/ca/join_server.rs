@@ -7,6 +7,7 @@ use kvorum_core::membership::Role;
 use kvorum_core::membership::peer_urls;
 use kvorum_core::{Error, MemberId};
 use kvorum_pki::{CertificateChain, csr};
+use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
     AuditEvent, CertificateEntry, CertificateKind, JoinAccepted, JoinErrorCode, JoinFailure,
@@ -68,10 +69,10 @@ pub(super) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin
 
     // An unknown token ID is untrusted input, so it is not logged.
     let id = token.map_or("none", |token| &token.id);
-    let event = |operation: &str, result: &str, detail| AuditEvent {
+    let event = |operation: AuditOperation, result: &str, detail| AuditEvent {
         actor: format!("token {id}"),
         from: remote.ip().to_canonical().to_string(),
-        operation: operation.to_owned(),
+        operation: operation.into(),
         result: result.to_owned(),
         detail,
         ..AuditEvent::default()
@@ -81,11 +82,11 @@ pub(super) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin
             let name = &accepted.name;
             let (operation, subject) = match accepted.member_id {
                 0 => (
-                    "certificate issued by a token",
+                    AuditOperation::CertificateEnrolled,
                     format!("for client {name}"),
                 ),
                 id => (
-                    "member let in by a token",
+                    AuditOperation::MemberJoined,
                     format!("member {id:x} ({name})"),
                 ),
             };
@@ -110,7 +111,7 @@ pub(super) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin
             // Two hosts know the secret, so the token may have been stolen.
             let event = (reason == JoinErrorCode::TokenUsed).then(|| {
                 let detail = describe_second_use(token.map_or(0, |token| token.member_id));
-                event("join token used a second time", "refused", detail)
+                event(AuditOperation::JoinTokenReused, "rejected", detail)
             });
             let reason = reason.into();
             (JoinResult::Rejected(JoinFailure { reason, text }), event)

@@ -159,13 +159,13 @@ async fn audits_join_and_token_reuse_once() {
         );
     }
 
-    let used = "join token used a second time";
+    let used = "join token reused";
     until("the event is recorded", || {
         !audit_events(&seed, used).is_empty()
     })
     .await;
     let actor = format!("token {}", token.id);
-    let joined = audit_events(&seed, "member let in by a token");
+    let joined = audit_events(&seed, "member joined");
     let [joined] = &joined[..] else {
         panic!("{joined:?}");
     };
@@ -180,7 +180,7 @@ async fn audits_join_and_token_reuse_once() {
         panic!("{stolen:?}");
     };
 
-    assert_eq!((&*stolen.actor, &*stolen.result), (&*actor, "refused"));
+    assert_eq!((&*stolen.actor, &*stolen.result), (&*actor, "rejected"));
     assert!(stolen.detail.contains(&id), "{stolen:?}");
     let text = format!(
         "{:?}",

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use kvorum_core::Error;
 use kvorum_member::{AuthInfo, AuthenticateError, PasswordError};
 use kvorum_proto::{
+    AuditOperation,
     etcdserverpb::*,
     kvorumpb::{
         AuthDisable, AuthEnable, RoleGrant, RoleInterval, UserAdd, UserPassword, UserRole,
@@ -24,7 +25,7 @@ impl ServiceContext {
     async fn change_auth(
         &self,
         caller: &Caller,
-        description: (&str, impl Into<String>),
+        description: (AuditOperation, impl Into<String>),
         op: Op,
     ) -> Result<Option<ResponseHeader>, Status> {
         let handle = self.handle.clone();
@@ -39,7 +40,7 @@ impl ServiceContext {
 impl Auth for ServiceContext {
     async fn auth_enable(&self, request: Request<AuthEnableRequest>) -> Reply<AuthEnableResponse> {
         let (caller, AuthEnableRequest {}) = unpack(request)?;
-        let description = ("authentication switched on", "");
+        let description = (AuditOperation::AuthenticationEnabled, "");
         let op = Op::Enable(AuthEnable {});
         let header = self.change_auth(&caller, description, op).await?;
         Ok(Response::new(AuthEnableResponse { header }))
@@ -50,7 +51,7 @@ impl Auth for ServiceContext {
         request: Request<AuthDisableRequest>,
     ) -> Reply<AuthDisableResponse> {
         let (caller, AuthDisableRequest {}) = unpack(request)?;
-        let description = ("authentication switched off", "");
+        let description = (AuditOperation::AuthenticationDisabled, "");
         let op = Op::Disable(AuthDisable {});
         let header = self.change_auth(&caller, description, op).await?;
         Ok(Response::new(AuthDisableResponse { header }))
@@ -106,7 +107,7 @@ impl Auth for ServiceContext {
             no_password,
         });
         let header = self
-            .change_auth(&caller, ("user added", request.name), op)
+            .change_auth(&caller, (AuditOperation::UserAdded, request.name), op)
             .await?;
         Ok(Response::new(AuthUserAddResponse { header }))
     }
@@ -136,7 +137,7 @@ impl Auth for ServiceContext {
         let (caller, AuthUserDeleteRequest { name }) = unpack(request)?;
         let op = Op::UserDelete(name.clone());
         let header = self
-            .change_auth(&caller, ("user deleted", name), op)
+            .change_auth(&caller, (AuditOperation::UserDeleted, name), op)
             .await?;
         Ok(Response::new(AuthUserDeleteResponse { header }))
     }
@@ -166,7 +167,7 @@ impl Auth for ServiceContext {
             name: request.name.clone(),
             password_hash,
         });
-        let description = ("user's password changed", request.name);
+        let description = (AuditOperation::UserPasswordChanged, request.name);
         let header = self.change_auth(&caller, description, op).await?;
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
     }
@@ -176,7 +177,10 @@ impl Auth for ServiceContext {
         request: Request<AuthUserGrantRoleRequest>,
     ) -> Reply<AuthUserGrantRoleResponse> {
         let (caller, AuthUserGrantRoleRequest { user, role }) = unpack(request)?;
-        let description = ("role granted", format!("{role} to user {user}"));
+        let description = (
+            AuditOperation::RoleGranted,
+            format!("{role} to user {user}"),
+        );
         let op = Op::UserGrantRole(UserRole { user, role });
         let header = self.change_auth(&caller, description, op).await?;
         Ok(Response::new(AuthUserGrantRoleResponse { header }))
@@ -187,7 +191,10 @@ impl Auth for ServiceContext {
         request: Request<AuthUserRevokeRoleRequest>,
     ) -> Reply<AuthUserRevokeRoleResponse> {
         let (caller, AuthUserRevokeRoleRequest { name, role }) = unpack(request)?;
-        let description = ("role revoked", format!("{role} from user {name}"));
+        let description = (
+            AuditOperation::RoleRevoked,
+            format!("{role} from user {name}"),
+        );
         let op = Op::UserRevokeRole(UserRole { user: name, role });
         let header = self.change_auth(&caller, description, op).await?;
         Ok(Response::new(AuthUserRevokeRoleResponse { header }))
@@ -196,7 +203,9 @@ impl Auth for ServiceContext {
     async fn role_add(&self, request: Request<AuthRoleAddRequest>) -> Reply<AuthRoleAddResponse> {
         let (caller, AuthRoleAddRequest { name }) = unpack(request)?;
         let op = Op::RoleAdd(name.clone());
-        let header = self.change_auth(&caller, ("role added", name), op).await?;
+        let header = self
+            .change_auth(&caller, (AuditOperation::RoleAdded, name), op)
+            .await?;
         Ok(Response::new(AuthRoleAddResponse { header }))
     }
 
@@ -225,7 +234,7 @@ impl Auth for ServiceContext {
         let (caller, AuthRoleDeleteRequest { role }) = unpack(request)?;
         let op = Op::RoleDelete(role.clone());
         let header = self
-            .change_auth(&caller, ("role deleted", role), op)
+            .change_auth(&caller, (AuditOperation::RoleDeleted, role), op)
             .await?;
         Ok(Response::new(AuthRoleDeleteResponse { header }))
     }
@@ -236,7 +245,7 @@ impl Auth for ServiceContext {
         request: Request<AuthRoleGrantPermissionRequest>,
     ) -> Reply<AuthRoleGrantPermissionResponse> {
         let (caller, request) = unpack(request)?;
-        let description = ("role's permission granted", request.name.clone());
+        let description = (AuditOperation::PermissionGranted, request.name.clone());
         let op = Op::RoleGrantPermission(RoleGrant {
             role: request.name,
             permission: request.perm,
@@ -250,7 +259,7 @@ impl Auth for ServiceContext {
         request: Request<AuthRoleRevokePermissionRequest>,
     ) -> Reply<AuthRoleRevokePermissionResponse> {
         let (caller, request) = unpack(request)?;
-        let description = ("role's permission revoked", request.role.clone());
+        let description = (AuditOperation::PermissionRevoked, request.role.clone());
         let op = Op::RoleRevokePermission(RoleInterval {
             role: request.role,
             key: request.key,

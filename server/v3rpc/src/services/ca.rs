@@ -8,6 +8,7 @@ use kvorum_core::{
     ca::{CaError, RotationStage},
 };
 use kvorum_member::ca::{CaChange, CaRequestError};
+use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
     CaStatusRequest, CaStatusResponse, CertificateEntry, CertificateIssueRequest,
     CertificateIssueResponse, CertificateKind, CertificateListRequest, CertificateListResponse,
@@ -127,7 +128,10 @@ impl Trust for ServiceContext {
             CertificateKind::Admin => "administrator",
             _ => "client",
         };
-        let description = ("certificate issued", format!("for {kind} {}", request.user));
+        let description = (
+            AuditOperation::CertificateIssued,
+            format!("for {kind} {}", request.user),
+        );
         let handle = self.handle.clone();
         let admin = admin_name(&caller)?;
         let issue = async move { Ok(handle.ca().issue_certificate(&admin, &request).await?) };

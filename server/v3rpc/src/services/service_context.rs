@@ -5,7 +5,7 @@
 
 use kvorum_core::Error;
 use kvorum_member::MemberHandle;
-use kvorum_proto::{etcdserverpb::ResponseHeader, kvorumpb::AuditEvent};
+use kvorum_proto::{AuditOperation, etcdserverpb::ResponseHeader, kvorumpb::AuditEvent};
 
 use crate::error::Status;
 use crate::services::caller::Caller;
@@ -28,7 +28,7 @@ impl ServiceContext {
     pub(crate) async fn run_audited<T: Send + 'static>(
         &self,
         caller: &Caller,
-        (operation, detail): (&str, impl Into<String>),
+        (operation, detail): (AuditOperation, impl Into<String>),
         change: impl Future<Output = Result<T, Status>> + Send + 'static,
     ) -> Result<T, Status> {
         let name = caller.admin_name.as_deref();
@@ -36,9 +36,9 @@ impl ServiceContext {
         let name = name.or(caller.cert_user.as_deref());
         let from = caller.from.map(|from| from.to_canonical().to_string());
         let event = AuditEvent {
-            actor: name.unwrap_or("nobody").to_owned(),
+            actor: name.unwrap_or("anonymous").to_owned(),
             from: from.unwrap_or_default(),
-            operation: operation.to_owned(),
+            operation: operation.into(),
             result: "ok".to_owned(),
             detail: detail.into(),
             ..AuditEvent::default()

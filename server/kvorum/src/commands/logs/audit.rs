@@ -74,7 +74,7 @@ fn format_event(event: &AuditEvent) -> String {
         format::moment(event.unix_ms),
         event.user_label(),
         event.source_label(),
-        event.operation_label(),
-        event.result_label()
+        event.operation,
+        event.result
     ))
 }

@@ -1,0 +1,115 @@
+//! Operations that the audit log records.
+
+use std::fmt;
+
+/// Defines [`AuditOperation`] from rows of a variant and its name.
+macro_rules! operations {
+    ($($variant:ident $name:literal,)*) => {
+        /// What an audit event records. A failed attempt has the same operation, and the error as its result.
+        ///
+        /// The name has the form "object, past participle". It is stored, displayed and matched by API clients, so it
+        /// must not change after a release.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum AuditOperation {
+            $(#[doc = concat!("`", $name, "`")] $variant,)*
+        }
+
+        impl AuditOperation {
+            /// Returns the name.
+            #[must_use]
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+operations! {
+    // Console sessions
+    UserSignedIn "user signed in",
+    SignInFailed "sign-in failed",
+    UserSignedOut "user signed out",
+    AllSessionsEnded "all sessions ended",
+    PasswordChanged "password changed",
+    SetupLinkCreated "setup link created",
+    SetupLinkUsed "setup link used",
+
+    // Users, roles and applications
+    AuthenticationEnabled "authentication enabled",
+    AuthenticationDisabled "authentication disabled",
+    UserAdded "user added",
+    UserDeleted "user deleted",
+    UserPasswordChanged "user password changed",
+    RoleAdded "role added",
+    RoleDeleted "role deleted",
+    RoleGranted "role granted",
+    RoleRevoked "role revoked",
+    PermissionGranted "permission granted",
+    PermissionRevoked "permission revoked",
+    ApplicationCreated "application created",
+    ApplicationCredentialsReissued "application credentials reissued",
+    ApplicationDeleted "application deleted",
+
+    // Cluster CA
+    CertificateIssued "certificate issued",
+    CertificateEnrolled "certificate enrolled",
+    CertificateRevoked "certificate revoked",
+    RevocationRemoved "revocation removed",
+    JoinTokenCreated "join token created",
+    JoinTokenRevoked "join token revoked",
+    JoinTokenReused "join token reused",
+    RootCaRotationStarted "root CA rotation started",
+    RootCaRotationForced "root CA rotation forced",
+
+    // Members
+    MemberJoined "member joined",
+    MemberPromoted "member promoted",
+    MemberRemoved "member removed",
+    MemberRestartRequested "member restart requested",
+    LeadershipTransferred "leadership transferred",
+    UpgradeFinalized "upgrade finalized",
+
+    // Settings and maintenance
+    SettingChanged "setting changed",
+    SettingUnset "setting unset",
+    NotificationChannelTested "notification channel tested",
+    HistoryCompacted "history compacted",
+    AlarmCleared "alarm cleared",
+    SnapshotDownloaded "snapshot downloaded",
+
+    // Backups
+    BackupTargetTested "backup target tested",
+    BackupRequested "backup requested",
+    BackupOpened "backup opened",
+    BackupDownloaded "backup downloaded",
+    KeysRestoredFromBackup "keys restored from backup",
+
+    // Keys, leases and watches
+    KeyCreated "key created",
+    KeyChanged "key changed",
+    KeyDeleted "key deleted",
+    PrefixDeleted "prefix deleted",
+    PrefixRestored "prefix restored",
+    FileCompared "file compared",
+    FileImported "file imported",
+    ValueRevealed "value revealed",
+    MaskedValuesExported "masked values exported",
+    LeaseGranted "lease granted",
+    LeaseRenewed "lease renewed",
+    LeaseRevoked "lease revoked",
+    WatchCanceled "watch canceled",
+}
+
+impl fmt::Display for AuditOperation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl From<AuditOperation> for String {
+    fn from(operation: AuditOperation) -> Self {
+        operation.as_str().to_owned()
+    }
+}
