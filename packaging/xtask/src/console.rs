@@ -75,7 +75,7 @@ pub(crate) fn build(repo: &Workspace, profile: ConsoleProfile) -> Result<PathBuf
         eprintln!("building the console; the first build takes a few minutes");
     }
 
-    let mut compile = cargo(repo, &["build", "--quiet"], profile, TARGET);
+    let mut compile = cargo(repo, &["build"], profile, TARGET);
     if profile == ConsoleProfile::Dist {
         let flags = format!("{RUSTFLAGS}\x1f{}", repo.path_remapping()?.join("\x1f"));
         compile

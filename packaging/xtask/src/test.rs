@@ -3,8 +3,9 @@
 //! A test belongs to the slow tier if it is marked `#[ignore = "slow tier"]`.
 
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{self, IsTerminal as _, Write as _};
 use std::process::Command;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
@@ -57,6 +58,9 @@ const SKIP_LOG: &str = "test-skips.txt";
 
 /// Name filter for the tests of the packaged binary, which run in a step of their own.
 const PACKAGED_TESTS: &str = "packaged::";
+
+/// Time between the progress lines of a step, if the output is not a terminal.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
 type Step = (&'static str, fn(&Workspace) -> Result<()>);
 
@@ -117,7 +121,20 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
 fn run_step(repo: &Workspace, (name, step): Step) -> (&'static str, Result<()>, Duration) {
     eprintln!("\n==> {name}");
     let start = Instant::now();
-    (name, step(repo), start.elapsed())
+
+    // Without a terminal, cargo has no progress bar, and prints nothing while it compiles one large crate.
+    let (running, ended) = mpsc::channel::<()>();
+    if !io::stderr().is_terminal() {
+        thread::spawn(move || {
+            while ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                eprintln!("==> {name}: running for {} s", start.elapsed().as_secs());
+            }
+        });
+    }
+
+    let result = step(repo);
+    drop(running);
+    (name, result, start.elapsed())
 }
 
 fn summarize(repo: &Workspace, results: &[(&str, Result<()>, Duration)]) -> Result<()> {
@@ -171,7 +188,7 @@ fn clippy(repo: &Workspace) -> Result<()> {
 
 fn build_all(repo: &Workspace) -> Result<()> {
     build::server(repo)?;
-    execute(&mut repo.cargo(&["test", "--no-run", "--quiet"]))?;
+    execute(&mut repo.cargo(&["test", "--no-run"]))?;
 
     install::etcd(repo)
         .map(drop)
