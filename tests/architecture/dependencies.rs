@@ -34,7 +34,7 @@ const SERVER: &[&str] = &[
     "kvorum-shadow",
 ];
 /// Crates of the workspace that the tests of any crate may use.
-const TEST_SUPPORT: &[&str] = &["kvorum-tests", "workspace-hack"];
+const TEST_SUPPORT: &[&str] = &["kvorum-oracle", "kvorum-tests", "workspace-hack"];
 const ASYNC: &[&str] = &[
     "async-std",
     "axum",
@@ -219,6 +219,13 @@ const RULES: &[Rule] = &[
         deny_transitive: &["redb", "raft"],
     },
     Rule {
+        krate: "kvorum-oracle",
+        workspace: &["kvorum-core", "kvorum-proto"],
+        only: None,
+        deny_direct: &[],
+        deny_transitive: ASYNC,
+    },
+    Rule {
         krate: "kvorum-tests",
         workspace: SERVER,
         only: None,
@@ -241,6 +248,7 @@ const RULES: &[Rule] = &[
             "kvorum-pki",
             "kvorum-proto",
             "kvorum-etcd-files",
+            "kvorum-oracle",
             "kvorum-storage",
             "kvorum-tests",
             "kvorum-v3rpc",
@@ -253,9 +261,9 @@ const RULES: &[Rule] = &[
         krate: "kvorum-sim",
         workspace: &[
             "kvorum-core",
+            "kvorum-oracle",
             "kvorum-proto",
             "kvorum-storage",
-            "kvorum-tests",
         ],
         only: None,
         deny_direct: &[],

@@ -4,8 +4,8 @@
 //! A matching entry makes both responses equal in the affected part only, so other differences are still reported.
 
 use bytes::Bytes;
+use kvorum_oracle::model::{Interval, Model, Selection};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::harness::model::{Interval, Model, Selection};
 use prost::Message;
 
 use crate::{

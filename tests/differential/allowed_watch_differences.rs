@@ -1,6 +1,6 @@
 //! Allowed differences for watch streams.
 
-use kvorum_tests::harness::model::Model;
+use kvorum_oracle::model::Model;
 
 use crate::watch_streams::WatchLog;
 

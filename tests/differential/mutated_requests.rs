@@ -1,7 +1,7 @@
 //! Almost valid requests: bytes mutated as by a broken client, a broken network or an attacker who knows the format.
 
 use bytes::Bytes;
-use kvorum_tests::harness::generate::SeededRandom;
+use kvorum_oracle::generate::SeededRandom;
 
 /// Applies one to three mutations to a message.
 pub(crate) fn mutate(rng: &mut SeededRandom, message: &[u8]) -> Bytes {

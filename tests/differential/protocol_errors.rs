@@ -1,8 +1,8 @@
 //! Requests that no etcd client sends: unknown paths, invalid headers, broken frames.
 
 use bytes::Bytes;
+use kvorum_oracle::generate::SeededRandom;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::harness::generate::SeededRandom;
 use prost::Message;
 
 use crate::{

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kvorum_oracle::model::{Limits, Model};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::harness::model::{Limits, Model};
 use prost::Message;
 
 use crate::{
@@ -26,7 +26,7 @@ const RESOURCE_EXHAUSTED: i32 = 8;
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// Number of watch streams in a scenario.
-pub(crate) const STREAMS: usize = kvorum_tests::harness::generate::STREAMS;
+pub(crate) const STREAMS: usize = kvorum_oracle::generate::STREAMS;
 
 /// Counters of a run.
 #[derive(Clone, Debug, Default)]

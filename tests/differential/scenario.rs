@@ -1,11 +1,11 @@
 //! Scenario of a seed: operations of the shared generator, and requests that are only possible on the wire.
 
 use bytes::Bytes;
-use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::harness::{
+use kvorum_oracle::{
     generate::{Generator, Operation, SeededRandom},
     model::{Model, WatchStream},
 };
+use kvorum_proto::etcdserverpb as pb;
 use prost::Message;
 
 use crate::{

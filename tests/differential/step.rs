@@ -3,8 +3,8 @@
 use std::fmt;
 
 use bytes::Bytes;
+use kvorum_oracle::generate::Operation;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::harness::generate::Operation;
 use prost::Message;
 
 use crate::{messages::Rpc, wire::Head};

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_oracle::model::{Model, WatchStream};
 use kvorum_proto::{etcdserverpb as pb, mvccpb::Event};
-use kvorum_tests::harness::model::{Model, WatchStream};
 use prost::Message;
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -15,10 +15,10 @@ use kvorum_core::{
     ApplyContext, ApplyResult, Error, Index, LeaseId, Revision, StateMachine, StateMachineOptions,
     Term,
 };
+use kvorum_oracle::generate::Operation;
+use kvorum_oracle::model::Limits;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{Command, LeaseExpire, command::Op};
-use kvorum_tests::harness::generate::Operation;
-use kvorum_tests::harness::model::Limits;
 
 use crate::disk::MemoryStateStore;
 use crate::response::Response;

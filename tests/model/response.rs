@@ -2,9 +2,9 @@
 
 use kvorum_core::Error;
 use kvorum_core::command_result::CommandResult;
+use kvorum_oracle::generate::Operation;
+use kvorum_oracle::model::Model;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::harness::generate::Operation;
-use kvorum_tests::harness::model::Model;
 
 /// A response of the model or of the core.
 #[derive(Clone, Debug, PartialEq)]

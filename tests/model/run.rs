@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::fmt::Write as _;
 
 use kvorum_core::Error;
+use kvorum_oracle::generate::{Generator, Operation, SeededRandom};
+use kvorum_oracle::model::{Limits, Model};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::WatchResponse;
-use kvorum_tests::harness::generate::{Generator, Operation, SeededRandom};
-use kvorum_tests::harness::model::{Limits, Model};
 
 use crate::core_under_test::{CoreUnderTest, Setup};
 use crate::response::{self, Response};

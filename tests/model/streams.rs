@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 use kvorum_core::mvcc::{Event, MvccStore};
 use kvorum_core::watch::{EventBatch, StreamId, WatchHub, WatchResponseHeader};
 use kvorum_core::{ApplyResult, Term};
+use kvorum_oracle::generate::STREAMS;
+use kvorum_oracle::model::{Model, WatchStream};
+use kvorum_oracle::watch_guarantees::{self, WatcherLog};
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{ResponseHeader, WatchRequest, WatchResponse};
-use kvorum_tests::harness::generate::STREAMS;
-use kvorum_tests::harness::model::{Model, WatchStream};
-use kvorum_tests::harness::watch_guarantees::{self, WatcherLog};
 use prost::Message as _;
 
 use crate::run::difference;

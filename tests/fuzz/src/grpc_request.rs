@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 use kvorum_core::mvcc::validate;
+use kvorum_oracle::generate::{Generator, Operation, SeededRandom};
+use kvorum_oracle::model::{Limits, Model, WatchStream};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::{METHODS, healthpb, kvorumpb, v3electionpb, v3lockpb};
-use kvorum_tests::harness::generate::{Generator, Operation, SeededRandom};
-use kvorum_tests::harness::model::{Limits, Model, WatchStream};
 use prost::Message;
 
 use crate::core_under_test::{CoreUnderTest, Setup};
@@ -306,7 +306,7 @@ fn generate_history(seed: u64) -> Vec<u8> {
         max_txn_ops: MAX_TXN_OPS,
         ..Limits::default()
     });
-    let streams = vec![WatchStream::new(true); kvorum_tests::harness::generate::STREAMS];
+    let streams = vec![WatchStream::new(true); kvorum_oracle::generate::STREAMS];
     let mut bytes = vec![rng.any() as u8];
 
     for _ in 0..4 + rng.below(24) {

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use kvorum_tests::harness::generate::SeededRandom;
+use kvorum_oracle::generate::SeededRandom;
 
 use crate::{TARGETS, Target};
 

@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-use kvorum_proto::{etcdserverpb as pb, mvccpb::Event};
-use kvorum_tests::harness::{
+use kvorum_oracle::{
     history::{self, Call},
     linearizable::{self, CheckResult},
     watch_guarantees,
 };
+use kvorum_proto::{etcdserverpb as pb, mvccpb::Event};
 use kvorum_tests::until::WAIT_TIMEOUT;
 use tokio::time::timeout;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use kvorum_oracle::history::{Call, Request};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::harness::history::{Call, Request};
 use tokio::time::timeout;
 
 use super::load::{self, LoadState};

@@ -5,11 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::harness::{
+use kvorum_oracle::{
     history::{Call, Reply, Request},
     watch_guarantees::WatcherLog,
 };
+use kvorum_proto::etcdserverpb as pb;
 use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use tonic::Status;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use kvorum_oracle::watch_guarantees::WatcherLog;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::harness::watch_guarantees::WatcherLog;
 use tokio::time::{Instant, timeout};
 
 use super::load::LoadState;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_oracle::history::{Reply, Request};
 use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
-use kvorum_tests::harness::history::{Reply, Request};
 
 use crate::support::compare::{delete, get, op, put, range, txn};
 use crate::support::rng::Rng;

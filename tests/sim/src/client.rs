@@ -14,9 +14,9 @@ use kvorum_core::mvcc::range::{read_range, to_range_response};
 use kvorum_core::mvcc::{MvccStore, RangeScan, txn};
 use kvorum_core::replica::{ReplicaRequest, ReplicaResponse};
 use kvorum_core::{Error, LeaseId, RequestId};
+use kvorum_oracle::history::{Reply, Request};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{Command, MemberChange, TestCommand, command::Op};
-use kvorum_tests::harness::history::{Reply, Request};
 
 use crate::check::Checked;
 use crate::config::{Profile, within};

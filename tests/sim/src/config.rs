@@ -1,7 +1,7 @@
 //! Configuration of a seed: sizes, speeds and faults, all drawn from the seed, so that seeds vary more than repeated
 //! runs with one setting (Groce et al.: Swarm testing, 2012).
 
-use kvorum_tests::harness::generate::SeededRandom;
+use kvorum_oracle::generate::SeededRandom;
 
 use crate::mutant::Mutant;
 

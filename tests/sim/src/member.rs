@@ -26,12 +26,12 @@ use kvorum_core::state_machine::{
 };
 use kvorum_core::watch::{EventBatch, WatchHub, WatchResponseHeader};
 use kvorum_core::{Index, StateMachine, StateMachineOptions, Term};
+use kvorum_oracle::generate::SeededRandom;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_storage::{
     MemDisk, RaftLog, RaftLogOptions, RecoveredLog, StagedDatabase, StateStore, StateStoreOptions,
     StorageError,
 };
-use kvorum_tests::harness::generate::SeededRandom;
 use prost::Message as _;
 
 use crate::config::SimConfig;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kvorum_core::replica::PeerChannel;
-use kvorum_tests::harness::generate::SeededRandom;
+use kvorum_oracle::generate::SeededRandom;
 
 use crate::config::{SimConfig, within};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use kvorum_tests::harness::history::{Reply, Request};
+use kvorum_oracle::history::{Reply, Request};
 
 use crate::client::{ClientOp, Outcome};
 use crate::config::Fault;

@@ -240,7 +240,7 @@ impl Simulation {
     }
 
     /// Checks that the state of every member equals the model's.
-    fn check_state(&mut self, model: &kvorum_tests::harness::model::Model) -> Checked {
+    fn check_state(&mut self, model: &kvorum_oracle::model::Model) -> Checked {
         let expected = model
             .hash_kv(&pb::HashKvRequest { revision: 0 })
             .map_err(|e| Violation(e.to_string()))?;

@@ -5,9 +5,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::replica::PeerChannel;
+use kvorum_oracle::generate::SeededRandom;
 use kvorum_proto::kvorumpb::PeerMessage;
 use kvorum_proto::kvorumpb::peer_message::Body;
-use kvorum_tests::harness::generate::SeededRandom;
 
 use crate::check::log_oracle::LogOracle;
 use crate::check::{Checked, Violation, fail};

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_core::Error;
+use kvorum_oracle::history::{Call, Reply, Request};
+use kvorum_oracle::linearizable::{self, CheckResult};
+use kvorum_oracle::model::{Limits, Model};
+use kvorum_oracle::watch_guarantees;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{Command, EntryBatch, ProposalId, command::Op};
-use kvorum_tests::harness::history::{Call, Reply, Request};
-use kvorum_tests::harness::linearizable::{self, CheckResult};
-use kvorum_tests::harness::model::{Limits, Model};
-use kvorum_tests::harness::watch_guarantees;
 use prost::Message as _;
 
 use crate::check::log_oracle::LogOracle;

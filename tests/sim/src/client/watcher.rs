@@ -1,9 +1,9 @@
 //! Watching clients: they resume on another member when theirs has stopped, and record all responses.
 
 use kvorum_core::watch::{StreamId, WatchFrame};
+use kvorum_oracle::generate::SeededRandom;
+use kvorum_oracle::watch_guarantees::WatcherLog;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::harness::generate::SeededRandom;
-use kvorum_tests::harness::watch_guarantees::WatcherLog;
 use pb::watch_create_request::FilterType;
 use pb::watch_request::RequestUnion;
 use prost::Message as _;

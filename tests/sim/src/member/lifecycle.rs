@@ -1,6 +1,6 @@
 //! Start and stop of members.
 
-use kvorum_tests::harness::generate::SeededRandom;
+use kvorum_oracle::generate::SeededRandom;
 
 use crate::check::{Checked, fail};
 use crate::member::threads::{interrupted_flush, write};

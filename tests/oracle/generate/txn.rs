@@ -5,7 +5,7 @@ use pb::compare::TargetUnion;
 use pb::request_op::Request;
 
 use super::Generator;
-use crate::harness::model::Model;
+use crate::model::Model;
 
 impl Generator {
     pub(super) fn txn(&mut self, model: &Model, depth: usize, budget: usize) -> pb::TxnRequest {

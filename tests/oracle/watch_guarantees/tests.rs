@@ -5,7 +5,7 @@ use kvorum_proto::etcdserverpb::{
 };
 
 use super::{Guarantee, WatcherLog, check};
-use crate::harness::model::{Model, Selection};
+use crate::model::{Model, Selection};
 
 /// Puts of a (2), b (3), a (4); a deleted (5); a put again (6).
 fn history() -> Model {

@@ -6,7 +6,7 @@ use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 
 use super::requests::prefix_end;
 use super::{Generator, Operation, STREAMS};
-use crate::harness::model::{Limits, Model, ModelError, WatchStream};
+use crate::model::{Limits, Model, ModelError, WatchStream};
 
 /// Drives the model like a server and counts the outcomes of each kind of operation.
 struct OutcomeCounts {

@@ -4,7 +4,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::mvccpb::Event;
 
 use super::{Call, Reply, Request, Violation, check, check_with_leases, written};
-use crate::harness::model::Model;
+use crate::model::Model;
 
 /// Records sequential calls to a model, and the resulting log.
 #[derive(Default)]

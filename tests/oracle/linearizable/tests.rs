@@ -5,8 +5,8 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::{CheckResult, check};
-use crate::harness::generate::SeededRandom;
-use crate::harness::history::{Call, Reply, Request};
+use crate::generate::SeededRandom;
+use crate::history::{Call, Reply, Request};
 
 const STEPS: usize = 1_000_000;
 

@@ -6,7 +6,7 @@ use kvorum_proto::prefix_range_end;
 use pb::watch_request::RequestUnion;
 
 use super::{Generator, Operation, SeededRandom, WATCHERS_PER_STREAM};
-use crate::harness::model::{Model, WatchStream};
+use crate::model::{Model, WatchStream};
 
 const NOSPACE: i32 = 1;
 const CORRUPT: i32 = 2;
