@@ -9,15 +9,13 @@ use kvorum_proto::{
         TokenRevokeRequest, TokenRevokeResponse, revoke_certificate_request::Subject,
     },
 };
+use kvorum_tests::rpc::{Raw, Rpc};
 use tonic::{
     Code, Status,
     metadata::{MetadataMap, MetadataValue},
 };
 
-use crate::{
-    cluster::Cluster,
-    rpc::{Raw, Rpc},
-};
+use crate::cluster::Cluster;
 
 fn calls() -> impl Iterator<Item = &'static Method> {
     let ours = |method: &&Method| method.service == "kvorumpb.Trust";

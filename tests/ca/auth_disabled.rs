@@ -4,13 +4,11 @@
 use std::time::Duration;
 
 use kvorum_proto::{METHODS, Method, authpb, etcdserverpb as pb, kvorumpb::CertificateKind};
+use kvorum_tests::rpc::{Raw, Rpc};
 use tonic::{Code, Status, metadata::MetadataMap};
 
-use crate::{
-    administrators::add_user,
-    cluster::Cluster,
-    rpc::{Raw, Rpc},
-};
+use crate::administrators::add_user;
+use crate::cluster::Cluster;
 
 /// A call that blocks for this long counts as admitted. Calls that are expected to be denied have no time limit.
 const BLOCKING_TIMEOUT: Duration = Duration::from_millis(300);

@@ -22,9 +22,8 @@ use rustls::{
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use crate::rpc::Rpc;
-use crate::until::until_async;
-use kvorum_tests::until::WAIT_TIMEOUT;
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::{WAIT_TIMEOUT, until_async};
 
 /// Waits until the member has a certificate from the cluster CA.
 async fn wait_for_ca(handle: &MemberHandle) {

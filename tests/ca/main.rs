@@ -8,11 +8,5 @@ mod auth_disabled;
 mod cluster;
 mod debug_vars;
 mod revoked;
-#[path = "../it/support/rpc.rs"]
-#[allow(dead_code, reason = "shared with other test targets")]
-mod rpc;
 mod sessions;
 mod tokens;
-#[path = "../it/support/until.rs"]
-#[allow(dead_code, reason = "shared with other test targets")]
-mod until;

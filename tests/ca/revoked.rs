@@ -2,19 +2,17 @@
 
 use std::time::Instant;
 
-use crate::until::until_async;
 use kvorum_proto::{
     etcdserverpb as pb,
     kvorumpb::CertificateKind,
     v3lockpb::{LockRequest, LockResponse},
 };
+use kvorum_tests::rpc::{Duplex, Rpc};
+use kvorum_tests::until::until_async;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tonic::{Code, Status, metadata::MetadataMap};
 
-use crate::{
-    cluster::{ClientCredentials, Cluster, expect_end},
-    rpc::{Duplex, Rpc},
-};
+use crate::cluster::{ClientCredentials, Cluster, expect_end};
 
 fn put() -> pb::PutRequest {
     pb::PutRequest {

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use kvorum_tests::until::until_async;
 use rustls::{ClientConfig, HandshakeKind};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::cluster::Cluster;
-use crate::until::until_async;
 
 /// Sends one request on a new connection. Returns the handshake kind, or `None` if the client was rejected.
 async fn connect_once(cluster: &Cluster, config: &Arc<ClientConfig>) -> Option<HandshakeKind> {

@@ -3,16 +3,14 @@
 use std::time::Instant;
 
 use kvorum_proto::{authpb, etcdserverpb as pb, kvorumpb::CertificateKind};
+use kvorum_tests::rpc::Rpc;
 use tonic::{
     Code, Status,
     metadata::{MetadataMap, MetadataValue},
 };
 
-use crate::{
-    cluster::{Cluster, expect_end},
-    revoked::open_watch,
-    rpc::Rpc,
-};
+use crate::cluster::{Cluster, expect_end};
+use crate::revoked::open_watch;
 
 async fn log_in(rpc: &Rpc, name: &str) -> Result<MetadataMap, Status> {
     let request = pb::AuthenticateRequest {

@@ -2,15 +2,13 @@
 
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::until::within_async;
 use prost::Message;
 use tokio::time::timeout;
 
-use crate::{
-    messages::{Outcome, Rpc, RpcResponse},
-    server_pair::{ServerPair, TestedServer},
-    until::within_async,
-    wire::{Duplex, Head, RESPONSE_TIMEOUT, Reply, framed},
-};
+use crate::messages::{Outcome, Rpc, RpcResponse};
+use crate::server_pair::{ServerPair, TestedServer};
+use crate::wire::{Duplex, Head, RESPONSE_TIMEOUT, Reply, framed};
 
 const PATH: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 

@@ -27,9 +27,6 @@ mod server_pair;
 mod step;
 mod suite;
 mod unstable_sort;
-#[path = "../it/support/until.rs"]
-#[allow(dead_code, reason = "shared with other test targets")]
-mod until;
 mod watch_steps;
 mod watch_streams;
 mod wire;

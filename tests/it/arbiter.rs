@@ -6,16 +6,15 @@ use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::until::until;
+use kvorum_tests::proxy::{LinkFaults, MemberIndex};
+use kvorum_tests::until::{until, until_async};
 
 use crate::ca::tls_client::{Files, address};
 use crate::ca::{Member, MemberFlags, join, run_cli, text, token_of};
 use crate::cluster::latency::LatencyStats;
 use crate::cluster::lock_cluster;
 use crate::cluster::members::Cluster;
-use crate::cluster::proxy::{LinkFaults, MemberIndex};
 use crate::support::compare::{get, put};
-use crate::support::until::until_async;
 
 const ARBITER: MemberIndex = 2;
 

@@ -14,9 +14,9 @@ use std::{net::SocketAddr, path::Path, process::Command};
 
 use kvorum_proto::{authpb, etcdserverpb as pb};
 use kvorum_tests::process::{Server, TestDir, free_port, kvorum_bin};
+use kvorum_tests::rpc::Rpc;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use crate::support::rpc::Rpc;
 use certificates::Authority;
 
 /// To keep tests short, each user's password is the user name.

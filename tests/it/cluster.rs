@@ -42,15 +42,12 @@ mod membership;
 mod no_leader;
 mod overload;
 mod partitions;
-mod peer_lookup;
-pub(crate) mod proxy;
 mod strace;
 mod watchers;
 mod workload;
 
+use kvorum_tests::rng::Rng;
 use tokio::sync::{Mutex, MutexGuard};
-
-use crate::support::rng::Rng;
 
 /// Serializes the tests that run a cluster. Hold the guard for the whole test.
 pub(crate) async fn lock_cluster() -> MutexGuard<'static, ()> {

@@ -7,10 +7,10 @@ use std::process::Command;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, ServerOptions, TestDir, free_port, kvorum_bin, repo_path};
+use kvorum_tests::rpc::Rpc;
 
 use crate::ca::{run_cli, text};
 use crate::support::compare::{put, range};
-use crate::support::rpc::Rpc;
 
 /// Unpacks the files that `tests/fixtures/README.md` describes.
 fn unpack(name: &str) -> TestDir {

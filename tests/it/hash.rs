@@ -4,11 +4,11 @@ use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{ServerOptions, TestDir, start_etcd};
 use kvorum_tests::reference;
+use kvorum_tests::rpc::Rpc;
 use tonic::Code;
 
 use crate::number_from_env;
 use crate::support::compare::{assert_rejected, delete, on_both, op, put, txn};
-use crate::support::rpc::Rpc;
 
 #[tokio::test]
 async fn hash_matches_known_values() {

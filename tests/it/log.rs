@@ -5,10 +5,9 @@ use std::process::{Child, Command, Stdio};
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{READY, TestDir, free_port, kvorum_bin};
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 use serde_json::Value;
-
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 /// Creates a pipe that is filled to its capacity.
 fn full_pipe() -> (PipeReader, PipeWriter, usize) {

@@ -8,14 +8,12 @@ pub(crate) mod text;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::{
-    process::{ServerOptions, TestDir, start_etcd},
-    reference,
-};
+use kvorum_tests::process::{ServerOptions, TestDir, start_etcd};
+use kvorum_tests::reference;
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 
 use crate::support::compare::{delete, get, op, put, txn};
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 use list::listed;
 
 pub(crate) use text::fetch;

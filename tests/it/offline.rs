@@ -12,8 +12,7 @@ use std::path::Path;
 use std::process::Command;
 
 use kvorum_tests::process::{Server, kvorum_bin};
-
-use crate::support::rpc::Rpc;
+use kvorum_tests::rpc::Rpc;
 
 /// Exit code of a failed command.
 const FAILED: i32 = 7;

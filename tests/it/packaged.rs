@@ -14,13 +14,13 @@ use std::thread;
 use kvorum_tests::process::{
     READY, Server, ServerOptions, TestDir, free_ports, kvorum_bin, lock_tool_dir,
 };
+use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::{program_or_skip, skip};
+use kvorum_tests::until::until_async;
 use parking_lot::Mutex;
 
 use crate::limits::memory_usage::status_bytes;
 use crate::support::compare::put;
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 /// Each of these makes glibc load a module from the host, and with it a second libc.
 const NSS_CONFIGURATIONS: [&str; 3] = [

@@ -22,12 +22,12 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_tests::process::{Server, ServerOptions, TestDir, kvorum_bin, start_etcd};
 use kvorum_tests::reference;
+use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::snapshot::content::{hash_kv, leases, range_all, write_mixed};
 use crate::support::compare::{op, put, txn};
-use crate::support::rpc::Rpc;
 
 /// Creates a symlink named `etcd` to the kvorum binary.
 fn link_as_etcd(dir: &TestDir) -> PathBuf {

@@ -9,10 +9,10 @@ use std::{
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::WAIT_TIMEOUT;
 
 use crate::support::compare::{get, put, range};
-use crate::support::rpc::Rpc;
 
 async fn connect(url: &str) -> Rpc {
     Rpc::connect(url)

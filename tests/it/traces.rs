@@ -1,6 +1,7 @@
 //! Request traces, as received by an OpenTelemetry collector.
 
 use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -15,7 +16,6 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use crate::support::compare::put;
-use crate::support::rpc::Rpc;
 
 struct Collector(mpsc::UnboundedSender<Span>);
 

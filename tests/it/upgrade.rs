@@ -9,11 +9,11 @@ use kvorum_core::raft_log::{Entry, EntryKind, LogBatch};
 use kvorum_proto::kvorumpb::FeatureLevelUpdate;
 use kvorum_storage::{RaftLog, RaftLogOptions, RealDisk, StateStore, StateStoreOptions};
 use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
 use prost::Message as _;
 use prost::encoding::bytes::encode as add_field;
 
 use crate::support::compare::{get, put};
-use crate::support::rpc::Rpc;
 
 fn open_state(data_dir: &Path) -> (StateStore, kvorum_core::backend::RecoveredState) {
     let disk = Arc::new(RealDisk::new(data_dir));

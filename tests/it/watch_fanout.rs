@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
 use tokio::sync::oneshot;
 
-use crate::support::rpc::Rpc;
 use collect::Collected;
 use expect::{History, Watcher};
 

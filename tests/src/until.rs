@@ -32,3 +32,23 @@ pub fn within<T, E>(
         }
     }
 }
+
+/// Like [`until()`], for async code.
+pub async fn until_async<T, E: Debug>(check: impl AsyncFnMut() -> Result<T, E>) -> T {
+    let last = within_async(WAIT_TIMEOUT, check).await;
+    last.unwrap_or_else(|error| panic!("{error:?}"))
+}
+
+/// Like [`within`], for async code.
+pub async fn within_async<T, E>(
+    limit: Duration,
+    mut check: impl AsyncFnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    let started = Instant::now();
+    loop {
+        match check().await {
+            Err(_) if started.elapsed() < limit => tokio::time::sleep(POLL_INTERVAL).await,
+            last => return last,
+        }
+    }
+}

@@ -5,6 +5,7 @@ use std::{fs, path::Path, sync::Arc};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use kvorum_proto::{Method, etcdserverpb as pb};
 use kvorum_tests::process::TestDir;
+use kvorum_tests::rpc::{Raw, Rpc};
 use ring::hmac;
 use rustls::{ClientConfig, pki_types::ServerName};
 use serde_json::{Value, json};
@@ -17,7 +18,6 @@ use tonic::{Code, metadata::MetadataMap};
 
 use super::certificates::Authority;
 use super::{AuthTestServer, ROOT, enable_auth, log_in, with_token};
-use crate::support::rpc::{Raw, Rpc};
 
 /// Sends an HTTP/1.1 request and returns the raw response.
 async fn http(

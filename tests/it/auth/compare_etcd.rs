@@ -7,17 +7,15 @@
 use std::{collections::HashMap, fmt::Debug};
 
 use kvorum_proto::{authpb, etcdserverpb as pb};
-use kvorum_tests::{
-    process::{ServerOptions, TestDir, start_etcd},
-    reference,
-};
+use kvorum_tests::process::{ServerOptions, TestDir, start_etcd};
+use kvorum_tests::reference;
+use kvorum_tests::rng::Rng;
+use kvorum_tests::rpc::{Call, Rpc};
 use prost::bytes::Bytes;
 use tonic::metadata::MetadataMap;
 
 use super::with_token;
 use crate::number_from_env;
-use crate::support::rng::Rng;
-use crate::support::rpc::{Call, Rpc};
 
 const USERS: [&str; 6] = ["root", "alice", "bob", "carol", "nobody", ""];
 const ROLES: [&str; 5] = ["root", "reader", "writer", "ghost", ""];

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::rpc::{Duplex, Rpc};
 use kvorum_tests::until::WAIT_TIMEOUT;
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::{AuthTestServer, ROOT, add_user, enable_auth, log_in, with_token};
-use crate::support::rpc::{Duplex, Rpc};
 
 async fn get(rpc: &Rpc, token: &str) -> Result<pb::RangeResponse, Status> {
     let range = pb::RangeRequest {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use kvorum_proto::{METHODS, etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::{AuthTestServer, ROOT, enable_auth, log_in, with_token};
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 

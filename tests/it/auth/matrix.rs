@@ -1,11 +1,11 @@
 //! Access matrix: every RPC with every kind of caller.
 
 use kvorum_proto::{METHODS, Method, etcdserverpb as pb};
+use kvorum_tests::rpc::{Raw, Rpc};
 use tonic::{Code, metadata::MetadataMap};
 
 use super::requests::{ExpectedAccess, LEASE, RequestCase, requests};
 use super::{AuthTestServer, ROOT, enable_auth, log_in, with_token};
-use crate::support::rpc::{Raw, Rpc};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallerKind {

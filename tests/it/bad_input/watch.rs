@@ -1,9 +1,9 @@
 //! Invalid use of watch streams.
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::rpc::{Duplex, Rpc};
 
 use crate::support::compare::{on_both, put};
-use crate::support::rpc::{Duplex, Rpc};
 
 type WatchStream = Duplex<pb::WatchRequest>;
 

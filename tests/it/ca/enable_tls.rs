@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin};
-use kvorum_tests::until::until;
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::{until, until_async};
 use tokio::task::JoinHandle;
 
 use super::tls_client::Files;
 use super::{Member, run_cli, text};
 use crate::support::compare::{get, put};
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 /// Accepted protocols of a member.
 #[derive(Clone, Copy)]

@@ -15,13 +15,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::WAIT_TIMEOUT;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::tls_client::{Files, PresentedSerials};
 use crate::support::compare::{get, put};
-use crate::support::rpc::Rpc;
 
 /// Deadline of one call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Instant;
 
+use kvorum_tests::network::{Network, address};
 use kvorum_tests::process::{Server, TestDir, kvorum_bin};
 use kvorum_tests::reference;
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
 
 use super::{text, token_of, voters};
-use crate::support::network::{Network, address};
 
 const HOSTS: usize = 3;
 

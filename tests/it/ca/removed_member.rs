@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use kvorum_pki::Serial;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{TestDir, free_ports};
-use kvorum_tests::until::WAIT_TIMEOUT;
+use kvorum_tests::rpc::{Duplex, Rpc};
+use kvorum_tests::until::{WAIT_TIMEOUT, until_async};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -20,8 +21,6 @@ use super::test_cluster::TestCluster;
 use super::tls_client::{Files, PresentedSerials, address, certificates};
 use super::{Member, MemberFlags, text};
 use crate::support::compare::{get, put};
-use crate::support::rpc::{Duplex, Rpc};
-use crate::support::until::until_async;
 
 /// Starts the member with TLS console and metrics listeners, and returns their addresses.
 fn start_with_console_and_metrics(options: &MemberFlags) -> (Member, SocketAddr, SocketAddr) {

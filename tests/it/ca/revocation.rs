@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 use kvorum_pki::Serial;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::until::{WAIT_TIMEOUT, until};
+use kvorum_tests::rpc::{Duplex, Rpc};
+use kvorum_tests::until::{WAIT_TIMEOUT, until, until_async};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tokio::task::JoinHandle;
@@ -20,8 +21,6 @@ use tokio::task::JoinHandle;
 use super::test_cluster::TestCluster;
 use super::tls_client::{Files, PresentedSerials, address, certificates};
 use crate::support::compare::{get, put};
-use crate::support::rpc::{Duplex, Rpc};
-use crate::support::until::until_async;
 
 /// The last revision that a watch received, and the time at which it ended.
 struct WatchResult {

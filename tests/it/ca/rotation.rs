@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::until::{until_async, within_async};
 
 use super::load::Load;
 use super::test_cluster::TestCluster;
 use super::text;
 use super::tls_client::{Files, address};
 use crate::number_from_env;
-use crate::support::until::{until_async, within_async};
 
 /// Much longer than a rotation takes.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(120);

@@ -7,13 +7,13 @@ use std::process::Output;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::rpc::Rpc;
 use tonic::metadata::MetadataMap;
 
 use super::tls_client::{Files, address};
 use super::{Member, MemberFlags, join, run_cli, text};
 use crate::auth::with_token;
 use crate::support::compare::put;
-use crate::support::rpc::Rpc;
 
 const PASSWORD: &str = "canary-password-of-mallory";
 const WRONG: &str = "canary-password-that-is-wrong";

@@ -6,12 +6,12 @@ use std::time::Instant;
 
 use kvorum_pki::Serial;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::until::until_async;
 
 use super::test_cluster::TestCluster;
 use super::text;
 use super::tls_client::{Files, address, certificates};
 use crate::support::compare::{get, put};
-use crate::support::until::until_async;
 
 /// Returns a member's line in `kvorum member list`.
 fn line_of(cluster: &TestCluster, name: &str) -> String {

@@ -1,9 +1,9 @@
 //! Three members of one cluster with its own CA, on loopback.
 
 use kvorum_tests::process::TestDir;
+use kvorum_tests::until::until_async;
 
 use super::{Member, MemberFlags, join, text, token_of};
-use crate::support::until::until_async;
 
 pub(crate) struct TestCluster {
     pub(crate) options: Vec<MemberFlags>,

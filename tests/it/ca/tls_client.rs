@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use kvorum_pki::Serial;
+use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -16,7 +17,6 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
 use super::Member;
-use crate::support::rpc::Rpc;
 
 /// Serial numbers of all certificates that a server has presented.
 #[derive(Clone, Debug, Default)]

@@ -9,14 +9,14 @@ use std::{
 
 use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use kvorum_tests::process::{ServerOptions, TestDir, kvorum_bin};
+use kvorum_tests::rng::Rng;
+use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::program_or_skip;
 
 use super::load::{Load, LoadOptions};
 use super::members::Cluster;
 use super::{lock_cluster, seed};
 use crate::snapshot::content::range_all;
-use crate::support::rng::Rng;
-use crate::support::rpc::Rpc;
 
 /// Number of revisions to restore.
 const SAMPLES: usize = 10;

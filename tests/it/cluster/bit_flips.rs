@@ -7,16 +7,15 @@ use std::{
 };
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::proxy::MemberIndex;
+use kvorum_tests::rng::Rng;
 use kvorum_tests::skip::skip;
-use kvorum_tests::until::WAIT_TIMEOUT;
+use kvorum_tests::until::{WAIT_TIMEOUT, within_async};
 
 use super::load::{Load, LoadOptions};
 use super::members::Cluster;
-use super::proxy::MemberIndex;
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::ServerKind;
-use crate::support::rng::Rng;
-use crate::support::until::within_async;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bit_flips_are_detected_and_repaired() {

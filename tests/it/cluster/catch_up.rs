@@ -4,13 +4,13 @@
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::proxy::LinkFaults;
+use kvorum_tests::rpc::Rpc;
 
 use super::load::{Load, LoadOptions};
 use super::members::Cluster;
-use super::proxy::LinkFaults;
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{ServerKind, op, put, txn};
-use crate::support::rpc::Rpc;
 
 /// Puts in one transaction.
 const BATCH: u64 = 100;
@@ -141,7 +141,7 @@ async fn distant_member_needs_one_snapshot() {
             .then_some(())
             .ok_or("more than a second behind")
     };
-    let caught_up = crate::support::until::within_async(Duration::from_secs(200), is_close).await;
+    let caught_up = kvorum_tests::until::within_async(Duration::from_secs(200), is_close).await;
     println!(
         "{:?}: {caught_up:?} after {:?} and {} snapshots",
         cluster.server_kind,

@@ -10,13 +10,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kvorum_tests::until::within_async;
 use tokio::{task::JoinHandle, time::sleep};
 
 use super::latency::LatencyStats;
 use super::members::Cluster;
 use super::{history_check, lock_cluster};
 use crate::support::compare::put;
-use crate::support::until::within_async;
 
 const MIB: u64 = 1 << 20;
 const QUOTA: u64 = 32 * MIB;

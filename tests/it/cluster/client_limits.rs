@@ -6,15 +6,14 @@ use h2::client::SendRequest;
 use http::{Method, Request};
 use kvorum_proto::{etcdserverpb as pb, v3lockpb as lock};
 use kvorum_tests::process::{Server, ServerOptions, TestDir};
-use kvorum_tests::until::WAIT_TIMEOUT;
+use kvorum_tests::rpc::{Duplex, Rpc};
+use kvorum_tests::until::{WAIT_TIMEOUT, until_async};
 use prost::bytes::Bytes;
 use tokio::{net::TcpSocket, sync::mpsc, task::JoinSet, time::timeout};
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::lock_cluster;
 use super::members::Cluster;
-use crate::support::rpc::{Duplex, Rpc};
-use crate::support::until::until_async;
 
 /// Connects from 127.0.0.2, which counts as another client.
 async fn connect_other_client(server: &Server) -> Rpc {

@@ -1,11 +1,11 @@
 //! Disk errors and stalls on one member. The cluster must keep serving.
 
+use kvorum_tests::proxy::MemberIndex;
 use kvorum_tests::skip::skip;
 
 use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
 use super::members::Cluster;
-use super::proxy::MemberIndex;
 use super::strace::{self, StraceGuard};
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::ServerKind;

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::proxy::MemberIndex;
+use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::WAIT_TIMEOUT;
 use tokio::time::sleep;
 use tonic::Code;
 
 use super::load::{Load, LoadOptions};
 use super::members::{self, Cluster};
-use super::proxy::MemberIndex;
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{assert_rejected, get, put};
-use crate::support::rpc::Rpc;
 
 /// Lease TTL in seconds. Much longer than a thread may be descheduled between two renewals.
 const TTL: i64 = 10;

@@ -8,15 +8,14 @@ use kvorum_oracle::{
     watch_guarantees,
 };
 use kvorum_proto::{etcdserverpb as pb, mvccpb::Event};
-use kvorum_tests::until::WAIT_TIMEOUT;
+use kvorum_tests::proxy::MemberIndex;
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::{WAIT_TIMEOUT, within_async};
 use tokio::time::timeout;
 
 use super::load::History;
 use super::members::{self, Cluster};
-use super::proxy::MemberIndex;
 use crate::support::compare::{ServerKind, range};
-use crate::support::rpc::Rpc;
-use crate::support::until::within_async;
 
 /// Maximum number of steps of the linearizability search per key.
 const STEPS_MAX: usize = 2_000_000;

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use kvorum_oracle::history::{Call, Request};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::rng::Rng;
+use kvorum_tests::rpc::Rpc;
 use tokio::time::timeout;
 
 use super::load::{self, LoadState};
 use crate::support::compare::put;
-use crate::support::rng::Rng;
-use crate::support::rpc::Rpc;
 
 /// The minimum TTL that etcd grants with default timeouts.
 const TTL_S: i64 = 2;

@@ -10,15 +10,15 @@ use kvorum_oracle::{
     watch_guarantees::WatcherLog,
 };
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::rng::Rng;
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use tonic::Status;
 
 use super::leases::{self, LeaseRecord};
 use super::watchers;
 use super::workload::OperationSource;
-use crate::support::rng::Rng;
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 /// Time after which a client gives up a call and tries another member.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);

@@ -10,18 +10,15 @@ use std::{
 };
 
 use kvorum_proto::{etcdserverpb as pb, kvorumpb};
-use kvorum_tests::until::WAIT_TIMEOUT;
-use kvorum_tests::{
-    process::{Server, TestDir, free_ports, kvorum_bin},
-    reference,
-};
+use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin};
+use kvorum_tests::proxy::{MemberIndex, ProxyNetwork};
+use kvorum_tests::reference;
+use kvorum_tests::rpc::{Call, Rpc};
+use kvorum_tests::until::{WAIT_TIMEOUT, within_async};
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::proxy::{MemberIndex, ProxyNetwork};
 use crate::support::compare::ServerKind;
-use crate::support::rpc::{Call, Rpc};
-use crate::support::until::within_async;
 
 /// A member that does not respond within this time counts as down.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -166,7 +163,7 @@ impl Cluster {
     fn prepare(name: &str, count: usize, flags: &[&str]) -> Self {
         let mut cluster = Self {
             server_kind: server_kind(),
-            net: ProxyNetwork::new(),
+            net: ProxyNetwork::default(),
             members: Vec::new(),
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
             dir: TestDir::new(name),

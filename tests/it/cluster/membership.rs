@@ -3,16 +3,16 @@
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::proxy::MemberIndex;
+use kvorum_tests::rng::Rng;
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 use tonic::Code;
 
 use super::load::{Load, LoadOptions};
 use super::members::{self, Cluster};
-use super::proxy::MemberIndex;
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{ServerKind, get, put};
-use crate::support::rng::Rng;
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 /// Both kvorum and etcd log this word when a member learns of its removal.
 const REMOVED: &str = "removed";

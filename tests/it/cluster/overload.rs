@@ -10,13 +10,13 @@ use std::{
 };
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 
 use super::latency::LatencyStats;
 use super::lock_cluster;
 use super::members::Cluster;
 use crate::number_from_env;
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 /// Connections of the flooding client.
 const CONNECTIONS: u64 = 4;

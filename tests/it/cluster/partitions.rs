@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use kvorum_tests::process::Server;
+use kvorum_tests::proxy::LinkFaults;
+use kvorum_tests::rng::Rng;
 use tokio::time::sleep;
 
 use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
 use super::members::{self, Cluster};
-use super::proxy::LinkFaults;
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{get, put};
-use crate::support::rng::Rng;
 
 /// Longer than any randomized election timeout with default settings.
 const SEVERAL_ELECTIONS: Duration = Duration::from_secs(4);

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use kvorum_oracle::watch_guarantees::WatcherLog;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::rng::Rng;
+use kvorum_tests::rpc::Rpc;
 use tokio::time::{Instant, timeout};
 
 use super::load::LoadState;
-use crate::support::rng::Rng;
-use crate::support::rpc::Rpc;
 
 /// Maximum time that a watcher stays with one member.
 const STAY_MAX_MS: u64 = 3_000;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use kvorum_oracle::history::{Reply, Request};
 use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
+use kvorum_tests::rng::Rng;
 
 use crate::support::compare::{delete, get, op, put, range, txn};
-use crate::support::rng::Rng;
 
 /// Few enough keys that clients conflict.
 const KEYS: u64 = 12;

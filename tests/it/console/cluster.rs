@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin};
+use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
 use super::{Browser, PASSWORD, admin_socket_request, code_of};
 use crate::support::compare::{delete, get, put};
-use crate::support::rpc::Rpc;
 
 pub(super) struct Member {
     pub(super) server: Server,

@@ -3,12 +3,12 @@
 use std::os::unix::fs::FileExt as _;
 
 use kvorum_tests::process::{Server, TestDir};
+use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
 use super::{Browser, PASSWORD, options, setup_code};
 use crate::support::compare::put;
-use crate::support::rpc::Rpc;
 
 /// Returns the member's recorded points once one of them matches.
 fn wait_points(browser: &mut Browser, matches: impl Fn(&Value) -> bool) -> Vec<Value> {

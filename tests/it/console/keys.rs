@@ -2,10 +2,10 @@
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
 use serde_json::json;
 
 use super::{Browser, PASSWORD, options, setup_code};
-use crate::support::rpc::Rpc;
 
 /// Writes two versions of a key and enables authentication.
 async fn with_authentication(server: &Server) {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use kvorum_proto::{etcdserverpb as pb, v3lockpb as lock};
 use kvorum_tests::process::{Server, TestDir};
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 
 use super::{Browser, PASSWORD, options, setup_code};
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 /// Much longer than a response takes on the slowest host.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -4,13 +4,13 @@ use std::fs;
 
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 use serde_json::{Value, json};
 
 use super::{Browser, PASSWORD, Response, options, setup_code};
 use crate::snapshot::run_tool;
 use crate::support::compare::put;
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 const COMPACTIONS: &str = "/admin/v1/compactions";
 const CHECK: &str = "/admin/v1/snapshot/verify";

@@ -9,11 +9,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, ServerOptions, TestDir};
+use kvorum_tests::rpc::{Duplex, Rpc};
 use serde_json::{Map, Value, json};
 
 use super::{Browser, PASSWORD, options, setup_code};
 use crate::support::compare::put;
-use crate::support::rpc::{Duplex, Rpc};
 
 const CALLS: u32 = 1000;
 /// Names and values that differ between the members.

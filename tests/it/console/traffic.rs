@@ -4,11 +4,11 @@ use std::process::Command;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{TestDir, kvorum_bin};
+use kvorum_tests::rpc::Rpc;
 use serde_json::json;
 
 use super::{Browser, PASSWORD, options, setup_code};
 use crate::support::compare::put;
-use crate::support::rpc::Rpc;
 
 #[tokio::test]
 async fn lists_client_with_large_ranges_first() {

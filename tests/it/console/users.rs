@@ -3,6 +3,7 @@
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::rpc::Rpc;
 use serde_json::{Value, json};
 use tonic::Code;
 use tonic::metadata::MetadataMap;
@@ -10,7 +11,6 @@ use tonic::metadata::MetadataMap;
 use super::{Browser, PASSWORD, options, setup_code};
 use crate::auth::with_token;
 use crate::support::compare::{get, put};
-use crate::support::rpc::Rpc;
 
 fn apply_change(browser: &mut Browser, change: &Value) {
     let response = browser.post("/admin/v1/users/change", change);

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, TestDir};
+use kvorum_tests::rpc::{Duplex, Rpc};
+use kvorum_tests::until::until_async;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::{Browser, PASSWORD, options, setup_code};
 use crate::support::compare::put;
-use crate::support::rpc::{Duplex, Rpc};
-use crate::support::until::until_async;
 
 /// Enough data to fill the buffers of a client that does not read.
 const PUTS: usize = 200;

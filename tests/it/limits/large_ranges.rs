@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 use prost::Message;
 use prost::bytes::{Buf, BufMut};
 use prost::encoding::{DecodeContext, WireType, skip_field};
@@ -19,8 +21,6 @@ use tonic::{Code, Status};
 use super::memory_usage::status_bytes;
 use crate::number_from_env;
 use crate::support::compare::{get, op, put, range, txn};
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 const VALUE_BYTES: usize = 128;
 /// Delay between the small requests of the other client.

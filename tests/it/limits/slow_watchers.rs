@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::rpc::{Duplex, Rpc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::memory_usage::status_bytes;
 use crate::number_from_env;
 use crate::support::compare::put;
-use crate::support::rpc::{Duplex, Rpc};
 
 const READERS: usize = 900;
 const STALLED: usize = 100;

@@ -4,6 +4,8 @@ use h2::client::Builder;
 use http::Request;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 use prost::Message as _;
 use prost::bytes::{BufMut as _, Bytes, BytesMut};
 use tokio::net::TcpStream;
@@ -11,8 +13,6 @@ use tokio::net::TcpStream;
 use super::memory_usage::status_bytes;
 use crate::metrics::text::fetch;
 use crate::support::compare::{get, put};
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 const KEY: &str = "large";
 const VALUE_BYTES: usize = 200_000;

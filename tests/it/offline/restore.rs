@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, ServerOptions, TestDir, start_etcd};
 use kvorum_tests::reference;
+use kvorum_tests::rpc::Rpc;
 use tonic::Code;
 
 use super::{connect, path, run_failing, run_ok};
 use crate::snapshot::content::{hash_kv, leases, range_all, write_many, write_mixed};
 use crate::support::compare::{assert_rejected, get, put};
-use crate::support::rpc::Rpc;
 
 /// Returns options with a custom data directory.
 fn member_in(dir: &TestDir, data_dir: &Path) -> ServerOptions {

@@ -7,13 +7,13 @@ use std::process::Command;
 use kvorum_proto::{authpb, etcdserverpb as pb};
 use kvorum_tests::process::{Server, ServerOptions, TestDir, start_etcd};
 use kvorum_tests::reference;
+use kvorum_tests::rpc::Rpc;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::{connect, path, run_ok};
 use crate::auth::{add_user, enable_auth, log_in, with_token};
 use crate::support::compare::{assert_rejected, get, put};
-use crate::support::rpc::Rpc;
 
 /// Saves a snapshot, authenticating with `metadata`.
 async fn save(rpc: &Rpc, metadata: MetadataMap, file: &Path) {

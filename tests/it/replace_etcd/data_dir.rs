@@ -6,12 +6,12 @@ use std::process::Command;
 
 use kvorum_tests::process::{Server, ServerOptions, TestDir, free_port, start_etcd};
 use kvorum_tests::reference;
+use kvorum_tests::rpc::Rpc;
 
 use super::{content, link_as_etcd, run};
 use crate::snapshot::content::write_mixed;
 use crate::snapshot::run_tool;
 use crate::support::compare::{get, put};
-use crate::support::rpc::Rpc;
 
 /// Starts a server, puts `k` unless the value is empty, and stops it. Returns the value of `k`.
 async fn run_once(program: &Path, dir: &TestDir, value: &str) -> String {

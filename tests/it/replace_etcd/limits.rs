@@ -2,12 +2,12 @@
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{TestDir, start_etcd};
+use kvorum_tests::rpc::Rpc;
 use tokio::task::JoinSet;
 use tonic::Code;
 
 use super::link_as_etcd;
 use crate::support::compare::put;
-use crate::support::rpc::Rpc;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn serves_20k_concurrent_puts() {

@@ -5,12 +5,12 @@ use std::process::Command;
 
 use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin, start_etcd};
 use kvorum_tests::reference;
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 
 use super::{content, link_as_etcd, run};
 use crate::snapshot::run_tool;
 use crate::support::compare::{get, put};
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 /// Starts a new three-member cluster.
 fn start_three(etcd: &Path, dir: &TestDir) -> [Server; 3] {

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, TestDir, free_ports};
 use kvorum_tests::reference;
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 use tokio::task::JoinSet;
 
 use super::{content, link_as_etcd, run};
 use crate::snapshot::content::{range_all, write_mixed};
 use crate::support::compare::{get, put};
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 const WRITERS: usize = 16;
 

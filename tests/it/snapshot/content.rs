@@ -1,9 +1,9 @@
 //! Test data for the stores, and the comparison of two stores.
 
 use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
+use kvorum_tests::rpc::Rpc;
 
 use crate::support::compare::{delete, op, put, txn};
-use crate::support::rpc::Rpc;
 
 /// Keys per transaction: the default `--max-txn-ops`.
 const KEYS_PER_TXN: usize = 128;

@@ -7,10 +7,10 @@ use kvorum_etcd_files::bbolt::SnapshotItem;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_tests::process::{Server, ServerOptions, TestDir, start_etcd};
 use kvorum_tests::reference;
+use kvorum_tests::rpc::Rpc;
 
 use super::content::{hash_kv, leases, put_bytes, range_all, write_many, write_mixed};
 use super::{etcdctl, read, run_tool, save};
-use crate::support::rpc::Rpc;
 
 async fn connect(server: &Server) -> Rpc {
     Rpc::connect(&server.url())

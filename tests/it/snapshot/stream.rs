@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kvorum_etcd_files::bbolt::SnapshotItem;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
 use tonic::Code;
 
 use super::content::write_many;
 use super::{read, save};
 use crate::support::compare::{assert_rejected, op, put, txn};
-use crate::support::rpc::Rpc;
 
 /// Returns the latest values of the two keys that are always written together.
 fn pair_in(items: &[SnapshotItem]) -> (Option<Vec<u8>>, Option<Vec<u8>>) {

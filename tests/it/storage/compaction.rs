@@ -2,10 +2,10 @@
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 
 use crate::support::compare::{get, put};
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
 
 use crate::number_from_env;
 use crate::support::compare::{op, put, txn};
-use crate::support::rpc::Rpc;
 
 const PAGE_BYTES: usize = 4096;
 /// Exit code for a data directory that cannot be opened.

@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, ServerOptions, TestDir};
+use kvorum_tests::rng::Rng;
+use kvorum_tests::rpc::Rpc;
 
 use crate::support::compare::{op, put, txn};
-use crate::support::rng::Rng;
-use crate::support::rpc::Rpc;
 use history::AckHistory;
 
 const CLIENTS: usize = 8;

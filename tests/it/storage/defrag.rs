@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::within_async;
 
 use crate::number_from_env;
 use crate::support::compare::{get, put};
-use crate::support::rpc::Rpc;
-use crate::support::until::within_async;
 
 /// Keys that are overwritten repeatedly. All but the last round is freed.
 const KEYS: u64 = 20;

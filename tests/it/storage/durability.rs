@@ -8,10 +8,10 @@ mod strace;
 use std::fs;
 
 use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::program_or_skip;
 
 use crate::support::compare::put;
-use crate::support::rpc::Rpc;
 
 const CLIENTS: usize = 8;
 const PUTS: usize = 40;

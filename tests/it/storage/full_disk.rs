@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, ServerOptions, TestDir, kvorum_bin};
+use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::skip;
+use kvorum_tests::until::until_async;
 use tonic::{Code, Status};
 
 use crate::support::compare::{delete, get, put};
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 /// Enough for two log segments, the state file, and a few tens of MiB of data.
 const DISK_BYTES: &str = "256m";

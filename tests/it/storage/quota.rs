@@ -1,10 +1,10 @@
 //! Exhausted quota: rejected writes, the alarm, and the recovery.
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::rpc::Rpc;
 use tonic::{Code, Status};
 
 use crate::support::compare::{assert_rejected, delete, get, on_both_with, op, put, txn};
-use crate::support::rpc::Rpc;
 
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 

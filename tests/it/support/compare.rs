@@ -1,13 +1,10 @@
 //! Runs the same check against kvorum and etcd, and builds common requests.
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::{
-    process::{ServerOptions, TestDir, start_etcd},
-    reference,
-};
+use kvorum_tests::process::{ServerOptions, TestDir, start_etcd};
+use kvorum_tests::reference;
+use kvorum_tests::rpc::Rpc;
 use tonic::{Code, Status};
-
-use crate::support::rpc::Rpc;
 
 /// Server under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

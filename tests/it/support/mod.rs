@@ -1,11 +1,6 @@
-//! Shared helpers: a gRPC client (`rpc`, start there), comparison with etcd, polling, random numbers and network
-//! namespaces.
+//! Helpers that several features share. The harness itself is the library `kvorum_tests`.
 
 pub(crate) mod compare;
-pub(crate) mod network;
-pub(crate) mod rng;
-pub(crate) mod rpc;
-pub(crate) mod until;
 
 /// Removes the padding from the lines of a table, so that cells are separated by one space.
 pub(crate) fn single_spaced(table: &str) -> String {

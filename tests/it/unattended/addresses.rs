@@ -3,9 +3,10 @@
 use std::fs;
 use std::process::Command;
 
+use kvorum_tests::network::address;
+
 use super::site::{APP, CLIENT, MEMBERS, Site, succeeded};
 use crate::ca::text;
-use crate::support::network::address;
 
 /// Waits until member list, certificates and `pki/endpoints` of all members have these addresses.
 #[track_caller]

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use kvorum_tests::network::address;
 use kvorum_tests::process::{Server, ServerOptions, TestDir, repo_path};
 use kvorum_tests::skip::program_or_skip;
 use serde_json::{Value, json};
 
 use super::site::{CLIENT, MEMBERS, Site, succeeded};
 use crate::ca::known_ca::DAY_S;
-use crate::support::network::address;
 
 const RULES: &str = "packaging/alerts.yaml";
 

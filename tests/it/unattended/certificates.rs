@@ -4,12 +4,12 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
 use kvorum_pki::{CertificateChain, CertificateSubject, Validity};
+use kvorum_tests::network::address;
 use kvorum_tests::process::write_private;
 
 use super::site::{CLIENT, Site, succeeded};
 use crate::ca::known_ca::{DAY_S, KnownCa, now};
 use crate::ca::text;
-use crate::support::network::address;
 
 #[test]
 fn renews_expired_certificates_unless_revoked() {

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kvorum_tests::network::address;
+
 use super::site::{APP, CLIENT, MEMBERS, Site};
 use crate::ca::known_ca::{DAY_S, now};
-use crate::support::network::address;
 
 const ALL: [usize; 4] = [1, 2, 3, CLIENT];
 

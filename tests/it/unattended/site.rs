@@ -5,12 +5,12 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use kvorum_tests::network::{Network, address};
 use kvorum_tests::process::{Server, TestDir, kvorum_bin};
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::{POLL_INTERVAL, WAIT_TIMEOUT, within};
 
 use crate::ca::{text, token_of};
-use crate::support::network::{Network, address};
 
 /// Hosts of a cluster of three.
 pub(super) const MEMBERS: [usize; 3] = [1, 2, 3];

@@ -2,11 +2,11 @@
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until_async;
 use tonic::Code;
 
 use crate::support::compare::{delete, get, put};
-use crate::support::rpc::Rpc;
-use crate::support::until::until_async;
 
 const QUOTA_BYTES: usize = 2 << 20;
 const VALUE_BYTES: usize = 8 << 10;

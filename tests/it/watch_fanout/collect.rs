@@ -3,11 +3,11 @@
 use std::{collections::HashMap, time::Duration};
 
 use kvorum_proto::{etcdserverpb as pb, mvccpb};
+use kvorum_tests::rpc::Duplex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::expect::{Event, key_number};
-use crate::support::rpc::Duplex;
 
 /// Received events by watch ID.
 pub(super) type Collected = HashMap<i64, Vec<Event>>;

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use kvorum_tests::rng::Rng;
+use kvorum_tests::rpc::Rpc;
 use tokio::time::Instant;
 use tonic::Status;
 
 use super::expect::{Change, key_name};
 use super::{GROUPS, KEYS_PER_GROUP, PUTS_PER_SECOND};
 use crate::support::compare::{delete, op, put, txn};
-use crate::support::rng::Rng;
-use crate::support::rpc::Rpc;
 
 const WRITERS: u64 = 64;
 

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::Server;
+use kvorum_tests::rng::Rng;
+use kvorum_tests::rpc::Rpc;
 
 use super::history::AckHistory;
 use super::{CLIENTS, connect};
 use crate::support::compare::{delete, op, put, txn};
-use crate::support::rng::Rng;
-use crate::support::rpc::Rpc;
 
 /// One key's new value, `None` for a delete.
 pub(super) type Change = (String, Option<String>);

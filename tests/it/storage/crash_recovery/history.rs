@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use kvorum_proto::{etcdserverpb as pb, mvccpb};
+use kvorum_tests::rpc::Rpc;
 
 use super::client::{Change, Outcome, Write, prefix};
 use crate::support::compare::range;
-use crate::support::rpc::Rpc;
 
 /// The mod revision and value of a key.
 #[derive(Clone, Debug, PartialEq)]

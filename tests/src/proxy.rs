@@ -5,6 +5,8 @@
 //! can identify the link whichever side has opened the connection, without support by the servers. A blocked link
 //! reads no bytes: sent data waits in the kernel, as with an unplugged cable, and arrives when the link is restored.
 
+mod peer_lookup;
+
 use std::{
     collections::HashMap,
     net::{Ipv4Addr, SocketAddr, TcpListener as StdListener},
@@ -24,23 +26,22 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::peer_lookup;
-use crate::support::rng::Rng;
+use crate::rng::Rng;
 
 /// A member's index in its cluster.
-pub(crate) type MemberIndex = usize;
+pub type MemberIndex = usize;
 
 /// Faults of a link in one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LinkFaults {
+pub struct LinkFaults {
     /// Added latency.
-    pub(crate) delay: Duration,
+    pub delay: Duration,
     /// Maximum additional random latency. The order of the bytes is kept.
-    pub(crate) jitter: Duration,
+    pub jitter: Duration,
     /// True if the link transfers nothing.
-    pub(crate) blocked: bool,
+    pub blocked: bool,
     /// Maximum bytes per second; 0 for no limit.
-    pub(crate) bytes_per_second: u32,
+    pub bytes_per_second: u32,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -76,15 +77,15 @@ impl Shared {
 
 /// The proxies of one cluster. They stop when this is dropped.
 #[derive(Debug)]
-pub(crate) struct ProxyNetwork {
+pub struct ProxyNetwork {
     shared: Arc<Shared>,
     runtime: tokio::runtime::Handle,
     _running: oneshot::Sender<()>,
 }
 
-impl ProxyNetwork {
-    /// A network without members.
-    pub(crate) fn new() -> Self {
+impl Default for ProxyNetwork {
+    /// Returns a network without members.
+    fn default() -> Self {
         let (runtime_out, runtime_in) = std::sync::mpsc::channel();
         let (running, ended) = oneshot::channel::<()>();
 
@@ -109,9 +110,11 @@ impl ProxyNetwork {
             _running: running,
         }
     }
+}
 
+impl ProxyNetwork {
     /// Starts a proxy in front of the member's peer port `backend`, and returns the port to advertise.
-    pub(crate) fn front(&self, index: MemberIndex, backend: u16) -> u16 {
+    pub fn front(&self, index: MemberIndex, backend: u16) -> u16 {
         let listener = StdListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         listener.set_nonblocking(true).expect("a valid socket");
         let port = listener.local_addr().expect("bound").port();
@@ -121,19 +124,19 @@ impl ProxyNetwork {
     }
 
     /// Registers the member's current process, or the tracer that wraps it.
-    pub(crate) fn set_pid(&self, index: MemberIndex, pid: u32) {
+    pub fn set_pid(&self, index: MemberIndex, pid: u32) {
         self.shared.pids().insert(index, pid);
     }
 
     /// Sets the faults of the link from `from` to `to`.
-    pub(crate) fn set(&self, from: MemberIndex, to: MemberIndex, link: LinkFaults) {
+    pub fn set(&self, from: MemberIndex, to: MemberIndex, link: LinkFaults) {
         self.shared.links.send_modify(|links| {
             links.faults.insert((from, to), link);
         });
     }
 
     /// Blocks the link from `from` to `to`, but not the other direction.
-    pub(crate) fn cut_one_way(&self, from: MemberIndex, to: MemberIndex) {
+    pub fn cut_one_way(&self, from: MemberIndex, to: MemberIndex) {
         let blocked = LinkFaults {
             blocked: true,
             ..LinkFaults::default()
@@ -142,24 +145,20 @@ impl ProxyNetwork {
     }
 
     /// Blocks the links between two members in both directions.
-    pub(crate) fn cut(&self, one: MemberIndex, other: MemberIndex) {
+    pub fn cut(&self, one: MemberIndex, other: MemberIndex) {
         self.cut_one_way(one, other);
         self.cut_one_way(other, one);
     }
 
     /// Blocks all links between `index` and `others`.
-    pub(crate) fn isolate(
-        &self,
-        index: MemberIndex,
-        others: impl IntoIterator<Item = MemberIndex>,
-    ) {
+    pub fn isolate(&self, index: MemberIndex, others: impl IntoIterator<Item = MemberIndex>) {
         for other in others.into_iter().filter(|other| *other != index) {
             self.cut(index, other);
         }
     }
 
     /// Resets the existing connections between two members. New ones are allowed.
-    pub(crate) fn reset(&self, one: MemberIndex, other: MemberIndex) {
+    pub fn reset(&self, one: MemberIndex, other: MemberIndex) {
         self.shared.links.send_modify(|links| {
             *links
                 .resets
@@ -169,7 +168,7 @@ impl ProxyNetwork {
     }
 
     /// Removes all faults.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.shared.links.send_modify(|links| links.faults.clear());
     }
 }
@@ -308,7 +307,7 @@ fn random_duration(max: Duration, random: &mut Rng) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_tests::until::WAIT_TIMEOUT;
+    use crate::until::WAIT_TIMEOUT;
 
     use super::*;
 
@@ -347,7 +346,7 @@ mod tests {
 
     #[tokio::test]
     async fn cut_blocks_one_direction_until_healed() {
-        let net = ProxyNetwork::new();
+        let net = ProxyNetwork::default();
         let (mut near, mut far) = connect_through(&net).await;
         assert!(delivers(&mut near, &mut far, "there", WAIT_TIMEOUT).await);
 
@@ -365,7 +364,7 @@ mod tests {
 
     #[tokio::test]
     async fn applies_delay_and_reset() {
-        let net = ProxyNetwork::new();
+        let net = ProxyNetwork::default();
         let (mut near, mut far) = connect_through(&net).await;
         let delayed = LinkFaults {
             delay: Duration::from_millis(120),
@@ -384,7 +383,7 @@ mod tests {
 
     #[tokio::test]
     async fn limits_bandwidth() {
-        let net = ProxyNetwork::new();
+        let net = ProxyNetwork::default();
         let (mut near, mut far) = connect_through(&net).await;
         let throttled = LinkFaults {
             bytes_per_second: 40,

@@ -20,7 +20,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 
 /// A request type, with its RPC path and response type.
-pub(crate) trait Call: Message + Send + Sync + 'static {
+pub trait Call: Message + Send + Sync + 'static {
     type Response: Message + Default + Send + Sync + 'static;
     const PATH: &'static str;
 }
@@ -84,12 +84,12 @@ impl Call for kvorum_proto::kvorumpb::AddArbiterRequest {
 
 /// One connection to a server.
 #[derive(Clone, Debug)]
-pub(crate) struct Rpc {
+pub struct Rpc {
     channel: Channel,
 }
 
 impl Rpc {
-    pub(crate) async fn connect(url: &str) -> Result<Self, tonic::transport::Error> {
+    pub async fn connect(url: &str) -> Result<Self, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(url.to_owned())?.tcp_nodelay(true);
         Ok(Self {
             channel: endpoint.connect().await?,
@@ -97,7 +97,7 @@ impl Rpc {
     }
 
     /// Connects from the given source address, so that the server sees a separate client.
-    pub(crate) async fn connect_from(
+    pub async fn connect_from(
         from: SocketAddr,
         to: SocketAddr,
     ) -> Result<Self, tonic::transport::Error> {
@@ -116,7 +116,7 @@ impl Rpc {
     }
 
     /// Connects over TLS and verifies the server by its IP address.
-    pub(crate) async fn connect_tls(
+    pub async fn connect_tls(
         address: SocketAddr,
         config: Arc<ClientConfig>,
     ) -> Result<Self, tonic::transport::Error> {
@@ -136,7 +136,7 @@ impl Rpc {
     }
 
     /// Like `call`, with metadata.
-    pub(crate) async fn with<Q: Call>(
+    pub async fn with<Q: Call>(
         &self,
         metadata: &MetadataMap,
         request: Q,
@@ -145,7 +145,7 @@ impl Rpc {
     }
 
     /// Sends one message to any method, unary or streaming, and returns the first response.
-    pub(crate) async fn first<Q, A>(
+    pub async fn first<Q, A>(
         &self,
         method: &kvorum_proto::Method,
         message: Q,
@@ -171,12 +171,12 @@ impl Rpc {
     }
 
     /// Makes a unary call.
-    pub(crate) async fn call<Q: Call>(&self, request: Q) -> Result<Q::Response, Status> {
+    pub async fn call<Q: Call>(&self, request: Q) -> Result<Q::Response, Status> {
         self.call_with(Q::PATH, request, MetadataMap::new()).await
     }
 
     /// Sends any message to any path, with these headers.
-    pub(crate) async fn call_with<Q, A>(
+    pub async fn call_with<Q, A>(
         &self,
         path: &'static str,
         request: Q,
@@ -200,12 +200,12 @@ impl Rpc {
     }
 
     /// Opens a bidirectional stream.
-    pub(crate) fn open<Q: Call>(&self) -> Duplex<Q> {
+    pub fn open<Q: Call>(&self) -> Duplex<Q> {
         self.open_with(MetadataMap::new())
     }
 
     /// Opens a stream with the given headers.
-    pub(crate) fn open_with<Q: Call>(&self, metadata: MetadataMap) -> Duplex<Q> {
+    pub fn open_with<Q: Call>(&self, metadata: MetadataMap) -> Duplex<Q> {
         let mut grpc = self.grpc();
         let (requests, receiver) = mpsc::channel(1024);
 
@@ -235,8 +235,8 @@ impl Rpc {
 }
 
 /// A bidirectional stream.
-pub(crate) struct Duplex<Q: Call> {
-    pub(crate) requests: mpsc::Sender<Q>,
+pub struct Duplex<Q: Call> {
+    pub requests: mpsc::Sender<Q>,
     responses: Responses<Q::Response>,
 }
 
@@ -246,7 +246,7 @@ enum Responses<A> {
 }
 
 impl<Q: Call> Duplex<Q> {
-    pub(crate) async fn send(&self, request: Q) {
+    pub async fn send(&self, request: Q) {
         self.requests
             .send(request)
             .await
@@ -254,12 +254,12 @@ impl<Q: Call> Duplex<Q> {
     }
 
     /// Ends the stream of requests. etcd waits for that before it serves a call with a single request.
-    pub(crate) fn half_close(&mut self) {
+    pub fn half_close(&mut self) {
         self.requests = mpsc::channel(1).0;
     }
 
     /// Returns the next response, or an error if the server ended the stream.
-    pub(crate) async fn next(&mut self) -> Result<Q::Response, Status> {
+    pub async fn next(&mut self) -> Result<Q::Response, Status> {
         if let Responses::Opening(opening) = &mut self.responses {
             let opened = opening
                 .await
@@ -276,18 +276,18 @@ impl<Q: Call> Duplex<Q> {
 }
 
 impl Duplex<pb::WatchRequest> {
-    pub(crate) async fn create(&self, create: pb::WatchCreateRequest) {
+    pub async fn create(&self, create: pb::WatchCreateRequest) {
         self.union(pb::watch_request::RequestUnion::CreateRequest(create))
             .await;
     }
 
-    pub(crate) async fn cancel(&self, watch_id: i64) {
+    pub async fn cancel(&self, watch_id: i64) {
         let cancel = pb::WatchCancelRequest { watch_id };
         self.union(pb::watch_request::RequestUnion::CancelRequest(cancel))
             .await;
     }
 
-    pub(crate) async fn progress(&self) {
+    pub async fn progress(&self) {
         let progress = pb::WatchProgressRequest {};
         self.union(pb::watch_request::RequestUnion::ProgressRequest(progress))
             .await;
@@ -303,7 +303,7 @@ impl Duplex<pb::WatchRequest> {
 
 /// A message of raw bytes, for sending malformed requests.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Raw(pub(crate) Bytes);
+pub struct Raw(pub Bytes);
 
 impl Message for Raw {
     fn encode_raw(&self, buffer: &mut impl BufMut) {

@@ -3,18 +3,18 @@
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use kvorum_tests::skip::{program_or_skip, skip};
+use crate::skip::{program_or_skip, skip};
 
 /// Hosts are numbered from 1.
 const HOSTS: usize = 4;
 
 /// A bridge and one namespace for each host. Dropping it removes them.
-pub(crate) struct Network {
+pub struct Network {
     tag: String,
 }
 
 /// Returns a host's initial address.
-pub(crate) fn address(host: usize) -> String {
+pub fn address(host: usize) -> String {
     format!("10.77.0.{host}")
 }
 
@@ -28,7 +28,7 @@ fn ip(args: &str) -> bool {
 
 impl Network {
     /// Returns `None`, after reporting a skip, where namespaces cannot be created.
-    pub(crate) fn new() -> Option<Self> {
+    pub fn new() -> Option<Self> {
         static CREATED: AtomicU32 = AtomicU32::new(0);
 
         program_or_skip("ip")?;
@@ -65,26 +65,26 @@ impl Network {
     }
 
     /// Returns the command prefix that runs a program on a host.
-    pub(crate) fn prefix(&self, host: usize) -> Vec<String> {
+    pub fn prefix(&self, host: usize) -> Vec<String> {
         ["ip", "netns", "exec", &format!("{}-{host}", self.tag)]
             .map(str::to_owned)
             .into()
     }
 
     /// Returns a command that runs a program on a host.
-    pub(crate) fn on(&self, host: usize, program: &str) -> Command {
+    pub fn on(&self, host: usize, program: &str) -> Command {
         let mut command = Command::new("ip");
         command.args(&self.prefix(host)[1..]).arg(program);
         command
     }
 
     /// Runs `ip` on a host.
-    pub(crate) fn configure(&self, host: usize, args: &str) {
+    pub fn configure(&self, host: usize, args: &str) {
         assert!(ip(&format!("-n {}-{host} {args}", self.tag)), "ip {args}");
     }
 
     /// Replaces the IPv4 address of a host, as a DHCP client does.
-    pub(crate) fn set_address(&self, host: usize, address: &str) {
+    pub fn set_address(&self, host: usize, address: &str) {
         self.configure(host, "-4 addr flush dev eth0");
         self.configure(host, &format!("addr add {address}/24 dev eth0"));
         // In place of the gratuitous ARP with which DHCP clients announce an address.
