@@ -37,7 +37,7 @@ use crate::random::random;
 use crate::runtime::batch_queue::BatchQueue;
 use crate::runtime::log_writer::LogWriter;
 use crate::runtime::memory_budget::{MemoryBudget, RECEIVE_FREE_BYTES, REPLY_FREE_BYTES};
-use crate::runtime::replica_channel::boot_of;
+use crate::runtime::replica_channel::run_id_of;
 use crate::runtime::replica_thread::{ReplicaThread, TAIL_BYTES};
 use crate::runtime::state::{
     MemberState, PublishedStatus, ReplicaInput, ReplicatedView, StoreInput,
@@ -85,7 +85,7 @@ impl Member {
         let store = opened.store;
         let machine = store_recovery::machine(&store, &opened.restored, &options);
         let auth = machine.auth().clone();
-        let boot = boot_of(random()?);
+        let run_id = run_id_of(random()?);
         let replica = replica_options(&options, opened.identity.member_id)?;
         let replica = Replica::new(replica, opened.start, machine)
             .map_err(|error| StartError::Recovery(error.to_string()))?;
@@ -104,7 +104,7 @@ impl Member {
             settings: SettingsState::new(&options),
             options,
             identity: opened.identity,
-            boot,
+            run_id,
             peers,
             clock: MonotonicClock::start(),
             store: RwLock::new(store),

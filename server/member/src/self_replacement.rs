@@ -403,7 +403,7 @@ fn request_replacement(
     let identity = PeerIdentity {
         cluster_id,
         member_id: old,
-        boot: random()?,
+        run_id: random()?,
     };
     peers.set_local_member(LocalMember::request_only(identity));
 

@@ -75,7 +75,7 @@ fn address() -> SocketAddr {
         let identity = PeerIdentity {
             cluster_id: ClusterId(1),
             member_id: MemberId(1),
-            boot: 1,
+            run_id: 1,
         };
         let events = Arc::new(|event| {
             if let PeerEvent::Message { message, .. } = event {
@@ -204,7 +204,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         cluster_id: 1,
         from: 2,
         to: 1,
-        boot: 3,
+        run_id: 3,
         server_version: "3.6.0".into(),
         peer_urls: Vec::new(),
     };

@@ -427,7 +427,7 @@ fn wrong_secret_does_not_consume_token() {
     println!("with a guessed secret: {}", rejected.text);
     assert!(matches!(
         send_join(&token.secret[..]),
-        Some(JoinResult::Granted(_))
+        Some(JoinResult::Accepted(_))
     ));
 }
 

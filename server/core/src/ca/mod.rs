@@ -86,7 +86,7 @@ impl CaState {
     /// Returns the version of the set of trusted roots.
     #[must_use]
     pub fn bundle_version(&self) -> u64 {
-        self.metadata.bundle
+        self.metadata.bundle_version
     }
 
     /// Returns the issuing CA that signs new certificates.

@@ -58,7 +58,7 @@ impl CaState {
         };
         let issuer = self.issuer().filter(|i| i.root == rotation.new_root);
         let Some(issuer) = issuer else {
-            let pending = pending(&|status| status.bundle >= self.bundle_version());
+            let pending = pending(&|status| status.bundle_version >= self.bundle_version());
             return if pending.is_empty() {
                 progress(RotationStage::SwitchIssuer, pending)
             } else {
@@ -162,7 +162,7 @@ impl CaState {
         let old = self.roots.extract_if(.., |id, _| *id != rotation.new_root);
         let deletions = old.map(|(id, _)| CaTableKey::Root(id).delete());
         self.writes.extend(deletions);
-        self.metadata.bundle += 1;
+        self.metadata.bundle_version += 1;
         self.metadata.rotation = None;
         if let Some(issuer) = &mut self.metadata.issuer {
             issuer.cross_der.clear();
@@ -174,7 +174,7 @@ impl CaState {
     /// Adds a trusted root and returns its ID.
     pub(super) fn add_root(&mut self, der: &Bytes, sealed_key: &Bytes, now_unix_s: i64) -> u64 {
         self.metadata.latest_root += 1;
-        self.metadata.bundle += 1;
+        self.metadata.bundle_version += 1;
         let root = RootCaRecord {
             id: self.metadata.latest_root,
             der: der.clone(),

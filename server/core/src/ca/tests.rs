@@ -88,10 +88,10 @@ fn renewed(serial: u8, old: u8, user: &str) -> Op {
     }
 }
 
-fn ack(member_id: u64, bundle: u64, root: u64) -> Op {
+fn ack(member_id: u64, bundle_version: u64, root: u64) -> Op {
     Op::MemberStatus(MemberCaStatus {
         member_id,
-        bundle,
+        bundle_version,
         root,
         ..MemberCaStatus::default()
     })
@@ -202,9 +202,9 @@ impl Cluster {
     }
 
     fn ack_all(&mut self, root: u64) {
-        let bundle = self.ca.bundle_version();
+        let bundle_version = self.ca.bundle_version();
         for id in self.members.list().iter().map(|m| m.id) {
-            self.must_apply(ack(id, bundle, root));
+            self.must_apply(ack(id, bundle_version, root));
         }
     }
 }
@@ -324,13 +324,13 @@ fn rotation_ignores_removed_members() {
     let mut cluster = Cluster::ready(&[1, 2]);
     cluster.ack_all(1);
     cluster.start_rotation(0).expect("allowed");
-    let bundle = cluster.ca.bundle_version();
-    cluster.must_apply(ack(1, bundle, 1));
+    let bundle_version = cluster.ca.bundle_version();
+    cluster.must_apply(ack(1, bundle_version, 1));
     assert_eq!(cluster.stage(), RotationStage::DistributeRoot);
 
     cluster.members = Cluster::of(&[1]).members;
     assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
-    cluster.must_apply(ack(2, bundle, 1));
+    cluster.must_apply(ack(2, bundle_version, 1));
     assert_eq!(
         cluster.ca.member_statuses.get(&MemberId(2)),
         None,
@@ -389,8 +389,8 @@ impl Rng {
             11 => Op::Revoke(deny(Subject::Serial(bytes(self.byte(4), 16)))),
             12 => certificate(self.byte(8), &user, self.below(4)),
             _ => {
-                let bundle = cluster.ca.bundle_version() - self.below(2);
-                ack(1 + self.below(3), bundle, self.below(4))
+                let bundle_version = cluster.ca.bundle_version() - self.below(2);
+                ack(1 + self.below(3), bundle_version, self.below(4))
             }
         }
     }

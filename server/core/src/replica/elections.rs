@@ -138,8 +138,8 @@ impl ElectionTracker {
             // This member lost its quorum and was reelected, with no other leader in between.
             None if self.leader == own.0 => ElectionReport::default(),
             None => ElectionReport {
-                cause: ElectionCause::Silent.into(),
-                silent_ms: lost_ms.saturating_sub(self.last_contact_ms),
+                cause: ElectionCause::Unresponsive.into(),
+                unresponsive_ms: lost_ms.saturating_sub(self.last_contact_ms),
                 ..ElectionReport::default()
             },
         };

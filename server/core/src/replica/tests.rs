@@ -607,7 +607,7 @@ fn all_members_learn_election_cause() {
         (first, ElectionCause::Started, 0),
         (second, ElectionCause::Requested, first),
         (third, ElectionCause::SlowDisk, second),
-        (last, ElectionCause::Silent, third),
+        (last, ElectionCause::Unresponsive, third),
     ];
 
     for member in [1, 2, 3] {
@@ -627,6 +627,9 @@ fn all_members_learn_election_cause() {
     let elections = cluster.elections(first);
     assert_eq!(elections[1].report.requested_by, "ada");
     let report = &elections[3].report;
-    assert!((1000..=2000).contains(&report.silent_ms), "{report:?}");
-    assert!(report.leaderless_ms >= report.silent_ms, "{report:?}");
+    assert!(
+        (1000..=2000).contains(&report.unresponsive_ms),
+        "{report:?}"
+    );
+    assert!(report.leaderless_ms >= report.unresponsive_ms, "{report:?}");
 }

@@ -201,7 +201,7 @@ fn format_status(status: &CaStatusResponse) -> String {
             "member {:x}, expires {}{}\n",
             member.member_id,
             time::format_utc(member.not_after_unix_s),
-            match (member.bundle == status.bundle, status.stage()) {
+            match (member.bundle_version == status.bundle, status.stage()) {
                 (true, _) => String::new(),
                 // No rotation will deliver the missing root, and the member cannot connect to request it.
                 (false, RotationStage::None) => format!(

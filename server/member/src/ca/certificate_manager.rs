@@ -306,7 +306,7 @@ impl CertificateManager {
         let chain = &self.certs.node().chain;
         let status = MemberCaStatus {
             member_id: self.options.member_id.0,
-            bundle: ca_state.bundle_version(),
+            bundle_version: ca_state.bundle_version(),
             root: root_of(ca_state, chain),
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,

@@ -364,7 +364,7 @@ async fn exchange(
         // The response may have been lost, so a retry must use the same key.
         .map_err(|error| JoinError::RetryLater(format!("{address}: {error}")))?;
     match response.result {
-        Some(JoinResult::Granted(accepted)) => Ok(accepted),
+        Some(JoinResult::Accepted(accepted)) => Ok(accepted),
         Some(JoinResult::Rejected(failure)) => Err(failure.into()),
         None => Err(JoinError::InvalidResponse("empty response".into())),
     }

@@ -92,7 +92,7 @@ pub(super) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin
             };
             tracing::info!(%remote, token = id, subject, "accepted a join request");
             (
-                JoinResult::Granted(accepted),
+                JoinResult::Accepted(accepted),
                 Some(event(operation, "ok", subject)),
             )
         }
@@ -131,7 +131,7 @@ async fn handle_renewal(handle: &MemberHandle, join_request: IncomingJoin) {
             if !accepted.chain_der.is_empty() {
                 tracing::info!(%remote, user = accepted.name, "renewed a client certificate");
             }
-            join_request.respond(JoinResult::Granted(accepted));
+            join_request.respond(JoinResult::Accepted(accepted));
         }
         Err(error) => {
             let reason = reason(&error).into();
@@ -543,7 +543,7 @@ async fn sign(
         let chain = CertificateChain::new(chain_der.iter().map(der).collect())?;
         let status = MemberCaStatus {
             member_id: id.0,
-            bundle: ca_state.bundle_version(),
+            bundle_version: ca_state.bundle_version(),
             root: ca_state.issuer().map_or(0, |issuer| issuer.root),
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,

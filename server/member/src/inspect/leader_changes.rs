@@ -33,8 +33,8 @@ pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
         cause: match report.cause() {
             ElectionCause::Unspecified => LeaderChangeCause::Unknown,
             ElectionCause::Started => LeaderChangeCause::Started,
-            ElectionCause::Silent => LeaderChangeCause::Unresponsive {
-                duration_ms: report.silent_ms,
+            ElectionCause::Unresponsive => LeaderChangeCause::Unresponsive {
+                duration_ms: report.unresponsive_ms,
             },
             ElectionCause::Stopped => LeaderChangeCause::Stopped,
             ElectionCause::SlowDisk => LeaderChangeCause::SlowDisk,

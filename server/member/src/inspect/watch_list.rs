@@ -19,14 +19,14 @@ const CANCEL_REASON: &str = "kvorum: an administrator has canceled this watch";
 /// ID of a watch on its member. Never reused, even across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchRef {
-    boot: u64,
+    run_id: u64,
     hub: usize,
     key: WatcherKey,
 }
 
 impl fmt::Display for WatchRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{:x}-{:x}", self.boot, self.hub, self.key.0)
+        write!(f, "{:x}-{:x}-{:x}", self.run_id, self.hub, self.key.0)
     }
 }
 
@@ -40,13 +40,13 @@ impl FromStr for WatchRef {
 
     fn from_str(text: &str) -> Result<Self, WatchRefError> {
         let parts: Vec<&str> = text.split('-').collect();
-        let [boot, hub, key] = parts[..] else {
+        let [run_id, hub, key] = parts[..] else {
             return Err(WatchRefError);
         };
 
         let number = |digits: &str| u64::from_str_radix(digits, 16).map_err(|_| WatchRefError);
         Ok(Self {
-            boot: number(boot)?,
+            run_id: number(run_id)?,
             hub: usize::try_from(number(hub)?).map_err(|_| WatchRefError)?,
             key: WatcherKey(number(key)?),
         })
@@ -157,7 +157,7 @@ impl Inspector {
     /// Cancels a watch and notifies its client. Returns the watch's last state, or `None` if it no longer exists.
     #[must_use]
     pub fn cancel_watch(&self, id: WatchRef) -> Option<ClientWatch> {
-        if id.boot != self.handle.shared.boot {
+        if id.run_id != self.handle.shared.run_id {
             return None;
         }
 
@@ -183,7 +183,7 @@ impl Inspector {
 
     fn watch_ref(&self, hub: usize, key: WatcherKey) -> WatchRef {
         WatchRef {
-            boot: self.handle.shared.boot,
+            run_id: self.handle.shared.run_id,
             hub,
             key,
         }
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn id_round_trips() {
         let id = WatchRef {
-            boot: 0xfedc,
+            run_id: 0xfedc,
             hub: 2,
             key: WatcherKey(300),
         };

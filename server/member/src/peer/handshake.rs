@@ -31,7 +31,7 @@ pub struct PeerIdentity {
     /// Member ID.
     pub member_id: MemberId,
     /// Random ID of this process.
-    pub boot: u64,
+    pub run_id: u64,
 }
 
 /// Purpose of a connection.
@@ -128,7 +128,7 @@ mod tests {
     const LOCAL: PeerIdentity = PeerIdentity {
         cluster_id: ClusterId(7),
         member_id: MemberId(1),
-        boot: 11,
+        run_id: 11,
     };
 
     fn hello() -> HandshakeRequest {
@@ -139,7 +139,7 @@ mod tests {
             cluster_id: 7,
             from: 2,
             to: 1,
-            boot: 22,
+            run_id: 22,
             server_version: "1.0.0".into(),
             peer_urls: Vec::new(),
         }

@@ -435,7 +435,7 @@ async fn next_pong(
         feature_level_min: supported_levels().min.0,
         feature_level_max: supported_levels().max.0,
         unix_ms: Some(system_unix_ms()),
-        boot: state.identity().unwrap_or_default().boot,
+        run_id: state.identity().unwrap_or_default().run_id,
         history: Vec::new(),
     };
     loop {

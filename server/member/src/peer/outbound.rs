@@ -203,7 +203,7 @@ fn report_connected(state: &TransportState, peer: &RemotePeer, pong: &PeerPong) 
         "established TCP streaming connection with remote peer"
     );
 
-    peer.boot.store(pong.boot, Ordering::SeqCst);
+    peer.run_id.store(pong.run_id, Ordering::SeqCst);
     peer.status.lock().build = Some(build.clone());
     state.set_connected(peer, true);
     state.notify(PeerEvent::Connected {

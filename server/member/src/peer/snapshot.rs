@@ -97,11 +97,11 @@ pub(crate) async fn send(
 ) {
     // The semaphore is never closed.
     let _permit = state.sending.acquire().await;
-    let boot = state.identity().unwrap_or_default().boot;
+    let run_id = state.identity().unwrap_or_default().run_id;
     let mut timer = state.metrics.sent_snapshots.start(to);
     let mut sender = SnapshotSender {
         state: state.clone(),
-        transfer: boot.wrapping_add(state.transfers.fetch_add(1, Ordering::Relaxed)),
+        transfer: run_id.wrapping_add(state.transfers.fetch_add(1, Ordering::Relaxed)),
         raft,
         chunks: Arc::new(Mutex::new(chunks)),
         acknowledged: 0,

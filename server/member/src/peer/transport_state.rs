@@ -92,8 +92,8 @@ pub struct PeerStatus {
 pub(crate) struct RemotePeer {
     pub(crate) id: MemberId,
     pub(crate) addresses: Mutex<PeerAddresses>,
-    /// Boot ID of the process on the control stream; 0 if disconnected or unknown.
-    pub(crate) boot: AtomicU64,
+    /// Run ID of the process on the control stream; 0 if disconnected or unknown.
+    pub(crate) run_id: AtomicU64,
     pub(crate) control: SendQueue,
     pub(crate) append: SendQueue,
     /// Notified when the peer connects to this member, to trigger an immediate reconnect.
@@ -215,7 +215,7 @@ impl TransportState {
             cluster_id: identity.cluster_id.0,
             from: identity.member_id.0,
             to: to.unwrap_or_default().0,
-            boot: identity.boot,
+            run_id: identity.run_id,
             server_version: SERVER_VERSION.into(),
             peer_urls: self.options.advertise_urls.clone(),
             is_announcement: self.announces_urls.load(Ordering::SeqCst),
@@ -285,7 +285,7 @@ impl TransportState {
     pub(crate) fn is_duplicate(&self, hello: &HandshakeRequest) -> bool {
         let peers = self.peers.read();
         let peer = peers.get(&MemberId(hello.from));
-        peer.is_some_and(|peer| ![0, hello.boot].contains(&peer.boot.load(Ordering::SeqCst)))
+        peer.is_some_and(|peer| ![0, hello.run_id].contains(&peer.run_id.load(Ordering::SeqCst)))
     }
 
     /// Opens the streams to a peer, and keeps them open.
@@ -301,7 +301,7 @@ impl TransportState {
         let peer = Arc::new(RemotePeer {
             id,
             addresses: Mutex::new(addresses),
-            boot: AtomicU64::default(),
+            run_id: AtomicU64::default(),
             control: SendQueue::new(CONTROL_BYTES_MAX, sent_bytes.clone()),
             append: SendQueue::new(APPEND_BYTES_MAX, sent_bytes),
             retry: Notify::new(),
@@ -336,7 +336,7 @@ impl TransportState {
     pub(crate) fn set_connected(&self, peer: &RemotePeer, is_connected: bool) {
         if !is_connected {
             self.options.clock.set_peer(peer.id, None);
-            peer.boot.store(0, Ordering::SeqCst);
+            peer.run_id.store(0, Ordering::SeqCst);
         }
 
         let mut status = peer.status.lock();

@@ -118,7 +118,7 @@ impl OutputDispatcher {
             if matches!(response, ReplicaResponse::Renewed(1..)) {
                 self.shared.metrics.leases.renewed.inc();
             }
-            let channel = channel_of(id, self.shared.boot);
+            let channel = channel_of(id, self.shared.run_id);
             if let Some(responses) = channel.and_then(|channel| self.responses.get_mut(channel)) {
                 responses.push((id, response));
             }

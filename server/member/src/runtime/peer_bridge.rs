@@ -31,7 +31,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
     let identity = PeerIdentity {
         cluster_id: shared.identity.cluster_id,
         member_id: shared.identity.member_id,
-        boot: shared.boot,
+        run_id: shared.run_id,
     };
 
     // The transport is part of the state it reports to: weak references avoid a cycle.
@@ -94,7 +94,7 @@ pub(crate) fn set_members(shared: &MemberState) {
 /// sends.
 pub(crate) fn send_snapshot(shared: &MemberState, number: u64, request: SnapshotRequest) {
     let SnapshotRequest { to, mut raft } = request;
-    let id = shared.boot << 20 | number;
+    let id = shared.run_id << 20 | number;
     let source = match SnapshotReader::new(shared.state.clone(), id) {
         Ok(source) => source,
         Err(error) => {

@@ -35,7 +35,7 @@ pub(crate) const INITIAL_CAPACITY: usize = 64;
 #[derive(Debug)]
 pub(crate) struct ReplicaChannel {
     number: u64,
-    boot: u64,
+    run_id: u64,
     sequence: AtomicU64,
     sweeps: AtomicU64,
     outgoing: Mutex<Vec<ReplicaRequest>>,
@@ -59,30 +59,30 @@ impl Drop for ProposalGuard<'_> {
     }
 }
 
-/// A request ID consists of the boot ID, the channel number and a sequence number.
+/// A request ID consists of the run ID, the channel number and a sequence number.
 const SEQUENCE_BITS: u32 = 36;
 const CHANNEL_BITS: u32 = 8;
 /// Maximum number of channels of a member.
 pub(crate) const CHANNELS_MAX: usize = (1 << CHANNEL_BITS) - 1;
 
 /// Returns the channel of a request ID, or `None` if the ID is from another process.
-pub(crate) fn channel_of(id: RequestId, boot: u64) -> Option<usize> {
-    if id.0 >> (SEQUENCE_BITS + CHANNEL_BITS) != boot {
+pub(crate) fn channel_of(id: RequestId, run_id: u64) -> Option<usize> {
+    if id.0 >> (SEQUENCE_BITS + CHANNEL_BITS) != run_id {
         return None;
     }
     usize::try_from(id.0 >> SEQUENCE_BITS & CHANNELS_MAX as u64).ok()
 }
 
 /// Reduces a random number to the bits available in request IDs; never 0, which marks internal commands.
-pub(crate) fn boot_of(random: u64) -> u64 {
+pub(crate) fn run_id_of(random: u64) -> u64 {
     (random >> (SEQUENCE_BITS + CHANNEL_BITS)).max(1)
 }
 
 impl ReplicaChannel {
-    pub(crate) fn new(number: usize, boot: u64) -> Self {
+    pub(crate) fn new(number: usize, run_id: u64) -> Self {
         Self {
             number: number as u64,
-            boot,
+            run_id,
             sequence: AtomicU64::new(0),
             sweeps: AtomicU64::new(0),
             outgoing: Mutex::default(),
@@ -103,7 +103,7 @@ impl ReplicaChannel {
     fn next_id(&self) -> RequestId {
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed) & ((1 << SEQUENCE_BITS) - 1);
         RequestId(
-            self.boot << (SEQUENCE_BITS + CHANNEL_BITS) | self.number << SEQUENCE_BITS | sequence,
+            self.run_id << (SEQUENCE_BITS + CHANNEL_BITS) | self.number << SEQUENCE_BITS | sequence,
         )
     }
 

@@ -165,7 +165,7 @@ pub(crate) struct ReplicatedView {
 pub(crate) struct MemberState {
     pub(crate) options: MemberOptions,
     pub(crate) identity: MemberIdentity,
-    pub(crate) boot: u64,
+    pub(crate) run_id: u64,
     /// Transport to the peers.
     pub(crate) peers: Peers,
     pub(crate) clock: MonotonicClock,
@@ -275,7 +275,7 @@ impl MemberState {
         if channels.len() == CHANNELS_MAX {
             return None;
         }
-        let channel = Arc::new(ReplicaChannel::new(channels.len(), self.boot));
+        let channel = Arc::new(ReplicaChannel::new(channels.len(), self.run_id));
         channels.push(channel.clone());
         Some(channel)
     }

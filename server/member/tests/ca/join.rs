@@ -225,7 +225,7 @@ async fn exchange(stream: TlsStream<TcpStream>, request: &JoinRequest) -> JoinRe
 fn reason(result: JoinResult) -> JoinErrorCode {
     match result {
         JoinResult::Rejected(failure) => failure.reason(),
-        JoinResult::Granted(_) => panic!("unexpectedly accepted"),
+        JoinResult::Accepted(_) => panic!("unexpectedly accepted"),
     }
 }
 
@@ -271,7 +271,7 @@ async fn retry_with_same_key_is_idempotent() {
         let stream = connect(&token, seed.port).await;
         let url = "https://127.0.0.1:9".into();
         match exchange(stream, &request(&token, &csr_der, url)).await {
-            JoinResult::Granted(accepted) => {
+            JoinResult::Accepted(accepted) => {
                 ids.insert(accepted.member_id);
                 certificates.insert(accepted.chain_der[0].clone());
             }
@@ -301,7 +301,7 @@ async fn used_token_cannot_bypass_revocation() {
         name: String::new(),
         ..request(&token, &fresh_csr(), String::new())
     };
-    let JoinResult::Granted(accepted) =
+    let JoinResult::Accepted(accepted) =
         exchange(connect(&token, seed.port).await, &request_with_role).await
     else {
         panic!("the token is new");
@@ -356,10 +356,10 @@ async fn concurrent_redemptions_admit_one_host() {
         let (a, b) = tokio::join!(attempt(&one, &hosts[0], 7), attempt(&other, &hosts[1], 8));
         let accepted = [&a, &b]
             .into_iter()
-            .filter(|a| matches!(a, JoinResult::Granted(_)));
+            .filter(|a| matches!(a, JoinResult::Accepted(_)));
         assert_eq!(accepted.count(), 1, "round {round}: {a:?} {b:?}");
 
-        let lost = if matches!(a, JoinResult::Granted(_)) {
+        let lost = if matches!(a, JoinResult::Accepted(_)) {
             b
         } else {
             a

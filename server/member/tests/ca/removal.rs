@@ -55,7 +55,7 @@ fn impersonate(
     let identity = PeerIdentity {
         cluster_id: handle.identity().cluster_id,
         member_id: as_member,
-        boot: 77,
+        run_id: 77,
     };
     let (sender, receiver) = channel();
 

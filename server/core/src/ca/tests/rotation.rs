@@ -137,8 +137,8 @@ fn skipping_members_does_not_end_grace_period() {
     cluster.must_apply(certificate(1, "ann", 1));
     cluster.start_rotation(30 * DAY).expect("rotation started");
 
-    let bundle = cluster.ca.bundle_version();
-    cluster.must_apply(ack(1, bundle, 1));
+    let bundle_version = cluster.ca.bundle_version();
+    cluster.must_apply(ack(1, bundle_version, 1));
     let force = |cluster: &Cluster| RotationForce {
         expected_version: cluster.ca.version(),
         ..RotationForce::default()
@@ -167,7 +167,7 @@ fn skipping_members_does_not_end_grace_period() {
     assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
 
     cluster.issue_from(2).expect("allowed");
-    cluster.must_apply(ack(1, bundle, 2));
+    cluster.must_apply(ack(1, bundle_version, 2));
     assert_eq!(
         cluster.stage(),
         RotationStage::ClientGracePeriod,
@@ -195,9 +195,9 @@ fn passes_through_all_stages() {
 
     // The old root can still sign until then.
     cluster.issue_from(1).expect("old root can sign");
-    let bundle = cluster.ca.bundle_version();
+    let bundle_version = cluster.ca.bundle_version();
     for id in [1, 2] {
-        cluster.must_apply(ack(id, bundle, 1));
+        cluster.must_apply(ack(id, bundle_version, 1));
         assert_eq!(cluster.stage(), RotationStage::DistributeRoot);
     }
 
@@ -207,7 +207,7 @@ fn passes_through_all_stages() {
         .waiting_members;
     assert_eq!(waiting, [3]);
 
-    cluster.must_apply(ack(3, bundle, 1));
+    cluster.must_apply(ack(3, bundle_version, 1));
     assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
     assert_eq!(cluster.drop_old(), Err(CaError::RotationNotReady));
 
@@ -258,11 +258,11 @@ fn grace_period_ends_by_timeout_or_force() {
         let mut cluster = Cluster::ready(&[1, 2]);
         cluster.must_apply(certificate(1, "ann", 1));
         cluster.start_rotation(DAY).expect("allowed");
-        let bundle = cluster.ca.bundle_version();
-        cluster.must_apply(ack(1, bundle, 1));
+        let bundle_version = cluster.ca.bundle_version();
+        cluster.must_apply(ack(1, bundle_version, 1));
 
         if !force {
-            cluster.must_apply(ack(2, bundle, 1));
+            cluster.must_apply(ack(2, bundle_version, 1));
         } else {
             let force = RotationForce {
                 expected_version: cluster.ca.version(),
@@ -275,10 +275,10 @@ fn grace_period_ends_by_timeout_or_force() {
 
         assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
         cluster.issue_from(2).expect("allowed");
-        cluster.must_apply(ack(1, bundle, 2));
+        cluster.must_apply(ack(1, bundle_version, 2));
         if !force {
             assert_eq!(cluster.stage(), RotationStage::ReissueMembers);
-            cluster.must_apply(ack(2, bundle, 2));
+            cluster.must_apply(ack(2, bundle_version, 2));
             assert_eq!(cluster.stage(), RotationStage::ClientGracePeriod);
             cluster.now += DAY;
         }

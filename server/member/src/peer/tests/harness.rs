@@ -54,7 +54,7 @@ pub(crate) fn number_of(message: &PeerMessage) -> u64 {
 pub(crate) struct TestMemberConfig {
     pub(crate) id: u64,
     pub(crate) cluster: u64,
-    pub(crate) boot: u64,
+    pub(crate) run_id: u64,
     pub(crate) tls: Option<PeerTls>,
     pub(crate) staging: SnapshotStaging,
     pub(crate) election_timeout: Duration,
@@ -65,7 +65,7 @@ impl TestMemberConfig {
         Self {
             id,
             cluster: CLUSTER.with(|cluster| *cluster),
-            boot: id * 100,
+            run_id: id * 100,
             tls: None,
             staging: LocalMember::request_only(PeerIdentity::default()).staging,
             election_timeout: Duration::from_millis(100),
@@ -97,7 +97,7 @@ impl TestMemberConfig {
         let identity = PeerIdentity {
             cluster_id: ClusterId(self.cluster),
             member_id: MemberId(self.id),
-            boot: self.boot,
+            run_id: self.run_id,
         };
         member.set_local_member(LocalMember {
             identity,
