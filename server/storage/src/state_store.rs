@@ -72,14 +72,14 @@ const RECORDS: TableDefinition<RevisionKey, &[u8]> = TableDefinition::new("recor
 const LEASES: TableDefinition<i64, &[u8]> = TableDefinition::new("leases");
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
 /// Store metadata: format version, applied index and term, and the base of the log.
-const MARKS: TableDefinition<&str, &[u8]> = TableDefinition::new("marks");
+const HEADER: TableDefinition<&str, &[u8]> = TableDefinition::new("header");
 
-const MARK_FORMAT: &str = "format";
-const MARK_APPLIED: &str = "applied";
-const MARK_TERM: &str = "term";
+const HEADER_FORMAT: &str = "format";
+const HEADER_APPLIED: &str = "applied";
+const HEADER_TERM: &str = "term";
 /// Index of a state that was installed from a snapshot, until the log was reset to it.
-const MARK_BASE: &str = "base";
-const MARK_BASE_TERM: &str = "base_term";
+const HEADER_BASE: &str = "base";
+const HEADER_BASE_TERM: &str = "base_term";
 
 /// Options of [`StateStore::open`].
 #[derive(Clone, Copy, Debug)]
@@ -299,12 +299,12 @@ impl StateStore {
     }
 
     fn read_tables(&self, txn: &ReadTransaction) -> Result<RecoveredState, StorageError> {
-        let marks = txn
-            .open_table(MARKS)
+        let table = txn
+            .open_table(HEADER)
             .map_err(|e| self.redb_error("open", e.into()))?;
         let mut restored = RecoveredState {
-            applied: Index(self.mark(&marks, MARK_APPLIED)?.unwrap_or(0)),
-            term: Term(self.mark(&marks, MARK_TERM)?.unwrap_or(0)),
+            applied: Index(self.header_field(&table, HEADER_APPLIED)?.unwrap_or(0)),
+            term: Term(self.header_field(&table, HEADER_TERM)?.unwrap_or(0)),
             ..RecoveredState::default()
         };
 

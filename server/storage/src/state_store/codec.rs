@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | records | `main` (sign bit flipped), `sub`: sorts like revisions | CRC, 1 for a tombstone or 0, `KeyValue` |
 //! | leases, meta | ID, name | CRC, bytes |
-//! | marks | name | CRC, little-endian u64 |
+//! | header | name | CRC, little-endian u64 |
 //!
 //! The checksums include the key, so that a value under a wrong key is detected.
 
@@ -97,14 +97,14 @@ pub(super) fn decode_row<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
         .then_some(rest)
 }
 
-pub(super) fn encode_mark(name: &str, mark: u64) -> Vec<u8> {
+pub(super) fn encode_header_field(name: &str, number: u64) -> Vec<u8> {
     let mut value = Vec::new();
-    encode_row(&mut value, name.as_bytes(), &mark.to_le_bytes());
+    encode_row(&mut value, name.as_bytes(), &number.to_le_bytes());
     value
 }
 
-/// Verifies and decodes a mark. Returns `None` if the checksum does not match.
-pub(super) fn decode_mark(name: &str, value: &[u8]) -> Option<u64> {
+/// Verifies and decodes a header field. Returns `None` if the checksum does not match.
+pub(super) fn decode_header_field(name: &str, value: &[u8]) -> Option<u64> {
     let bytes = decode_row(name.as_bytes(), value)?;
     Some(u64::from_le_bytes(bytes.try_into().ok()?))
 }

@@ -9,8 +9,8 @@ use super::backend::{DiskBackend, convert_error, convert_open_error};
 use super::full_disk::DeferringFile;
 use super::panic_context::GuardedDatabase;
 use super::{
-    FILE, FORMAT, INCOMING_FILE, LEASES, MARK_FORMAT, MARKS, META, NEW_FILE, RECORDS, StateStore,
-    StateStoreOptions, codec,
+    FILE, FORMAT, HEADER, HEADER_FORMAT, INCOMING_FILE, LEASES, META, NEW_FILE, RECORDS,
+    StateStore, StateStoreOptions, codec,
 };
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::StorageError;
@@ -89,9 +89,9 @@ impl StateStore {
 
 /// Creates the tables of an empty store and sets its format version.
 pub(super) fn create_tables(txn: &WriteTransaction) -> Result<(), redb::Error> {
-    let format = codec::encode_mark(MARK_FORMAT, u64::from(FORMAT));
-    txn.open_table(MARKS)?
-        .insert(MARK_FORMAT, format.as_slice())?;
+    let format = codec::encode_header_field(HEADER_FORMAT, u64::from(FORMAT));
+    txn.open_table(HEADER)?
+        .insert(HEADER_FORMAT, format.as_slice())?;
     txn.open_table(RECORDS)?;
     txn.open_table(LEASES)?;
     txn.open_table(META)?;

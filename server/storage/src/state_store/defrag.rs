@@ -18,7 +18,7 @@ use super::backend::{convert_error, convert_storage_error};
 use super::database_file::OpenDatabase;
 use super::panic_context::RedbCallGuard;
 use super::staging::{StagedDatabase, StagingDatabase};
-use super::{LEASES, MARKS, META, RECORDS, StateStore, codec};
+use super::{HEADER, LEASES, META, RECORDS, StateStore, codec};
 use crate::error::StorageError;
 
 /// Progress of a defragmentation.
@@ -81,7 +81,7 @@ impl Defragmenter {
 
         self.copy_table(LEASES, |key| key.to_be_bytes().to_vec())?;
         self.copy_table(META, |key| key.as_bytes().to_vec())?;
-        self.copy_table(MARKS, |key| key.as_bytes().to_vec())?;
+        self.copy_table(HEADER, |key| key.as_bytes().to_vec())?;
         self.check_count()?;
 
         let staged = self.staging.finish()?;

@@ -1,7 +1,7 @@
 //! Store metadata: format version, applied index and term, and the base of the log.
 //!
 //! A state that was installed from a snapshot, or created for a new cluster, is durable before the log is reset to it.
-//! The base mark exists until `clear_base`; only during this time may the log end before the applied index.
+//! The base field exists until `clear_base`; only during this time may the log end before the applied index.
 
 use kvorum_core::backend::{FlushMetadata, Record};
 use kvorum_core::types::{Index, Term};
@@ -9,8 +9,8 @@ use redb::{Durability, ReadTransaction, ReadableTable, TableHandle as _, WriteTr
 
 use super::panic_context::RedbCallGuard;
 use super::{
-    FORMAT, FlushStats, MARK_APPLIED, MARK_BASE, MARK_BASE_TERM, MARK_FORMAT, MARK_TERM, MARKS,
-    StateStore, codec,
+    FORMAT, FlushStats, HEADER, HEADER_APPLIED, HEADER_BASE, HEADER_BASE_TERM, HEADER_FORMAT,
+    HEADER_TERM, StateStore, codec,
 };
 use crate::error::StorageError;
 
@@ -33,14 +33,14 @@ impl StateStore {
     pub fn base(&self) -> Result<Option<(Index, Term)>, StorageError> {
         let _guard = RedbCallGuard::enter();
         let txn = self.begin_read()?;
-        let marks = txn
-            .open_table(MARKS)
+        let table = txn
+            .open_table(HEADER)
             .map_err(|e| self.redb_error("open", e.into()))?;
-        let Some(index) = self.mark(&marks, MARK_BASE)? else {
+        let Some(index) = self.header_field(&table, HEADER_BASE)? else {
             return Ok(None);
         };
 
-        let term = self.mark(&marks, MARK_BASE_TERM)?.unwrap_or(0);
+        let term = self.header_field(&table, HEADER_BASE_TERM)?.unwrap_or(0);
         Ok(Some((Index(index), Term(term))))
     }
 
@@ -53,16 +53,16 @@ impl StateStore {
 
         let _guard = RedbCallGuard::enter();
         let txn = self.begin_write(Durability::Immediate)?;
-        let mut marks = txn
-            .open_table(MARKS)
+        let mut table = txn
+            .open_table(HEADER)
             .map_err(|e| self.redb_error("open", e.into()))?;
-        for name in [MARK_BASE, MARK_BASE_TERM] {
-            marks
+        for name in [HEADER_BASE, HEADER_BASE_TERM] {
+            table
                 .remove(name)
                 .map_err(|e| self.storage_error("write", e))?;
         }
 
-        drop(marks);
+        drop(table);
         txn.commit()
             .map_err(|e| self.redb_error("commit", e.into()))
     }
@@ -72,15 +72,15 @@ impl StateStore {
         txn: &WriteTransaction,
         metadata: &FlushMetadata,
     ) -> Result<(), StorageError> {
-        let mut marks = txn
-            .open_table(MARKS)
+        let mut table = txn
+            .open_table(HEADER)
             .map_err(|e| self.redb_error("open", e.into()))?;
         for (name, value) in [
-            (MARK_BASE, metadata.applied.0),
-            (MARK_BASE_TERM, metadata.term.0),
+            (HEADER_BASE, metadata.applied.0),
+            (HEADER_BASE_TERM, metadata.term.0),
         ] {
-            marks
-                .insert(name, codec::encode_mark(name, value).as_slice())
+            table
+                .insert(name, codec::encode_header_field(name, value).as_slice())
                 .map_err(|e| self.storage_error("write", e))?;
         }
         Ok(())
@@ -92,10 +92,10 @@ impl StateStore {
         metadata: &FlushMetadata,
     ) -> Result<(), StorageError> {
         let write = |e| self.storage_error("write", e);
-        let mut marks = txn
-            .open_table(MARKS)
+        let mut table = txn
+            .open_table(HEADER)
             .map_err(|e| self.redb_error("open", e.into()))?;
-        let before = self.mark(&marks, MARK_APPLIED)?.unwrap_or(0);
+        let before = self.header_field(&table, HEADER_APPLIED)?.unwrap_or(0);
         if before > metadata.applied.0 {
             let reason = format!(
                 "applied index {} is below the stored index {before}",
@@ -105,27 +105,28 @@ impl StateStore {
         }
 
         for (name, value) in [
-            (MARK_APPLIED, metadata.applied.0),
-            (MARK_TERM, metadata.term.0),
+            (HEADER_APPLIED, metadata.applied.0),
+            (HEADER_TERM, metadata.term.0),
         ] {
-            marks
-                .insert(name, codec::encode_mark(name, value).as_slice())
+            table
+                .insert(name, codec::encode_header_field(name, value).as_slice())
                 .map_err(write)?;
         }
 
         Ok(())
     }
 
-    pub(super) fn mark(
+    pub(super) fn header_field(
         &self,
-        marks: &impl ReadableTable<&'static str, &'static [u8]>,
+        table: &impl ReadableTable<&'static str, &'static [u8]>,
         name: &str,
     ) -> Result<Option<u64>, StorageError> {
-        let value = marks.get(name).map_err(|e| self.storage_error("read", e))?;
+        let value = table.get(name).map_err(|e| self.storage_error("read", e))?;
         let Some(value) = value else { return Ok(None) };
-        let mark = codec::decode_mark(name, value.value());
-        mark.map(Some)
-            .ok_or_else(|| self.bad_checksum(&format!("mark {name:?}")))
+        let number = codec::decode_header_field(name, value.value());
+        number
+            .map(Some)
+            .ok_or_else(|| self.bad_checksum(&format!("header field {name:?}")))
     }
 
     pub(super) fn check_format(&self, txn: &ReadTransaction) -> Result<(), StorageError> {
@@ -139,13 +140,13 @@ impl StateStore {
             reason: "this is a redb file, but not a kvorum state store".into(),
             action: "move it elsewhere or use another --data-dir",
         };
-        if !tables.any(|t| t.name() == MARKS.name()) {
+        if !tables.any(|t| t.name() == HEADER.name()) {
             return Err(foreign());
         }
 
-        let marks = txn.open_table(MARKS).map_err(|_| foreign())?;
+        let table = txn.open_table(HEADER).map_err(|_| foreign())?;
         let format = self
-            .mark(&marks, MARK_FORMAT)?
+            .header_field(&table, HEADER_FORMAT)?
             .and_then(|f| u32::try_from(f).ok());
         StorageError::check_format(&self.path, format.ok_or_else(foreign)?, FORMAT)
     }

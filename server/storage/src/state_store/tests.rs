@@ -16,8 +16,8 @@ use kvorum_core::types::{Index, LeaseId, Revision, Term};
 use redb::{Builder, TableDefinition};
 
 use super::backend::DiskBackend;
-use super::codec::encode_mark;
-use super::{FILE, FORMAT, MARK_FORMAT, MARKS, NEW_FILE, StateStore, StateStoreOptions};
+use super::codec::encode_header_field;
+use super::{FILE, FORMAT, HEADER, HEADER_FORMAT, NEW_FILE, StateStore, StateStoreOptions};
 use crate::disk::{Disk, MemDisk, OpenMode, RealDisk};
 use crate::error::StorageError;
 use crate::tests::{SplitMix64, TempDir};
@@ -41,7 +41,7 @@ fn record(main: i64, sub: u32, len: usize) -> Record {
     }
 }
 
-fn mark(applied: u64) -> FlushMetadata {
+fn metadata(applied: u64) -> FlushMetadata {
     FlushMetadata {
         applied: Index(applied),
         term: Term(applied / 10),
@@ -80,7 +80,7 @@ fn records_round_trip_in_order() {
         .flat_map(|main| (0..3).map(move |sub| record(main, sub, 40)))
         .collect();
     let stats = store
-        .flush(records.iter().cloned(), &mark(5))
+        .flush(records.iter().cloned(), &metadata(5))
         .expect("flush");
     assert_eq!(stats.records, records.len() as u64);
     assert_eq!(all(&store), records);
@@ -121,7 +121,13 @@ fn leases_and_metadata_round_trip() {
         MetadataWrite::MetaDelete("gone".into()),
     ];
     store
-        .flush(std::iter::empty(), &FlushMetadata { writes, ..mark(9) })
+        .flush(
+            std::iter::empty(),
+            &FlushMetadata {
+                writes,
+                ..metadata(9)
+            },
+        )
         .expect("flush");
     drop(store);
 
@@ -145,17 +151,23 @@ fn rejects_out_of_order_flush() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
     store
-        .flush((2..10).map(|m| record(m, 0, 9)), &mark(5))
+        .flush((2..10).map(|m| record(m, 0, 9)), &metadata(5))
         .expect("flush");
 
     let before = all(&store);
     let writes = vec![MetadataWrite::MetaPut("x".into(), Bytes::new())];
     let results = [
-        store.flush([record(9, 0, 1)].into_iter(), &mark(6)),
-        store.flush([record(12, 0, 1), record(11, 0, 1)].into_iter(), &mark(6)),
+        store.flush([record(9, 0, 1)].into_iter(), &metadata(6)),
+        store.flush(
+            [record(12, 0, 1), record(11, 0, 1)].into_iter(),
+            &metadata(6),
+        ),
         store.flush(
             [record(13, 0, 1)].into_iter(),
-            &FlushMetadata { writes, ..mark(4) },
+            &FlushMetadata {
+                writes,
+                ..metadata(4)
+            },
         ),
     ];
     for result in results {
@@ -171,7 +183,7 @@ fn rejects_out_of_order_flush() {
     assert_eq!((restored.applied, restored.meta.len()), (Index(5), 0));
 
     store
-        .flush([record(10, 0, 1)].into_iter(), &mark(6))
+        .flush([record(10, 0, 1)].into_iter(), &metadata(6))
         .expect("the store still works");
 }
 
@@ -180,7 +192,7 @@ fn removal_is_durable_after_next_flush() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
     store
-        .flush((2..1000).map(|m| record(m, 0, 100)), &mark(5))
+        .flush((2..1000).map(|m| record(m, 0, 100)), &metadata(5))
         .expect("flush");
 
     let removed: Vec<Revision> = (2..900).map(Revision::first_of).collect();
@@ -188,7 +200,9 @@ fn removal_is_durable_after_next_flush() {
     store.remove(&removed).expect("removing twice is harmless");
     assert_eq!(all(&store).len(), 100);
 
-    store.flush(std::iter::empty(), &mark(6)).expect("flush");
+    store
+        .flush(std::iter::empty(), &metadata(6))
+        .expect("flush");
     let (store, _) = open(&disk.crash(1)).expect("reopen");
     assert_eq!(all(&store).len(), 100);
 }
@@ -214,7 +228,9 @@ fn concurrent_readers_see_only_complete_flushes() {
         for batch in 0..20 {
             let first = 2 + batch * 100;
             let records = (first..first + 100).map(|m| record(m, 0, 50));
-            store.flush(records, &mark(first as u64)).expect("flush");
+            store
+                .flush(records, &metadata(first as u64))
+                .expect("flush");
         }
 
         readers.into_iter().for_each(|r| r.join().expect("reader"));
@@ -271,7 +287,7 @@ fn step(store: &StateStore, rng: &mut SplitMix64, next: &mut Model) -> Result<()
         records.into_iter(),
         &FlushMetadata {
             writes,
-            ..mark(next.applied)
+            ..metadata(next.applied)
         },
     )?;
     Ok(())
@@ -357,7 +373,7 @@ fn disk_error_loses_no_completed_flush() {
             let disk = MemDisk::new();
             let (store, _) = open(&disk).expect("open");
             store
-                .flush((2..50).map(|m| record(m, 0, 100)), &mark(5))
+                .flush((2..50).map(|m| record(m, 0, 100)), &metadata(5))
                 .expect("flush");
             if full {
                 disk.fill_at_write(n);
@@ -365,7 +381,7 @@ fn disk_error_loses_no_completed_flush() {
                 disk.fail_sync_at(n);
             }
 
-            let result = store.flush((50..400).map(|m| record(m, 0, 1000)), &mark(6));
+            let result = store.flush((50..400).map(|m| record(m, 0, 1000)), &metadata(6));
             failures += u32::from(result.is_err());
             drop(store);
             disk.clear_faults();
@@ -387,7 +403,7 @@ fn all_reads_detect_corrupt_record() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
     store
-        .flush((2..400).map(|m| record(m, 0, 900)), &mark(5))
+        .flush((2..400).map(|m| record(m, 0, 900)), &metadata(5))
         .expect("flush");
     drop(store);
 
@@ -434,9 +450,12 @@ fn bit_flip_never_changes_recovered_state() {
     let writes = (1..20)
         .map(|i| MetadataWrite::LeasePut(LeaseId(i), Bytes::from(vec![1; 50])))
         .collect();
-    let mark = FlushMetadata { writes, ..mark(77) };
+    let metadata = FlushMetadata {
+        writes,
+        ..metadata(77)
+    };
     store
-        .flush((2..3000).map(|m| record(m, 0, 60)), &mark)
+        .flush((2..3000).map(|m| record(m, 0, 60)), &metadata)
         .expect("flush");
 
     let expected = all(&store);
@@ -497,10 +516,10 @@ fn rejects_newer_format() {
     let disk = MemDisk::new();
     drop(open(&disk).expect("open"));
     edit(&disk, |txn| {
-        let format = encode_mark(MARK_FORMAT, u64::from(FORMAT) + 3);
-        txn.open_table(MARKS)
+        let format = encode_header_field(HEADER_FORMAT, u64::from(FORMAT) + 3);
+        txn.open_table(HEADER)
             .expect("table")
-            .insert(MARK_FORMAT, format.as_slice())
+            .insert(HEADER_FORMAT, format.as_slice())
             .expect("insert");
     });
 
@@ -573,7 +592,7 @@ fn store_persists_on_real_disk() {
     let disk = || Arc::new(RealDisk::new(dir.path()));
     let (store, _) = StateStore::open(disk(), StateStoreOptions::default()).expect("open");
     store
-        .flush((2..5000).map(|m| record(m, 0, 300)), &mark(44))
+        .flush((2..5000).map(|m| record(m, 0, 300)), &metadata(44))
         .expect("flush");
     drop(store);
 
@@ -610,7 +629,7 @@ fn size_estimate_is_upper_bound() {
         let before = allocated();
         let records = (2..).zip(lengths);
         let records = records.map(|(main, len)| record(main, 0, len));
-        store.flush(records, &mark(1)).expect("flush");
+        store.flush(records, &metadata(1)).expect("flush");
 
         let used = allocated() - before;
         // Each flush also uses a few pages for redb's table lists, which members account for separately.

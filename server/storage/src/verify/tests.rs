@@ -68,12 +68,12 @@ fn metadata_writes() -> Vec<MetadataWrite> {
 
 fn fill(store: &StateStore, log: &mut RaftLog, records: i64) {
     let records = (2..2 + records).map(record);
-    let mark = FlushMetadata {
+    let metadata = FlushMetadata {
         applied: Index(20),
         term: Term(1),
         writes: metadata_writes(),
     };
-    store.flush(records, &mark).expect("flush");
+    store.flush(records, &metadata).expect("flush");
 
     for index in 1..=60 {
         let entry = Entry {
@@ -160,7 +160,7 @@ fn reports_all_defects() {
     let mut invalid = record(900);
     invalid.kv = Bytes::from_static(b"no pair");
 
-    let mark = FlushMetadata {
+    let metadata = FlushMetadata {
         applied: Index(21),
         term: Term(1),
         writes: vec![
@@ -169,7 +169,9 @@ fn reports_all_defects() {
             MetadataWrite::MetaPut("conf_state".into(), Bytes::from_static(b"\xff")),
         ],
     };
-    store.flush([invalid].into_iter(), &mark).expect("flush");
+    store
+        .flush([invalid].into_iter(), &metadata)
+        .expect("flush");
     drop(store);
 
     let text = run_verify(&state, &log).to_string();

@@ -30,7 +30,7 @@ fn record(main: i64, len: usize) -> Record {
     }
 }
 
-fn mark(applied: u64, writes: Vec<MetadataWrite>) -> FlushMetadata {
+fn metadata(applied: u64, writes: Vec<MetadataWrite>) -> FlushMetadata {
     FlushMetadata {
         applied: Index(applied),
         term: Term(3),
@@ -52,7 +52,7 @@ fn store_with(records: i64, len: usize) -> (MemDisk, Arc<StateStore>) {
     writes.push(MetadataWrite::MetaPut("session/7".into(), Bytes::new()));
 
     let records = (2..2 + records).map(|main| record(main, len));
-    store.flush(records, &mark(50, writes)).expect("flush");
+    store.flush(records, &metadata(50, writes)).expect("flush");
     (disk, store)
 }
 
@@ -109,12 +109,12 @@ fn transfers_point_in_time_state() {
     // Writes and compactions continue.
     let more = (5000..5400).map(|main| record(main, 900));
     let writes = vec![MetadataWrite::LeaseDelete(LeaseId(3))];
-    sender.flush(more, &mark(60, writes)).expect("flush");
+    sender.flush(more, &metadata(60, writes)).expect("flush");
 
     let removed: Vec<Revision> = (2..2000).map(|main| record(main, 0).revision).collect();
     sender.remove(&removed).expect("remove");
     sender
-        .flush(std::iter::empty(), &mark(61, Vec::new()))
+        .flush(std::iter::empty(), &metadata(61, Vec::new()))
         .expect("flush");
     sent.extend(chunks(&mut reader));
     assert!(sent.len() > 8, "{} chunks", sent.len());
@@ -123,7 +123,7 @@ fn transfers_point_in_time_state() {
     let disk = MemDisk::new();
     let (receiver, _) = open(&disk);
     receiver
-        .flush((2..9).map(|m| record(m, 3)), &mark(7, Vec::new()))
+        .flush((2..9).map(|m| record(m, 3)), &metadata(7, Vec::new()))
         .expect("flush");
 
     let old = receiver.view().expect("view");
@@ -144,7 +144,7 @@ fn transfers_point_in_time_state() {
 
     receiver.clear_base(Index(50)).expect("write");
     receiver
-        .flush([record(9000, 5)].into_iter(), &mark(51, Vec::new()))
+        .flush([record(9000, 5)].into_iter(), &metadata(51, Vec::new()))
         .expect("the store is usable");
 
     let (again, _) = open(&disk.crash(3));
@@ -205,7 +205,7 @@ fn rejects_snapshot_below_applied_index() {
     let disk = MemDisk::new();
     let (receiver, _) = open(&disk);
     receiver
-        .flush((2..9).map(|m| record(m, 3)), &mark(51, Vec::new()))
+        .flush((2..9).map(|m| record(m, 3)), &metadata(51, Vec::new()))
         .expect("flush");
     receiver
         .install(stage(&disk, &sent))

@@ -19,7 +19,8 @@ use crate::state_store::backend::{convert_error, convert_storage_error};
 use crate::state_store::panic_context::RedbCallGuard;
 use crate::state_store::staging::{StagedDatabase, StagingDatabase};
 use crate::state_store::{
-    LEASES, MARK_APPLIED, MARK_BASE, MARK_BASE_TERM, MARK_TERM, MARKS, META, RECORDS, codec,
+    HEADER, HEADER_APPLIED, HEADER_BASE, HEADER_BASE_TERM, HEADER_TERM, LEASES, META, RECORDS,
+    codec,
 };
 
 /// Bytes of rows per transaction of the staged file.
@@ -117,7 +118,7 @@ impl SnapshotWriter {
                 .unwrap_or_else(|| SnapshotChunkError::Inconsistent(reason.into())));
         };
 
-        self.write_marks(&header)?;
+        self.write_header_table(&header)?;
         let mut staged = self.staging.finish()?;
         staged.complete(header, self.summary);
         Ok(staged)
@@ -284,24 +285,24 @@ impl SnapshotWriter {
     }
 
     /// Sets the applied index, and the base to which the receiver's log must be reset.
-    fn write_marks(&mut self, header: &SnapshotHeader) -> Result<(), SnapshotChunkError> {
+    fn write_header_table(&mut self, header: &SnapshotHeader) -> Result<(), SnapshotChunkError> {
         let path = self.staging.path();
         let txn = self.staging.txn()?;
-        let mut marks = txn
-            .open_table(MARKS)
+        let mut table = txn
+            .open_table(HEADER)
             .map_err(|e| convert_error(&path, "open", e.into()))?;
         let index = header.index.0;
         let term = header.term.0;
 
         let values = [
-            (MARK_APPLIED, index),
-            (MARK_TERM, term),
-            (MARK_BASE, index),
-            (MARK_BASE_TERM, term),
+            (HEADER_APPLIED, index),
+            (HEADER_TERM, term),
+            (HEADER_BASE, index),
+            (HEADER_BASE_TERM, term),
         ];
         for (name, value) in values {
-            marks
-                .insert(name, codec::encode_mark(name, value).as_slice())
+            table
+                .insert(name, codec::encode_header_field(name, value).as_slice())
                 .map_err(|e| convert_storage_error(&path, "write", e))?;
         }
 

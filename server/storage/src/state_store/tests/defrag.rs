@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kvorum_core::backend::{FlushMetadata, MetadataWrite};
 use kvorum_core::types::{LeaseId, Revision};
 
-use super::{all, mark, open, record};
+use super::{all, metadata, open, record};
 use crate::disk::{Disk as _, MemDisk};
 use crate::error::StorageError;
 use crate::state_store::snapshot::{SnapshotReader, SnapshotWriter};
@@ -22,9 +22,12 @@ fn sparse() -> (MemDisk, Arc<StateStore>) {
         MetadataWrite::LeasePut(LeaseId(7), Bytes::from_static(b"seven")),
         MetadataWrite::MetaPut("m".into(), Bytes::from_static(b"x")),
     ];
-    let mark = FlushMetadata { writes, ..mark(40) };
+    let metadata = FlushMetadata {
+        writes,
+        ..metadata(40)
+    };
     store
-        .flush((2..4002).map(|m| record(m, 0, 900)), &mark)
+        .flush((2..4002).map(|m| record(m, 0, 900)), &metadata)
         .expect("flush");
 
     let removed: Vec<Revision> = (2..4002)
@@ -33,7 +36,7 @@ fn sparse() -> (MemDisk, Arc<StateStore>) {
         .collect();
     store.remove(&removed).expect("remove");
     store
-        .flush(std::iter::empty(), &super::mark(41))
+        .flush(std::iter::empty(), &super::metadata(41))
         .expect("flush");
     (disk, Arc::new(store))
 }
@@ -67,7 +70,10 @@ fn shrinks_file_during_concurrent_use() {
     store
         .flush(
             [record(5000, 0, 10)].into_iter(),
-            &FlushMetadata { writes, ..mark(50) },
+            &FlushMetadata {
+                writes,
+                ..metadata(50)
+            },
         )
         .expect("flush");
 
@@ -84,7 +90,7 @@ fn shrinks_file_during_concurrent_use() {
 
     drop(view);
     store
-        .flush([record(5001, 0, 10)].into_iter(), &mark(51))
+        .flush([record(5001, 0, 10)].into_iter(), &metadata(51))
         .expect("flush");
     store.remove(&[Revision::first_of(20)]).expect("remove");
     drop(store);
@@ -147,7 +153,7 @@ fn disk_error_fails_only_defragmentation() {
             assert_eq!(all(&store).len(), 400, "n {n} fault {fault}");
             assert!(leftovers(&disk).is_empty(), "n {n} fault {fault}");
 
-            let more = store.flush([record(5000, 0, 10)].into_iter(), &mark(50));
+            let more = store.flush([record(5000, 0, 10)].into_iter(), &metadata(50));
             if dir_sync_failed {
                 poisoned += 1;
                 more.expect_err("either file may be found");
@@ -213,7 +219,7 @@ fn history(seed: u64) -> bool {
     let (store, _) = open(&disk).expect("open");
     let store = Arc::new(store);
     store
-        .flush((2..200).map(|m| record(m, 0, 300)), &mark(2))
+        .flush((2..200).map(|m| record(m, 0, 300)), &metadata(2))
         .expect("flush");
     disk.cut_power_at(rng.below(400));
 
@@ -240,7 +246,10 @@ fn history(seed: u64) -> bool {
                 let new = record(next, 0, rng.below(900) as usize);
                 next += 1;
                 after.insert(new.revision, new.kv.clone());
-                (store.flush([new].into_iter(), &mark(turn)).is_ok(), true)
+                (
+                    store.flush([new].into_iter(), &metadata(turn)).is_ok(),
+                    true,
+                )
             }
             _ => {
                 let stepped = copy_step(&store, &mut defrag);
@@ -286,7 +295,7 @@ fn churn_reuses_free_pages() {
         let first = 2 + round * 500;
         let records = (first..first + 500).map(|m| record(m, 0, 900));
         store
-            .flush(records, &mark(round as u64 + 1))
+            .flush(records, &metadata(round as u64 + 1))
             .expect("flush");
 
         // Keep five rounds.

@@ -12,7 +12,7 @@ fn flush_waits_for_space_while_reads_continue() {
         let disk = MemDisk::new();
         let (store, _) = open(&disk).expect("open");
         store
-            .flush((2..200).map(|m| record(m, 0, 300)), &mark(1))
+            .flush((2..200).map(|m| record(m, 0, 300)), &metadata(1))
             .expect("flush");
 
         // Leaves committed pages in redb's write buffer, which readers must then lock.
@@ -32,7 +32,7 @@ fn flush_waits_for_space_while_reads_continue() {
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 store
-                    .flush((200..400).map(|m| record(m, 0, 300)), &mark(2))
+                    .flush((200..400).map(|m| record(m, 0, 300)), &metadata(2))
                     .expect("flush");
                 events.send(false).expect("send");
             });

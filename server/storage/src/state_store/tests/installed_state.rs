@@ -139,12 +139,12 @@ fn install_over_conflicting_log(store: &StateStore, log: &mut RaftLog) -> Result
         }
     }
 
-    let mark = |applied, term| FlushMetadata {
+    let metadata = |applied, term| FlushMetadata {
         applied: Index(applied),
         term: Term(term),
         writes: Vec::new(),
     };
-    store.flush((2..10).map(|m| record(m, 0, 50)), &mark(10, 3))?;
+    store.flush((2..10).map(|m| record(m, 0, 50)), &metadata(10, 3))?;
 
     let vote = LogBatch {
         number: 0,
@@ -156,7 +156,7 @@ fn install_over_conflicting_log(store: &StateStore, log: &mut RaftLog) -> Result
         }),
     };
     log.append(&[vote])?;
-    store.flush_base((10..40).map(|m| record(m, 0, 50)), &mark(20, 5))?;
+    store.flush_base((10..40).map(|m| record(m, 0, 50)), &metadata(20, 5))?;
     Ok(())
 }
 
@@ -227,12 +227,14 @@ fn log_containing_base_keeps_later_entries() {
     let disks = Disks::new();
     let (store, mut log, _) = disks.start().expect("start");
     log.append(&[batch(1, 9, 3, 2, 4)]).expect("append");
-    let mark = FlushMetadata {
+    let metadata = FlushMetadata {
         applied: Index(5),
         term: Term(3),
         writes: Vec::new(),
     };
-    store.flush_base(std::iter::empty(), &mark).expect("flush");
+    store
+        .flush_base(std::iter::empty(), &metadata)
+        .expect("flush");
 
     let (store, _, recovered) = disks.copy().start().expect("start");
     assert!(!recovered.was_reset);
@@ -263,12 +265,14 @@ fn rejects_committed_entry_conflicting_with_base() {
     let disks = Disks::new();
     let (store, mut log, _) = disks.start().expect("start");
     log.append(&[batch(1, 9, 3, 2, 9)]).expect("append");
-    let mark = FlushMetadata {
+    let metadata = FlushMetadata {
         applied: Index(5),
         term: Term(4),
         writes: Vec::new(),
     };
-    store.flush_base(std::iter::empty(), &mark).expect("flush");
+    store
+        .flush_base(std::iter::empty(), &metadata)
+        .expect("flush");
 
     let error = disks
         .copy()
@@ -295,12 +299,14 @@ fn clear_base_keeps_later_base() {
     let disks = Disks::new();
     let (store, mut log, _) = disks.start().expect("start");
     for index in [20, 30] {
-        let mark = FlushMetadata {
+        let metadata = FlushMetadata {
             applied: Index(index),
             term: Term(5),
             writes: Vec::new(),
         };
-        store.flush_base(std::iter::empty(), &mark).expect("flush");
+        store
+            .flush_base(std::iter::empty(), &metadata)
+            .expect("flush");
     }
 
     let hard_state = HardState {

@@ -17,7 +17,7 @@ fn filled(disk: &MemDisk) -> BTreeMap<Revision, Record> {
         let records = start..(start + 100).min(LAST + 1);
         let records = records.map(|m| record(m, 0, 60));
         store
-            .flush(records, &mark(number as u64 + 1))
+            .flush(records, &metadata(number as u64 + 1))
             .expect("flush");
     }
 

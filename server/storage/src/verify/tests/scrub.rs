@@ -180,14 +180,14 @@ fn concurrent_writes_are_not_corruption() {
             log.preallocate_segment().expect("prepare");
             if index % 10 == 0 {
                 let main = index as i64;
-                let mark = FlushMetadata {
+                let metadata = FlushMetadata {
                     applied: Index(index),
                     term: Term(1),
                     writes: Vec::new(),
                 };
 
                 let records = (main..main + 10).map(record);
-                store.flush(records, &mark).expect("flush");
+                store.flush(records, &metadata).expect("flush");
                 let removed: Vec<Revision> =
                     (main - 500..main - 490).map(Revision::first_of).collect();
                 store.remove(&removed).expect("remove");

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
 
-use super::{OPTIONS, SnapshotReader, chunks, content, incoming, mark, record, stage, store_with};
+use super::{
+    OPTIONS, SnapshotReader, chunks, content, incoming, metadata, record, stage, store_with,
+};
 use crate::disk::{Disk as _, MemDisk};
 use crate::error::StorageError;
 use crate::raft_log::{RaftLog, RaftLogOptions, RecoveredLog};
@@ -58,7 +60,7 @@ fn lagging_member() -> (MemDisk, MemDisk) {
     }
 
     store
-        .flush((2..7).map(|m| record(m, 20)), &mark(8, Vec::new()))
+        .flush((2..7).map(|m| record(m, 20)), &metadata(8, Vec::new()))
         .expect("flush");
     drop(store);
     (state.killed(), log_disk.killed())
