@@ -219,7 +219,6 @@ async function mockCluster(page, own, members, changes) {
   let authority = {
     domain: "00",
     roots: [],
-    issuer_not_after_unix_s: 0,
     certificates: [],
     tokens: [],
     revocations: [],

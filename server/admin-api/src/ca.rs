@@ -24,8 +24,6 @@ pub struct ClusterCaStatus {
     pub domain: String,
     /// Trusted root certificates, oldest first. More than one during a root rotation.
     pub roots: Vec<RootCertificate>,
-    /// Expiry time of the issuing CA.
-    pub issuer_not_after_unix_s: i64,
     /// Issued certificates: those of members first, then those of users, sorted by name.
     pub certificates: Vec<CertificateSummary>,
     /// Join tokens, newest first. Includes recently used and expired ones.

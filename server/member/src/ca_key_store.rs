@@ -146,15 +146,12 @@ impl CaKeyStore {
         issuer: &IssuingCa,
         root: u64,
     ) -> Result<IssuingCaRecord, MemberCertError> {
-        let validity = Validity::from_certificate(&issuer.certificate)?;
         let sealed = seal::seal(&self.seal_key, issuer.key.pkcs8(), ISSUING_KEY_AAD)?;
         Ok(IssuingCaRecord {
             der: issuer.certificate.to_vec().into(),
             sealed_key: sealed.into(),
             root,
             cross_der: to_bytes(issuer.cross.as_slice()).pop().unwrap_or_default(),
-            not_before_unix_s: validity.not_before_unix,
-            not_after_unix_s: validity.not_after_unix,
             since_unix_s: 0,
         })
     }

@@ -78,7 +78,6 @@ impl KnownCa {
             let sealed = seal(&self.seal_key, key.pkcs8(), aad);
             sealed.expect("sealed").into()
         };
-        let validity = Validity::from_certificate(&self.issuer.certificate).expect("a certificate");
         let init = CaInit {
             domain: self.domain.0.to_vec().into(),
             root_der: self.root.certificate.to_vec().into(),
@@ -86,8 +85,6 @@ impl KnownCa {
             issuer: Some(IssuingCaRecord {
                 der: self.issuer.certificate.to_vec().into(),
                 sealed_key: sealed(&self.issuer.key, ISSUING_KEY_AAD),
-                not_before_unix_s: validity.not_before_unix,
-                not_after_unix_s: validity.not_after_unix,
                 ..IssuingCaRecord::default()
             }),
         };

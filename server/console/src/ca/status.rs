@@ -63,9 +63,6 @@ fn describe(handle: &MemberHandle, ca_state: &CaState) -> ClusterCaStatus {
     ClusterCaStatus {
         domain: format!("{:x}", ca_state.trust_domain()),
         roots: roots(ca_state),
-        issuer_not_after_unix_s: ca_state
-            .issuer()
-            .map_or(0, |issuer| issuer.not_after_unix_s),
         certificates: certificates(ca_state, &members),
         tokens: tokens.into_iter().map(token).collect(),
         revocations: revocations.into_iter().filter_map(revocation).collect(),

@@ -124,19 +124,13 @@ impl CaState {
         let stage = self.rotation_progress(members, now_unix_s).stage();
 
         // The issuer moves to the new root only after all members trust that root, and never back.
-        let is_allowed = match self.rotation() {
-            Some(r) if issuer.root == r.new_root => stage > RotationStage::DistributeRoot,
-            _ => issuer.root == self.issuer().map_or(0, |old| old.root),
-        };
-        if !is_allowed {
+        let new_root = self.rotation().map(|rotation| rotation.new_root);
+        if stage != RotationStage::SwitchIssuer || new_root != Some(issuer.root) {
             return Err(CaError::RotationNotReady);
         }
 
-        // A renewed issuer of the same root does not restart the grace period.
-        let since = self.issuer().filter(|old| old.root == issuer.root);
-        let since_unix_s = since.map_or(now_unix_s, |old| old.since_unix_s);
         self.metadata.issuer = Some(IssuingCaRecord {
-            since_unix_s,
+            since_unix_s: now_unix_s,
             ..issuer.clone()
         });
         Ok(())
@@ -245,8 +239,5 @@ fn is_serial(serial: &Bytes) -> bool {
 }
 
 fn is_issuer(issuer: &IssuingCaRecord) -> bool {
-    is_der(&issuer.der)
-        && is_der(&issuer.sealed_key)
-        && issuer.cross_der.len() <= DER_BYTES
-        && issuer.not_after_unix_s > issuer.not_before_unix_s
+    is_der(&issuer.der) && is_der(&issuer.sealed_key) && issuer.cross_der.len() <= DER_BYTES
 }

@@ -140,8 +140,6 @@ mod tests {
         let issuer = IssuingCaRecord {
             der: Bytes::from_static(b"issuer"),
             sealed_key: Bytes::from_static(b"key"),
-            not_before_unix_s: NOW,
-            not_after_unix_s: NOW + 365 * DAY,
             ..IssuingCaRecord::default()
         };
 

@@ -119,8 +119,6 @@ mod tests {
             der: vec![3; 300].into(),
             sealed_key: vec![4; 80].into(),
             root,
-            not_before_unix_s: NOW,
-            not_after_unix_s: NOW + 90 * DAY,
             ..IssuingCaRecord::default()
         }
     }

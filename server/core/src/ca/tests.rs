@@ -30,8 +30,6 @@ fn issuer(root: u64) -> IssuingCaRecord {
         der: bytes(3, 300),
         sealed_key: bytes(4, 80),
         root,
-        not_before_unix_s: NOW,
-        not_after_unix_s: NOW + 90 * DAY,
         ..IssuingCaRecord::default()
     }
 }
@@ -304,11 +302,14 @@ fn invalid_tokens_are_rejected() {
 #[test]
 fn only_one_of_two_concurrent_ca_changes_succeeds() {
     let mut cluster = Cluster::ready(&[1]);
+    cluster.start_rotation(0).expect("allowed");
+    cluster.ack_all(1);
+
     let expected_version = cluster.ca.version();
     let change = |der: u8| {
         let issuer = Some(IssuingCaRecord {
             der: bytes(der, 300),
-            ..issuer(1)
+            ..issuer(2)
         });
         Op::IssuerChange(IssuerChange {
             expected_version,

@@ -192,10 +192,6 @@ fn format_status(status: &CaStatusResponse) -> String {
         lines.push_str(&format!("root, {expiry}\n"));
     }
 
-    lines.push_str(&format!(
-        "issuing CA, {}\n",
-        time::format_expiry(status.issuer_not_after_unix_s)
-    ));
     for member in &status.members {
         lines.push_str(&format!(
             "member {:x}, expires {}{}\n",

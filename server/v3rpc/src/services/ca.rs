@@ -238,7 +238,6 @@ impl Trust for ServiceContext {
                 .map(|root| root.der.clone())
                 .collect(),
             issuer_der: issuer.der,
-            issuer_not_after_unix_s: issuer.not_after_unix_s,
             members: ca_state.member_statuses.values().cloned().collect(),
             bundle: ca_state.bundle_version(),
             stage: self.handle.ca().rotation_progress().stage,

@@ -61,8 +61,8 @@ pub(super) fn CaCards(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl I
 fn Cards(ca: CaResponse, confirm: ConfirmContext) -> impl IntoView {
     let cluster_ca = match ca.cluster_ca {
         Some(status) => {
-            let ClusterCaStatus { domain, roots, issuer_not_after_unix_s, rotation, .. } = status;
-            view! { <RootCaCard domain roots issuer_not_after_unix_s rotation confirm/> }.into_any()
+            let ClusterCaStatus { domain, roots, rotation, .. } = status;
+            view! { <RootCaCard domain roots rotation confirm/> }.into_any()
         }
         None => view! {
             <EmptyView

@@ -15,7 +15,6 @@ const FINGERPRINT_DIGITS: usize = 16;
 pub(super) fn RootCaCard(
     domain: String,
     roots: Vec<RootCertificate>,
-    issuer_not_after_unix_s: i64,
     rotation: Option<RotationStatus>,
     confirm: ConfirmContext,
 ) -> impl IntoView {
@@ -41,7 +40,6 @@ pub(super) fn RootCaCard(
                         <CopyButton text=Signal::derive(move || copied.clone()) subject="trust domain"/>
                     </dd>
                 </div>
-                <div><dt>"Issuing CA expires"</dt><dd><ExpiryTime unix_s=issuer_not_after_unix_s/></dd></div>
                 {roots.into_iter().map(root).collect_view()}
             </dl>
             {rotation_view}

@@ -193,8 +193,6 @@ fn passes_through_all_stages() {
     assert_eq!(cluster.stage(), RotationStage::DistributeRoot);
     assert_eq!(cluster.issue_from(2), Err(CaError::RotationNotReady));
 
-    // The old root can still sign until then.
-    cluster.issue_from(1).expect("old root can sign");
     let bundle_version = cluster.ca.bundle_version();
     for id in [1, 2] {
         cluster.must_apply(ack(id, bundle_version, 1));
@@ -210,6 +208,7 @@ fn passes_through_all_stages() {
     cluster.must_apply(ack(3, bundle_version, 1));
     assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
     assert_eq!(cluster.drop_old(), Err(CaError::RotationNotReady));
+    assert_eq!(cluster.issue_from(1), Err(CaError::RotationNotReady));
 
     cluster
         .issue_from(2)
@@ -220,6 +219,7 @@ fn passes_through_all_stages() {
         Err(CaError::RotationNotReady),
         "the issuer never returns to the old root"
     );
+    assert_eq!(cluster.issue_from(2), Err(CaError::RotationNotReady));
 
     cluster.ack_all(2);
     let progress = cluster.ca.rotation_progress(&cluster.members, NOW);
