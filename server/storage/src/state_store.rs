@@ -8,7 +8,7 @@
 //! state, so that opening after a crash does not scan the file.
 //!
 //! This file has the flush path. `lookup` and `view` read records, `codec` defines the row format, and `snapshot` and
-//! `defrag` replace the whole file through `staging`.
+//! `defrag` replace the whole file through `snapshot::staging`.
 
 mod backend;
 mod catch_panic;
@@ -20,7 +20,6 @@ mod lookup;
 mod panic_context;
 mod read_guard;
 pub mod snapshot;
-mod staging;
 mod store_metadata;
 mod view;
 

@@ -17,7 +17,7 @@ use redb::{Key, ReadableTable, ReadableTableMetadata as _, TableDefinition};
 use super::backend::{convert_error, convert_storage_error};
 use super::database_file::OpenDatabase;
 use super::panic_context::RedbCallGuard;
-use super::staging::{StagedDatabase, StagingDatabase};
+use super::snapshot::staging::{StagedDatabase, StagingDatabase};
 use super::{HEADER, LEASES, META, RECORDS, StateStore, codec};
 use crate::error::StorageError;
 

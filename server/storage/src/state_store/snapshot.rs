@@ -22,6 +22,7 @@ mod chunk;
 mod header;
 mod install;
 mod reader;
+pub(super) mod staging;
 mod writer;
 
 #[cfg(test)]
@@ -29,9 +30,8 @@ mod tests;
 
 pub use header::SnapshotHeader;
 pub use reader::SnapshotReader;
+pub use staging::StagedDatabase;
 pub use writer::SnapshotWriter;
-
-pub use super::staging::StagedDatabase;
 
 use crate::error::StorageError;
 

@@ -2,10 +2,10 @@
 
 use kvorum_core::backend::RecoveredState;
 
+use super::staging::StagedDatabase;
 use crate::error::StorageError;
 use crate::state_store::database_file::OpenDatabase;
 use crate::state_store::panic_context::RedbCallGuard;
-use crate::state_store::staging::StagedDatabase;
 use crate::state_store::{FILE, StateStore};
 
 impl StateStore {

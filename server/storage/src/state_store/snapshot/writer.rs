@@ -11,13 +11,13 @@ use redb::Value as _;
 
 use super::chunk::{Chunk, ChunkKind, RowIter, chain};
 use super::header::{RowCounts, SnapshotHeader};
+use super::staging::{StagedDatabase, StagingDatabase};
 use super::{DIGEST_LEN, Digest, SnapshotChunkError};
 use crate::byte_array::array8;
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::state_store::backend::{convert_error, convert_storage_error};
 use crate::state_store::panic_context::RedbCallGuard;
-use crate::state_store::staging::{StagedDatabase, StagingDatabase};
 use crate::state_store::{
     HEADER, HEADER_APPLIED, HEADER_BASE, HEADER_BASE_TERM, HEADER_TERM, LEASES, META, RECORDS,
     codec,

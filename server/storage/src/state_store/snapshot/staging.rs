@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use kvorum_core::backend::StateSummary;
 use redb::{Durability, WriteTransaction};
 
-use super::backend::convert_error;
-use super::database_file::{OpenDatabase, create_tables};
-use super::panic_context::RedbCallGuard;
-use super::snapshot::SnapshotHeader;
-use super::{FILE, INCOMING_FILE, StateStoreOptions};
+use super::header::SnapshotHeader;
 use crate::disk::{Disk, DiskFile as _};
 use crate::error::StorageError;
+use crate::state_store::backend::convert_error;
+use crate::state_store::database_file::{OpenDatabase, create_tables};
+use crate::state_store::panic_context::RedbCallGuard;
+use crate::state_store::{FILE, INCOMING_FILE, StateStoreOptions};
 
 /// Page cache of a file under construction in bytes.
 const CACHE_BYTES: usize = 16 << 20;
@@ -40,16 +40,16 @@ impl StagedDatabase {
         }
     }
 
-    pub(super) fn complete(&mut self, header: SnapshotHeader, summary: StateSummary) {
+    pub(crate) fn complete(&mut self, header: SnapshotHeader, summary: StateSummary) {
         self.header = Some(header);
         self.summary = summary;
     }
 
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    pub(super) fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         self.disk.path(&self.name)
     }
 
@@ -66,7 +66,7 @@ impl StagedDatabase {
     }
 
     /// Renames the file to the name of the state store, durably.
-    pub(super) fn rename(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn rename(&mut self) -> Result<(), StorageError> {
         let io_error = |op, e| StorageError::io(self.disk.path(FILE), op, e);
         self.disk
             .rename(&self.name, FILE)
@@ -90,7 +90,7 @@ impl Drop for StagedDatabase {
 
 /// File under construction. Removed when dropped.
 #[derive(Debug)]
-pub(super) struct StagingDatabase {
+pub(crate) struct StagingDatabase {
     staged: Option<StagedDatabase>,
     db: Option<OpenDatabase>,
     txn: Option<Txn>,
@@ -108,7 +108,7 @@ impl std::fmt::Debug for Txn {
 
 impl StagingDatabase {
     /// Creates a file with empty tables, under a name that is unique in this process.
-    pub(super) fn new(disk: Arc<dyn Disk>) -> Result<Self, StorageError> {
+    pub(crate) fn new(disk: Arc<dyn Disk>) -> Result<Self, StorageError> {
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let name = format!("{INCOMING_FILE}{number}");
         let options = StateStoreOptions {
@@ -129,12 +129,12 @@ impl StagingDatabase {
         Ok(staging)
     }
 
-    pub(super) fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         self.path.clone()
     }
 
     /// Returns the current write transaction.
-    pub(super) fn txn(&mut self) -> Result<&WriteTransaction, StorageError> {
+    pub(crate) fn txn(&mut self) -> Result<&WriteTransaction, StorageError> {
         if self.txn.is_none() {
             let Some(opened) = &self.db else {
                 return Err(StorageError::Poisoned(self.path()));
@@ -149,7 +149,7 @@ impl StagingDatabase {
     }
 
     /// Counts written bytes, and commits once `limit` is reached.
-    pub(super) fn count_written(&mut self, bytes: usize, limit: usize) -> Result<(), StorageError> {
+    pub(crate) fn count_written(&mut self, bytes: usize, limit: usize) -> Result<(), StorageError> {
         self.pending_bytes += bytes;
         if self.pending_bytes >= limit {
             self.commit(false)?;
@@ -158,7 +158,7 @@ impl StagingDatabase {
     }
 
     /// Commits everything durably and closes the file.
-    pub(super) fn finish(&mut self) -> Result<StagedDatabase, StorageError> {
+    pub(crate) fn finish(&mut self) -> Result<StagedDatabase, StorageError> {
         self.commit(true)?;
         if let Some(OpenDatabase { db, file }) = self.db.take() {
             drop(db);
