@@ -137,7 +137,7 @@ impl ServerBinary {
             ServerKind::Kvorum => {
                 pairs.extend([
                     (
-                        "--client-allow-plain",
+                        "--client-allow-plaintext",
                         if slot.certificates.is_some() {
                             "false"
                         } else {
@@ -149,7 +149,7 @@ impl ServerBinary {
                 ]);
                 if slot.has_peers() {
                     pairs.extend(peers);
-                    pairs.push(("--peer-allow-plain", "true"));
+                    pairs.push(("--peer-allow-plaintext", "true"));
                 }
             }
         }

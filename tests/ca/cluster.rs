@@ -107,7 +107,7 @@ impl Cluster {
             Listener {
                 socket,
                 tls: Some(manager.listeners.client.subscribe()),
-                allow_plain: false,
+                allow_plaintext: false,
                 scope,
             }
         });

@@ -66,7 +66,7 @@ async fn issue_22214_serves_with_blocked_log_pipe() {
             "serve",
             "--log-format",
             "json",
-            "--client-allow-plain",
+            "--client-allow-plaintext",
             "true",
         ])
         .args(["--listen-client-urls", &url, "--data-dir"])

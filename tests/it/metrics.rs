@@ -267,7 +267,7 @@ async fn scrape_with_all_features() -> String {
     let backups = dir.path().join("backups");
     std::fs::create_dir(&backups).expect("a new directory");
     let server = options
-        .flag(format!("--backup-to={}", backups.display()))
+        .flag(format!("--backup-target={}", backups.display()))
         .start();
     let has_started = |text: &str| {
         text.contains("certificate=")

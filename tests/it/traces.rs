@@ -44,7 +44,8 @@ async fn spans_join_client_trace() {
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
 
     let dir = TestDir::new("traces");
-    let member = ServerOptions::new(&dir).flag(format!("--traces-to=http://127.0.0.1:{port}"));
+    let member =
+        ServerOptions::new(&dir).flag(format!("--tracing-endpoint=http://127.0.0.1:{port}"));
     let mut member = member.start();
     let rpc = Rpc::connect(&member.url())
         .await

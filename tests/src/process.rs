@@ -202,9 +202,9 @@ impl ServerOptions {
             .arg("--data-dir")
             .arg(&self.data_dir)
             .args(["--listen-client-urls", &client])
-            .args(["--client-allow-plain", "true"])
+            .args(["--client-allow-plaintext", "true"])
             .args(["--listen-console-url", &self.console_url])
-            .args(["--console-allow-plain", "true"])
+            .args(["--console-allow-plaintext", "true"])
             .args(["--listen-metrics-urls", "http://127.0.0.1:0"])
             .args(&self.flags);
         command

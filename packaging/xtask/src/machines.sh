@@ -110,7 +110,7 @@ on a "$request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
 echo 'machines: survived a power cut, an upgrade, and the purge of one member'
 
 on a 'install -d -o kvorum /mnt/backups
-    printf "backup-to = \"/mnt/backups\"\nbackup-member = \"a\"\n" >>/etc/kvorum/kvorum.toml
+    printf "backup-target = \"/mnt/backups\"\nbackup-member = \"a\"\n" >>/etc/kvorum/kvorum.toml
     systemctl restart kvorum
     until kvorum status | grep "last verified 2"; do sleep 0.2; done'
 cut_power c

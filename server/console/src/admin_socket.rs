@@ -37,7 +37,7 @@ const LINE_BYTES_MAX: u64 = 4096;
 /// Timeout for a request, which may have to commit a Raft entry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Name of the setting that holds the backup target.
-const BACKUP_SETTING: &str = "backup-to";
+const BACKUP_SETTING: &str = "backup-target";
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
@@ -383,7 +383,7 @@ async fn missing_backups(members: &ClusterQueries) -> Option<BackupReport> {
             .as_ref()
             .filter(|_| setting.name == BACKUP_SETTING)
     })?;
-    let problem = "no running member is taking backups: set backup-to on all members, and check the name in \
+    let problem = "no running member is taking backups: set backup-target on all members, and check the name in \
         backup-member";
 
     Some(BackupReport {

@@ -205,20 +205,26 @@ mod tests {
     #[test]
     fn bool_flag_value_is_optional() {
         for (args, value) in [
-            (vec!["kvorum", "--peer-allow-plain", "--name", "a"], "true"),
-            (vec!["kvorum", "--name", "a", "--peer-allow-plain"], "true"),
             (
-                vec!["kvorum", "--peer-allow-plain=false", "--name", "a"],
+                vec!["kvorum", "--peer-allow-plaintext", "--name", "a"],
+                "true",
+            ),
+            (
+                vec!["kvorum", "--name", "a", "--peer-allow-plaintext"],
+                "true",
+            ),
+            (
+                vec!["kvorum", "--peer-allow-plaintext=false", "--name", "a"],
                 "false",
             ),
             (
-                vec!["kvorum", "--peer-allow-plain", "false", "--name", "a"],
+                vec!["kvorum", "--peer-allow-plaintext", "false", "--name", "a"],
                 "false",
             ),
         ] {
             let expected = [
                 ("name", "a".to_owned()),
-                ("peer-allow-plain", value.to_owned()),
+                ("peer-allow-plaintext", value.to_owned()),
             ];
             assert_eq!(serve_flags(&args), expected, "{args:?}");
         }

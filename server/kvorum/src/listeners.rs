@@ -54,7 +54,7 @@ impl BoundSocket {
         Listener {
             socket: self.socket,
             tls: self.secure.then_some(tls).flatten().cloned(),
-            allow_plain: self.plain,
+            allow_plaintext: self.plain,
             scope: self.scope,
         }
     }

@@ -166,7 +166,7 @@ fn check_can_create_ca(settings: &Config, planned: &PlannedIdentity, dir: &Path)
             "this member has peers but no certificates. If the cluster has a CA, run `kvorum token create --role \
              rejoin` on another member and `kvorum rejoin` here. If not, create one with `kvorum ca create`, or \
              provide certificates (--cert-file, --peer-cert-file and the related settings). To continue without TLS, \
-             set --client-allow-plain, --peer-allow-plain and --listen-console-url none, and use http:// in \
+             set --client-allow-plaintext, --peer-allow-plaintext and --listen-console-url none, and use http:// in \
              --listen-client-urls, --advertise-client-urls, --listen-peer-urls and --initial-advertise-peer-urls"
         );
     }
@@ -176,8 +176,8 @@ fn check_can_create_ca(settings: &Config, planned: &PlannedIdentity, dir: &Path)
         warn!(
             advice = "https:// clients need ca.pem, admin.crt and admin.key from the pki directory, or a certificate \
                       from `kvorum cert client NAME`. For TLS between peers, change the peer URL with `etcdctl member \
-                      update`. To continue without TLS, use --client-allow-plain with http:// in --listen-client-urls, \
-                      and --listen-console-url none",
+                      update`. To continue without TLS, use --client-allow-plaintext with http:// in \
+                      --listen-client-urls, and --listen-console-url none",
             "creating a cluster CA for a member that previously ran without one"
         );
     }
@@ -219,8 +219,8 @@ fn check_no_existing_ca(settings: &Config) -> Result<()> {
         bail!(
             "this cluster has a CA, but {}/{PKI} with its keys is missing; restore it from a backup. If there are \
              other members, run `kvorum token create --role rejoin` on one of them and `kvorum rejoin` here. \
-             Otherwise the CA is lost: start this member with --client-allow-plain, http:// in --listen-client-urls \
-             and --listen-console-url none, run `kvorum snapshot save`, and use `kvorum snapshot restore` to create a \
+             Otherwise the CA is lost: start this member with --client-allow-plaintext, http:// in \
+             --listen-client-urls and --listen-console-url none, run `kvorum snapshot save`, and use `kvorum snapshot restore` to create a \
              member with the same data and a new CA",
             settings.data_dir.display()
         );

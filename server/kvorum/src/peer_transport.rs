@@ -33,7 +33,7 @@ pub(crate) fn start(
         clock: certificates
             .map(|manager| manager.clock().clone())
             .unwrap_or_default(),
-        allow_plain: settings.peers.allow_plain,
+        allow_plaintext: settings.peers.allow_plaintext,
         advertise_urls: advertised(settings, urls),
         announces_urls: settings.peers.is_announced,
         election_timeout: settings.timing.election_timeout,

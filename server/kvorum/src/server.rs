@@ -205,7 +205,7 @@ fn server_options(
             .map_err(|error| system_error("reserve file descriptors", &error))?,
         max_request_bytes: settings.limits.max_request_bytes,
         max_concurrent_streams: settings.limits.max_concurrent_streams,
-        client_calls_max: settings.limits.max_client_calls,
+        client_requests_max: settings.limits.max_client_requests,
         client_streams_max: settings.limits.max_client_streams,
         access: settings.access.clone(),
         certificate_users: settings.certificate_users,

@@ -42,7 +42,10 @@ fn kvorum(arguments: &[&str]) -> Command {
 fn member(dir: &TempDir, extra: &[&str]) -> Command {
     let any = "http://127.0.0.1:0";
     let mut command = kvorum(&["--listen-metrics-urls", any, "--listen-console-url", any]);
-    command.args(["--client-allow-plain=true", "--console-allow-plain=true"]);
+    command.args([
+        "--client-allow-plaintext=true",
+        "--console-allow-plaintext=true",
+    ]);
     if !extra.contains(&"--listen-client-urls") {
         command.args(["--listen-client-urls", any]);
     }
@@ -176,7 +179,7 @@ fn doctor_exits_with_1_on_failed_check() {
     let data_dir = dir.0.to_string_lossy().into_owned();
     let url = "http://127.0.0.1:0";
     let settings = ["--data-dir", &data_dir, "--listen-client-urls", url];
-    let mut command = kvorum(&["doctor", "--cis", "--client-allow-plain", "true"]);
+    let mut command = kvorum(&["doctor", "--cis", "--client-allow-plaintext", "true"]);
     let output = command.args(settings).output().expect("the binary starts");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(1), "{text}");

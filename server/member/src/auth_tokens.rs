@@ -47,9 +47,9 @@ pub struct AuthOptions {
     pub token_ttl: Duration,
     /// bcrypt cost, from 4 to 31 (`--bcrypt-cost`).
     pub bcrypt_cost: u32,
-    /// Wrong passwords accepted per address and minute in etcd's API, 1 to 60,000 (`--wrong-passwords-per-minute`);
+    /// Wrong passwords accepted per address and minute in etcd's API, 1 to 60,000 (`--max-failed-logins-per-minute`);
     /// etcd has no limit.
-    pub wrong_passwords_per_minute: u64,
+    pub max_failed_logins_per_minute: u64,
 }
 
 impl Default for AuthOptions {
@@ -59,7 +59,7 @@ impl Default for AuthOptions {
             token: TokenProvider::Simple,
             token_ttl: Duration::from_secs(300),
             bcrypt_cost: 10,
-            wrong_passwords_per_minute: 20,
+            max_failed_logins_per_minute: 20,
         }
     }
 }

@@ -17,9 +17,9 @@ pub struct ServerOptions {
     pub max_request_bytes: usize,
     /// Open calls per connection (`--max-concurrent-streams`).
     pub max_concurrent_streams: u32,
-    /// Concurrent calls of one client, by certificate or address (`--max-client-calls`). 64 times as many may be
+    /// Concurrent calls of one client, by certificate or address (`--max-client-requests`). 64 times as many may be
     /// queued. Streams and blocking calls count only while they are active.
-    pub client_calls_max: usize,
+    pub client_requests_max: usize,
     /// Open streams and blocking calls of one client, over all its connections (`--max-client-streams`).
     pub client_streams_max: usize,
     /// Open connections on all listeners together; further ones wait in the backlog. One address may have three
@@ -64,7 +64,7 @@ impl Default for ServerOptions {
         Self {
             max_request_bytes: 1_572_864,
             max_concurrent_streams: u32::MAX,
-            client_calls_max: 1024,
+            client_requests_max: 1024,
             client_streams_max: 65_536,
             connections_max: usize::MAX,
             handshake_timeout: Duration::from_secs(10),
@@ -109,7 +109,7 @@ pub struct Listener {
     /// TLS configuration, if there are certificates.
     pub tls: Option<ListenerTls>,
     /// Serve connections without TLS. Together with `tls`, the first byte of a connection decides.
-    pub allow_plain: bool,
+    pub allow_plaintext: bool,
     /// Services on this socket.
     pub scope: ListenerScope,
 }
@@ -130,7 +130,7 @@ pub enum ListenerScope {
 /// Configuration of a listener.
 pub(crate) struct ListenerConfig {
     pub(crate) tls: Option<ListenerTls>,
-    pub(crate) allow_plain: bool,
+    pub(crate) allow_plaintext: bool,
     pub(crate) scope: ListenerScope,
     /// True if the listener is bound to a loopback address.
     pub(crate) is_loopback: bool,

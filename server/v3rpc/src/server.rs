@@ -121,8 +121,8 @@ fn client_limits(
 ) -> ClientLimits {
     let message_bytes = options.message_bytes_max();
     ClientLimits {
-        calls: options.client_calls_max,
-        queued_calls: options.client_calls_max.saturating_mul(QUEUED_PER_CALL),
+        calls: options.client_requests_max,
+        queued_calls: options.client_requests_max.saturating_mul(QUEUED_PER_CALL),
         open_streams: options.client_streams_max,
         through_gateway: usize::try_from(options.max_concurrent_streams).unwrap_or(usize::MAX),
         queued_bytes: message_bytes.max(receiving_bytes / 4),
@@ -307,7 +307,7 @@ fn start_acceptors(
         };
         let config = Arc::new(ListenerConfig {
             tls: listener.tls,
-            allow_plain: listener.allow_plain,
+            allow_plaintext: listener.allow_plaintext,
             scope: listener.scope,
             is_loopback: is_loopback(&listener.socket),
         });

@@ -363,7 +363,7 @@ async fn auth_responses_match_etcd() {
 
     // etcd does not rate-limit failed logins.
     let member = member
-        .flag("--wrong-passwords-per-minute")
+        .flag("--max-failed-logins-per-minute")
         .flag("60000")
         .start();
     let etcd = start_etcd(&etcd, &dir, &flags);

@@ -21,10 +21,14 @@ fn with_known_authority(options: &MemberFlags, unix_s: i64) {
         .args(["serve", "--log-format", "json", "--name", &options.name])
         .arg("--data-dir")
         .arg(&options.data_dir)
-        .args(["--listen-client-urls", &client, "--client-allow-plain=true"])
+        .args([
+            "--listen-client-urls",
+            &client,
+            "--client-allow-plaintext=true",
+        ])
         .args(["--listen-peer-urls", &format!("http://{peer}")])
         .args(["--initial-advertise-peer-urls", &format!("https://{peer}")])
-        .args(["--peer-allow-plain=true", "--listen-metrics-urls=none"])
+        .args(["--peer-allow-plaintext=true", "--listen-metrics-urls=none"])
         .args(["--listen-console-url=none"]);
 
     let mut server = Server::spawn_on(command, "kvorum", options.client_port);

@@ -62,7 +62,7 @@ impl MigratingMember {
         ]);
         args.extend(
             plain
-                .then_some(["--client-allow-plain", "--peer-allow-plain"])
+                .then_some(["--client-allow-plaintext", "--peer-allow-plaintext"])
                 .iter()
                 .flatten(),
         );

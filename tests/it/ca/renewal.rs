@@ -1,6 +1,6 @@
 //! Certificates with a lifetime of seconds, under load: no client may notice the renewals.
 //!
-//! `KVORUM_TEST_RENEWAL_SECONDS` sets the duration, `KVORUM_TEST_RENEWAL_LIFE` the lifetime of each certificate in
+//! `KVORUM_TEST_RENEWAL_SECONDS` sets the duration, `KVORUM_TEST_RENEWAL_TTL` the lifetime of each certificate in
 //! seconds. The client's own certificate is renewed by `kvorum cert renew`, as a timer would do it.
 
 use std::sync::atomic::Ordering;
@@ -19,16 +19,16 @@ use crate::number_from_env;
 #[ignore = "slow tier"]
 async fn renewal_under_load_fails_no_request() {
     // The minimum lifetime that a member accepts, and enough time for two renewals.
-    let lifetime_s = number_from_env("KVORUM_TEST_RENEWAL_LIFE", 30);
+    let lifetime_s = number_from_env("KVORUM_TEST_RENEWAL_TTL", 30);
     let total_s = number_from_env("KVORUM_TEST_RENEWAL_SECONDS", 65);
     let dir = TestDir::new("renewal");
     let lifetime = format!("{lifetime_s}s");
     let flags = [
-        "--node-cert-life",
+        "--member-cert-ttl",
         &lifetime,
-        "--client-cert-life",
+        "--client-cert-ttl",
         &lifetime,
-        "--console-cert-life",
+        "--console-cert-ttl",
         &lifetime,
     ];
     let cluster = TestCluster::start(&dir, &flags).await;

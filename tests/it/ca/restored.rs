@@ -105,7 +105,7 @@ async fn restore_keeps_later_revocations() {
     let mut flags = MemberFlags::new(&dir, "a");
     flags
         .extra_flags
-        .extend(["--backup-to".to_owned(), target.clone()]);
+        .extend(["--backup-target".to_owned(), target.clone()]);
 
     let mut old = flags.start();
     old.server

@@ -35,7 +35,7 @@ async fn restores_random_revisions_under_load() {
     let target = dir.path().join("place");
     fs::create_dir(&target).expect("a directory");
 
-    let to = format!("--backup-to={}", target.display());
+    let to = format!("--backup-target={}", target.display());
     let public_key = format!("--backup-public-keys={}", generate_key(&key_file(&dir)));
     let flags = [&to, "--backup-interval=60s", &public_key];
     let mut cluster = Cluster::start_with("backed-up", 3, &flags);
@@ -246,7 +246,7 @@ async fn restore(dir: &TestDir, target: &Path, revision: i64) -> Vec<KeyValue> {
 async fn status_shows_backups_without_quorum() {
     let _guard = lock_cluster().await;
     let target = TestDir::new("no-quorum-target");
-    let flag = format!("--backup-to={}", target.path().display());
+    let flag = format!("--backup-target={}", target.path().display());
     let mut cluster = Cluster::start_with("no-quorum-backups", 3, &[&flag]);
     let leader = cluster.wait_for_stable_leader().await;
     cluster

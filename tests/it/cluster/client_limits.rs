@@ -86,7 +86,7 @@ const SERIALIZABLE: &str = r#"{"key":"Zmlyc3Q=","serializable":true}"#;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queues_then_rejects_excess_calls() {
     let _guard = lock_cluster().await;
-    let mut cluster = Cluster::start_with("crowd", 3, &["--max-client-calls=2"]);
+    let mut cluster = Cluster::start_with("crowd", 3, &["--max-client-requests=2"]);
     cluster.wait_for_stable_leader().await;
 
     // Without a quorum, linearizable reads block until they time out.
@@ -114,7 +114,7 @@ async fn queues_then_rejects_excess_calls() {
             .expect("no timeout");
         let rejected = rejected.expect("142 calls");
         assert!(
-            is_limit_error(&rejected, "--max-client-calls"),
+            is_limit_error(&rejected, "--max-client-requests"),
             "{rejected:?}"
         );
     }
@@ -153,7 +153,7 @@ async fn check_gateway_limits(server: &Server) {
             .expect("no timeout");
         let (status, text) = rejected.expect("142 calls");
         assert_eq!(status, 429, "{text}");
-        assert!(text.contains("--max-client-calls"), "{text}");
+        assert!(text.contains("--max-client-requests"), "{text}");
     }
 
     let quiet = Http::connect(server, [127, 0, 0, 2]).await;
@@ -189,7 +189,7 @@ async fn unlock(rpc: &Rpc, held: lock::LockResponse) {
 #[tokio::test]
 async fn blocked_locks_do_not_prevent_unlock() {
     let dir = TestDir::new("crowd-locks");
-    let flags = ["--max-client-calls=1", "--max-client-streams=8"];
+    let flags = ["--max-client-requests=1", "--max-client-streams=8"];
     let options = flags
         .iter()
         .fold(ServerOptions::new(&dir), |o, flag| o.flag(*flag));

@@ -85,7 +85,12 @@ impl Member {
                 "none",
             ];
             command.args(["serve", "--log-format", "json"]).args(none);
-            command.args(["--client-allow-plain", "true", "--peer-allow-plain", "true"]);
+            command.args([
+                "--client-allow-plaintext",
+                "true",
+                "--peer-allow-plaintext",
+                "true",
+            ]);
         }
 
         let listen = format!("http://127.0.0.1:{}", self.peer_port);

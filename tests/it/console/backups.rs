@@ -58,7 +58,7 @@ fn set_up(dir: &TestDir, member: &Member, browser: &mut Browser) -> String {
     let public_key = generated.split('"').nth(1).expect("a public key");
     let target = dir.path().join("m0-backups/a").display().to_string();
 
-    let changes = json!({"changes": {"backup-to": target}});
+    let changes = json!({"changes": {"backup-target": target}});
     let results = until(|| {
         let response = browser.post("/admin/v1/backups/test", &changes);
         (response.status == 200)
@@ -72,7 +72,7 @@ fn set_up(dir: &TestDir, member: &Member, browser: &mut Browser) -> String {
     );
     assert_eq!(fs::read_dir(&target).expect("was created").count(), 0);
 
-    let to = format!("backup-to={target}");
+    let to = format!("backup-target={target}");
     let rejected = text(&cli(member, &["config", "set", &to]));
     assert!(rejected.contains("backup-allowed-paths"), "{rejected}");
 
@@ -169,7 +169,7 @@ fn restores_deleted_prefix_after_compaction() {
         assert!(!member.server.log().contains("AGE-SECRET-KEY"));
     }
 
-    cli_ok(member, &["config", "unset", "backup-to"]);
+    cli_ok(member, &["config", "unset", "backup-target"]);
     until(|| {
         let overview = browser.get(OVERVIEW).body;
         overview["state"].is_null().then_some(()).ok_or(overview)

@@ -49,19 +49,19 @@ pub(super) fn start(dir: &TestDir, flags: [&str; 3]) -> Vec<Member> {
             .args([
                 "--listen-client-urls",
                 &url(client),
-                "--client-allow-plain",
+                "--client-allow-plaintext",
                 "true",
             ])
             .args([
                 "--listen-peer-urls",
                 &url(peer),
-                "--peer-allow-plain",
+                "--peer-allow-plaintext",
                 "true",
             ])
             .args([
                 "--listen-console-url",
                 &url(console),
-                "--console-allow-plain",
+                "--console-allow-plaintext",
                 "true",
             ])
             .args(["--listen-metrics-urls", "none"])

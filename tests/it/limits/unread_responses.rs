@@ -107,7 +107,7 @@ async fn unread_keep_alive_holds_no_call_permit() {
 
     let dir = TestDir::new("unread-renewals");
     let server = ServerOptions::new(&dir)
-        .flag("--max-client-calls=4")
+        .flag("--max-client-requests=4")
         .start();
     let rpc = Rpc::connect(&server.url())
         .await

@@ -123,7 +123,7 @@ async fn force_single_requires_most_recent_log() {
 
     // The other survivor can be given as its `inspect` line, its directory, or an index and term.
     for known in [lines[1].trim(), path(&data[1]), "20.3", "2.4"] {
-        let output = run_failing(&force_single_args(&data[0], &["--known-last", known]));
+        let output = run_failing(&force_single_args(&data[0], &["--other-survivors", known]));
         assert!(
             output.contains("another survivor has a more recent log"),
             "{output}"
@@ -135,7 +135,7 @@ async fn force_single_requires_most_recent_log() {
 
     let printed = run_ok(&force_single_args(
         &data[1],
-        &["--known-last", lines[0].trim()],
+        &["--other-survivors", lines[0].trim()],
     ));
     assert!(
         printed.contains("11 entries not known to be committed"),

@@ -74,8 +74,8 @@ fn copy(from: &Path, to: &Path) {
 
 #[tokio::test]
 async fn corruption_never_causes_raw_panic() {
-    let starts = number_from_env("KVORUM_TEST_DAMAGED_STARTS", 60);
-    let mut rng = number_from_env("KVORUM_TEST_DAMAGED_SEED", 0x5eed).max(1);
+    let starts = number_from_env("KVORUM_TEST_CORRUPT_STARTS", 60);
+    let mut rng = number_from_env("KVORUM_TEST_CORRUPT_SEED", 0x5eed).max(1);
     let dir = TestDir::new("damaged-state");
     let mut options = ServerOptions::new(&dir);
     fill(&options).await;

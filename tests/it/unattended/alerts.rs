@@ -89,9 +89,9 @@ fn rules_fire_only_on_faults() {
     fs::create_dir(site.path("backups")).expect("creates");
     site.flags = vec![
         "--listen-metrics-urls=http://0.0.0.0:2381".to_owned(),
-        "--client-allow-plain=true".to_owned(),
+        "--client-allow-plaintext=true".to_owned(),
         "--quota-backend-bytes=120000".to_owned(),
-        format!("--backup-to={}", site.path("backups").display()),
+        format!("--backup-target={}", site.path("backups").display()),
     ];
     site.create_cluster(3, |_| Some("auto".into()));
     site.wait_serving(&MEMBERS);
@@ -146,7 +146,7 @@ fn rules_fire_only_on_faults() {
     wait_for(&site, &["KvorumWrongClock".to_owned()].into());
 
     site.power_off(&MEMBERS);
-    let backup_to = site.flags.pop().expect("the last flag");
+    let backup_target = site.flags.pop().expect("the last flag");
     site.start(&[1]);
     let dirs = ["alerts-full", "alerts-slow", "alerts-old"].map(TestDir::new);
     let small_disk = r#"mount -t tmpfs -o size=30m none "$0" && exec "$@""#;
@@ -162,7 +162,7 @@ fn rules_fire_only_on_faults() {
             &site,
             &dirs[2],
             three_days_ago,
-            &[backup_to, "--node-cert-life=2d".to_owned()],
+            &[backup_target, "--member-cert-ttl=2d".to_owned()],
         ),
     ];
     set_targets(&site, &broken);

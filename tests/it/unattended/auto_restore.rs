@@ -60,7 +60,7 @@ fn restores_backup_only_if_enabled() {
     let target = site.path("backups");
     let data_dir = site.data_dir(1);
     fs::create_dir(&target).expect("creates");
-    site.flags = vec![format!("--backup-to={}", target.display())];
+    site.flags = vec![format!("--backup-target={}", target.display())];
     site.flags.push("--auto-restore=true".to_owned());
     site.create_cluster(1, |_| Some("auto".into()));
     site.flags.pop();

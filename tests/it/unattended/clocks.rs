@@ -89,7 +89,7 @@ fn start_in_future_keeps_access_and_backups() {
 
     let target = site.path("backups");
     fs::create_dir(&target).expect("creates");
-    site.flags = vec![format!("--backup-to={}", target.display())];
+    site.flags = vec![format!("--backup-target={}", target.display())];
     site.create_cluster(1, |_| Some("auto".into()));
     site.issue("held", &[]);
 

@@ -52,7 +52,7 @@ async fn follow_plan(title: &str) {
     let dir = TestDir::new("recovery-plan");
     let backups = dir.path().join("my backups");
     std::fs::create_dir(&backups).expect("a directory");
-    let flags = ["--backup-to", backups.to_str().expect("UTF-8")];
+    let flags = ["--backup-target", backups.to_str().expect("UTF-8")];
     let TestCluster {
         options,
         mut members,

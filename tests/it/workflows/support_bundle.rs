@@ -31,7 +31,7 @@ fn bundle_contains_no_keys_values_or_secrets() {
 
     // The backup target is a setting, part of the status, a finding and a log field.
     let target = dir.path().join("a-backups/canary-target");
-    member.run_ok(&["config", "set", "backup-to", &target.to_string_lossy()]);
+    member.run_ok(&["config", "set", "backup-target", &target.to_string_lossy()]);
     member
         .server
         .wait_log(|line| line.contains("canary-target"));

@@ -9,7 +9,7 @@ mod url;
 use std::sync::Arc;
 
 use kvorum_admin_api::backups::BackupOverview;
-use kvorum_admin_api::settings::BACKUP_TO;
+use kvorum_admin_api::settings::BACKUP_TARGET;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -54,7 +54,7 @@ pub(crate) fn BackupsPage() -> impl IntoView {
     let url = Memo::new(move |_| query.with(BrowseUrl::parse).unwrap_or_default());
     let is_browsing = Memo::new(move |_| query.with(BrowseUrl::parse).is_some());
     let is_configured = select(overview, |overview| {
-        overview.state.is_some() || overview.setting(BACKUP_TO).is_some()
+        overview.state.is_some() || overview.setting(BACKUP_TARGET).is_some()
     });
     let is_encrypted = select(overview, status::has_encrypted_files);
 

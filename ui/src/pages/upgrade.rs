@@ -4,7 +4,7 @@ mod progress;
 
 use std::sync::Arc;
 
-use kvorum_admin_api::settings::BACKUP_TO;
+use kvorum_admin_api::settings::BACKUP_TARGET;
 use kvorum_admin_api::upgrade::{
     BinaryState, RollingUpgrade, UpgradeError, UpgradeMember, UpgradeOutcome, UpgradePlan,
 };
@@ -39,7 +39,7 @@ async fn fetch_status() -> Result<Status, ApiError> {
     let backups = api::backups::overview().await?;
     Ok(Status {
         plan: api::upgrade::plan().await?,
-        has_backups: backups.state.is_some() || backups.setting(BACKUP_TO).is_some(),
+        has_backups: backups.state.is_some() || backups.setting(BACKUP_TARGET).is_some(),
     })
 }
 

@@ -11,7 +11,7 @@ pub const AUTO_COMPACTION_MODE: &str = "auto-compaction-mode";
 /// History that auto-compaction retains.
 pub const AUTO_COMPACTION_RETENTION: &str = "auto-compaction-retention";
 /// Backup target.
-pub const BACKUP_TO: &str = "backup-to";
+pub const BACKUP_TARGET: &str = "backup-target";
 /// Interval between full snapshots.
 pub const BACKUP_INTERVAL: &str = "backup-interval";
 /// Backup retention period.
@@ -169,7 +169,7 @@ pub const CATALOG: &[SettingDefinition] = &[
         "Whether the history retention is a duration or a number of revisions").default("periodic"),
     SettingDefinition::new(SettingTopic::Storage, AUTO_COMPACTION_RETENTION, "History retention", SettingKind::Text,
         "Duration such as 30m, number of revisions, 0 to keep all, or auto for as much as quota and disk allow").default("auto"),
-    SettingDefinition::new(SettingTopic::Backups, BACKUP_TO, "Backup target", SettingKind::Text,
+    SettingDefinition::new(SettingTopic::Backups, BACKUP_TARGET, "Backup target", SettingKind::Text,
         "Directory or s3://BUCKET/PREFIX for continuous backups").validator(backup_target),
     SettingDefinition::new(SettingTopic::Backups, BACKUP_INTERVAL, "Snapshot interval", BACKUP_PERIOD,
         "Interval between full snapshots; changes in between are archived within seconds").default("1d"),

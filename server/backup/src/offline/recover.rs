@@ -28,7 +28,7 @@ pub struct ForceNewClusterOptions {
     /// Data directory of the survivor.
     pub data_dir: PathBuf,
     /// Last log entries of the other survivors.
-    pub known_last: Vec<LogPosition>,
+    pub other_survivors: Vec<LogPosition>,
     /// Confirms that no other member survived.
     pub sole_survivor: bool,
     /// Amount added to the latest revision. All earlier history is marked as compacted.
@@ -156,7 +156,12 @@ fn check_options(
     files: &OfflineMember,
 ) -> Result<(), OfflineError> {
     let own = files.last();
-    if let Some(most_recent) = options.known_last.iter().max().filter(|last| **last > own) {
+    if let Some(most_recent) = options
+        .other_survivors
+        .iter()
+        .max()
+        .filter(|last| **last > own)
+    {
         return Err(rejected(format!(
             "another survivor has a more recent log: it ends at {most_recent}, this one at {own} (INDEX.TERM); recover \
              that one, or its additional entries are lost"
@@ -174,7 +179,7 @@ fn check_options(
         ));
     }
 
-    if options.known_last.is_empty() && !options.sole_survivor {
+    if options.other_survivors.is_empty() && !options.sole_survivor {
         let voters = if has_member_changes {
             "this cluster may have other voters".to_owned()
         } else {
@@ -182,7 +187,7 @@ fn check_options(
         };
         return Err(rejected(format!(
             "{voters}. Run `kvorum recover inspect --data-dir …` on every other voter with a readable disk, and pass the \
-             output with --known-last; if there is none, add --sole-survivor"
+             output with --other-survivors; if there is none, add --sole-survivor"
         )));
     }
     if options.bump_revision < 0 {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::settings::BACKUP_TO;
+use kvorum_admin_api::settings::BACKUP_TARGET;
 use kvorum_member::settings::SettingsView;
 
 use crate::format::PublicKey;
@@ -63,6 +63,6 @@ impl HostConfig {
     /// so that credentials from one source are never sent to the endpoint from the other.
     #[must_use]
     pub fn defines_s3(&self, view: &SettingsView) -> bool {
-        self.has_s3_environment || view.is_local(BACKUP_TO)
+        self.has_s3_environment || view.is_local(BACKUP_TARGET)
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_admin_api::settings::{BACKUP_TO, SettingTopic};
+use kvorum_admin_api::settings::{BACKUP_TARGET, SettingTopic};
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::SettingsHandle;
 use tokio::sync::{mpsc, watch};
@@ -87,7 +87,9 @@ impl BackupService {
             if let Err(error) = started {
                 error!(%error, "failed to start the backup thread");
                 let problem = format!("failed to start a thread: {error}; restart the member");
-                handle.settings().report_failure(BACKUP_TO, Some(problem));
+                handle
+                    .settings()
+                    .report_failure(BACKUP_TARGET, Some(problem));
             }
         });
         Backups { stop }

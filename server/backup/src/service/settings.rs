@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kvorum_admin_api::settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ACCESS_KEY,
-    BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TO,
+    BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TARGET,
 };
 use kvorum_core::MemberId;
 use kvorum_member::MemberHandle;
@@ -47,7 +47,7 @@ pub(super) fn read(
         return Err(invalid(BACKUP_S3_CA, "expected certificates in PEM format"));
     }
 
-    let Some(target) = view.get(BACKUP_TO) else {
+    let Some(target) = view.get(BACKUP_TARGET) else {
         return Ok(None);
     };
     if host.auto_restore && !public_keys.is_empty() {
@@ -66,7 +66,7 @@ pub(super) fn read(
     };
     Ok(Some(BackupConfig {
         target,
-        allowed_paths: (!view.is_local(BACKUP_TO)).then(|| host.allowed_paths.clone()),
+        allowed_paths: (!view.is_local(BACKUP_TARGET)).then(|| host.allowed_paths.clone()),
         s3,
         interval: period(view, BACKUP_INTERVAL)?,
         retention: period(view, BACKUP_RETENTION)?,

@@ -8,7 +8,7 @@ use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_S, CreateApplicationRequest,
     DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
 };
-use kvorum_admin_api::settings::{BACKUP_TO, NOTIFICATION_CHANNELS};
+use kvorum_admin_api::settings::{BACKUP_TARGET, NOTIFICATION_CHANNELS};
 use kvorum_admin_api::{Empty, ErrorCode, GrantedAccess};
 use kvorum_member::ConnectionInfo;
 use kvorum_pki::is_terminal_control;
@@ -69,7 +69,7 @@ pub(crate) async fn setup_progress(State(console): ConsoleStateExt) -> Response 
         has_application: has_certificate
             || !accounts::list(&member.auth().store(), &ca_state).is_empty(),
         is_fault_tolerant: voters.count() >= FAULT_TOLERANT_VOTERS,
-        has_backups: member.settings().get(BACKUP_TO).is_some(),
+        has_backups: member.settings().get(BACKUP_TARGET).is_some(),
         has_notifications: channels.is_some_and(|channels| !channels.is_empty()),
     })
 }

@@ -107,7 +107,7 @@ async fn run_test(
         .as_ref()
         .map_or_else(|| settings.view(), |update| settings.preview(update));
 
-    let target = view.get(catalog::BACKUP_TO);
+    let target = view.get(catalog::BACKUP_TARGET);
     let target = target.ok_or_else(|| ApiError::unprocessable("no backup target is set"))?;
     let checked = console.backups.validate(&console.member, &view);
     checked.map_err(|error| ApiError::unprocessable(error.to_string()))?;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_admin_api::health::CheckSeverity::{Critical, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
-use kvorum_admin_api::settings::{BACKUP_TO, QUOTA_BACKEND_BYTES};
+use kvorum_admin_api::settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
 use kvorum_admin_api::{
     CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, format,
 };
@@ -157,7 +157,7 @@ impl MemberChecks {
             disk_free_bytes,
             compact_revision,
             failovers: count_failovers(&inspector.leader_changes(), now_ms),
-            has_backup_target: settings.get(BACKUP_TO).is_some(),
+            has_backup_target: settings.get(BACKUP_TARGET).is_some(),
             backups: self.process.backups.borrow().clone(),
         }
     }

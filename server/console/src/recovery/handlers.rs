@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_admin_api::settings::BACKUP_TO;
+use kvorum_admin_api::settings::BACKUP_TARGET;
 
 use super::situation::{Participant, Situation};
 use crate::members::queries::MemberQuery;
@@ -29,7 +29,7 @@ pub(crate) async fn plan(State(console): ConsoleStateExt) -> Response {
         cluster_id: overview.identity.cluster_id,
         now_ms: overview.now.unix_ms,
         has_ca: console.member.ca().state().is_initialized(),
-        backup_target: console.member.settings().get(BACKUP_TO),
+        backup_target: console.member.settings().get(BACKUP_TARGET),
         members: members.collect(),
     };
     json_response(&super::plan::plan(&situation))

@@ -66,7 +66,7 @@ pub(super) fn recover(situation: &Situation, best: Survivor<'_>) -> Vec<Recovery
     let comparison = if positions.is_empty() {
         "--sole-survivor".to_owned()
     } else {
-        format!("--known-last {}", positions.join(" "))
+        format!("--other-survivors {}", positions.join(" "))
     };
 
     let mut text =

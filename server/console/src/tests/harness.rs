@@ -389,7 +389,7 @@ impl DegradedCluster {
         let [a, b, c] = sockets.map(|(member, socket)| {
             let peers = PeerOptions {
                 listeners: vec![PeerListener { socket, tls: false }],
-                allow_plain: true,
+                allow_plaintext: true,
                 advertise_urls: member.peer_urls.clone(),
                 election_timeout,
                 ..PeerOptions::default()

@@ -28,7 +28,7 @@ async fn rejects_invalid_changes_as_a_whole() {
         ("auto-compaction-retention", "soon", "must be a duration"),
         ("backup-interval", "1s", "must be from 10s"),
         (
-            "backup-to",
+            "backup-target",
             "s3://key:secret@bucket",
             "must not contain credentials",
         ),

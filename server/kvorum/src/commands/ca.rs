@@ -62,7 +62,7 @@ pub(crate) struct RotateArgs {
     grace: Option<i64>,
     /// Continue a rotation without unreachable members; they need `kvorum rejoin` afterward
     #[arg(long)]
-    without_members: bool,
+    skip_unreachable: bool,
     /// End the grace period (step 4) now; clients with a certificate from the old root are rejected
     #[arg(long)]
     end_grace: bool,
@@ -161,7 +161,7 @@ async fn rotate(args: &RotateArgs) -> Result<String> {
         rotation_status::check_can_end_grace(status(&args.cluster).await?.stage())?;
     }
 
-    let action = if args.without_members || args.end_grace {
+    let action = if args.skip_unreachable || args.end_grace {
         RotateAction::Force
     } else {
         RotateAction::Start
@@ -169,7 +169,7 @@ async fn rotate(args: &RotateArgs) -> Result<String> {
     let request = RotateCaRequest {
         action: action.into(),
         grace_s: args.grace.unwrap_or_default(),
-        without_members: args.without_members,
+        without_members: args.skip_unreachable,
         end_grace: args.end_grace,
     };
     let response = args

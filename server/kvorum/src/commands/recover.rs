@@ -22,7 +22,7 @@ and the backups, and prints the commands for each option.
 
 Otherwise, run `kvorum recover inspect` on every member whose disk is still readable. Then run
 `kvorum recover --force-single` on the member with the most recent log (highest term, then highest
-index), passing the output of the others with --known-last.";
+index), passing the output of the others with --other-survivors.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP, subcommand_negates_reqs = true, args_conflicts_with_subcommands = true)]
@@ -30,7 +30,7 @@ pub(crate) struct RecoverArgs {
     #[command(subcommand)]
     command: Option<RecoverCommand>,
     /// Ask the running local member what to do, without changing anything
-    #[arg(long, conflicts_with_all = ["_force_single", "known_last", "sole_survivor", "bump_revision"])]
+    #[arg(long, conflicts_with_all = ["_force_single", "other_survivors", "sole_survivor", "bump_revision"])]
     plan: bool,
     /// Data directory of the stopped member or, with --plan, of the running one
     #[arg(long, value_name = "DIR", required_unless_present = "plan", value_parser = member_dir_parser())]
@@ -40,9 +40,9 @@ pub(crate) struct RecoverArgs {
     _force_single: bool,
     /// Last log position of another survivor: INDEX.TERM, the output of `inspect`, or its data directory
     #[arg(long, value_name = "INDEX.TERM", num_args = 1..)]
-    known_last: Vec<String>,
+    other_survivors: Vec<String>,
     /// Confirm that no other member's disk is readable
-    #[arg(long, conflicts_with = "known_last")]
+    #[arg(long, conflicts_with = "other_survivors")]
     sole_survivor: bool,
     /// Amount to add to the revision; must exceed the number of writes that may have been lost
     #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
@@ -72,7 +72,7 @@ impl RecoverArgs {
 
         let data_dir = self.data_dir.context("--data-dir is required")?;
         let known: Vec<SurvivorLog> = self
-            .known_last
+            .other_survivors
             .iter()
             .map(|text| survivor(text))
             .collect::<Result<_>>()?;
@@ -80,7 +80,7 @@ impl RecoverArgs {
 
         let options = ForceNewClusterOptions {
             data_dir,
-            known_last: known.iter().map(|log| log.last).collect(),
+            other_survivors: known.iter().map(|log| log.last).collect(),
             sole_survivor: self.sole_survivor,
             bump_revision: self.bump_revision,
         };
@@ -115,7 +115,7 @@ struct SurvivorLog {
     ids: Option<(String, String)>,
 }
 
-/// Parses a value of `--known-last`: `INDEX.TERM`, the output of `inspect`, or a data directory.
+/// Parses a value of `--other-survivors`: `INDEX.TERM`, the output of `inspect`, or a data directory.
 fn survivor(text: &str) -> Result<SurvivorLog> {
     let path = Path::new(text);
     if path.is_dir() {
@@ -135,7 +135,7 @@ fn survivor(text: &str) -> Result<SurvivorLog> {
     };
     let last = field("last=").unwrap_or(text).parse();
     Ok(SurvivorLog {
-        last: last.map_err(|error| anyhow!("--known-last: {error}"))?,
+        last: last.map_err(|error| anyhow!("--other-survivors: {error}"))?,
         ids: field("cluster=")
             .zip(field("member="))
             .map(|(cluster, member)| (cluster.to_owned(), member.to_owned())),
@@ -156,14 +156,14 @@ fn check_survivors(known: &[SurvivorLog], data_dir: &Path) -> Result<()> {
     for (cluster, member) in others {
         if *cluster != own_cluster {
             bail!(
-                "--known-last: that member belongs to cluster {cluster}, but this one belongs to {own_cluster}. If \
-                 {cluster} was already recovered from that member, move this data directory aside and join that cluster"
+                "--other-survivors: that member belongs to cluster {cluster}, but this one belongs to {own_cluster}. \
+                 If {cluster} was already recovered from that member, move this data directory aside and join that cluster"
             );
         }
         if *member == own_member {
             bail!(
-                "--known-last: {member} is this member itself; specify the other members' logs, or --sole-survivor if \
-                 no other disk is readable"
+                "--other-survivors: {member} is this member itself; specify the other members' logs, or \
+                 --sole-survivor if no other disk is readable"
             );
         }
     }

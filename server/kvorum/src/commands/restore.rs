@@ -30,7 +30,7 @@ later remain revoked.";
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct RestoreArgs {
-    /// Backup target: a directory or s3://BUCKET/PREFIX [default: value of backup-to]
+    /// Backup target: a directory or s3://BUCKET/PREFIX [default: value of backup-target]
     #[arg(long, value_name = "TARGET")]
     from: Option<String>,
     /// Restore to this time, such as "2026-12-01 14:05"; append Z for UTC [default: latest]

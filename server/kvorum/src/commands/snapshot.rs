@@ -249,7 +249,7 @@ fn peer_flags(peer_urls: &[String]) -> String {
     };
 
     let plain = if peer_urls.iter().any(|url| url.starts_with("http://")) {
-        " --peer-allow-plain"
+        " --peer-allow-plaintext"
     } else {
         ""
     };
@@ -281,17 +281,17 @@ mod tests {
             ),
             (
                 vec!["http://[::1]:2380"],
-                " --listen-peer-urls 'http://[::1]:2380' --peer-allow-plain",
+                " --listen-peer-urls 'http://[::1]:2380' --peer-allow-plaintext",
             ),
             (
                 vec!["http://localhost:12380"],
                 " --listen-peer-urls http://127.0.0.1:12380 --initial-advertise-peer-urls http://localhost:12380 \
-                 --peer-allow-plain",
+                 --peer-allow-plaintext",
             ),
             (
                 vec!["http://a.example:2380"],
                 " --listen-peer-urls http://ADDRESS:2380 --initial-advertise-peer-urls http://a.example:2380 \
-                 --peer-allow-plain",
+                 --peer-allow-plaintext",
             ),
             (
                 vec!["https://a.example:2380"],

@@ -24,7 +24,7 @@ pub(super) fn read(parser: &mut ConfigParser) -> Option<AuthOptions> {
     let token_ttl_s = parser.count(options::AUTH_TOKEN_TTL, 1, TTL_MAX_S);
     let bcrypt_cost = parser.count(options::BCRYPT_COST, COSTS.0, COSTS.1);
     let failed_logins = parser.count(
-        options::WRONG_PASSWORDS_PER_MINUTE,
+        options::MAX_FAILED_LOGINS_PER_MINUTE,
         FAILED_LOGIN_RATES.0,
         FAILED_LOGIN_RATES.1,
     );
@@ -33,6 +33,6 @@ pub(super) fn read(parser: &mut ConfigParser) -> Option<AuthOptions> {
         token: token?,
         token_ttl: Duration::from_secs(token_ttl_s?),
         bcrypt_cost: u32::try_from(bcrypt_cost?).ok()?,
-        wrong_passwords_per_minute: failed_logins?,
+        max_failed_logins_per_minute: failed_logins?,
     })
 }

@@ -40,18 +40,18 @@ pub(super) fn read(
     };
 
     let auto_restore = parser.flag(options::AUTO_RESTORE)?;
-    if auto_restore && !parser.is_set(options::BACKUP_TO) {
-        parser.add_error(options::AUTO_RESTORE, "requires backup-to");
+    if auto_restore && !parser.is_set(options::BACKUP_TARGET) {
+        parser.add_error(options::AUTO_RESTORE, "requires backup-target");
     } else if auto_restore && parser.is_set(options::BACKUP_PUBLIC_KEYS) {
         let error = "cannot be used with backup-public-keys, because the member has no private key to decrypt backups";
         parser.add_error(options::AUTO_RESTORE, error);
     }
 
-    if !parser.is_set(options::BACKUP_TO) {
+    if !parser.is_set(options::BACKUP_TARGET) {
         return Some(None);
     }
 
-    let place = parser.read(options::BACKUP_TO, |text| {
+    let place = parser.read(options::BACKUP_TARGET, |text| {
         match text.strip_prefix("s3://") {
             Some(bucket) if bucket.starts_with('/') || bucket.is_empty() => {
                 Err("missing bucket; expected s3://BUCKET/PREFIX".into())
@@ -68,7 +68,7 @@ pub(super) fn read(
     {
         let error =
             "is inside the data directory and would be lost with it; use another disk or host";
-        parser.add_error(options::BACKUP_TO, error);
+        parser.add_error(options::BACKUP_TARGET, error);
     }
 
     Some(Some(BackupConfig {

@@ -260,7 +260,7 @@ impl Translation {
             let value = format!("http://{address}");
             let source = ConfigSource::Flag("distributed-tracing-address");
             self.collected
-                .add(options::TRACES_TO, RawValue { value, source });
+                .add(options::TRACING_ENDPOINT, RawValue { value, source });
         }
     }
 
@@ -331,10 +331,10 @@ impl Translation {
 
         match flag.effect {
             // etcd has a flag and an address for what is one setting in kvorum.
-            Effect::Is(options::TRACES_TO) if flag.format == ValueFormat::Bool => {
+            Effect::Is(options::TRACING_ENDPOINT) if flag.format == ValueFormat::Bool => {
                 self.sends_traces = value == "true";
             }
-            Effect::Is(options::TRACES_TO) => self.collector = value,
+            Effect::Is(options::TRACING_ENDPOINT) => self.collector = value,
             Effect::Is(name) => self.collected.add(name, RawValue { value, source }),
             Effect::Own(_) => drop(self.etcd_only.insert(flag.name, value)),
             _ if value == flag.default => {}
@@ -375,8 +375,8 @@ fn add_defaults(collected: &mut Collected) {
     let is_set = |collected: &Collected, name| collected.get(name).is_some();
     let mut defaults = vec![
         (options::NAME, "default".to_owned()),
-        (options::CLIENT_ALLOW_PLAIN, "true".to_owned()),
-        (options::PEER_ALLOW_PLAIN, "true".to_owned()),
+        (options::CLIENT_ALLOW_PLAINTEXT, "true".to_owned()),
+        (options::PEER_ALLOW_PLAINTEXT, "true".to_owned()),
         (options::LISTEN_METRICS_URLS, "none".to_owned()),
         (options::LISTEN_CONSOLE_URL, "none".to_owned()),
         (options::WELCOME, "false".to_owned()),

@@ -229,7 +229,7 @@ options! {
             .defaults_to("all ECDHE suites with AEAD").example("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384");
         CLIENT_CERT_AUTH "client-cert-auth" "BOOL" "Require client certificates"
             .defaults_to("true with the cluster CA or `trusted-ca-file`").example("true");
-        CLIENT_ALLOW_PLAIN "client-allow-plain" "BOOL"
+        CLIENT_ALLOW_PLAINTEXT "client-allow-plaintext" "BOOL"
             "Allow `http://` client URLs, and `http://` metrics URLs on non-loopback addresses"
             .default("false");
         PEER_CERT_FILE "peer-cert-file" "FILE" "Peer certificate chain (PEM)"
@@ -255,20 +255,20 @@ options! {
         PEER_CERT_ALLOWED_HOSTNAME "peer-cert-allowed-hostname" "NAMES"
             "Allowed host names or addresses in peer certificates"
             .defaults_to("any").example("node1.example");
-        PEER_ALLOW_PLAIN "peer-allow-plain" "BOOL" "Allow `http://` peer URLs"
+        PEER_ALLOW_PLAINTEXT "peer-allow-plaintext" "BOOL" "Allow `http://` peer URLs"
             .default("false");
-        NODE_CERT_LIFE "node-cert-life" "DURATION"
+        MEMBER_CERT_TTL "member-cert-ttl" "DURATION"
             "Member certificate lifetime; the certificate is renewed after two thirds of it"
             .default("30d");
-        CLIENT_CERT_LIFE "client-cert-life" "DURATION" "Default client certificate lifetime"
+        CLIENT_CERT_TTL "client-cert-ttl" "DURATION" "Default client certificate lifetime"
             .default("90d");
-        CONSOLE_CERT_LIFE "console-cert-life" "DURATION" "Console certificate lifetime"
+        CONSOLE_CERT_TTL "console-cert-ttl" "DURATION" "Console certificate lifetime"
             .default("90d");
     }
     "Console" {
         CONSOLE_LOGIN "console-login" "MODE" "Console authentication: `required`, or `off` (loopback only)"
             .default("required");
-        CONSOLE_ALLOW_PLAIN "console-allow-plain" "BOOL" "Allow an `http://` console URL on loopback"
+        CONSOLE_ALLOW_PLAINTEXT "console-allow-plaintext" "BOOL" "Allow an `http://` console URL on loopback"
             .default("false");
         CONSOLE_ACME_NAMES "console-acme-names" "NAMES"
             "Public DNS names for which to obtain a console certificate via ACME; the CA connects to their port 443"
@@ -288,7 +288,7 @@ options! {
             .default("300");
         BCRYPT_COST "bcrypt-cost" "N" "bcrypt cost factor for password hashing"
             .default("10");
-        WRONG_PASSWORDS_PER_MINUTE "wrong-passwords-per-minute" "N"
+        MAX_FAILED_LOGINS_PER_MINUTE "max-failed-logins-per-minute" "N"
             "Failed logins allowed per user, address and minute before further attempts are throttled"
             .default("20");
     }
@@ -304,7 +304,7 @@ options! {
             .default("auto").common();
     }
     "Backups" {
-        BACKUP_TO "backup-to" "TARGET"
+        BACKUP_TARGET "backup-target" "TARGET"
             "Target for continuous backups, the same on all members: a directory or `s3://BUCKET/PREFIX`"
             .example("/var/lib/kvorum-backups").see("[Backups](backup-and-recovery.md)");
         BACKUP_INTERVAL "backup-interval" "DURATION"
@@ -332,7 +332,7 @@ options! {
             .default("1536KiB");
         MAX_CONCURRENT_STREAMS "max-concurrent-streams" "N" "Maximum concurrent requests and streams per connection"
             .default("4294967295");
-        MAX_CLIENT_CALLS "max-client-calls" "N"
+        MAX_CLIENT_REQUESTS "max-client-requests" "N"
             "Maximum concurrent requests per client (by certificate or address). Up to 64 times as many are queued; \
              beyond that, the client's connections are throttled"
             .default("1024");
@@ -370,9 +370,9 @@ options! {
             .default("info").common().reload(Reload::Always);
         LOG_FORMAT "log-format" "FORMAT" "Log format: `json` or `text`"
             .default("json");
-        TRACES_TO "traces-to" "URL" "OpenTelemetry collector to export request traces to (OTLP over gRPC)"
+        TRACING_ENDPOINT "tracing-endpoint" "URL" "OpenTelemetry collector to export request traces to (OTLP over gRPC)"
             .example("http://127.0.0.1:4317").see("[Traces](monitoring.md#traces)");
-        TRACES_PER_MILLION "traces-per-million" "N"
+        TRACING_SAMPLES_PER_MILLION "tracing-samples-per-million" "N"
             "Requests to sample per million, unless the client has made a sampling decision"
             .default("0");
         WELCOME "welcome" "BOOL" "Print getting-started instructions at startup and log only warnings and errors"

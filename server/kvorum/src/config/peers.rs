@@ -21,7 +21,7 @@ pub(crate) struct PeerSettings {
     /// Certificate files, if configured.
     pub(crate) tls_files: Option<tls::TlsFilePaths>,
     /// Permits `http://` URLs.
-    pub(crate) allow_plain: bool,
+    pub(crate) allow_plaintext: bool,
 }
 
 /// Parses the settings; `listen` is the value of `listen-peer-urls`.
@@ -37,7 +37,7 @@ pub(super) fn read(
         Some(announced) => Some(announced.peer_urls()),
         None => parser.advertise_urls(options::INITIAL_ADVERTISE_PEER_URLS),
     };
-    let allow_plain = parser.flag(options::PEER_ALLOW_PLAIN)?;
+    let allow_plaintext = parser.flag(options::PEER_ALLOW_PLAINTEXT)?;
 
     if !parser.flag(options::PEER_CLIENT_CERT_AUTH)? {
         parser.add_error(
@@ -56,7 +56,7 @@ pub(super) fn read(
         );
     }
 
-    check_plain(parser, listen, &advertise, allow_plain);
+    check_plain(parser, listen, &advertise, allow_plaintext);
     if advertised.is_none() {
         check_advertised(parser, listen);
     }
@@ -66,7 +66,7 @@ pub(super) fn read(
         is_announced: announced.is_some(),
         tls,
         tls_files,
-        allow_plain,
+        allow_plaintext,
     })
 }
 
@@ -82,7 +82,7 @@ fn check_plain(
     }
 
     let reason = "anyone who can reach a plaintext peer URL can read and modify all data; use https:// with \
-                  --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --peer-allow-plain=true on a \
+                  --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --peer-allow-plaintext=true on a \
                   trusted network";
     if listen.iter().any(|url| url.scheme == Scheme::Http) {
         parser.add_error(options::LISTEN_PEER_URLS, reason);

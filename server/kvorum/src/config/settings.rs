@@ -95,7 +95,7 @@ pub(crate) struct ServerLimits {
     /// Maximum number of streams per connection.
     pub(crate) max_concurrent_streams: u32,
     /// Maximum number of concurrent requests per client.
-    pub(crate) max_client_calls: usize,
+    pub(crate) max_client_requests: usize,
     /// Maximum number of open streams per client.
     pub(crate) max_client_streams: usize,
     /// `None` uses the limit of the cgroup or the host.
@@ -371,7 +371,7 @@ fn check_console(parser: &mut ConfigParser, url: ListenUrl, count: usize, login:
             key,
             &format!(
                 "http:// is only allowed on loopback; use https://{}, or http://127.0.0.1:{port} with \
-                 --console-allow-plain and an SSH tunnel (`ssh -L {port}:127.0.0.1:{port}`)",
+                 --console-allow-plaintext and an SSH tunnel (`ssh -L {port}:127.0.0.1:{port}`)",
                 url.address
             ),
         );
@@ -454,7 +454,7 @@ fn limits(parser: &mut ConfigParser) -> Option<ServerLimits> {
     let ops = parser.count(options::MAX_TXN_OPS, 1, 100_000);
     let request = parser.bytes(options::MAX_REQUEST_BYTES, 1 << 10, 64 * MIB);
     let streams = parser.count(options::MAX_CONCURRENT_STREAMS, 1, u64::from(u32::MAX));
-    let client_calls = parser.count(options::MAX_CLIENT_CALLS, 1, 1_000_000);
+    let client_requests = parser.count(options::MAX_CLIENT_REQUESTS, 1, 1_000_000);
     let client_streams = parser.count(options::MAX_CLIENT_STREAMS, 1, u64::from(u32::MAX));
     let memory_limit_bytes = if parser.is_set(options::MEMORY_LIMIT) {
         Some(parser.bytes(options::MEMORY_LIMIT, 32 * MIB, 1 << 50)?)
@@ -472,7 +472,7 @@ fn limits(parser: &mut ConfigParser) -> Option<ServerLimits> {
         max_txn_ops: usize::try_from(ops?).ok()?,
         max_request_bytes: usize::try_from(request?).ok()?,
         max_concurrent_streams: u32::try_from(streams?).ok()?,
-        max_client_calls: usize::try_from(client_calls?).ok()?,
+        max_client_requests: usize::try_from(client_requests?).ok()?,
         max_client_streams: usize::try_from(client_streams?).ok()?,
         memory_limit_bytes,
         large_request_bytes: large,

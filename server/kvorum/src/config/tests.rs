@@ -58,8 +58,8 @@ fn parse(
     // Most of these tests do not concern TLS.
     for (name, value) in [
         ("data-dir", "here"),
-        ("client-allow-plain", "true"),
-        ("console-allow-plain", "true"),
+        ("client-allow-plaintext", "true"),
+        ("console-allow-plaintext", "true"),
     ] {
         if !flags.iter().any(|(given, _)| *given == name) {
             flags.push((name, value.to_owned()));
@@ -114,7 +114,7 @@ fn defaults_match_documentation() {
     assert_eq!(settings.limits.max_request_bytes, 1_572_864);
     assert_eq!(settings.limits.max_txn_ops, 128);
     assert_eq!(settings.limits.max_concurrent_streams, u32::MAX);
-    assert_eq!(settings.limits.max_client_calls, 1024);
+    assert_eq!(settings.limits.max_client_requests, 1024);
     assert_eq!(settings.limits.max_client_streams, 65_536);
     assert_eq!(
         settings.timing.heartbeat_interval,
@@ -220,9 +220,9 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
     ("advertise", "https://a", "an address or name"),
     ("advertise", "0.0.0.0", "cannot be advertised"),
     ("client-cert-auth", "maybe", "use true or false"),
-    ("node-cert-life", "30", "a unit is missing: write 30d"),
-    ("node-cert-life", "1s", "must be from 30s to 3650d"),
-    ("console-cert-life", "398d", "must be from 30s to 397d"),
+    ("member-cert-ttl", "30", "a unit is missing: write 30d"),
+    ("member-cert-ttl", "1s", "must be from 30s to 3650d"),
+    ("console-cert-ttl", "398d", "must be from 30s to 397d"),
     (
         "advertise-client-urls",
         "http://a:0",
@@ -252,7 +252,7 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
         "4294967296",
         "from 1 to 4294967295",
     ),
-    ("max-client-calls", "0", "from 1 to 1000000"),
+    ("max-client-requests", "0", "from 1 to 1000000"),
     ("max-client-streams", "0", "from 1 to 4294967295"),
     ("io-threads", "0", "must be an integer from 1 to 128"),
     (

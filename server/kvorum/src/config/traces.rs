@@ -14,12 +14,12 @@ pub(crate) struct TraceConfig {
 
 /// Parses the settings. The inner value is `None` if no traces are sent.
 pub(super) fn read(parser: &mut ConfigParser) -> Option<Option<TraceConfig>> {
-    let per_million = parser.count(options::TRACES_PER_MILLION, 0, 1_000_000)?;
-    if !parser.is_set(options::TRACES_TO) {
+    let per_million = parser.count(options::TRACING_SAMPLES_PER_MILLION, 0, 1_000_000)?;
+    if !parser.is_set(options::TRACING_ENDPOINT) {
         return Some(None);
     }
 
-    let url = parser.read(options::TRACES_TO, |text| {
+    let url = parser.read(options::TRACING_ENDPOINT, |text| {
         if text.starts_with("https://") {
             return Err(
                 "must be an http:// URL; run a local collector to forward traces over TLS".into(),

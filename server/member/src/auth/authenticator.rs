@@ -20,7 +20,7 @@ impl Authenticator {
         Self {
             provider: options.token.clone(),
             passwords: PasswordHasher::new(options.bcrypt_cost),
-            rate_limiter: LoginRateLimiter::new(options.wrong_passwords_per_minute),
+            rate_limiter: LoginRateLimiter::new(options.max_failed_logins_per_minute),
             tokens: SimpleTokenStore::new(options.token_ttl),
         }
     }

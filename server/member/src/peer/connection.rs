@@ -135,7 +135,7 @@ async fn connect(
     state: &TransportState,
     url: &PeerUrl,
 ) -> Result<(BoxedPeerIo, Option<PresentedCertificate>), TransportError> {
-    if !url.is_https && !url.is_unix && !state.options.allow_plain {
+    if !url.is_https && !url.is_unix && !state.options.allow_plaintext {
         return Err(TransportError::PlaintextDisabled);
     }
 

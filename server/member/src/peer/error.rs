@@ -34,7 +34,7 @@ pub enum TransportError {
     #[error("empty response")]
     EmptyResponse,
     #[error(
-        "plain HTTP to peers is not allowed: use https:// peer URLs, or set peer-allow-plain on every member"
+        "plain HTTP to peers is not allowed: use https:// peer URLs, or set peer-allow-plaintext on every member"
     )]
     PlaintextDisabled,
     #[error("received a TLS handshake on a plain HTTP peer address")]

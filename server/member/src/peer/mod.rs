@@ -98,7 +98,7 @@ pub struct PeerOptions {
     /// TLS for `https://` URLs, in both directions.
     pub tls: Option<PeerTls>,
     /// Permits connections to `http://` URLs.
-    pub allow_plain: bool,
+    pub allow_plaintext: bool,
     /// URLs for members that do not know this one yet.
     pub advertise_urls: Vec<String>,
     /// Whether `advertise_urls` override and replace this member's URLs in the member list.

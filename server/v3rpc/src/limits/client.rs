@@ -447,7 +447,7 @@ mod tests {
 
         let status = Status::from(error);
         assert_eq!(status.code, Code::ResourceExhausted);
-        assert!(status.message.contains("--max-client-calls"));
+        assert!(status.message.contains("--max-client-requests"));
 
         drop(running);
         let permit = waiting.await.expect("permit was released");

@@ -30,7 +30,7 @@ impl From<ClientLimitError> for Status {
         let text = match error {
             ClientLimitError::QueuedCalls(calls) => format!(
                 "kvorum: too many queued requests from this client ({calls}): reduce concurrency, or raise \
-                 --max-client-calls"
+                 --max-client-requests"
             ),
             ClientLimitError::OpenStreams(open) => format!(
                 "kvorum: too many open streams, locks and campaigns for this client ({open}): close some, or raise \

@@ -151,7 +151,7 @@ mod tests {
         let address = listener.local_addr().expect("bound");
         let config = Arc::new(ListenerConfig {
             tls: None,
-            allow_plain: true,
+            allow_plaintext: true,
             scope: ListenerScope::Client,
             is_loopback: true,
         });

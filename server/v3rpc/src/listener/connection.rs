@@ -97,7 +97,7 @@ pub(crate) async fn serve_local(
 
     let config = ListenerConfig {
         tls: None,
-        allow_plain: true,
+        allow_plaintext: true,
         scope: ListenerScope::Client,
         is_loopback: true,
     };
@@ -174,7 +174,7 @@ async fn serve_socket(
                 identified.map_err(|reason| reject(cx, config, remote, &reason.to_string()))?;
             serve_protocol(cx, config, client, stream, stop).await
         }
-        _ if !is_tls && config.allow_plain => {
+        _ if !is_tls && config.allow_plaintext => {
             serve_protocol(cx, config, client, socket, stop).await
         }
         Some(_) if config.scope == ListenerScope::Console => {

@@ -34,7 +34,7 @@ async fn start(options: ServerOptions, tls: Option<ListenerTls>) -> RouterServer
     let address = socket.local_addr().expect("bound");
     let listener = Listener {
         socket,
-        allow_plain: tls.is_none(),
+        allow_plaintext: tls.is_none(),
         tls,
         scope: ListenerScope::Console,
     };

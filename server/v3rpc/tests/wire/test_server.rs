@@ -112,7 +112,7 @@ impl TestServer {
         let listener = Listener {
             socket,
             tls,
-            allow_plain: test_options.plain,
+            allow_plaintext: test_options.plain,
             scope: test_options.scope,
         };
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kvorum_admin_api::backups::BackupOverview;
 use kvorum_admin_api::settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ACCESS_KEY,
-    BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TO,
+    BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TARGET,
     SettingChanges,
 };
 
@@ -23,7 +23,7 @@ const S3_SETTINGS: [&str; 5] = [
 /// Settings that have no effect on the connection to the target.
 const POLICY_SETTINGS: [&str; 3] = [BACKUP_INTERVAL, BACKUP_RETENTION, BACKUP_PUBLIC_KEYS];
 
-/// Fields that together make up `backup-to`. All others are named after their setting.
+/// Fields that together make up `backup-target`. All others are named after their setting.
 const KIND: &str = "kind";
 const DIRECTORY: &str = "directory";
 const BUCKET: &str = "bucket";
@@ -41,7 +41,7 @@ fn is_locked(overview: &BackupOverview, name: &str) -> bool {
 
 pub(super) fn form(overview: Arc<BackupOverview>) -> Form {
     let title = overview
-        .setting(BACKUP_TO)
+        .setting(BACKUP_TARGET)
         .map_or("Set up backups", |_| "Backup settings");
     let mut fields = target_fields(&overview);
     fields.extend(policy_fields(&overview));
@@ -66,11 +66,11 @@ pub(super) fn form(overview: Arc<BackupOverview>) -> Form {
 }
 
 fn target_fields(overview: &BackupOverview) -> Vec<FormField> {
-    if is_locked(overview, BACKUP_TO) {
+    if is_locked(overview, BACKUP_TARGET) {
         return Vec::new();
     }
 
-    let target = value(overview, BACKUP_TO);
+    let target = value(overview, BACKUP_TARGET);
     let s3 = target.strip_prefix(S3_SCHEME);
     let (bucket, folder) = s3.map_or(("", ""), |path| path.split_once('/').unwrap_or((path, "")));
     let suggested = overview.allowed_paths.first().map_or("", String::as_str);
@@ -202,12 +202,12 @@ fn changes(overview: &BackupOverview, values: &FormValues) -> SettingChanges {
         .into_iter()
         .filter(|_| !overview.is_s3_from_host);
     let mut changes = SettingChanges::default();
-    for name in [BACKUP_TO, BACKUP_MEMBER]
+    for name in [BACKUP_TARGET, BACKUP_MEMBER]
         .into_iter()
         .chain(POLICY_SETTINGS)
         .chain(s3)
     {
-        let new = if name == BACKUP_TO {
+        let new = if name == BACKUP_TARGET {
             &target
         } else {
             input(name)
@@ -271,7 +271,7 @@ async fn save(changes: SettingChanges) -> Result<FormOutcome, ApiError> {
 }
 
 pub(super) fn turn_off() -> Confirmation {
-    let names = || [BACKUP_TO].into_iter().chain(S3_SETTINGS);
+    let names = || [BACKUP_TARGET].into_iter().chain(S3_SETTINGS);
     Confirmation::new(
         "Turn off backups?".to_owned(),
         "Later changes will not be backed up, and stored S3 keys are deleted. The files in the target are kept."
@@ -296,7 +296,7 @@ mod tests {
             is_locked: false,
         };
         let stored = [
-            (BACKUP_TO, "s3://b"),
+            (BACKUP_TARGET, "s3://b"),
             (BACKUP_S3_ACCESS_KEY, "id"),
             (BACKUP_S3_SECRET_KEY, ""),
         ];
@@ -313,11 +313,11 @@ mod tests {
         ]);
         assert_eq!(
             changes(&overview, &moved),
-            SettingChanges::default().set(BACKUP_TO, "s3://b/x")
+            SettingChanges::default().set(BACKUP_TARGET, "s3://b/x")
         );
 
         let local = FormValues::of(&[(KIND, DIRECTORY), (DIRECTORY, "/mnt/b")]);
-        let expected = SettingChanges::default().set(BACKUP_TO, "/mnt/b");
+        let expected = SettingChanges::default().set(BACKUP_TARGET, "/mnt/b");
         assert_eq!(
             changes(&overview, &local),
             expected

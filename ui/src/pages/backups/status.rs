@@ -4,7 +4,7 @@ use kvorum_admin_api::backups::{BackupInventory, BackupOverview, BackupSnapshot,
 use kvorum_admin_api::format;
 use kvorum_admin_api::settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ENDPOINT,
-    BACKUP_TO,
+    BACKUP_TARGET,
 };
 use leptos::prelude::*;
 
@@ -167,7 +167,7 @@ fn facts(overview: &BackupOverview) -> Vec<(&'static str, String)> {
     let encryption = overview.setting(BACKUP_PUBLIC_KEYS).map_or("Off", |_| "On");
 
     let facts = [
-        ("Location", value(BACKUP_TO).or(reported)),
+        ("Location", value(BACKUP_TARGET).or(reported)),
         (
             "S3 endpoint",
             value(BACKUP_S3_ENDPOINT).filter(|_| !overview.is_s3_from_host),
@@ -191,7 +191,7 @@ pub(super) fn target(overview: Overview, confirm: ConfirmContext) -> AnyView {
     let fact = |(label, value): (&'static str, String)| view! { <div><dt>{label}</dt><dd>{value}</dd></div> };
     let can_turn_off = select(overview, |overview| {
         overview
-            .setting(BACKUP_TO)
+            .setting(BACKUP_TARGET)
             .is_some_and(|target| !target.is_locked)
     });
     let turn_off = move || {

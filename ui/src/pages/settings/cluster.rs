@@ -1,8 +1,8 @@
 //! Table of the cluster settings, with the members that override them or failed to apply them.
 
 use kvorum_admin_api::settings::{
-    BACKUP_TO, CATALOG, ClusterConfig, ClusterSetting, NOTIFICATION_CHANNELS, SettingDefinition,
-    SettingKind, SettingTopic,
+    BACKUP_TARGET, CATALOG, ClusterConfig, ClusterSetting, NOTIFICATION_CHANNELS,
+    SettingDefinition, SettingKind, SettingTopic,
 };
 
 use super::edit;
@@ -47,7 +47,7 @@ fn row(config: &ClusterConfig, definition: &SettingDefinition) -> Option<TableRo
     let setting = config.setting(name)?;
     let page = page_of(definition.topic);
     let is_in_use = setting.is_set || !config.overrides(name).is_empty();
-    if page.is_some() && !is_in_use && ![BACKUP_TO, NOTIFICATION_CHANNELS].contains(&name) {
+    if page.is_some() && !is_in_use && ![BACKUP_TARGET, NOTIFICATION_CHANNELS].contains(&name) {
         return None;
     }
 

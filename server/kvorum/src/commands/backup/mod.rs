@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Subcommand;
 use kvorum_admin_api::backups::{BackupOverview, BackupState, BackupTestRequest, BackupTestResult};
-use kvorum_admin_api::settings::BACKUP_TO;
+use kvorum_admin_api::settings::BACKUP_TARGET;
 use kvorum_admin_api::{Empty, format};
 use kvorum_backup::format_time;
 use kvorum_console::admin_socket;
@@ -66,7 +66,7 @@ impl BackupCommand {
 /// Returns the member that reports on the backups, and their state.
 fn state(data_dir: &Path) -> Result<(String, BackupState)> {
     let overview: BackupOverview = admin_socket::get(data_dir, "/admin/v1/backups/overview")?;
-    let is_configured = overview.setting(BACKUP_TO).is_some();
+    let is_configured = overview.setting(BACKUP_TARGET).is_some();
 
     match overview.state {
         Some(state) => Ok((overview.member, state)),
@@ -74,7 +74,7 @@ fn state(data_dir: &Path) -> Result<(String, BackupState)> {
             bail!("no reachable member is taking backups: check `kvorum status`")
         }
         None => bail!(
-            "backups are not configured: set {BACKUP_TO} with `kvorum config set`, or in the console"
+            "backups are not configured: set {BACKUP_TARGET} with `kvorum config set`, or in the console"
         ),
     }
 }

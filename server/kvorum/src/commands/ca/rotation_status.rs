@@ -29,7 +29,7 @@ pub(super) fn format_status(status: &RotateCaResponse) -> String {
 
     if !status.waiting_members.is_empty() {
         lines.push_str(
-            "  to continue without unreachable members, run `kvorum ca rotate --without-members`\n",
+            "  to continue without unreachable members, run `kvorum ca rotate --skip-unreachable`\n",
         );
     }
 
@@ -70,7 +70,7 @@ pub(super) fn check_can_end_grace(stage: RotationStage) -> Result<()> {
     bail!(
         "--end-grace: the rotation is in step {step} of 5, but clients can only renew their certificates in step 4, so \
          all of them would be rejected; nothing was changed. Retry once `kvorum ca status` shows step 4. If the \
-         rotation is waiting for unreachable members, run `kvorum ca rotate --without-members`"
+         rotation is waiting for unreachable members, run `kvorum ca rotate --skip-unreachable`"
     )
 }
 
@@ -177,7 +177,7 @@ mod tests {
                 "step 4 of 5",
                 "member ff",
                 "until 1970-01-01T00:01:00Z",
-                "--without-members",
+                "--skip-unreachable",
                 "--end-grace",
                 &format!("app, client, {serial}, issued by root: run `kvorum cert renew app` on"),
                 &revoke,

@@ -173,7 +173,7 @@ fn member_flags(name: &str, data_dir: &Path, has_console: bool) -> Result<Vec<Os
         format!("--listen-console-url={console_url}"),
     ];
     let shared = [
-        "--console-allow-plain",
+        "--console-allow-plaintext",
         "--listen-metrics-urls=none",
         "--cluster-name=demo",
         "--data-dir",

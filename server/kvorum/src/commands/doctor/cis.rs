@@ -298,8 +298,8 @@ fn peer_auth(input: &CheckInput<'_>) -> Verdict {
         return no_peers(input.settings);
     }
     peer_certificate(input)?;
-    if input.settings.peers.allow_plain {
-        bail!("peers may connect without TLS; remove --peer-allow-plain")
+    if input.settings.peers.allow_plaintext {
+        bail!("peers may connect without TLS; remove --peer-allow-plaintext")
     } else {
         Ok("always enforced".into())
     }

@@ -184,7 +184,7 @@ fn plain_listeners_and_anonymous_clients_fail() {
         &["listen-client-urls"],
         &[
             ("listen-client-urls", "http://127.0.0.1:0"),
-            ("client-allow-plain", "true"),
+            ("client-allow-plaintext", "true"),
         ],
     );
     assert_eq!(numbers(&plain), ["2.1", "2.2"]);
@@ -196,12 +196,12 @@ fn plain_listeners_and_anonymous_clients_fail() {
         &["listen-peer-urls"],
         &[
             ("listen-peer-urls", "http://127.0.0.1:0"),
-            ("peer-allow-plain", "true"),
+            ("peer-allow-plaintext", "true"),
         ],
     );
     assert_eq!(numbers(&plain_peers), ["2.4", "2.5"]);
 
-    let both = replace_flags(&flags, &[], &[("peer-allow-plain", "true")]);
+    let both = replace_flags(&flags, &[], &[("peer-allow-plaintext", "true")]);
     assert_eq!(numbers(&both), ["2.5"]);
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use kvorum_admin_api::Empty;
 use kvorum_admin_api::backups::BackupOverview;
-use kvorum_admin_api::settings::BACKUP_TO;
+use kvorum_admin_api::settings::BACKUP_TARGET;
 use kvorum_admin_api::upgrade::{
     RestartMemberRequest, RollingUpgrade, UpgradeClient, UpgradeError, UpgradeOutcome, UpgradePlan,
 };
@@ -52,7 +52,7 @@ fn has_backups(data_dir: &Path) -> Result<bool> {
 
     // No member reports backups just after a leader change.
     let overview = admin_socket::get::<BackupOverview>(data_dir, "/admin/v1/backups/overview");
-    Ok(overview.is_ok_and(|overview| overview.setting(BACKUP_TO).is_some()))
+    Ok(overview.is_ok_and(|overview| overview.setting(BACKUP_TARGET).is_some()))
 }
 
 /// Client of the admin socket. Its requests block, because nothing else runs in this process.

@@ -43,10 +43,10 @@ pub(crate) fn read(
 ) -> Option<CaConfig> {
     let client_cert_auth = client_cert_auth(parser, client_files)?;
     let lifetimes = CertificateLifetimes {
-        node: lifetime(parser, options::NODE_CERT_LIFE, 3650 * DAY)?,
-        client: lifetime(parser, options::CLIENT_CERT_LIFE, 3650 * DAY)?,
+        node: lifetime(parser, options::MEMBER_CERT_TTL, 3650 * DAY)?,
+        client: lifetime(parser, options::CLIENT_CERT_TTL, 3650 * DAY)?,
         // Browsers reject longer lifetimes.
-        console: lifetime(parser, options::CONSOLE_CERT_LIFE, 397 * DAY)?,
+        console: lifetime(parser, options::CONSOLE_CERT_TTL, 397 * DAY)?,
     };
 
     let listen = listen?;
@@ -74,14 +74,14 @@ pub(crate) fn read(
             options::LISTEN_CONSOLE_URL,
             "the console's certificate would come from the cluster CA, but members that bootstrap together would each \
              create their own CA; provide a certificate (--cert-file, --key-file), set this to none, or use http:// on \
-             loopback with --console-allow-plain",
+             loopback with --console-allow-plaintext",
         );
     } else if is_static_bootstrap && settings.is_enabled() {
         parser.add_error(
             options::INITIAL_CLUSTER,
             "each of these members would create its own CA; start the first one alone and add the others with `kvorum \
              join`, or provide certificates (--cert-file, --peer-cert-file and the related settings). To keep running \
-             without TLS, use http:// in all URLs with --client-allow-plain=true and --peer-allow-plain=true",
+             without TLS, use http:// in all URLs with --client-allow-plaintext=true and --peer-allow-plaintext=true",
         );
     }
 

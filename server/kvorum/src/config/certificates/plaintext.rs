@@ -12,8 +12,8 @@ pub(crate) fn check(
     metrics: &[ListenUrl],
     console: &[ListenUrl],
 ) {
-    let clients_allowed = parser.flag(options::CLIENT_ALLOW_PLAIN);
-    let console_allowed = parser.flag(options::CONSOLE_ALLOW_PLAIN);
+    let clients_allowed = parser.flag(options::CLIENT_ALLOW_PLAINTEXT);
+    let console_allowed = parser.flag(options::CONSOLE_ALLOW_PLAINTEXT);
     let (Some(clients_allowed), Some(console_allowed)) = (clients_allowed, console_allowed) else {
         return;
     };
@@ -21,8 +21,8 @@ pub(crate) fn check(
     if !clients_allowed && clients.iter().any(|url| url.scheme == Scheme::Http) {
         parser.add_error(
             options::LISTEN_CLIENT_URLS,
-            "without TLS, keys and passwords are exposed on the network; use https://, or --client-allow-plain=true on \
-             a trusted network",
+            "without TLS, keys and passwords are exposed on the network; use https://, or \
+             --client-allow-plaintext=true on a trusted network",
         );
     }
 
@@ -31,14 +31,14 @@ pub(crate) fn check(
     if !clients_allowed && metrics.iter().any(is_exposed) {
         parser.add_error(
             options::LISTEN_METRICS_URLS,
-            "http:// is only allowed on loopback; use https://, or --client-allow-plain=true on a trusted network",
+            "http:// is only allowed on loopback; use https://, or --client-allow-plaintext=true on a trusted network",
         );
     }
 
     if !console_allowed && console.iter().any(|url| url.scheme == Scheme::Http) {
         parser.add_error(
             options::LISTEN_CONSOLE_URL,
-            "without TLS, passwords and sessions are exposed on the network; use https://, or --console-allow-plain=true",
+            "without TLS, passwords and sessions are exposed on the network; use https://, or --console-allow-plaintext=true",
         );
     }
 }

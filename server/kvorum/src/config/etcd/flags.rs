@@ -158,11 +158,11 @@ pub(crate) const FLAGS: &[EtcdFlag] = flags! {
     "log-rotation-config-json" "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}"
         Text NotNeeded("only for enable-log-rotation");
     "warning-unary-request-duration" "300ms" Text NotNeeded("the console lists the slowest requests");
-    "enable-distributed-tracing" "false" Bool Is(options::TRACES_TO);
-    "distributed-tracing-address" "localhost:4317" Text Is(options::TRACES_TO);
+    "enable-distributed-tracing" "false" Bool Is(options::TRACING_ENDPOINT);
+    "distributed-tracing-address" "localhost:4317" Text Is(options::TRACING_ENDPOINT);
     "distributed-tracing-service-name" "etcd" Text Ignored("the service name is always `kvorum`");
     "distributed-tracing-instance-id" "" Text NotNeeded("the instance ID is the member name");
-    "distributed-tracing-sampling-rate" "0" Number Is(options::TRACES_PER_MILLION);
+    "distributed-tracing-sampling-rate" "0" Number Is(options::TRACING_SAMPLES_PER_MILLION);
     "experimental-initial-corrupt-check" "false" Bool NotNeeded(CHECKS);
     "corrupt-check-time" "0s" Text NotNeeded(CHECKS);
     "experimental-compact-hash-check-enabled" "false" Bool NotNeeded(CHECKS);

@@ -43,7 +43,7 @@ fn rejects_invalid_values() {
 fn acme_requires_tls() {
     let flags = [
         ("listen-console-url", "http://127.0.0.1:1"),
-        ("console-allow-plain", "true"),
+        ("console-allow-plaintext", "true"),
         ("console-acme-names", "a.example.com"),
     ];
     let lines = problems(parse(&flags, &[]));

@@ -25,7 +25,7 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
         "https://a:1/x",
         "unexpected \"/x\" after the port",
     ),
-    ("peer-allow-plain", "yes", "use true or false"),
+    ("peer-allow-plaintext", "yes", "use true or false"),
     (
         "peer-client-cert-auth",
         "false",
@@ -46,10 +46,10 @@ fn rejects_invalid_values() {
 fn validates_peer_listeners() {
     let plain = [
         ("listen-peer-urls", "http://127.0.0.1:2380"),
-        ("peer-allow-plain", "true"),
+        ("peer-allow-plaintext", "true"),
     ];
     let settings = parse_valid(&plain);
-    assert!(settings.peers.allow_plain && settings.peers.tls.is_none());
+    assert!(settings.peers.allow_plaintext && settings.peers.tls.is_none());
     assert_eq!(
         settings.listen.peers[0].to_string(),
         "http://127.0.0.1:2380"
@@ -67,7 +67,7 @@ fn validates_peer_listeners() {
     let lines = problems(parse(
         &[
             ("listen-peer-urls", "http://0.0.0.0:2380"),
-            ("peer-allow-plain", "true"),
+            ("peer-allow-plaintext", "true"),
         ],
         &[],
     ));

@@ -10,7 +10,7 @@ fn rejects_plaintext_by_default() {
         (
             "listen-client-urls",
             "http://127.0.0.1:0",
-            "keys and passwords are exposed on the network; use https://, or --client-allow-plain=true",
+            "keys and passwords are exposed on the network; use https://, or --client-allow-plaintext=true",
         ),
         (
             "listen-metrics-urls",
@@ -20,12 +20,12 @@ fn rejects_plaintext_by_default() {
         (
             "listen-console-url",
             "http://127.0.0.1:0",
-            "use https://, or --console-allow-plain=true",
+            "use https://, or --console-allow-plaintext=true",
         ),
     ] {
         let mut flags = vec![
-            ("client-allow-plain", "false"),
-            ("console-allow-plain", "false"),
+            ("client-allow-plaintext", "false"),
+            ("console-allow-plaintext", "false"),
             (key, url),
         ];
         flags.extend([https, none].into_iter().filter(|(name, _)| *name != key));
@@ -41,8 +41,8 @@ fn rejects_plaintext_by_default() {
 fn accepts_plaintext_when_allowed() {
     let settings = parse_valid(&[
         ("listen-client-urls", "http://127.0.0.1:0"),
-        ("client-allow-plain", "true"),
-        ("console-allow-plain", "true"),
+        ("client-allow-plaintext", "true"),
+        ("console-allow-plaintext", "true"),
         ("listen-console-url", "http://127.0.0.1:0"),
     ]);
     assert!(settings.listen.clients[0].plain);

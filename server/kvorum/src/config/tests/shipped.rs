@@ -17,7 +17,7 @@ fn packaged_config_lists_all_defaults() {
 
     // Settings without a fixed default show an example. The others here conflict with, or change, other settings.
     let mut skipped = vec![
-        "-allow-plain",
+        "-allow-plaintext",
         "acme",
         "client-cert-auth",
         "data-dir",

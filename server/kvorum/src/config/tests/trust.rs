@@ -23,7 +23,7 @@ fn listeners_without_files_use_cluster_ca() {
         HTTPS,
         ("cert-file", &pair.cert),
         ("key-file", &pair.key),
-        ("node-cert-life", "90s"),
+        ("member-cert-ttl", "90s"),
     ];
     let files = parse_valid(&files);
     assert!(!files.trust.clients && !files.trust.client_cert_auth);
@@ -71,7 +71,7 @@ fn static_bootstrap_error_names_console() {
     let flags = [
         ("listen-client-urls", "http://127.0.0.1:0"),
         ("listen-peer-urls", "http://127.0.0.1:0"),
-        ("peer-allow-plain", "true"),
+        ("peer-allow-plaintext", "true"),
         ("name", "a"),
         ("initial-cluster", "a=http://x:1,b=http://y:1"),
         ("initial-advertise-peer-urls", "http://x:1"),

@@ -129,7 +129,7 @@ impl TestMemberConfig {
                 tls: self.tls.is_some(),
             }],
             tls: self.tls.clone(),
-            allow_plain: self.tls.is_none(),
+            allow_plaintext: self.tls.is_none(),
             advertise_urls: vec![format!("{scheme}://{address}")],
             election_timeout: self.election_timeout,
             ..PeerOptions::default()

@@ -197,7 +197,7 @@ fn bounds_request_size_and_log_volume() {
 }
 
 #[test]
-fn plaintext_peers_require_allow_plain() {
+fn plaintext_peers_require_allow_plaintext() {
     let one = TestMemberConfig::new(1).start();
     let strict = super::super::Peers::start(super::super::PeerOptions::default()).expect("starts");
     let result = strict.request_blocking(
@@ -207,7 +207,7 @@ fn plaintext_peers_require_allow_plain() {
     );
     match result {
         Err(PeerRequestError::Unreachable(reason)) => {
-            assert!(reason.contains("peer-allow-plain"), "{reason}");
+            assert!(reason.contains("peer-allow-plaintext"), "{reason}");
         }
         other => panic!("{other:?}"),
     }

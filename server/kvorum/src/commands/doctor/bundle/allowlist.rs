@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(filter_finding(&health), "FAIL notifications: <omitted>");
 
         assert_eq!(setting("election-timeout", "1s"), "1s");
-        assert_eq!(setting("backup-to", "s3://canary"), OMITTED);
+        assert_eq!(setting("backup-target", "s3://canary"), OMITTED);
         assert_eq!(
             setting("advertise-client-urls", "https://a:canary@b"),
             OMITTED
