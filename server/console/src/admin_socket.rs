@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::Router;
+use kvorum_admin::Admin;
+use kvorum_admin::queries::{ClusterQueries, MemberQuery};
 use kvorum_admin_api::health::{HealthSummary, summarize};
 use kvorum_admin_api::{BackupReport, HistoryPoint, MemberReport, Overview, SettingReport};
 use kvorum_core::auth::ROOT_USER;
@@ -26,10 +28,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 
 use crate::login::LOCAL_USER;
-use crate::members::process_info::ProcessInfo;
-use crate::members::queries::{ClusterQueries, MemberQuery};
 use crate::metrics::history::latest_metrics;
-use crate::metrics::overview_reader::OverviewReader;
 
 /// Name of the socket in the data directory.
 const SOCKET: &str = "admin.sock";
@@ -212,14 +211,8 @@ pub fn listen(data_dir: &Path) -> io::Result<UnixListener> {
 
 /// Server for the admin socket.
 pub struct AdminSocket {
-    /// The local member.
-    pub handle: MemberHandle,
-    /// Cluster name shown in the status.
-    pub cluster_name: String,
-    /// Base URL for setup links; `None` if the console or its login is disabled.
-    pub console_url: Option<String>,
-    /// Settings, log and backup status of this process.
-    pub process: ProcessInfo,
+    /// The control plane.
+    pub admin: Admin,
     /// The admin API, from [`Console::local_router`](crate::Console::local_router).
     pub api: Router,
 }
@@ -227,9 +220,6 @@ pub struct AdminSocket {
 impl AdminSocket {
     /// Serves requests until `stop` becomes true.
     pub async fn serve(self, listener: UnixListener, mut stop: watch::Receiver<bool>) {
-        let reader = OverviewReader::new(self.handle.clone(), self.cluster_name.clone());
-        let reader = reader.with_checks(self.process.health.subscribe());
-        let members = ClusterQueries::new(self.handle.clone(), self.process.clone());
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -241,7 +231,7 @@ impl AdminSocket {
                 Ok((socket, _)) => {
                     let result = tokio::time::timeout(
                         REQUEST_TIMEOUT,
-                        self.serve_connection(socket, &reader, &members),
+                        self.serve_connection(socket, &self.admin.queries),
                     );
                     match result.await {
                         Ok(Ok(())) => {}
@@ -262,7 +252,6 @@ impl AdminSocket {
     async fn serve_connection(
         &self,
         socket: UnixStream,
-        reader: &OverviewReader,
         members: &ClusterQueries,
     ) -> io::Result<()> {
         let uid = socket.peer_cred()?.uid();
@@ -280,13 +269,13 @@ impl AdminSocket {
             limited.read_line(&mut line).await?;
             match serde_json::from_str(&line) {
                 Ok(SocketRequest::Status {}) => {
-                    SocketResponse::Status(Box::new(self.report(reader, members).await))
+                    SocketResponse::Status(Box::new(self.report(members).await))
                 }
                 Ok(SocketRequest::Metrics {}) => {
                     SocketResponse::Metrics(latest_metrics(members).await)
                 }
                 Ok(SocketRequest::Relocate { moves }) => {
-                    match self.handle.cluster().relocate(&moves).await {
+                    match self.admin.member.cluster().relocate(&moves).await {
                         Ok(members) => SocketResponse::Relocated(
                             members
                                 .into_iter()
@@ -313,11 +302,11 @@ impl AdminSocket {
     }
 
     /// Returns the status of the cluster and its backups.
-    async fn report(&self, reader: &OverviewReader, members: &ClusterQueries) -> StatusReport {
+    async fn report(&self, members: &ClusterQueries) -> StatusReport {
         // Query concurrently, because each query to an unresponsive member takes the full timeout.
         let (responses, ()) = tokio::join!(
             members.query_all::<Vec<BackupReport>>(MemberQuery::Backups),
-            self.process.health.refresh()
+            self.admin.process.health.refresh()
         );
         let reports = responses.iter().filter_map(MemberReport::report).flatten();
         let backups = reports
@@ -328,7 +317,7 @@ impl AdminSocket {
             saved => saved,
         };
 
-        let overview = reader.overview();
+        let overview = self.admin.overview();
         StatusReport {
             health: summarize(&overview),
             backups,
@@ -337,7 +326,7 @@ impl AdminSocket {
     }
 
     async fn handle_link_request(&self, request: SocketRequest) -> SocketResponse {
-        let Some(console_url) = self.console_url.as_deref() else {
+        let Some(console_url) = self.admin.process.login_url.as_deref() else {
             let message = "console login is not enabled on this member: start it with --listen-console-url and \
                 --console-login required";
             return SocketResponse::Rejected(message.into());
@@ -346,7 +335,8 @@ impl AdminSocket {
         let user = match request {
             SocketRequest::LoginLink { user } => user,
             _ => match self
-                .handle
+                .admin
+                .member
                 .inspector()
                 .end_console_sessions(LOCAL_USER)
                 .await
@@ -361,7 +351,7 @@ impl AdminSocket {
         };
         let user = user.as_deref().unwrap_or(ROOT_USER);
 
-        match create_link(&self.handle, console_url, false, user, LOCAL_USER).await {
+        match create_link(&self.admin.member, console_url, false, user, LOCAL_USER).await {
             Ok(link) => SocketResponse::Link(link),
             Err(ConsoleRequestError::Rejected(error)) => {
                 SocketResponse::Rejected(format!("{user:?}: {error}"))

@@ -5,7 +5,9 @@ use std::fmt;
 use axum::Json;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use kvorum_admin::AdminError;
 use kvorum_admin_api::{ErrorBody, ErrorCode};
+use kvorum_member::settings::SettingsError;
 
 use crate::store::error::StoreError;
 
@@ -60,6 +62,18 @@ impl fmt::Display for ApiError {
     }
 }
 
+impl From<AdminError> for ApiError {
+    fn from(error: AdminError) -> Self {
+        Self::new(error.code, error.message)
+    }
+}
+
+impl From<SettingsError> for ApiError {
+    fn from(error: SettingsError) -> Self {
+        AdminError::from(error).into()
+    }
+}
+
 impl From<StoreError> for ApiError {
     fn from(error: StoreError) -> Self {
         let message = error.to_string();
@@ -76,7 +90,7 @@ impl From<StoreError> for ApiError {
     }
 }
 
-/// Attaches the error to the response for `request_guard`, which adds the request ID and writes the body.
+/// Attaches the error to the response for `routes`, which adds the request ID and writes the body.
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let mut response = status(self.code).into_response();

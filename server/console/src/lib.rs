@@ -2,18 +2,19 @@
 //!
 //! # Access
 //! With [`Login::Required`], every route except the login routes requires a session, which is opened with a password, a
-//! one-time link or an administrator's client certificate. `web::routes` holds the access rule of every route; unlisted
-//! paths are rejected. `web::request_guard` accepts changes only from the console's own origin, and only for the
+//! one-time link or an administrator's client certificate. `routes::table` holds the access rule of every route; unlisted
+//! paths are rejected. `routes::browser_guard` accepts changes only from the console's own origin, and only for the
 //! console's host names, which protects against DNS rebinding.
 //!
 //! With [`Login::Off`], any client that can connect can read every key, so the binary binds such a console to loopback.
 //!
 //! # Layout
-//! Start reading at `web::routes`. Each console page has a folder with its handlers, which call the member through the
+//! Start reading at `routes::table`. Each console page has a folder with its handlers, which call the member through the
 //! shared `state`.
 
 pub mod admin_socket;
 mod applications;
+mod audit_log;
 mod audit_record;
 mod backups;
 mod ca;
@@ -26,56 +27,29 @@ mod maintenance;
 mod members;
 mod metrics;
 mod notifications;
-mod recovery;
+mod options;
+mod process_reports;
+mod routes;
+mod sessions;
 mod settings;
 mod state;
 mod store;
-mod time;
-mod upgrade;
 mod users;
 mod watches;
 mod web;
 
-pub use health::monitor::monitor_health;
-pub use health::results::HealthResults;
 pub use login::Login;
-pub use members::host_info::{ClientTls, HostInfo, Launch, Supervisor};
-pub use members::process_info::ProcessInfo;
-pub use members::queries::serve_queries;
-pub use notifications::shared::Notifications;
-pub use upgrade::executable::{BuildInfo, Executable};
+pub use options::ConsoleOptions;
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use kvorum_member::MemberHandle;
-use kvorum_pki::acme::AcmeStatus;
-use tokio::sync::watch;
+use kvorum_admin::Admin;
 
 use state::ConsoleState;
 
 /// Tracing target for log lines that contain a secret. They go to the process log but are not shown in the console.
 pub const SECRET_LOG_TARGET: &str = "kvorum_console::secret";
-
-/// Options of the console.
-#[derive(Clone, Debug, Default)]
-pub struct ConsoleOptions {
-    /// Displayed name of the cluster.
-    pub cluster_name: String,
-    /// Host names accepted in requests besides `localhost` and loopback addresses.
-    pub host_names: Vec<String>,
-    /// Non-loopback listener addresses accepted as the request host.
-    pub listen_addresses: Vec<IpAddr>,
-    /// Login requirement for clients.
-    pub login: Login,
-    /// Browsers reach the console over TLS, directly or through a proxy whose name is in `host_names`.
-    pub https: bool,
-    /// Status of the certificate of a public CA, if configured. Its names are accepted as host names.
-    pub public: Option<watch::Receiver<AcmeStatus>>,
-    /// Becomes true at shutdown. Ends the event streams, which would otherwise keep their connections open.
-    pub stopping: Option<watch::Receiver<bool>>,
-}
 
 /// The console of a running member, with the state that its listener and the admin socket share.
 pub struct Console {
@@ -89,8 +63,8 @@ impl Console {
     /// Must be called within a tokio runtime: it spawns background tasks, which end when the console and its routers are
     /// dropped or `stopping` becomes true.
     #[must_use]
-    pub fn new(member: MemberHandle, process: ProcessInfo, options: ConsoleOptions) -> Self {
-        let state = ConsoleState::new(member, process, &options);
+    pub fn new(admin: Admin, options: ConsoleOptions) -> Self {
+        let state = ConsoleState::new(admin, &options);
         Self { state, options }
     }
 
@@ -99,32 +73,15 @@ impl Console {
         guarded_router(Arc::clone(&self.state), self.options.clone())
     }
 
-    /// Starts the task that sends notifications. It keeps a file in `data_dir` during an outage. Messages link to
-    /// `console_url`.
-    pub fn start_notifications(
-        &self,
-        health: &HealthResults,
-        data_dir: std::path::PathBuf,
-        console_url: Option<String>,
-    ) {
-        self.state.notifications.set_console_url(console_url);
-        let state = Arc::clone(&self.state);
-        tokio::spawn(notifications::service::run(
-            state,
-            health.subscribe(),
-            data_dir,
-        ));
-    }
-
     /// Returns the router for the admin socket. It grants every request the rights of root.
     pub fn local_router(&self) -> Router {
-        web::request_guard::as_local_root(web::routes::router(Arc::clone(&self.state)))
+        routes::browser_guard::as_local_root(routes::table::router(Arc::clone(&self.state)))
     }
 }
 
 fn guarded_router(console: Arc<ConsoleState>, options: ConsoleOptions) -> Router {
     let gate = Arc::clone(&console.gate);
-    web::request_guard::with_guard(web::routes::router(console), gate, options)
+    routes::browser_guard::with_guard(routes::table::router(console), gate, options)
 }
 
 #[cfg(test)]

@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use kvorum_admin::{Admin, ProcessInfo, health, notifications, queries};
 use kvorum_console::admin_socket::AdminSocket;
-use kvorum_console::{Console, ConsoleOptions, Login, ProcessInfo};
+use kvorum_console::{Console, ConsoleOptions};
 use kvorum_member::{Member, MemberHandle};
 use kvorum_v3rpc::{ServerOptions, serve_router};
 use tokio::sync::watch;
@@ -53,12 +54,15 @@ impl ConsoleServer {
             .as_ref()
             .map(|certificate| certificate.names.clone());
         let names = names.unwrap_or_default();
-        let url = program.console_url.clone();
-        let url = url.filter(|_| settings.console_login == Login::Required);
+        let url = program.login_url.clone();
+
+        let admin = Admin::new(handle.clone(), program, settings.cluster.token.clone());
+        tokio::spawn(queries::serve(admin.queries.clone()));
+        tokio::spawn(health::monitor(admin.clone()));
+        tokio::spawn(notifications::run(admin.clone(), settings.data_dir.clone()));
 
         let public = PublicCertificate::start(settings, certificate.as_ref());
         let options = ConsoleOptions {
-            cluster_name: settings.cluster.token.clone(),
             host_names: names,
             listen_addresses: addresses(settings),
             login: settings.console_login,
@@ -66,21 +70,10 @@ impl ConsoleServer {
             public: public.as_ref().map(|public| public.status.clone()),
             stopping: Some(stop.clone()),
         };
-        let console = Console::new(handle.clone(), program.clone(), options);
-        console.start_notifications(&program.health, settings.data_dir.clone(), url.clone());
+        let console = Console::new(admin.clone(), options);
 
-        let admin_socket = AdminSocket {
-            handle: handle.clone(),
-            process: program.clone(),
-            cluster_name: settings.cluster.token.clone(),
-            console_url: url.clone(),
-            api: console.local_router(),
-        };
-        tokio::spawn(kvorum_console::monitor_health(
-            handle.clone(),
-            program.clone(),
-        ));
-        tokio::spawn(kvorum_console::serve_queries(handle.clone(), program));
+        let api = console.local_router();
+        let admin_socket = AdminSocket { admin, api };
         listen_locally(&settings.data_dir, admin_socket, stop.clone());
 
         let setup_link = url.map(|url| (handle.clone(), url));

@@ -6,8 +6,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
 use kvorum_backup::{BackupService, Backups, auto_restore};
-use kvorum_console::{Executable, ProcessInfo, admin_socket};
+use kvorum_console::{Login, admin_socket};
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::peer::Peers;
 use kvorum_member::{
@@ -126,11 +127,14 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         let signals = Signals::register().map_err(signal_error)?;
         let hangup = signal(SignalKind::hangup()).map_err(signal_error)?;
         let (backups, backup_service) = start_backups(&member, &settings)?;
+        let console_url = console_server::console_url(&urls, console_certificate.as_ref());
+        let has_login = settings.console_login == Login::Required;
         let program = ProcessInfo {
             settings: live.reports(),
-            health: kvorum_console::HealthResults::default(),
-            console_url: console_server::console_url(&urls, console_certificate.as_ref()),
-            notifications: kvorum_console::Notifications::default(),
+            health: HealthResults::default(),
+            login_url: console_url.clone().filter(|_| has_login),
+            console_url,
+            notifications: Notifications::default(),
             host: launch::host_info(&settings).into(),
             executable: Arc::clone(&executable),
             read_log: logging::read_recent,

@@ -177,10 +177,7 @@ fn admin_certificate_logs_in_until_revoked() {
 
     let revocations = &authority(&plain, &cookie)["revocations"];
     assert_eq!(revocations[0]["target"]["serial"], serial, "{revocations}");
-    assert_eq!(
-        revocations[0]["revoked_by"], "root (console)",
-        "{revocations}"
-    );
+    assert_eq!(revocations[0]["revoked_by"], "root", "{revocations}");
 
     let events = plain.send("GET", "/admin/v1/audit", "localhost", &cookie, "");
     let events = events.expect("the server responds").body.to_string();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use kvorum_admin::AdminError;
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::applications::Application;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
@@ -16,7 +17,7 @@ use kvorum_proto::kvorumpb::{
 };
 
 use crate::error::ApiError;
-use crate::{ca, users};
+use crate::users;
 
 const ROLE_PREFIX: &str = "app:";
 const NAME_BYTES_MAX: usize = 63;
@@ -87,7 +88,7 @@ pub(super) fn list(store: &AuthStore, ca_state: &CaState) -> Vec<Application> {
         let permissions = role.key_permission.iter();
         Some(Application {
             name: name.to_owned(),
-            permissions: permissions.filter_map(users::handlers::summary).collect(),
+            permissions: permissions.filter_map(users::summary).collect(),
             has_user: user.is_some(),
             has_password: user.is_some_and(|user| !user.password.is_empty()),
             expires_unix_s: certificates(ca_state, name)
@@ -156,7 +157,7 @@ impl Accounts<'_> {
         let auth = self.member.auth();
         let caller = self.caller.clone().at_revision(auth.store().revision());
         let changed = auth.change(&caller, op).await;
-        changed.map(drop).map_err(users::handlers::api_error)
+        changed.map(drop).map_err(users::api_error)
     }
 
     /// Returns an application that exists.
@@ -301,7 +302,7 @@ impl Accounts<'_> {
                         .member
                         .ca()
                         .change(by, CaChange::Revoke(Subject::Serial(serial)));
-                    revoked.await.map_err(ca::api_error)?;
+                    revoked.await.map_err(AdminError::from)?;
                 }
             }
             if user.is_some() {

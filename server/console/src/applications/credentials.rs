@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
+use kvorum_admin::AdminError;
 use kvorum_admin_api::applications::{ApplicationCredentials, CredentialFile, Snippet};
 use kvorum_admin_api::{ErrorCode, Secret, base64, format};
 use kvorum_member::MemberHandle;
@@ -12,7 +13,6 @@ use rustls::pki_types::CertificateDer;
 
 use super::accounts;
 use super::snippets::{self, Connection};
-use crate::ca;
 use crate::error::ApiError;
 
 const PASSWORD_BYTES: usize = 24;
@@ -65,7 +65,7 @@ pub(super) async fn issue_certificate(
     };
 
     let issued = member.ca().issue_certificate(by, &request).await;
-    let issued = issued.map_err(ca::api_error)?;
+    let issued = issued.map_err(AdminError::from)?;
     Ok(Issued {
         files: vec![
             file(format!("{name}.key"), key.to_pem().to_string(), true),

@@ -4,6 +4,8 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::text::quote;
 use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_S, CreateApplicationRequest,
     DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
@@ -21,11 +23,11 @@ use super::accounts::{self, Accounts};
 use super::credentials::{generate_password, issue_certificate};
 use super::endpoints::Endpoints;
 use super::snippets::Connection;
-use crate::audit_record::{AuditRecord, record, run_to_completion};
+use crate::audit_record::{record, run_to_completion};
 use crate::error::ApiError;
-use crate::keys::json_views::quote;
-use crate::login::{Caller, JsonBody};
+use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
+use crate::web::json_body::JsonBody;
 use crate::web::response::json_response;
 
 const PREFIX_BYTES_MAX: usize = 256;
@@ -44,7 +46,8 @@ pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
     let member = &console.member;
     json_response(&ApplicationsResponse {
         applications: accounts::list(&member.auth().store(), &member.ca().state()),
-        uses_certificates: Endpoints::of(member, console.client_tls).accept_certificates(),
+        uses_certificates: Endpoints::of(member, console.admin.process.host.client_tls)
+            .accept_certificates(),
         auth_warning: accounts::auth_warning(member),
     })
 }
@@ -139,7 +142,7 @@ pub(crate) async fn delete(
         let deleted = async {
             catch_up(&console).await?;
             accounts(&console, &caller)
-                .delete(&name, &issuer(&caller))
+                .delete(&name, caller.user().unwrap_or_default())
                 .await
         };
         let deleted = deleted.await;
@@ -167,14 +170,6 @@ fn accounts<'a>(console: &'a ConsoleState, caller: &Caller) -> Accounts<'a> {
     }
 }
 
-/// Returns the name that the CA records for the caller.
-fn issuer(caller: &Caller) -> String {
-    match caller {
-        Caller::Local => caller.user().unwrap_or_default().to_owned(),
-        _ => format!("{} (console)", caller.user().unwrap_or_default()),
-    }
-}
-
 /// Waits until this member has applied all committed changes, so that nothing is started without a quorum or decided
 /// on stale users and certificates.
 async fn catch_up(console: &ConsoleState) -> Result<(), ApiError> {
@@ -192,7 +187,7 @@ async fn endpoints(console: &ConsoleState) -> Result<Endpoints, ApiError> {
     }
 
     catch_up(console).await?;
-    let endpoints = Endpoints::of(&console.member, console.client_tls);
+    let endpoints = Endpoints::of(&console.member, console.admin.process.host.client_tls);
     if endpoints.urls.is_empty() {
         let text =
             "no voter advertises a client URL: try again in a moment, or set advertise-client-urls";
@@ -256,7 +251,7 @@ async fn create_application(
             .create(name, permission, Some(hash), async { Ok(issued) })
             .await?
     } else {
-        let by = issuer(caller);
+        let by = caller.user().unwrap_or_default().to_owned();
         let certificate = issue_certificate(member, name, ttl_s, &by);
         accounts.create(name, permission, None, certificate).await?
     };
@@ -297,7 +292,7 @@ async fn reissue_credentials(
         accounts.set_password(name, hash).await?;
         issued
     } else {
-        issue_certificate(member, name, ttl_s, &issuer(caller)).await?
+        issue_certificate(member, name, ttl_s, caller.user().unwrap_or_default()).await?
     };
 
     let connection = Connection {

@@ -12,6 +12,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use futures_util::{StreamExt as _, stream};
+use kvorum_admin::audit::AuditRecord;
 use kvorum_admin_api::backups::{BackupEntry, BackupListing, BackupViewRef, OpenBackupRequest};
 use kvorum_admin_api::{ByteString, Empty, ErrorCode, KeyMask, base64};
 use kvorum_backup::{
@@ -25,13 +26,14 @@ use tokio::sync::mpsc;
 use zeroize::Zeroizing;
 
 use super::source::BackupSource;
-use super::view_slots::OpenView;
-use crate::audit_record::{AuditRecord, record, run_to_completion};
+use crate::audit_record::{record, run_to_completion};
 use crate::error::ApiError;
 use crate::keys::masking::key_mask;
-use crate::login::{Caller, JsonBody};
+use crate::login::Caller;
+use crate::state::view_slots::OpenView;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::store::keys::PREVIEW_BYTES;
+use crate::web::json_body::JsonBody;
 use crate::web::response::{json_response, parameters};
 
 /// Number of folders and keys per page.
@@ -119,7 +121,14 @@ fn start(
         }
     });
 
-    let dir = console.backups.host().allowed_paths.data_dir.clone();
+    let dir = console
+        .admin
+        .process
+        .backup_service
+        .host()
+        .allowed_paths
+        .data_dir
+        .clone();
     tokio::task::spawn_blocking(move || {
         let mut download = Download { receiver, view };
         let built = BackupView::build(&dir, &plan, &keys, &mut download);

@@ -10,6 +10,9 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
+use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::queries::backups::{BackupRequest, TestStep};
+use kvorum_admin::queries::{MemberQuery, QueriedMember};
 use kvorum_admin_api::backups::{
     BackupOverview, BackupSetting, BackupTestRequest, BackupTestResult,
 };
@@ -20,14 +23,13 @@ use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 use serde::Deserialize;
 
-use super::member_requests::{BackupRequest, TestStep};
 use super::source::{BackupSource, not_running};
-use crate::audit_record::{AuditRecord, record, run_to_completion};
+use crate::audit_record::{record, run_to_completion};
 use crate::error::ApiError;
-use crate::login::{Caller, JsonBody};
-use crate::members::queries::{MemberQuery, QueriedMember};
+use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::store::error::StoreError;
+use crate::web::json_body::JsonBody;
 use crate::web::response::{json_response, parameters};
 
 /// Body size limit of a connection test, which may include a CA bundle.
@@ -51,7 +53,7 @@ pub(crate) async fn overview(State(console): ConsoleStateExt) -> Response {
         })
     });
 
-    let host = console.backups.host();
+    let host = console.admin.process.backup_service.host();
     let roots = host.allowed_paths.roots.iter();
     let mut overview = BackupOverview {
         settings: settings.collect(),
@@ -70,7 +72,7 @@ pub(crate) async fn overview(State(console): ConsoleStateExt) -> Response {
 
 /// Returns the members that can take backups. One that has never started has no name yet.
 fn candidates(console: &ConsoleState) -> impl Iterator<Item = QueriedMember> {
-    let members = console.members.members().into_iter();
+    let members = console.admin.queries.members().into_iter();
     members.filter(|member| !member.name.is_empty() && !console.member.is_arbiter(member.id))
 }
 
@@ -109,7 +111,11 @@ async fn run_test(
 
     let target = view.get(catalog::BACKUP_TARGET);
     let target = target.ok_or_else(|| ApiError::unprocessable("no backup target is set"))?;
-    let checked = console.backups.validate(&console.member, &view);
+    let checked = console
+        .admin
+        .process
+        .backup_service
+        .validate(&console.member, &view);
     checked.map_err(|error| ApiError::unprocessable(error.to_string()))?;
 
     let test = ConnectionTest {
@@ -195,7 +201,12 @@ impl ConnectionTest<'_> {
 
         let mut queries = Vec::new();
         for member in members {
-            queries.push(self.console.members.query_one(member.id, query.clone()));
+            queries.push(
+                self.console
+                    .admin
+                    .queries
+                    .query_one(member.id, query.clone()),
+            );
         }
         join_all(queries).await
     }

@@ -1,12 +1,10 @@
 //! Backups page: status, connection test, snapshots, browsing, and restoring keys.
 //!
 //! A directory target may be local to the member that takes the backups, so every console reads the files through that
-//! member (`member_requests`, `source`). They are decrypted and indexed by the console's own member (`browse`), which
+//! member (`source`). They are decrypted and indexed by the console's own member (`browse`), which
 //! is the only one to see a private key. Start reading at [`handlers`].
 
 pub(crate) mod browse;
 pub(crate) mod handlers;
-pub(crate) mod member_requests;
 pub(crate) mod restore;
 mod source;
-pub(crate) mod view_slots;

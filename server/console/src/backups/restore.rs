@@ -9,6 +9,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use kvorum_admin::text::quote;
 use kvorum_admin_api::backups::{
     RestoreAction, RestoreKeysRequest, RestorePreview, RestorePreviewKey,
 };
@@ -18,16 +19,16 @@ use kvorum_member::{AuthInfo, ConnectionInfo};
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::browse::excerpt;
-use super::view_slots::OpenView;
 use crate::error::ApiError;
 use crate::keys::bulk::{Batch, BulkPermit};
 use crate::keys::changes::decode_bytes;
-use crate::keys::json_views::quote;
 use crate::keys::masking::key_mask;
-use crate::login::{Caller, JsonBody};
+use crate::login::Caller;
+use crate::state::view_slots::OpenView;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::store::error::StoreError;
 use crate::store::keys::{KeyChange, PREVIEW_BYTES};
+use crate::web::json_body::JsonBody;
 use crate::web::response::json_response;
 
 /// Limits of the keys that are read from the backup at a time.

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
+use kvorum_admin::queries::MemberQuery;
+use kvorum_admin::queries::backups::{BackupRequest, FilePart, PlannedFiles, restore_point};
 use kvorum_admin_api::backups::BackupState;
 use kvorum_admin_api::{ErrorCode, MemberResponse, base64, parse_hex_id};
 use kvorum_backup::{BackupFile, RestorePlan, ViewPlan};
 use kvorum_core::MemberId;
 use serde::de::DeserializeOwned;
 
-use super::member_requests::{BackupRequest, FilePart, PlannedFiles, restore_point};
 use crate::error::ApiError;
-use crate::members::queries::MemberQuery;
 use crate::state::ConsoleState;
 
 /// The member that reports on the backups.
@@ -37,7 +37,8 @@ impl BackupSource {
     pub(super) async fn find(console: &Arc<ConsoleState>) -> Option<(Self, BackupState)> {
         let query = MemberQuery::Backup(BackupRequest::State);
         let reports = console
-            .members
+            .admin
+            .queries
             .query_all::<Option<BackupState>>(query)
             .await;
 
@@ -77,7 +78,7 @@ impl BackupSource {
         request: BackupRequest,
     ) -> Result<T, String> {
         let query = MemberQuery::Backup(request);
-        self.console.members.query_one(self.id, query).await
+        self.console.admin.queries.query_one(self.id, query).await
     }
 
     /// Selects the files for a time or a revision.

@@ -9,6 +9,9 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::text::quote;
+use kvorum_admin::time::unix_ms;
 use kvorum_admin_api::{
     BulkChange, BulkChangeKind, BulkChangeRequest, BulkChangeState, ByteString, ErrorCode,
     StopBulkChangeRequest, format,
@@ -19,17 +22,16 @@ use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
 
-use crate::audit_record::{AuditRecord, record, record_event, run_to_completion};
+use crate::audit_record::{record, run_to_completion};
 use crate::error::ApiError;
-use crate::keys::bulk_state::LatestChange;
 use crate::keys::changes::decode_bytes;
 use crate::keys::deletions::prefix_change;
-use crate::keys::json_views::quote;
-use crate::login::{Caller, JsonBody};
+use crate::login::Caller;
+use crate::state::bulk_changes::LatestChange;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::store::error::StoreError;
 use crate::store::keys::{KeyChange, KeyStore, ListedKey, listed_keys};
-use crate::time::unix_ms;
+use crate::web::json_body::JsonBody;
 use crate::web::response::json_response;
 
 /// Maximum number of keys per transaction.
@@ -259,7 +261,7 @@ impl BulkPermit {
             prefix_change: prefix_change(change, result),
             ..AuditEvent::default()
         };
-        record_event(&self.console.gate, &self.caller, &self.peer, event, result).await
+        record(&self.console.gate, &self.caller, &self.peer, event, result).await
     }
 }
 

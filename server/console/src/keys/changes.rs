@@ -5,6 +5,8 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::text::quote;
 use kvorum_admin_api::{
     ByteString, DeleteKeyRequest, KeyChangeResponse, PutKeyRequest, base64, lease_id_text,
     parse_lease_id,
@@ -12,13 +14,13 @@ use kvorum_admin_api::{
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 
-use crate::audit_record::{AuditRecord, record, run_to_completion};
+use crate::audit_record::{record, run_to_completion};
 use crate::error::ApiError;
-use crate::keys::json_views::quote;
 use crate::keys::masking::key_mask;
-use crate::login::{Caller, JsonBody};
+use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::store::keys::KeyChange;
+use crate::web::json_body::JsonBody;
 use crate::web::query::not_empty;
 use crate::web::response::json_response;
 

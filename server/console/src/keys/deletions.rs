@@ -21,7 +21,7 @@ pub(crate) async fn deletions(
     State(console): ConsoleStateExt,
     Extension(caller): Extension<Caller>,
 ) -> Response {
-    let compacted = console.status.overview().now.store.compact_revision;
+    let compacted = console.admin.overview().now.store.compact_revision;
     let tables = console.member.console();
     let mut restored = BTreeSet::new();
     let mut deletions = Vec::new();

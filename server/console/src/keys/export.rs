@@ -13,6 +13,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
+use kvorum_admin::text::quote;
 use kvorum_admin_api::base64;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::ConnectionInfo;
@@ -20,7 +21,6 @@ use kvorum_proto::AuditOperation;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
-use crate::keys::json_views::quote;
 use crate::keys::masking::{key_mask, record_disclosure};
 use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};

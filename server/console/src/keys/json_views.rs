@@ -1,5 +1,6 @@
 //! Converts store results to API types. Masked values are withheld, and large ones truncated.
 
+use kvorum_admin::text::truncate_utf8;
 use kvorum_admin_api::{
     ByteString, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask, KeyOutline,
     KeySearchPage, KeySummary, KeyVersion, base64,
@@ -175,47 +176,5 @@ fn row(
         } else {
             format!("{:016x}", kv.lease)
         },
-    }
-}
-
-/// Returns at most the first `limit` bytes, without splitting a UTF-8 character.
-pub(crate) fn truncate_utf8(bytes: &[u8], limit: usize) -> &[u8] {
-    let Some(head) = bytes.get(..limit) else {
-        return bytes;
-    };
-    match std::str::from_utf8(head) {
-        // An error without a length means that the input ends inside a character.
-        Err(error) if error.error_len().is_none() => &head[..error.valid_up_to()],
-        _ => head,
-    }
-}
-
-/// Maximum length of a key in the audit log, in characters.
-const RECORDED_CHARS: usize = 200;
-
-/// Quotes and escapes a key or name for the audit log.
-pub(crate) fn quote(key: &[u8]) -> String {
-    let escaped = match std::str::from_utf8(key) {
-        Ok(text) => format!("{text:?}"),
-        Err(_) => key.escape_ascii().to_string(),
-    };
-    escaped.chars().take(RECORDED_CHARS).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::truncate_utf8;
-
-    #[test]
-    fn truncates_at_character_boundary() {
-        let text = "aé".as_bytes();
-        assert_eq!(truncate_utf8(text, 2), b"a");
-        assert_eq!(truncate_utf8(text, 3), text);
-        assert_eq!(truncate_utf8(text, 99), text);
-    }
-
-    #[test]
-    fn truncates_binary_data_at_limit() {
-        assert_eq!(truncate_utf8(&[0xff, 0xfe, 0xfd], 2), [0xff, 0xfe]);
     }
 }

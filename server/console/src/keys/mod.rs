@@ -3,7 +3,6 @@
 //! Start reading at [`reads`].
 
 pub(crate) mod bulk;
-pub(crate) mod bulk_state;
 pub(crate) mod changes;
 pub(crate) mod deletions;
 pub(crate) mod export;

@@ -5,13 +5,14 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use kvorum_admin::text::quote;
 use kvorum_admin_api::ErrorCode;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::mvccpb::KeyValue;
 
 use crate::error::ApiError;
-use crate::keys::json_views::{self, quote};
+use crate::keys::json_views;
 use crate::keys::masking::{key_mask, record_disclosure};
 use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};

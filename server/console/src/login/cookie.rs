@@ -3,15 +3,15 @@
 use axum::http::{HeaderMap, HeaderValue, header};
 
 /// Name and attributes of a cookie.
-pub(super) struct Cookie {
-    pub(super) name: &'static str,
+pub(crate) struct Cookie {
+    pub(crate) name: &'static str,
     attributes: &'static str,
 }
 
 impl Cookie {
     /// Describes the session cookie. Over TLS, the `__Host-` prefix binds it to this host. Browsers reject that prefix
     /// over plain HTTP, which is used for loopback and tests.
-    pub(super) fn session(https: bool) -> Self {
+    pub(crate) fn session(https: bool) -> Self {
         if https {
             Self {
                 name: "__Host-kvorum",
@@ -27,7 +27,7 @@ impl Cookie {
 
     /// Returns the unverified cookie value. Returns `None` if it occurs twice, because one copy must have been
     /// injected.
-    pub(super) fn read<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
+    pub(crate) fn read<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let lines = headers.get_all(header::COOKIE).iter();
         let pairs = lines
             .filter_map(|line| line.to_str().ok())
@@ -41,7 +41,7 @@ impl Cookie {
     }
 
     /// Returns the header that sets the cookie. It has no expiry attribute, because the server enforces session expiry.
-    pub(super) fn set(&self, value: &str) -> Option<HeaderValue> {
+    pub(crate) fn set(&self, value: &str) -> Option<HeaderValue> {
         let mut header =
             HeaderValue::try_from(format!("{}={value}; {}", self.name, self.attributes)).ok()?;
         header.set_sensitive(true);
@@ -49,7 +49,7 @@ impl Cookie {
     }
 
     /// Returns the header that deletes the cookie.
-    pub(super) fn clear(&self) -> Option<HeaderValue> {
+    pub(crate) fn clear(&self) -> Option<HeaderValue> {
         HeaderValue::try_from(format!("{}=; Max-Age=0; {}", self.name, self.attributes)).ok()
     }
 }

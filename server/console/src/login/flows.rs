@@ -197,7 +197,7 @@ impl Gate {
     }
 
     /// Opens a session by password.
-    pub(super) async fn sign_in(
+    pub(crate) async fn sign_in(
         &self,
         user: String,
         secret: Secret,
@@ -215,7 +215,7 @@ impl Gate {
     }
 
     /// Opens a session for the user of the connection's certificate.
-    pub(super) async fn sign_in_by_certificate(
+    pub(crate) async fn sign_in_by_certificate(
         &self,
         headers: &HeaderMap,
         peer: &ConnectionInfo,
@@ -238,7 +238,7 @@ impl Gate {
     }
 
     /// Returns the user of a setup link if it is valid.
-    pub(super) fn link(&self, code: &Secret) -> Result<SetupLinkCheckResponse, ApiError> {
+    pub(crate) fn link(&self, code: &Secret) -> Result<SetupLinkCheckResponse, ApiError> {
         self.require_login()?;
         let console = self.member.console();
         let users = self.member.auth().store();
@@ -260,7 +260,7 @@ impl Gate {
     }
 
     /// Sets the password of a setup link's user, and opens a session.
-    pub(super) async fn set_up(
+    pub(crate) async fn set_up(
         &self,
         setup: SetupRequest,
         headers: &HeaderMap,
@@ -283,7 +283,7 @@ impl Gate {
     }
 
     /// Changes the password of the signed-in user, which ends all other sessions.
-    pub(super) async fn change_password(
+    pub(crate) async fn change_password(
         &self,
         change: ChangePasswordRequest,
         user: &str,
@@ -311,7 +311,7 @@ impl Gate {
     }
 
     /// Ends the request's session on the server, which also invalidates any copy of the cookie.
-    pub(super) async fn sign_out(&self, headers: &HeaderMap, peer: &ConnectionInfo) {
+    pub(crate) async fn sign_out(&self, headers: &HeaderMap, peer: &ConnectionInfo) {
         let session = self.session_of(headers);
         let Some(session) = session.filter(|session| self.is_valid(session, peer)) else {
             return;

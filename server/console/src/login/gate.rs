@@ -6,11 +6,13 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::http::{HeaderMap, HeaderValue};
+use kvorum_admin::Actor;
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::{ConnectionInfo, MemberHandle};
 
 use super::cookie::Cookie;
 use super::session::{LoginMethod, Session, SessionSigner};
+use crate::error::ApiError;
 
 /// Login requirement of the console.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,9 +46,9 @@ pub(crate) enum Caller {
 /// Signed-in user of a request.
 #[derive(Clone, Debug)]
 pub(crate) struct SignedIn {
-    pub(super) session: Arc<Session>,
+    pub(crate) session: Arc<Session>,
     auth_info: AuthInfo,
-    pub(super) is_root: bool,
+    pub(crate) is_root: bool,
 }
 
 impl Caller {
@@ -67,6 +69,21 @@ impl Caller {
         )
     }
 
+    /// Returns the author of a change.
+    ///
+    /// # Errors
+    /// Returns an error if the caller has no name, which the route's access rule normally prevents.
+    pub(crate) fn actor(&self, peer: &ConnectionInfo) -> Result<Actor, ApiError> {
+        let name = self
+            .user()
+            .ok_or_else(|| ApiError::invalid("this console has no login"))?;
+        Ok(Actor {
+            name: name.to_owned(),
+            source: peer.rate_limit_key(),
+            auth_info: self.auth_info(),
+        })
+    }
+
     /// Returns the identity for the store's permission checks.
     pub(crate) fn auth_info(&self) -> AuthInfo {
         match self {
@@ -79,9 +96,9 @@ impl Caller {
 
 /// Authenticates requests and manages sessions.
 pub(crate) struct Gate {
-    pub(super) login: Login,
-    pub(super) member: MemberHandle,
-    pub(super) cookie: Cookie,
+    pub(crate) login: Login,
+    pub(crate) member: MemberHandle,
+    pub(crate) cookie: Cookie,
     /// Sessions ended on this member, in case there is no quorum to replicate that.
     ended: Mutex<VecDeque<String>>,
     /// Added to the cluster time, so that tests can expire sessions and links.
@@ -102,14 +119,14 @@ impl Gate {
     }
 
     /// Returns the cluster time, in Unix milliseconds.
-    pub(super) fn now_ms(&self) -> i64 {
+    pub(crate) fn now_ms(&self) -> i64 {
         let now_ms = self.member.time().now_ms;
         #[cfg(test)]
         let now_ms = now_ms + self.clock_offset_ms.load(Ordering::Relaxed);
         now_ms
     }
 
-    pub(super) fn remember_ended(&self, session: &str) {
+    pub(crate) fn remember_ended(&self, session: &str) {
         let mut ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         if ended.len() >= ENDED_MAX {
             ended.pop_front();
@@ -137,7 +154,7 @@ impl Gate {
         session.map_or(Caller::Anonymous, |session| self.signed_in(session))
     }
 
-    pub(super) fn signed_in(&self, session: Session) -> Caller {
+    pub(crate) fn signed_in(&self, session: Session) -> Caller {
         let users = self.member.auth().store();
         Caller::SignedIn(SignedIn {
             auth_info: AuthInfo::console_user(&*session.user, users.revision()),
@@ -146,13 +163,13 @@ impl Gate {
         })
     }
 
-    pub(super) fn signer(&self) -> Option<SessionSigner> {
+    pub(crate) fn signer(&self) -> Option<SessionSigner> {
         let console = self.member.console();
         console.session_key().map(|key| SessionSigner::new(key))
     }
 
     /// Returns the session in a request's cookie if the signature is valid. It may have expired or ended.
-    pub(super) fn session_of(&self, headers: &HeaderMap) -> Option<Session> {
+    pub(crate) fn session_of(&self, headers: &HeaderMap) -> Option<Session> {
         self.signer()?.verify(self.cookie.read(headers)?)
     }
 
@@ -162,7 +179,7 @@ impl Gate {
     }
 
     /// Returns `true` if a session is valid, ignoring the idle timeout.
-    pub(super) fn is_valid(&self, session: &Session, peer: &ConnectionInfo) -> bool {
+    pub(crate) fn is_valid(&self, session: &Session, peer: &ConnectionInfo) -> bool {
         let users = self.member.auth().store();
         let (Some(signer), Some(user)) = (self.signer(), users.user(&session.user)) else {
             return false;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::ApiError;
 
 /// Idle timeout of a session, in milliseconds.
-pub(super) const IDLE_MS: i64 = 30 * 60 * 1000;
+pub(crate) const IDLE_MS: i64 = 30 * 60 * 1000;
 /// Maximum lifetime of a session, in milliseconds.
 const LIFETIME_MS: i64 = 12 * 60 * 60 * 1000;
 /// Minimum interval between cookie renewals, in milliseconds.
@@ -19,7 +19,7 @@ const ID_BYTES: usize = 16;
 /// How a session was opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum LoginMethod {
+pub(crate) enum LoginMethod {
     Password,
     SetupLink,
     /// By the client certificate with this serial number. Each connection must present it.
@@ -29,10 +29,10 @@ pub(super) enum LoginMethod {
 /// Content of a session cookie.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Session {
-    pub(super) user: String,
+    pub(crate) user: String,
     /// Random ID, in hexadecimal.
-    pub(super) id: String,
-    pub(super) via: LoginMethod,
+    pub(crate) id: String,
+    pub(crate) via: LoginMethod,
     opened_unix_ms: i64,
     used_unix_ms: i64,
     /// Fingerprint of the user's password hash: a new password ends the session.
@@ -41,23 +41,23 @@ pub(crate) struct Session {
 
 impl Session {
     /// Returns the session's absolute expiry time, in Unix milliseconds.
-    pub(super) fn expires_unix_ms(&self) -> i64 {
+    pub(crate) fn expires_unix_ms(&self) -> i64 {
         self.opened_unix_ms.saturating_add(LIFETIME_MS)
     }
 
     /// Returns `true` if the session is within its maximum lifetime. The check is symmetric, so a session opened while
     /// the clock was a year ahead does not last a year.
-    pub(super) fn is_within_lifetime(&self, now_ms: i64) -> bool {
+    pub(crate) fn is_within_lifetime(&self, now_ms: i64) -> bool {
         now_ms.abs_diff(self.opened_unix_ms) < LIFETIME_MS.unsigned_abs()
     }
 
     /// Returns `true` if the idle timeout has not elapsed.
-    pub(super) fn is_active(&self, now_ms: i64) -> bool {
+    pub(crate) fn is_active(&self, now_ms: i64) -> bool {
         now_ms.saturating_sub(self.used_unix_ms) < IDLE_MS
     }
 
     /// Returns the session with its last use set to now, if a renewal is due.
-    pub(super) fn renew(&self, now_ms: i64) -> Option<Self> {
+    pub(crate) fn renew(&self, now_ms: i64) -> Option<Self> {
         let is_due = now_ms.saturating_sub(self.used_unix_ms) >= RENEWAL_MS;
         is_due.then(|| Self {
             used_unix_ms: now_ms,
@@ -67,15 +67,15 @@ impl Session {
 }
 
 /// Signs and verifies sessions.
-pub(super) struct SessionSigner(hmac::Key);
+pub(crate) struct SessionSigner(hmac::Key);
 
 impl SessionSigner {
-    pub(super) fn new(key: &[u8]) -> Self {
+    pub(crate) fn new(key: &[u8]) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA256, key))
     }
 
     /// Creates a session. `password_hash` is empty for a user without a password.
-    pub(super) fn open(
+    pub(crate) fn open(
         &self,
         user: String,
         password_hash: &[u8],
@@ -99,7 +99,7 @@ impl SessionSigner {
     }
 
     /// Returns `true` if the password has not changed since the session was opened.
-    pub(super) fn has_password(&self, session: &Session, password_hash: &[u8]) -> bool {
+    pub(crate) fn has_password(&self, session: &Session, password_hash: &[u8]) -> bool {
         session.password == self.fingerprint(&session.user, password_hash)
     }
 
@@ -109,7 +109,7 @@ impl SessionSigner {
     }
 
     /// Returns the value of the cookie.
-    pub(super) fn sign(&self, session: &Session) -> Result<String, ApiError> {
+    pub(crate) fn sign(&self, session: &Session) -> Result<String, ApiError> {
         let content = serde_json::to_vec(session)
             .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
         let content = base64::encode_url(&content);
@@ -121,7 +121,7 @@ impl SessionSigner {
     }
 
     /// Returns the session of a cookie; `None` if the cookie was not signed with this key.
-    pub(super) fn verify(&self, cookie: &str) -> Option<Session> {
+    pub(crate) fn verify(&self, cookie: &str) -> Option<Session> {
         let (content, signature) = cookie.split_once('.')?;
         let signature = base64::decode(signature)?;
         hmac::verify(&self.0, signed_text(content).as_bytes(), &signature).ok()?;

@@ -7,6 +7,8 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
+use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::space::alarm_clear_blocker;
 use kvorum_admin_api::{
     Alarm, CompactRequest, DiskReport, Empty, ErrorCode, HistoryRetention, MemberReport, format,
@@ -18,11 +20,11 @@ use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
 use serde::Deserialize;
 
-use crate::audit_record::{AuditRecord, record, run_to_completion};
+use crate::audit_record::{record, run_to_completion};
 use crate::error::ApiError;
-use crate::login::{Caller, JsonBody};
-use crate::members::queries::MemberQuery;
+use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
+use crate::web::json_body::JsonBody;
 use crate::web::response::{json_response, parameters};
 
 /// Interval between checks for free space after a compaction.
@@ -113,7 +115,7 @@ pub(crate) async fn clear_alarm(
 async fn clear_when_resolved(console: Arc<ConsoleState>, caller: Caller, peer: ConnectionInfo) {
     let started = Instant::now();
     loop {
-        let mut alarms = console.status.overview().alarms;
+        let mut alarms = console.admin.overview().alarms;
         alarms.retain(|alarm| alarm.kind == AlarmType::Nospace.as_str_name());
         let disks = disks(&console).await;
         let is_done = |alarm: &Alarm| {
@@ -145,7 +147,7 @@ async fn clear_when_resolved(console: Arc<ConsoleState>, caller: Caller, peer: C
 }
 
 async fn disks(console: &ConsoleState) -> Vec<MemberReport<DiskReport>> {
-    console.members.query_all(MemberQuery::Disk).await
+    console.admin.queries.query_all(MemberQuery::Disk).await
 }
 
 /// Clears an alarm unless `obstacle` is set, and audits the attempt.

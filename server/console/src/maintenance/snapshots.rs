@@ -8,18 +8,19 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt};
+use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::time::unix_ms;
 use kvorum_admin_api::{ErrorCode, MemberIdentity, SnapshotSummary, format};
 use kvorum_member::{
     ConnectionInfo, SnapshotChunk, SnapshotError, SnapshotStream, SnapshotUploadError,
 };
 use kvorum_proto::AuditOperation;
 
-use crate::audit_record::{AuditRecord, record};
+use crate::audit_record::record;
 use crate::error::ApiError;
 use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::store::error::StoreError;
-use crate::time::unix_ms;
 use crate::web::response::json_response;
 use crate::web::upload::Upload;
 
@@ -44,7 +45,7 @@ pub(crate) async fn download(
 
     let (snapshot, first) = started?;
     let bytes = first.blob.len() as u64 + first.remaining_bytes + DIGEST_BYTES;
-    let identity = console.status.overview().identity;
+    let identity = console.admin.overview().identity;
     let name = file_name(&identity, first.revision, unix_ms());
     let gate = Arc::clone(&console.gate);
     let rest = stream::try_unfold(snapshot, move |mut snapshot| {

@@ -6,6 +6,8 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
+use kvorum_admin::queries::{ClusterQueries, MemberQuery};
+use kvorum_admin::time::unix_ms;
 use kvorum_admin_api::{
     DiskReport, ErrorCode, HistoryPoint, HistoryResponse, LeaderChange, LeaderChangeCause,
     MemberReport, PrefixUsage, SlowRequest, base64,
@@ -14,10 +16,8 @@ use serde::Deserialize;
 
 use crate::error::ApiError;
 use crate::login::Caller;
-use crate::members::queries::{ClusterQueries, MemberQuery};
 use crate::metrics::peer_copies;
 use crate::state::ConsoleStateExt;
-use crate::time::unix_ms;
 use crate::web::query::PrefixQuery;
 use crate::web::response::{json_response, parameters};
 
@@ -67,7 +67,7 @@ pub(crate) async fn history(
         since_unix_s,
     };
     let reports: Vec<MemberReport<(u32, Vec<HistoryPoint>)>> =
-        console.members.query_all(query).await;
+        console.admin.queries.query_all(query).await;
     let steps = reports.iter().filter_map(|report| Some(report.report()?.0));
 
     let mut response = HistoryResponse {
@@ -80,7 +80,7 @@ pub(crate) async fn history(
         unreachable: Vec::new(),
     };
 
-    let copies = peer_copies::fetch(&console.members, &response, span_s, since_unix_s).await;
+    let copies = peer_copies::fetch(&console.admin.queries, &response, span_s, since_unix_s).await;
     peer_copies::merge(&mut response, copies);
     Ok(json_response(&response))
 }
@@ -108,7 +108,7 @@ pub(crate) async fn leaders(
     Extension(caller): Extension<Caller>,
 ) -> Response {
     let reports: Vec<MemberReport<Vec<LeaderChange>>> =
-        console.members.query_all(MemberQuery::Leaders).await;
+        console.admin.queries.query_all(MemberQuery::Leaders).await;
     let recorded = reports.iter().filter_map(MemberReport::report).flatten();
     let mut by_term: BTreeMap<u64, &LeaderChange> = BTreeMap::new();
     for change in recorded {
@@ -131,7 +131,8 @@ pub(crate) async fn leaders(
 }
 
 pub(crate) async fn disk(State(console): ConsoleStateExt) -> Response {
-    let reports: Vec<MemberReport<DiskReport>> = console.members.query_all(MemberQuery::Disk).await;
+    let reports: Vec<MemberReport<DiskReport>> =
+        console.admin.queries.query_all(MemberQuery::Disk).await;
     json_response(&reports)
 }
 
@@ -144,7 +145,8 @@ pub(crate) async fn prefixes(
     console.store.check_read_all(caller.auth_info())?;
     let prefix = parameters(query)?.parse()?;
     let local = console
-        .members
+        .admin
+        .queries
         .members()
         .into_iter()
         .find(|member| member.is_self);
@@ -153,7 +155,8 @@ pub(crate) async fn prefixes(
     let query = MemberQuery::PrefixUsage {
         prefix64: base64::encode_url(&prefix),
     };
-    let usage: Result<Vec<PrefixUsage>, String> = console.members.query_one(local.id, query).await;
+    let usage: Result<Vec<PrefixUsage>, String> =
+        console.admin.queries.query_one(local.id, query).await;
     let usage = usage.map_err(|reason| ApiError::new(ErrorCode::Unavailable, reason))?;
     Ok(json_response(&usage))
 }
@@ -165,7 +168,10 @@ pub(crate) async fn slow(
     Extension(caller): Extension<Caller>,
 ) -> Result<Response, ApiError> {
     console.store.check_read_all(caller.auth_info())?;
-    let reports: Vec<MemberReport<Vec<SlowRequest>>> =
-        console.members.query_all(MemberQuery::SlowRequests).await;
+    let reports: Vec<MemberReport<Vec<SlowRequest>>> = console
+        .admin
+        .queries
+        .query_all(MemberQuery::SlowRequests)
+        .await;
     Ok(json_response(&reports))
 }

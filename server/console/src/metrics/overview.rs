@@ -7,7 +7,7 @@ use kvorum_admin_api::ErrorCode;
 use kvorum_member::ConnectionInfo;
 
 use crate::error::ApiError;
-use crate::health::handlers::{sees_all_checks, visible_overview};
+use crate::health::{sees_all_checks, visible_overview};
 use crate::login::Caller;
 use crate::state::{ConsoleStateExt, event_stream};
 use crate::web::response::json_response;

@@ -7,7 +7,7 @@ use kvorum_admin_api::{
 };
 use kvorum_member::PeerHistory;
 
-use crate::members::queries::{ClusterQueries, MemberQuery};
+use kvorum_admin::queries::{ClusterQueries, MemberQuery};
 
 /// Fetches the copies for the span of `response`.
 pub(super) async fn fetch(

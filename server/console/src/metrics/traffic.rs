@@ -4,12 +4,12 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
+use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::{MemberResponse, TrafficReport};
 use serde::Deserialize;
 
 use crate::error::ApiError;
 use crate::login::Caller;
-use crate::members::queries::MemberQuery;
 use crate::state::ConsoleStateExt;
 use crate::web::response::{json_response, parameters};
 
@@ -43,7 +43,8 @@ pub(crate) async fn traffic(
     let mut reports = Vec::new();
     let mut missing_members = Vec::new();
     for member in console
-        .members
+        .admin
+        .queries
         .query_all(MemberQuery::Traffic { span_s })
         .await
     {

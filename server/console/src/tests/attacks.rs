@@ -31,8 +31,8 @@ use super::harness::{PASSWORD, TestConsole, TestMember};
 use super::login::{CODE, assert_error};
 use crate::ConsoleOptions;
 use crate::login::Caller;
-use crate::web::route_rule::{RouteAccess, RouteRule};
-use crate::web::routes::{RULES, RouteDecision, authorize_route};
+use crate::routes::rule::{RouteAccess, RouteRule};
+use crate::routes::table::{RULES, RouteDecision, authorize_route};
 
 /// Sends a login request with the headers of the console's page, replaced or removed as listed in `changed`.
 async fn sign_in_with(

@@ -100,7 +100,7 @@ async fn applies_and_audits_ca_changes() {
     let token = status(&browser).await.tokens.remove(0);
     assert_eq!(
         (&token.id, token.role, &*token.created_by),
-        (&created.id, JoinTokenRole::Voter, "ada (console)")
+        (&created.id, JoinTokenRole::Voter, "ada")
     );
 
     let mut change = async |path: &str, body, expected| {
@@ -127,7 +127,7 @@ async fn applies_and_audits_ca_changes() {
     let revocation = &ca.revocations[0];
     assert_eq!(
         (&revocation.target, &*revocation.revoked_by),
-        (&RevocationTarget::User("eve".into()), "ada (console)")
+        (&RevocationTarget::User("eve".into()), "ada")
     );
     change(
         "/admin/v1/ca/unrevoke",
@@ -146,7 +146,7 @@ async fn applies_and_audits_ca_changes() {
         .await;
     learner.expect("the URL is unused");
     let ca = change(ROTATE, json!({"confirm": domain}), StatusCode::OK).await;
-    assert_eq!(ca.rotation.expect("a rotation").started_by, "ada (console)");
+    assert_eq!(ca.rotation.expect("a rotation").started_by, "ada");
 
     change(
         ROTATE,

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::Router;
+use kvorum_admin::{Admin, HealthResults, Notifications, ProcessInfo, health, queries};
 use kvorum_admin_api::{LogLine, LogPage, LogRequest, SettingReport};
 use kvorum_core::MemberId;
 use kvorum_core::auth::ROOT_USER;
@@ -24,7 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::state::ConsoleState;
-use crate::{ConsoleOptions, Login, ProcessInfo, guarded_router, serve_queries};
+use crate::{ConsoleOptions, Login, guarded_router};
 
 pub(super) const PASSWORD: &str = "vier gelbe Kähne";
 /// Far longer than any step takes, even on a loaded host.
@@ -78,9 +79,10 @@ fn process_info() -> ProcessInfo {
     };
     ProcessInfo {
         console_url: None,
-        health: crate::HealthResults::default(),
+        login_url: None,
+        health: HealthResults::default(),
         settings: watch::channel(Arc::from([SettingReport::default()])).1,
-        notifications: crate::Notifications::default(),
+        notifications: Notifications::default(),
         host: Arc::default(),
         executable: Arc::default(),
         read_log: echo,
@@ -94,7 +96,7 @@ pub(super) struct TestMember {
     member: Option<Member>,
     pub(super) handle: MemberHandle,
     data_dir: PathBuf,
-    pub(super) process: ProcessInfo,
+    pub(super) admin: Admin,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -107,14 +109,14 @@ impl TestMember {
         let started = tokio::task::spawn_blocking(move || Member::start(options, peers)).await;
         let member = started.expect("no panic").expect("the member starts");
         let handle = member.spawn_handle().expect("a handle");
-        let process = process_info();
-        let query_server = tokio::spawn(serve_queries(handle.clone(), process.clone()));
+        let admin = Admin::new(handle.clone(), process_info(), "shop".into());
+        let query_server = tokio::spawn(queries::serve(admin.queries.clone()));
 
         Self {
             member: Some(member),
             handle,
             data_dir,
-            process,
+            admin,
             tasks: vec![query_server],
         }
     }
@@ -147,7 +149,7 @@ impl TestMember {
 
     /// Starts evaluating the health checks.
     pub(super) fn monitor_health(&mut self) {
-        let monitor = crate::monitor_health(self.handle.clone(), self.process.clone());
+        let monitor = health::monitor(self.admin.clone());
         self.tasks.push(tokio::spawn(monitor));
     }
 
@@ -313,7 +315,7 @@ pub(super) struct TestConsole {
 
 impl TestConsole {
     pub(super) fn with_options(member: TestMember, options: ConsoleOptions) -> Self {
-        let state = ConsoleState::new(member.handle.clone(), member.process.clone(), &options);
+        let state = ConsoleState::new(member.admin.clone(), &options);
         Self {
             router: guarded_router(Arc::clone(&state), options),
             member,
@@ -333,7 +335,6 @@ impl TestConsole {
     /// Serves `member` over HTTPS with login required.
     pub(super) fn with_login(member: TestMember) -> Self {
         let options = ConsoleOptions {
-            cluster_name: "shop".into(),
             host_names: vec!["console.example".into()],
             login: Login::Required,
             https: true,

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use kvorum_admin::health::stuck_watchers::StuckWatchers;
 use kvorum_admin_api::Overview;
 use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck};
 use kvorum_member::{AuthInfo, ClientOrigin, NoticeKind};
@@ -11,11 +12,10 @@ use serde_json::{Value, json};
 
 use super::harness::{PASSWORD, TestConsole, wait_until};
 use super::login::Browser;
-use crate::health::stuck_watchers::StuckWatchers;
 
 /// Returns a check after a new evaluation.
 async fn find(browser: &Browser<'_>, name: CheckName) -> Option<HealthCheck> {
-    browser.console.member.process.health.refresh().await;
+    browser.console.member.admin.process.health.refresh().await;
     let checks: Vec<HealthCheck> = browser.get("/admin/v1/health").await.json();
     checks.into_iter().find(|check| check.name == name)
 }

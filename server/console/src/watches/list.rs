@@ -3,17 +3,19 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::{CancelWatchRequest, Empty, ErrorCode, WatchReport, parse_hex_id};
 use kvorum_core::MemberId;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 
-use crate::audit_record::{AuditRecord, record, run_to_completion};
+use crate::audit_record::{record, run_to_completion};
 use crate::error::ApiError;
-use crate::login::{Caller, JsonBody};
-use crate::members::queries::MemberQuery;
+use crate::login::Caller;
 use crate::state::ConsoleStateExt;
 use crate::store::error::StoreError;
+use crate::web::json_body::JsonBody;
 use crate::web::response::json_response;
 
 /// Returns the watches of all members. They reveal key names, so this requires read access to all keys.
@@ -30,7 +32,8 @@ pub(crate) async fn list(
         other => other.into(),
     })?;
     let reports = console
-        .members
+        .admin
+        .queries
         .query_all::<WatchReport>(MemberQuery::Watches)
         .await;
     Ok(json_response(&reports))
@@ -48,9 +51,9 @@ pub(crate) async fn cancel(
         let query = MemberQuery::CancelWatch {
             id: request.id.clone(),
         };
-        let mut members = console.members.members().into_iter();
+        let mut members = console.admin.queries.members().into_iter();
         let canceled = if members.any(|known| known.id == member) {
-            console.members.query_one(member, query).await
+            console.admin.queries.query_one(member, query).await
         } else {
             Ok(None)
         };

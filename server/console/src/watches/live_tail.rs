@@ -7,6 +7,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{Response, sse};
 use futures_util::{Stream, StreamExt};
+use kvorum_admin::text::truncate_utf8;
 use kvorum_admin_api::{ByteString, ErrorCode, KeyMask, TailEvent, TailMessage, ValuePreview};
 use kvorum_member::{ClientOrigin, ConnectionInfo, MemberHandle};
 use kvorum_proto::mvccpb::{self, event::EventType};
@@ -15,7 +16,6 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::error::ApiError;
-use crate::keys::json_views::truncate_utf8;
 use crate::keys::masking::key_mask;
 use crate::keys::value_text;
 use crate::login::Caller;

@@ -4,5 +4,3 @@
 
 pub(crate) mod list;
 pub(crate) mod live_tail;
-pub(crate) mod tail_limit;
-pub(crate) mod watch_report;

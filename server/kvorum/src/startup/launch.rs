@@ -3,7 +3,7 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
-use kvorum_console::{ClientTls, HostInfo, Launch, Supervisor};
+use kvorum_admin::{ClientTls, HostInfo, Launch, Supervisor};
 
 use crate::config::{self, Config};
 use crate::host::file_owner;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
+use kvorum_admin::BuildInfo;
 use kvorum_admin_api::upgrade::RollingUpgrade;
-use kvorum_console::BuildInfo;
 use kvorum_proto::kvorumpb::{RaiseFeatureLevelRequest, RaiseFeatureLevelResponse};
 
 use super::block_on;

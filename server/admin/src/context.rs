@@ -1,0 +1,47 @@
+//! State that all operations share.
+
+use std::sync::Arc;
+
+use kvorum_admin_api::Overview;
+use kvorum_member::MemberHandle;
+
+use crate::overview::OverviewReader;
+use crate::process::ProcessInfo;
+use crate::queries::ClusterQueries;
+
+/// Control plane of the local member. Clones share it.
+#[derive(Clone)]
+pub struct Admin {
+    /// The local member.
+    pub member: MemberHandle,
+    /// Settings, log and backup status of this process.
+    pub process: ProcessInfo,
+    /// Client for the queries to all members.
+    pub queries: ClusterQueries,
+    overview: Arc<OverviewReader>,
+}
+
+impl Admin {
+    /// Creates the control plane. `cluster_name` is displayed unless a cluster setting overrides it.
+    ///
+    /// The caller spawns the background tasks: [`crate::queries::serve`], [`crate::health::monitor`] and
+    /// [`crate::notifications::run`].
+    #[must_use]
+    pub fn new(member: MemberHandle, process: ProcessInfo, cluster_name: String) -> Self {
+        let overview =
+            OverviewReader::new(member.clone(), cluster_name, process.health.subscribe());
+        Self {
+            queries: ClusterQueries::new(member.clone(), process.clone()),
+            overview: Arc::new(overview),
+            member,
+            process,
+        }
+    }
+
+    /// Returns the state of the cluster as this member sees it, including the health checks that only root may see.
+    /// Needs no quorum.
+    #[must_use]
+    pub fn overview(&self) -> Overview {
+        self.overview.overview()
+    }
+}

@@ -1,0 +1,157 @@
+//! Checks of the whole cluster, computed from the local view and the reports of the members.
+
+use kvorum_admin_api::health::CheckSeverity::{Advice, Unknown, Warning};
+use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
+use kvorum_admin_api::quorum::Quorum;
+
+use super::backups::BackupChecks;
+use super::cluster_input::ClusterInput;
+use super::member_checks::FAILOVER_WINDOW_MS;
+use super::tracker::{Tracker, link};
+use super::{availability, space};
+use crate::process::member_health::MEMBER_CHECKS;
+
+/// Number of recent failovers at which the check fails, as in etcd's alert rules, and down to which it keeps failing.
+const FAILOVERS_FAIL: usize = 4;
+const FAILOVERS_CLEAR: usize = 2;
+
+/// Checks that depend on replicated state, which may be outdated without a quorum.
+const NEED_QUORUM: [CheckName; 10] = [
+    CheckName::NoLeader,
+    CheckName::Alarm,
+    CheckName::MemberDown,
+    CheckName::Quota,
+    CheckName::FrequentElections,
+    CheckName::MemberLag,
+    CheckName::MixedVersions,
+    CheckName::StaleBackups,
+    CheckName::NoBackups,
+    CheckName::NoNotifications,
+];
+
+/// Evaluator of the cluster's checks.
+#[derive(Debug, Default)]
+pub(super) struct ClusterChecks {
+    tracker: Tracker,
+    backups: BackupChecks,
+    /// Names of the members at the previous evaluation.
+    members: Vec<String>,
+}
+
+impl ClusterChecks {
+    /// Returns all checks that do not pass, most urgent first.
+    pub(super) fn evaluate(&mut self, input: &ClusterInput<'_>) -> Vec<HealthCheck> {
+        let overview = input.overview;
+        let members: Vec<_> = overview.members.iter().map(member_label).collect();
+        for member in members.iter().filter(|name| !self.members.contains(name)) {
+            self.tracker.add_subject(member);
+        }
+        self.members = members;
+
+        let mut results = member_results(input);
+        results.extend(clock_offset(input));
+
+        if Quorum::of(&overview.members).is_met() {
+            results.extend(availability::no_leader(overview));
+            results.extend(availability::members_down(overview));
+            results.extend(availability::member_lag(overview, &self.tracker));
+            results.extend(availability::mixed_versions(overview, &self.tracker));
+            results.extend(space::alarms(input));
+            results.extend(space::quota(input, &self.tracker));
+            results.extend(frequent_elections(input, &self.tracker));
+            results.extend(self.backups.evaluate(input));
+            results.extend(no_notifications(input));
+        } else {
+            self.backups = BackupChecks::default();
+            results.push(availability::quorum_lost(overview));
+            results.extend(NEED_QUORUM.map(HealthCheck::unknown));
+        }
+
+        let mut checks = self.tracker.update(results, overview.now.unix_ms);
+        for check in &mut checks {
+            let mut dismissed = input.dismissed.iter();
+            check.is_dismissed = check.known_severity() == Some(Advice)
+                && dismissed.any(|name| name == check.name.as_str());
+        }
+
+        checks
+    }
+}
+
+/// Returns the results of the checks that the members evaluate themselves.
+fn member_results(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
+    let mut results = Vec::new();
+    for member in &input.overview.members {
+        let checks = input.report(member).map_or_else(
+            || MEMBER_CHECKS.map(HealthCheck::unknown).to_vec(),
+            |report| report.checks.clone(),
+        );
+        let subject = member_label(member);
+        results.extend(checks.into_iter().map(|check| check.about(&subject)));
+    }
+
+    // A client presents the same certificate to every member, which is one problem.
+    let is_certificate = |check: &mut HealthCheck| check.name == CheckName::ClientCertificate;
+    let certificates: Vec<_> = results.extract_if(.., is_certificate).collect();
+    let merged = certificates.into_iter().reduce(|mut merged, check| {
+        if merged.severity == Unknown {
+            return check;
+        }
+        if !merged.detail.contains(&check.detail) {
+            merged.detail = format!("{} {}", merged.detail, check.detail);
+        }
+        merged
+    });
+    let merged = merged.map(|check| check.about(""));
+    results.extend(merged.or_else(|| unused_certificates(input)));
+    results
+}
+
+/// Only advice, because the client may be retired as well as idle.
+fn unused_certificates(input: &ClusterInput<'_>) -> Option<HealthCheck> {
+    let name = CheckName::ClientCertificate;
+    let detail = input.last_certificates.clone()?;
+    let check = HealthCheck::new(name, Advice, "Unused certificate expires", detail);
+    Some(check.with_remedy(link("View certificates", "/security")))
+}
+
+fn clock_offset(input: &ClusterInput<'_>) -> Option<HealthCheck> {
+    let name = CheckName::ClockOffset;
+    match &input.clock_notice {
+        Some(text) => Some(HealthCheck::new(name, Warning, "Wrong clock", text.clone())),
+        None => (!input.is_complete()).then(|| HealthCheck::unknown(name)),
+    }
+}
+
+fn frequent_elections(input: &ClusterInput<'_>, tracker: &Tracker) -> Option<HealthCheck> {
+    let name = CheckName::FrequentElections;
+    let Some(failovers) = input.reporting().map(|(_, report)| report.failovers).max() else {
+        return Some(HealthCheck::unknown(name));
+    };
+    if failovers < tracker.threshold(name, "", FAILOVERS_FAIL, FAILOVERS_CLEAR) {
+        return None;
+    }
+
+    let detail = format!(
+        "The leader failed {failovers} times in the last {} minutes, and writes paused each time. The usual cause is \
+         a slow disk or network.",
+        FAILOVER_WINDOW_MS / 60_000
+    );
+    let check = HealthCheck::new(name, Warning, "Frequent elections", detail);
+    Some(check.with_remedy(link("View latency", "/latency")))
+}
+
+fn no_notifications(input: &ClusterInput<'_>) -> Option<HealthCheck> {
+    if input.has_channels {
+        return None;
+    }
+
+    let detail = "No one is notified when a health check fails.".to_owned();
+    let check = HealthCheck::new(
+        CheckName::NoNotifications,
+        Advice,
+        "No notifications",
+        detail,
+    );
+    Some(check.with_remedy(link("Add a channel", "/notifications?add=1")))
+}

@@ -1,0 +1,41 @@
+//! Input of the cluster's checks.
+
+use kvorum_admin_api::{MemberReport, MemberStatus, Overview};
+
+use crate::process::member_health::MemberHealth;
+
+/// Everything that an evaluation reads.
+pub(super) struct ClusterInput<'a> {
+    pub(super) overview: &'a Overview,
+    pub(super) reports: &'a [MemberReport<MemberHealth>],
+    /// Description of the wrong clocks, if there are any.
+    pub(super) clock_notice: Option<String>,
+    /// Description of the users whose last certificate is about to expire, if there are any.
+    pub(super) last_certificates: Option<String>,
+    /// True if a notification channel is configured.
+    pub(super) has_channels: bool,
+    /// Names of the checks whose advice is dismissed.
+    pub(super) dismissed: Vec<String>,
+}
+
+impl ClusterInput<'_> {
+    /// Returns the report of a member; `None` if it is unreachable or has not sent one.
+    pub(super) fn report(&self, member: &MemberStatus) -> Option<&MemberHealth> {
+        let mut reports = self.reports.iter();
+        let report = reports.find(|report| report.member_id == member.id)?;
+        report
+            .report()
+            .filter(|_| member.unreachable_since_unix_ms.is_none())
+    }
+
+    /// Returns the members that have reported, with their reports.
+    pub(super) fn reporting(&self) -> impl Iterator<Item = (&MemberStatus, &MemberHealth)> {
+        let members = self.overview.members.iter();
+        members.filter_map(|member| Some((member, self.report(member)?)))
+    }
+
+    /// Returns `true` if every member has reported.
+    pub(super) fn is_complete(&self) -> bool {
+        self.reporting().count() == self.overview.members.len()
+    }
+}

@@ -1,0 +1,398 @@
+//! Checks that need the local state of a member.
+
+use std::time::{Duration, Instant};
+
+use kvorum_admin_api::health::CheckSeverity::{Critical, Warning};
+use kvorum_admin_api::health::{CheckName, HealthCheck};
+use kvorum_admin_api::settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
+use kvorum_admin_api::{
+    CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, format,
+};
+use kvorum_member::{MemberHandle, NoticeKind};
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use super::error_rate::error_rate;
+use super::space::{QUOTA_CLEAR, usage};
+use super::stuck_watchers::StuckWatchers;
+use super::tracker::{Tracker, link};
+use crate::process::ProcessInfo;
+use crate::process::member_health::{MEMBER_CHECKS, MemberHealth};
+use crate::time::unix_ms;
+
+/// Window of the latency and error checks, in seconds.
+const WINDOW_S: u64 = 60;
+/// Window in which failovers are counted, in milliseconds.
+pub(super) const FAILOVER_WINDOW_MS: u64 = 15 * 60 * 1000;
+/// Time after the start by which the member has set its notices and applied the settings, in seconds.
+const STARTUP_S: u64 = 5;
+
+/// WAL fsync latencies in milliseconds. The first two are those of etcd's alert rules.
+const SYNC_CRITICAL_MS: f64 = 1000.0;
+const SYNC_FAIL_MS: f64 = 500.0;
+const SYNC_CLEAR_MS: f64 = 250.0;
+/// Number of seconds with an fsync that the window must have, so that one slow write causes no warning.
+const SYNC_SECONDS_MIN: usize = 3;
+
+/// Time after an outage during which requests still fail because of it, in seconds.
+const OUTAGE_TAIL_S: u64 = 10;
+
+/// Time until the disk is full below which the check fails, and below which it keeps failing, in seconds.
+const FORECAST_FAIL_S: u64 = 6 * 3600;
+const FORECAST_CLEAR_S: u64 = 12 * 3600;
+const FORECAST_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Compactions that may resolve the `quota` check, those that keep the most history first.
+const RETENTIONS: [HistoryRetention; 3] = [
+    HistoryRetention::LastHour,
+    HistoryRetention::Revisions(1000),
+    HistoryRetention::Revisions(0),
+];
+/// Share of the quota that a compaction must get below. Leaves a margin, because its effect is an estimate.
+const COMPACTED_USAGE_MAX: f64 = 0.65;
+/// Compactions are planned again once the size has changed by the quota divided by this value.
+const REPLAN_DIVISOR: u64 = 50;
+/// Time for which an evaluation waits for work that reads the disk.
+const BLOCKING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Work on a blocking thread. On a stalled disk it is awaited again instead of being started again.
+#[derive(Default)]
+struct BlockingJob<T>(Option<JoinHandle<T>>);
+
+impl<T: Send + 'static> BlockingJob<T> {
+    /// Returns the result of the pending job or of `work`; `None` if it takes too long.
+    async fn run(&mut self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        let job = self.0.get_or_insert_with(|| spawn_blocking(work));
+        let result = tokio::time::timeout(BLOCKING_TIMEOUT, job).await.ok()?;
+        self.0 = None;
+        result.ok()
+    }
+}
+
+/// Latest disk forecast.
+#[derive(Clone, Copy)]
+struct Forecast {
+    at: Instant,
+    disk_free_bytes: u64,
+    full_in_s: Option<u64>,
+}
+
+/// Compaction plans, and the state of the store for which they were made.
+#[derive(Default)]
+struct Plans {
+    db_size: u64,
+    compacted: i64,
+    plans: Vec<CompactionPlan>,
+}
+
+/// Evaluator of this member's checks.
+pub(super) struct MemberChecks {
+    handle: MemberHandle,
+    process: ProcessInfo,
+    tracker: Tracker,
+    watchers: StuckWatchers,
+    /// When the member last had no leader, in Unix seconds.
+    leaderless_unix_s: u64,
+    forecast: Option<Forecast>,
+    forecast_job: BlockingJob<Option<u64>>,
+    plans: Option<Plans>,
+    plans_job: BlockingJob<Plans>,
+}
+
+impl MemberChecks {
+    pub(super) fn new(handle: MemberHandle, process: ProcessInfo) -> Self {
+        Self {
+            handle,
+            process,
+            tracker: Tracker::default(),
+            watchers: StuckWatchers::default(),
+            leaderless_unix_s: 0,
+            forecast: None,
+            forecast_job: BlockingJob::default(),
+            plans: None,
+            plans_job: BlockingJob::default(),
+        }
+    }
+
+    /// Evaluates the checks and returns this member's report. The subjects of the checks are empty.
+    pub(super) async fn evaluate(&mut self) -> MemberHealth {
+        let status = self.handle.status();
+        let inspector = self.handle.inspector();
+        let db_size = status.db_size.unsigned_abs();
+        let quota = match status.quota {
+            i64::MAX => 0,
+            quota => quota.unsigned_abs(),
+        };
+        let latest = inspector.latest_metrics();
+        let disk_free_bytes = (latest.unix_s > 0).then_some(latest.disk_free_bytes);
+
+        self.update_forecast(disk_free_bytes.unwrap_or_default())
+            .await;
+        let compact_revision = self
+            .plan_compaction(db_size, quota, status.compact_revision)
+            .await;
+
+        let now_ms = unix_ms();
+        let (_, points) = inspector.history(now_ms / 1000, WINDOW_S);
+        let mut results = self.notices();
+        results.extend(self.disk_space());
+        results.extend(slow_disk(
+            &self.handle.identity().name,
+            &points,
+            &self.tracker,
+        ));
+        results.extend(self.error_rate(&points, now_ms / 1000));
+        results.extend(self.watchers.evaluate(&self.handle, Instant::now()));
+        results.extend(self.settings_not_applied());
+
+        let warming_up = MEMBER_CHECKS.into_iter();
+        let warming_up = warming_up.filter(|name| status.uptime_s < warm_up_s(*name));
+        results.extend(warming_up.map(HealthCheck::unknown));
+
+        let settings = self.handle.settings().view();
+        MemberHealth {
+            checks: self.tracker.update(results, now_ms),
+            db_size,
+            quota,
+            is_quota_locked: settings.is_local(QUOTA_BACKEND_BYTES),
+            disk_free_bytes,
+            compact_revision,
+            failovers: count_failovers(&inspector.leader_changes(), now_ms),
+            has_backup_target: settings.get(BACKUP_TARGET).is_some(),
+            backups: self.process.backups.borrow().clone(),
+        }
+    }
+
+    /// Evaluates the errors since the last outage, which other checks report.
+    fn error_rate(&mut self, points: &[HistoryPoint], now_s: u64) -> Option<HealthCheck> {
+        if self.handle.leader() == 0 {
+            self.leaderless_unix_s = now_s;
+        }
+
+        let start_s = self.leaderless_unix_s.min(now_s) + OUTAGE_TAIL_S;
+        let points = &points[points.partition_point(|point| point.unix_s <= start_s)..];
+        let is_window_short = now_s < start_s + WINDOW_S;
+        error_rate(&self.handle.identity().name, points, &self.tracker)
+            .or_else(|| is_window_short.then(|| HealthCheck::unknown(CheckName::ErrorRate)))
+    }
+
+    /// Updates the disk forecast once a minute. It reads hours of history, so it is skipped while the disk fills too
+    /// slowly to matter.
+    async fn update_forecast(&mut self, disk_free_bytes: u64) {
+        let at = Instant::now();
+        let is_needed = match self.forecast {
+            Some(last) if at - last.at < FORECAST_INTERVAL => return,
+            Some(last) => {
+                let used = last.disk_free_bytes.saturating_sub(disk_free_bytes);
+                let intervals = FORECAST_CLEAR_S / FORECAST_INTERVAL.as_secs();
+                used.saturating_mul(intervals) >= disk_free_bytes
+                    || last.full_in_s.is_some_and(|s| s < FORECAST_CLEAR_S)
+            }
+            None => true,
+        };
+
+        let full_in_s = if is_needed {
+            let inspector = self.handle.inspector();
+            let work = move || inspector.disk_report().disk_full_in_s;
+            self.forecast_job.run(work).await
+        } else {
+            Some(None)
+        };
+        if let Some(full_in_s) = full_in_s {
+            self.forecast = Some(Forecast {
+                at,
+                disk_free_bytes,
+                full_in_s,
+            });
+        }
+    }
+
+    fn disk_space(&self) -> Option<HealthCheck> {
+        let name = CheckName::DiskSpace;
+        let member = &self.handle.identity().name;
+        let check = if !self.handle.inspector().is_disk_full() {
+            let Some(forecast) = self.forecast else {
+                return Some(HealthCheck::unknown(name));
+            };
+            let limit_s = self
+                .tracker
+                .threshold(name, "", FORECAST_FAIL_S, FORECAST_CLEAR_S);
+            let full_in_s = forecast.full_in_s.filter(|seconds| *seconds < limit_s)?;
+            let detail = format!(
+                "At the current rate, the disk of {member} is full in about {}. Free some space, or enlarge it.",
+                format::approximate_duration(full_in_s)
+            );
+            HealthCheck::new(name, Warning, "Disk filling up", detail)
+        } else if self.handle.is_self_arbiter() == Some(true) {
+            let detail = format!(
+                "The disk of the arbiter {member} is almost full: writes continue, but free some space to keep \
+                 tolerating a failure."
+            );
+            HealthCheck::new(name, Warning, "Disk full", detail)
+        } else {
+            let detail = format!(
+                "The disk of {member} is almost full: writes are rejected until space is freed."
+            );
+            HealthCheck::new(name, Critical, "Disk full", detail)
+        };
+
+        Some(check.with_remedy(link("View disk usage", "/disk")))
+    }
+
+    /// Returns the revision of the smallest compaction that resolves the `quota` check. Planning scans all keys, so it
+    /// runs only near the quota, and only after the store has changed.
+    async fn plan_compaction(&mut self, db_size: u64, quota: u64, compacted: i64) -> Option<i64> {
+        if usage(db_size, quota) < QUOTA_CLEAR {
+            self.plans = None;
+            return None;
+        }
+
+        let is_current = self.plans.as_ref().is_some_and(|plans| {
+            plans.compacted == compacted && plans.db_size.abs_diff(db_size) < quota / REPLAN_DIVISOR
+        });
+        if !is_current {
+            let inspector = self.handle.inspector();
+            // A failure of the state store stops the member.
+            let work = move || Plans {
+                db_size,
+                compacted,
+                plans: inspector.plan_compactions(&RETENTIONS).unwrap_or_default(),
+            };
+            if let Some(plans) = self.plans_job.run(work).await {
+                self.plans = Some(plans);
+            }
+        }
+
+        let is_sufficient = |plan: &&CompactionPlan| {
+            plan.revision > compacted
+                && usage(db_size.saturating_sub(plan.bytes), quota) < COMPACTED_USAGE_MAX
+        };
+        let plan = self.plans.as_ref()?.plans.iter().find(is_sufficient)?;
+        Some(plan.revision)
+    }
+
+    /// Returns the checks for the conditions that other parts of the member detect.
+    fn notices(&self) -> Vec<HealthCheck> {
+        let security = Some(("View certificates", "/security"));
+        let notices = [
+            (
+                NoticeKind::ServerCertificate,
+                CheckName::ServerCertificate,
+                security,
+            ),
+            (
+                NoticeKind::MemoryLimit,
+                CheckName::MemoryLimit,
+                Some(("View storage", "/maintenance")),
+            ),
+            (NoticeKind::Restored, CheckName::RestoredFromBackup, None),
+            (
+                NoticeKind::ManagedCertificates,
+                CheckName::CertificateRenewal,
+                security,
+            ),
+            (
+                NoticeKind::ClientCertificates,
+                CheckName::ClientCertificate,
+                security,
+            ),
+        ];
+
+        let check = |(kind, name, page): (NoticeKind, CheckName, Option<(&str, &str)>)| {
+            let detail = self.handle.notices().get(kind)?;
+            let is_critical = kind == NoticeKind::ServerCertificate;
+            let severity = if is_critical { Critical } else { Warning };
+            Some(HealthCheck {
+                remedy: page.map(|(label, path)| link(label, path)),
+                ..HealthCheck::new(name, severity, kind.title(), detail)
+            })
+        };
+        notices.into_iter().filter_map(check).collect()
+    }
+
+    fn settings_not_applied(&self) -> Option<HealthCheck> {
+        let failures = self.handle.settings().failures();
+        let failures: Vec<_> = failures
+            .iter()
+            .map(|failure| format!("{}: {}", failure.name, failure.error))
+            .collect();
+        if failures.is_empty() {
+            return None;
+        }
+
+        let detail = format!(
+            "{} keeps its previous value, because it failed to apply {}.",
+            self.handle.identity().name,
+            failures.join("; ")
+        );
+        let name = CheckName::SettingNotApplied;
+        let check = HealthCheck::new(name, Warning, "Setting not applied", detail);
+        Some(check.with_remedy(link("View settings", "/settings")))
+    }
+}
+
+/// Returns the uptime below which the absence of a problem does not show that a check passes, in seconds.
+const fn warm_up_s(name: CheckName) -> u64 {
+    match name {
+        CheckName::SlowDisk
+        | CheckName::ErrorRate
+        | CheckName::StuckWatcher
+        | CheckName::ClientCertificate => WINDOW_S,
+        _ => STARTUP_S,
+    }
+}
+
+/// Evaluates the median of the fsync latencies (p99) of each second.
+pub(super) fn slow_disk(
+    member: &str,
+    points: &[HistoryPoint],
+    tracker: &Tracker,
+) -> Option<HealthCheck> {
+    let name = CheckName::SlowDisk;
+    let mut latencies_ms: Vec<f64> = points
+        .iter()
+        .filter_map(|point| Some(point.sync?.p99_ms))
+        .collect();
+    latencies_ms.sort_by(f64::total_cmp);
+
+    let typical_ms = *latencies_ms.get(latencies_ms.len() / 2)?;
+    if typical_ms <= tracker.threshold(name, "", SYNC_FAIL_MS, SYNC_CLEAR_MS)
+        || latencies_ms.len() < tracker.threshold(name, "", SYNC_SECONDS_MIN, 1)
+    {
+        return None;
+    }
+
+    let was_critical = tracker
+        .failing(name, "")
+        .is_some_and(|check| check.severity == Critical);
+    let critical_ms = if was_critical {
+        SYNC_FAIL_MS
+    } else {
+        SYNC_CRITICAL_MS
+    };
+    let severity = if typical_ms > critical_ms {
+        Critical
+    } else {
+        Warning
+    };
+
+    let detail = format!(
+        "WAL fsync latency (p99) on {member} was typically {} during the last minute; every write waits for an fsync.",
+        format::millis(typical_ms)
+    );
+    let check = HealthCheck::new(name, severity, "Slow disk", detail);
+    Some(check.with_remedy(link("View latency", "/latency")))
+}
+
+/// Counts the recent leader changes that no one requested.
+pub(super) fn count_failovers(changes: &[LeaderChange], now_ms: u64) -> usize {
+    let is_failover = |change: &&LeaderChange| {
+        now_ms.abs_diff(change.unix_ms) < FAILOVER_WINDOW_MS
+            && matches!(
+                change.cause,
+                LeaderChangeCause::Unresponsive { .. }
+                    | LeaderChangeCause::SlowDisk
+                    | LeaderChangeCause::Corrupt
+            )
+    };
+    changes.iter().filter(is_failover).count()
+}

@@ -1,0 +1,115 @@
+//! Background task that evaluates the health checks.
+
+use std::time::Duration;
+
+use kvorum_admin_api::MemberReport;
+use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
+use kvorum_admin_api::settings::{DISMISSED_ADVICE, NOTIFICATION_CHANNELS};
+use kvorum_member::metric_families::gauges;
+use kvorum_member::{MemberHandle, NoticeKind};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::cluster_checks::ClusterChecks;
+use super::cluster_input::ClusterInput;
+use super::member_checks::MemberChecks;
+use crate::context::Admin;
+use crate::process::member_health::MemberHealth;
+use crate::queries::MemberQuery;
+
+/// Interval between evaluations of the cluster's checks, which read only memory.
+const EVALUATION_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which a member evaluates its own checks and fetches the reports of the others.
+const REPORT_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Latest reports of all members.
+#[derive(Default)]
+struct Reports {
+    /// Number of evaluations that had been requested before the reports were fetched.
+    request: u64,
+    members: Vec<MemberReport<MemberHealth>>,
+}
+
+/// Evaluates the health checks and publishes them in [`crate::HealthResults`]. Never completes. Spawn it once per member.
+pub async fn monitor(admin: Admin) {
+    // Separate loops, so that an unresponsive member does not delay the checks that report it.
+    let (sender, receiver) = watch::channel(Reports::default());
+    tokio::join!(
+        collect_reports(&admin, sender),
+        evaluate_cluster(&admin, receiver)
+    );
+}
+
+async fn collect_reports(admin: &Admin, reports: watch::Sender<Reports>) {
+    let Admin {
+        member,
+        process,
+        queries,
+        ..
+    } = admin;
+    let mut checks = MemberChecks::new(member.clone(), process.clone());
+    let mut requested = process.health.requested.subscribe();
+    loop {
+        let request = *requested.borrow_and_update();
+        let local = checks.evaluate().await;
+        process.health.local.send_replace(Some(local));
+
+        let members = queries.query_all(MemberQuery::Health).await;
+        reports.send_replace(Reports { request, members });
+        let _ = timeout(REPORT_INTERVAL, requested.changed()).await;
+    }
+}
+
+async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) {
+    let (handle, process) = (&admin.member, &admin.process);
+    let status = gauges(
+        handle.registry(),
+        "kvorum_health_check_status",
+        "Worst status of each health check of the cluster: 0 passing, 1 advice, 2 warning, 3 critical, -1 unknown.",
+        &["check"],
+    );
+    let mut cluster = ClusterChecks::default();
+
+    loop {
+        let (request, checks) = {
+            let reports = reports.borrow_and_update();
+            let input = ClusterInput {
+                overview: &admin.overview(),
+                reports: &reports.members,
+                clock_notice: handle.notices().get(NoticeKind::Clock),
+                last_certificates: handle.describe_last_certificates(),
+                has_channels: has_channels(handle),
+                dismissed: handle.settings().view().list(DISMISSED_ADVICE),
+            };
+            (reports.request, cluster.evaluate(&input))
+        };
+
+        for name in CheckName::ALL {
+            let gauge = status.with_label_values(&[name.as_str()]);
+            gauge.set(gauge_value(&checks, name));
+        }
+        process.health.cluster.send_replace(checks);
+        process.health.completed.send_replace(request);
+        let _ = timeout(EVALUATION_INTERVAL, reports.changed()).await;
+    }
+}
+
+fn has_channels(handle: &MemberHandle) -> bool {
+    let setting = handle.settings().get(NOTIFICATION_CHANNELS);
+    let channels: Option<Vec<serde::de::IgnoredAny>> =
+        setting.and_then(|json| serde_json::from_str(&json).ok());
+    channels.is_some_and(|channels| !channels.is_empty())
+}
+
+fn gauge_value(checks: &[HealthCheck], name: CheckName) -> f64 {
+    let checks = checks
+        .iter()
+        .filter(|check| check.name == name && !check.is_dismissed);
+    match checks.map(|check| check.severity).max() {
+        Some(CheckSeverity::Unknown) => -1.0,
+        None => 0.0,
+        Some(CheckSeverity::Advice) => 1.0,
+        Some(CheckSeverity::Warning) => 2.0,
+        Some(CheckSeverity::Critical) => 3.0,
+    }
+}

@@ -1,0 +1,331 @@
+//! Tests of thresholds and transitions, with constructed inputs.
+
+use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Unknown, Warning};
+use kvorum_admin_api::health::{
+    CheckName, CheckRemedy, HealthCheck, is_passing, needing_attention, summarize,
+};
+use kvorum_admin_api::{
+    Alarm, BackupReport, ErrorRate, HistoryPoint, LatencyQuantiles, LeaderChange,
+    LeaderChangeCause, MemberReport, MemberResponse, MemberStatus, Overview, RequestRates,
+};
+
+use super::cluster_checks::ClusterChecks;
+use super::cluster_input::ClusterInput;
+use super::error_rate::error_rate;
+use super::member_checks::{count_failovers, slow_disk};
+use super::tracker::Tracker;
+use crate::process::member_health::MemberHealth;
+
+const MINUTE_MS: u64 = 60_000;
+
+/// Healthy cluster of `a`, `b` and `c`, as its leader `a` sees it.
+struct Cluster {
+    overview: Overview,
+    reports: Vec<MemberHealth>,
+    checks: ClusterChecks,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let member = |name: &str| MemberStatus {
+            id: name.into(),
+            name: name.into(),
+            entries_behind: Some(0),
+            version: Some("1.0.0".into()),
+            ..MemberStatus::default()
+        };
+        let mut overview = Overview {
+            members: ["a", "b", "c"].map(member).into(),
+            ..Overview::default()
+        };
+        overview.raft.leader_id = "a".into();
+        overview.now.unix_ms = 100 * MINUTE_MS;
+
+        let report = MemberHealth {
+            quota: 100,
+            disk_free_bytes: Some(1000),
+            ..MemberHealth::default()
+        };
+        Self {
+            overview,
+            reports: vec![report; 3],
+            checks: ClusterChecks::default(),
+        }
+    }
+
+    fn set_reachable(&mut self, member: usize, is_reachable: bool) {
+        let since = (!is_reachable).then_some(self.overview.now.unix_ms);
+        self.overview.members[member].unreachable_since_unix_ms = since;
+    }
+
+    /// Evaluates the checks one minute later, and returns the titles of the alerts that are listed.
+    fn evaluate(&mut self) -> Vec<String> {
+        self.overview.now.unix_ms += MINUTE_MS;
+        let reports = self.overview.members.iter().zip(&self.reports);
+        let reports: Vec<_> = reports
+            .map(|(member, report)| MemberReport {
+                member_id: member.id.clone(),
+                member_name: member.name.clone(),
+                is_self: false,
+                response: MemberResponse::Report(report.clone()),
+            })
+            .collect();
+        self.overview.checks = self.checks.evaluate(&ClusterInput {
+            overview: &self.overview,
+            reports: &reports,
+            clock_notice: None,
+            last_certificates: Some("nightly".into()),
+            has_channels: true,
+            dismissed: Vec::new(),
+        });
+
+        let listed = needing_attention(&self.overview.checks);
+        let alerts = listed.filter(|check| check.severity != Advice);
+        alerts.map(|check| check.title.clone()).collect()
+    }
+
+    fn check(&self, name: CheckName) -> &HealthCheck {
+        let mut checks = self.overview.checks.iter();
+        checks.find(|check| check.name == name).expect("listed")
+    }
+}
+
+#[test]
+fn unreachable_member_keeps_last_known_value() {
+    let mut cluster = Cluster::new();
+    let slow = HealthCheck::new(CheckName::SlowDisk, Critical, "Slow disk", String::new());
+    cluster.reports[1].checks.push(slow);
+    assert_eq!(cluster.evaluate(), ["Slow disk"]);
+    let failed_ms = cluster.overview.now.unix_ms;
+
+    cluster.set_reachable(1, false);
+    cluster.evaluate();
+    assert_eq!(cluster.evaluate(), ["Member down", "Slow disk"]);
+    let check = cluster.check(CheckName::SlowDisk);
+    assert_eq!(
+        (check.severity, check.last_severity, check.evaluated_unix_ms),
+        (Unknown, Some(Critical), Some(failed_ms))
+    );
+    let checks = &cluster.overview.checks;
+    assert!(!is_passing(checks, CheckName::DiskSpace, "b"));
+    assert!(is_passing(checks, CheckName::DiskSpace, "c"));
+
+    // A member that has restarted cannot tell yet.
+    cluster.set_reachable(1, true);
+    cluster.reports[1].checks = vec![HealthCheck::unknown(CheckName::SlowDisk)];
+    assert_eq!(cluster.evaluate(), ["Slow disk"]);
+    assert_eq!(cluster.check(CheckName::SlowDisk).since_unix_ms, failed_ms);
+
+    cluster.reports[1].checks.clear();
+    assert!(cluster.evaluate().is_empty());
+    assert_eq!(
+        summarize(&cluster.overview).reason,
+        "3 of 3 voters online; one failure is tolerated."
+    );
+}
+
+#[test]
+fn new_member_has_no_last_known_value() {
+    let mut cluster = Cluster::new();
+    let joining = cluster.overview.members.pop().expect("a member");
+    cluster.evaluate();
+
+    cluster.overview.members.push(joining);
+    cluster.reports[2].checks = vec![HealthCheck::unknown(CheckName::SlowDisk)];
+    cluster.evaluate();
+    assert_eq!(cluster.check(CheckName::SlowDisk).evaluated_unix_ms, None);
+}
+
+#[test]
+fn lost_quorum_is_one_alert_and_resolves_nothing() {
+    let mut cluster = Cluster::new();
+    cluster.reports[0].db_size = 90;
+    cluster.set_reachable(1, false);
+    assert_eq!(cluster.evaluate(), ["Member down", "Quota nearly full"]);
+
+    cluster.set_reachable(2, false);
+    cluster.overview.raft.leader_id.clear();
+    assert_eq!(cluster.evaluate(), ["No quorum", "Quota nearly full"]);
+
+    let checks = &cluster.overview.checks;
+    let alerts = checks.iter().filter(|check| check.severity.is_alert());
+    assert_eq!(alerts.count(), 1);
+    assert!(!is_passing(checks, CheckName::MemberDown, "b"));
+    assert_eq!(cluster.check(CheckName::Quota).last_severity, Some(Warning));
+}
+
+#[test]
+fn thresholds_have_hysteresis() {
+    let mut cluster = Cluster::new();
+    for (db_size, behind, failovers, alerts) in [
+        (79, 5000, 3, 0),
+        (80, 5001, 4, 3),
+        (75, 1001, 2, 3),
+        (74, 1000, 1, 0),
+        (79, 5000, 3, 0),
+    ] {
+        cluster.reports[2].db_size = db_size;
+        cluster.reports[2].failovers = failovers;
+        cluster.overview.members[2].entries_behind = Some(behind);
+        assert_eq!(cluster.evaluate().len(), alerts, "at {db_size} %");
+    }
+}
+
+#[test]
+fn offers_only_remedies_that_work() {
+    let mut cluster = Cluster::new();
+    cluster.overview.alarms.push(Alarm {
+        kind: "NOSPACE".into(),
+        member_id: "a".into(),
+    });
+    let mut remedy = |name, report: MemberHealth| {
+        cluster.reports[1] = report;
+        cluster.evaluate();
+        cluster.check(name).remedy.clone().expect("a remedy")
+    };
+    let full = MemberHealth {
+        db_size: 170,
+        quota: 100,
+        ..MemberHealth::default()
+    };
+
+    let raise = CheckRemedy::RaiseQuota { bytes: 400 };
+    assert_eq!(remedy(CheckName::Quota, full.clone()), raise);
+    let locked = MemberHealth {
+        is_quota_locked: true,
+        ..full.clone()
+    };
+    let small_disk = MemberHealth {
+        disk_free_bytes: Some(200),
+        ..full.clone()
+    };
+    for (name, report) in [
+        (CheckName::Quota, locked),
+        (CheckName::Quota, small_disk),
+        (CheckName::Alarm, full),
+    ] {
+        assert!(matches!(remedy(name, report), CheckRemedy::Link { .. }));
+    }
+
+    let cleared = remedy(CheckName::Alarm, MemberHealth::default());
+    assert!(matches!(cleared, CheckRemedy::ClearAlarm(_)));
+}
+
+#[test]
+fn tolerates_upgrades_and_brief_backup_failures() {
+    let mut cluster = Cluster::new();
+    cluster.overview.members[1].version = Some("1.1.0".into());
+    cluster.reports[0].has_backup_target = true;
+    cluster.reports[0].backups = Some(BackupReport {
+        verified_unix_ms: Some(1),
+        problem: Some("access denied".into()),
+        ..BackupReport::default()
+    });
+    assert!(cluster.evaluate().is_empty());
+    assert_eq!(cluster.check(CheckName::MixedVersions).severity, Advice);
+
+    cluster.overview.now.unix_ms += 5 * MINUTE_MS;
+    assert_eq!(cluster.evaluate(), ["Backups failing"]);
+
+    cluster.overview.now.unix_ms += 24 * 60 * MINUTE_MS;
+    assert_eq!(cluster.evaluate(), ["Mixed versions", "Backups failing"]);
+}
+
+#[test]
+fn backups_are_unknown_while_running_member_does_not_report() {
+    let mut cluster = Cluster::new();
+    cluster.reports[0].has_backup_target = true;
+    cluster.reports.pop();
+    for _ in 0..7 {
+        assert!(cluster.evaluate().is_empty());
+    }
+
+    cluster.set_reachable(2, false);
+    cluster.evaluate();
+    cluster.overview.now.unix_ms += 5 * MINUTE_MS;
+    assert_eq!(cluster.evaluate(), ["Member down", "Backups failing"]);
+}
+
+#[test]
+fn advice_about_unused_certificate_does_not_hide_warning() {
+    let name = CheckName::ClientCertificate;
+    let mut cluster = Cluster::new();
+    cluster.evaluate();
+    assert_eq!(cluster.check(name).severity, Advice);
+
+    let in_use = HealthCheck::new(name, Warning, "In use", String::new());
+    cluster.reports[1].checks.push(in_use);
+    assert_eq!(cluster.evaluate(), ["In use"]);
+
+    cluster.set_reachable(1, false);
+    assert_eq!(cluster.evaluate(), ["Member down", "In use"]);
+}
+
+#[test]
+fn slow_disk_ignores_outliers() {
+    let severity = |latencies_ms: &[f64]| {
+        let point = |p99_ms: &f64| HistoryPoint {
+            sync: Some(LatencyQuantiles {
+                p50_ms: 1.0,
+                p99_ms: *p99_ms,
+            }),
+            ..HistoryPoint::default()
+        };
+        let points: Vec<_> = latencies_ms.iter().map(point).collect();
+        slow_disk("a", &points, &Tracker::default()).map(|check| check.severity)
+    };
+
+    assert_eq!(severity(&[400.0; 10]), None);
+    assert_eq!(severity(&[600.0; 10]), Some(Warning));
+    assert_eq!(severity(&[1100.0; 10]), Some(Critical));
+    assert_eq!(severity(&[5000.0]), None);
+    assert_eq!(severity(&[2.0, 2.0, 2.0, 5000.0]), None);
+}
+
+#[test]
+fn error_rate_requires_persistent_errors() {
+    let (canceled, denied, unavailable) = (1, 7, 14);
+    let fails = |code: u8, percent: f64, seconds: usize| {
+        let point = HistoryPoint {
+            requests: RequestRates {
+                range: 100.0 - percent,
+                ..RequestRates::default()
+            },
+            errors_per_s: percent,
+            errors: vec![ErrorRate {
+                code,
+                per_s: percent,
+            }],
+            ..HistoryPoint::default()
+        };
+        error_rate("a", &vec![point; seconds], &Tracker::default()).is_some()
+    };
+
+    assert!(fails(unavailable, 6.0, 30) && fails(denied, 30.0, 30));
+    assert!(!fails(unavailable, 4.0, 30) && !fails(denied, 20.0, 30));
+    assert!(!fails(unavailable, 100.0, 10) && !fails(canceled, 100.0, 60));
+}
+
+#[test]
+fn counts_only_recent_unplanned_leader_changes() {
+    let change = |minute: u64, cause| LeaderChange {
+        unix_ms: minute * MINUTE_MS,
+        cause,
+        ..LeaderChange::default()
+    };
+    let changes = [
+        change(1, LeaderChangeCause::SlowDisk),
+        change(19, LeaderChangeCause::Stopped),
+        change(19, LeaderChangeCause::Unresponsive { duration_ms: 1000 }),
+    ];
+    assert_eq!(count_failovers(&changes, 20 * MINUTE_MS), 1);
+}
+
+#[test]
+fn manual_has_a_section_for_each_check() {
+    let page = include_str!("../../../../assets/manual/health-checks.md");
+    let sections = page.lines().filter_map(|line| line.strip_prefix("### "));
+    let names = CheckName::ALL.map(CheckName::as_str);
+    assert_eq!(sections.collect::<Vec<_>>(), names);
+    assert_eq!(serde_json::json!(CheckName::ALL), serde_json::json!(names));
+}

@@ -1,0 +1,31 @@
+//! Control plane of a member: health checks, notifications, and the operations that administer a cluster.
+//!
+//! Nothing here knows HTTP. The `console` crate exposes it as `/admin/v1`, and checks the caller's permissions first.
+//!
+//! Start reading at [`Admin`]. Each operation is a function of its feature's module that takes the `Admin`, and an
+//! [`Actor`] if it changes something and is therefore audited. Data from other members comes from [`queries`].
+
+pub mod audit;
+pub mod ca;
+mod context;
+mod error;
+pub mod health;
+pub mod members;
+pub mod notifications;
+mod overview;
+mod process;
+pub mod queries;
+pub mod recovery;
+pub mod settings;
+pub mod text;
+pub mod time;
+pub mod upgrade;
+
+pub use audit::Actor;
+pub use context::Admin;
+pub use error::AdminError;
+pub use process::ProcessInfo;
+pub use process::executable::{BuildInfo, Executable};
+pub use process::health_results::HealthResults;
+pub use process::host::{ClientTls, HostInfo, Launch, Supervisor};
+pub use process::notifications::Notifications;

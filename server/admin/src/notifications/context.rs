@@ -1,0 +1,29 @@
+//! What a delivery needs from the member: channels, the cluster's name and an ID.
+
+use kvorum_admin_api::settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS};
+use kvorum_member::settings::SettingsView;
+use kvorum_notify::{ChannelError, Channels, Origin};
+
+use crate::context::Admin;
+use crate::time::unix_ms;
+
+pub(super) fn channels(settings: &SettingsView) -> Result<Channels, ChannelError> {
+    Channels::parse(
+        settings.get(NOTIFICATION_CHANNELS).as_deref(),
+        settings.get(NOTIFICATION_SECRETS).as_deref(),
+    )
+}
+
+pub(super) fn origin(admin: &Admin) -> Origin {
+    let identity = admin.overview().identity;
+    Origin {
+        cluster_name: identity.cluster_name,
+        cluster_id: identity.cluster_id,
+        console_url: admin.process.login_url.clone(),
+    }
+}
+
+/// Returns a new notification ID.
+pub(super) fn new_id() -> String {
+    format!("{:016x}", getrandom::u64().unwrap_or_else(|_| unix_ms()))
+}

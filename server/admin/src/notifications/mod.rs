@@ -1,0 +1,9 @@
+//! Notifications: connects the decisions and deliveries of `kvorum_notify` to a member. Start reading at [`run`].
+
+mod channels;
+mod context;
+mod local_file;
+mod service;
+
+pub use channels::{list, remove, save, test, test_draft};
+pub use service::run;

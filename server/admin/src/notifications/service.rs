@@ -1,0 +1,367 @@
+//! Background task that tells the notifier what this member sees, and carries out its decisions.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kvorum_admin_api::health::HealthCheck;
+use kvorum_admin_api::settings::{NOTIFICATION_CHANNELS, SettingTopic};
+use kvorum_member::settings::SettingsError;
+use kvorum_notify::{Attempt, Channels, Ledger, Observation, Outcome, Role, deliver};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, timeout};
+use tracing::{info, warn};
+
+use super::{context, local_file};
+use crate::context::Admin;
+use crate::process::notifications::{OutageReport, Standing};
+use crate::queries::MemberQuery;
+use crate::time::unix_ms;
+
+/// Name of the replicated record.
+const RECORD: &str = "notifications";
+const TICK: Duration = Duration::from_secs(1);
+/// Timeout of requests to the cluster, so that they cannot hold up deliveries.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time before a member takes over sending, in which the previous sender reports its last results.
+const TAKEOVER_DELAY: Duration = Duration::from_secs(3);
+/// Time after which a leader that cannot confirm that its record is current sends anyway.
+const TAKEOVER_DELAY_MAX: Duration = Duration::from_secs(20);
+const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Position of this member in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Position {
+    Leader { term: u64 },
+    Follower,
+    NoQuorum,
+}
+
+struct Service {
+    admin: Admin,
+    checks: watch::Receiver<Vec<HealthCheck>>,
+    channels: Channels,
+    started: Instant,
+    position: Position,
+    position_since: Instant,
+    /// Whether this member has confirmed, as the leader, that its record is current.
+    is_caught_up: bool,
+    /// Version of the record that the notifier has.
+    version: u64,
+    /// Time of the last attempt to save the record, if it failed.
+    save_failed_at: Option<Instant>,
+    deliveries: JoinSet<(Attempt, Outcome)>,
+}
+
+/// Sends notifications until the runtime stops. Keeps a file in `data_dir` during an outage.
+pub async fn run(admin: Admin, data_dir: PathBuf) {
+    let checks = admin.process.health.subscribe();
+    let settings = admin.member.settings();
+    settings.add_check(SettingTopic::Notifications, |view| async move {
+        let channels = context::channels(&view);
+        channels
+            .map(drop)
+            .map_err(|error| format!("{NOTIFICATION_CHANNELS}: {error}"))
+    });
+    let mut settings_changes = settings.subscribe();
+
+    let file = local_file::open(data_dir, admin.member.identity().member_id.0).await;
+    for entry in file.borrow().clone() {
+        admin.process.notifications.notifier().add_unsaved(entry);
+    }
+
+    let mut service = Service {
+        admin,
+        checks,
+        channels: Channels::default(),
+        started: Instant::now(),
+        position: Position::Follower,
+        position_since: Instant::now(),
+        is_caught_up: false,
+        version: 0,
+        save_failed_at: None,
+        deliveries: JoinSet::new(),
+    };
+    service.load_channels();
+
+    let mut ticks = tokio::time::interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            _ = ticks.tick() => {}
+            Ok(()) = settings_changes.changed() => service.load_channels(),
+            Some(Ok((attempt, outcome))) = service.deliveries.join_next() => service.finish(&attempt, outcome),
+        }
+        service.step().await;
+
+        let notifier = service.admin.process.notifications.notifier();
+        if *file.borrow() != notifier.unsaved() {
+            file.send_replace(notifier.unsaved().to_vec());
+        }
+    }
+}
+
+impl Service {
+    fn now_ms(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Reads the channels from the settings. If they are invalid, the old ones stay.
+    fn load_channels(&mut self) {
+        let settings = self.admin.member.settings();
+        let channels = context::channels(&settings.view());
+        let failure = channels.as_ref().err().map(ToString::to_string);
+        settings.report_failure(NOTIFICATION_CHANNELS, failure);
+        let Ok(channels) = channels else { return };
+
+        let old = std::mem::replace(&mut self.channels, channels);
+        for channel in old.list() {
+            if old.target(&channel.name) != self.channels.target(&channel.name) {
+                self.admin
+                    .process
+                    .notifications
+                    .notifier()
+                    .retry_now(&channel.name);
+            }
+        }
+    }
+
+    fn load_record(&mut self) {
+        let record = self.admin.member.settings().record(RECORD);
+        let Some((version, bytes)) = record.filter(|(version, _)| *version != self.version) else {
+            return;
+        };
+
+        let ledger = Ledger::decode(&bytes)
+            .inspect_err(|error| warn!(%error, "notification history is corrupt; resetting it"));
+        self.admin
+            .process
+            .notifications
+            .notifier()
+            .set_saved(ledger.unwrap_or_default());
+        self.version = version;
+    }
+
+    async fn step(&mut self) {
+        let role = self.role().await;
+        self.load_record();
+        let created = self.observe(role);
+
+        // A notification is saved before it is sent, so that a deposed leader does not send it.
+        let is_saved = self.save(role, created.is_some()).await;
+        if role == Role::Leader && self.current_position() != self.position {
+            if let Some(id) = created.filter(|_| !is_saved) {
+                self.admin.process.notifications.notifier().withdraw(&id);
+            }
+            return;
+        }
+
+        let attempts = self
+            .admin
+            .process
+            .notifications
+            .notifier()
+            .attempts(role, self.now_ms());
+        for attempt in attempts {
+            self.start(attempt, role);
+        }
+    }
+
+    fn current_position(&self) -> Position {
+        let member = &self.admin.member;
+        let own = member.identity().member_id.0;
+        let peers = member.peers();
+        let is_online = |id| {
+            id == own
+                || peers
+                    .iter()
+                    .any(|peer| peer.id.0 == id && peer.is_connected)
+        };
+        let mut voters = member.members();
+        voters.retain(|voter| !voter.is_learner);
+        let online = voters.iter().filter(|voter| is_online(voter.id)).count();
+
+        // A learner never notices the loss of its leader.
+        match member.leader() {
+            leader if leader == 0 || online <= voters.len() / 2 => Position::NoQuorum,
+            leader if leader == own => Position::Leader {
+                term: member.status().term,
+            },
+            _ => Position::Follower,
+        }
+    }
+
+    async fn role(&mut self) -> Role {
+        let position = self.current_position();
+        if position != self.position {
+            self.position = position;
+            self.position_since = Instant::now();
+            self.is_caught_up = false;
+        }
+
+        let list = self.channels.list();
+        let is_prepared = || {
+            !list.is_empty()
+                && list
+                    .iter()
+                    .all(|channel| self.channels.target(&channel.name).is_ok())
+        };
+        let standing = match position {
+            Position::NoQuorum if is_prepared() => Standing::Ready,
+            Position::NoQuorum => Standing::Unprepared,
+            Position::Leader { .. } | Position::Follower => Standing::HasQuorum,
+        };
+        self.admin.process.notifications.set_standing(standing);
+
+        let elapsed = self.position_since.elapsed();
+        match position {
+            Position::NoQuorum => {
+                let is_first = !list.is_empty() && self.exchange_outage_reports(standing).await;
+                Role::NoQuorum {
+                    is_sender: is_first && elapsed >= TAKEOVER_DELAY,
+                }
+            }
+            Position::Leader { .. } if elapsed >= TAKEOVER_DELAY && !self.is_idle() => {
+                if !self.is_caught_up {
+                    let barrier = timeout(REQUEST_TIMEOUT, self.admin.member.read_barrier()).await;
+                    self.is_caught_up =
+                        matches!(barrier, Ok(Ok(()))) || elapsed >= TAKEOVER_DELAY_MAX;
+                }
+                if self.is_caught_up {
+                    Role::Leader
+                } else {
+                    Role::Follower
+                }
+            }
+            Position::Leader { .. } | Position::Follower => Role::Follower,
+        }
+    }
+
+    /// Returns `true` if notifications have never been used.
+    fn is_idle(&self) -> bool {
+        self.channels.list().is_empty() && self.version == 0
+    }
+
+    /// Learns what the reachable members have reported about the outage. Returns `true` if this member is the one to
+    /// send: the one with the lowest ID among those with the best standing.
+    async fn exchange_outage_reports(&self, standing: Standing) -> bool {
+        let admin = &self.admin;
+        let peers = admin.member.peers().into_iter();
+        let queries = peers
+            .filter(|peer| peer.is_connected)
+            .map(|peer| async move {
+                let report = admin
+                    .queries
+                    .query_one::<OutageReport>(peer.id, MemberQuery::Outage);
+                Some((peer.id, report.await.ok()?))
+            });
+
+        let own = (standing, admin.member.identity().member_id);
+        let mut is_first = true;
+        for (id, report) in join_all(queries).await.into_iter().flatten() {
+            is_first &= own < (report.standing, id);
+            for entry in report.entries {
+                admin.process.notifications.notifier().add_unsaved(entry);
+            }
+        }
+
+        is_first
+    }
+
+    /// Returns the ID of a new notification.
+    fn observe(&self, role: Role) -> Option<String> {
+        let member = &self.admin.member;
+        let (election_timeout, _) = member.election_timeouts();
+        let channels = self.channels.list().iter();
+        let channels: Vec<String> = channels.map(|channel| channel.name.clone()).collect();
+        let checks = self.checks.borrow();
+
+        let seen = Observation {
+            now_ms: self.now_ms(),
+            unix_ms: unix_ms(),
+            member: &member.identity().name,
+            role,
+            election_timeout_ms: u64::try_from(election_timeout.as_millis()).unwrap_or(u64::MAX),
+            checks: &checks,
+            channels: &channels,
+        };
+        self.admin
+            .process
+            .notifications
+            .notifier()
+            .observe(&seen, context::new_id)
+    }
+
+    /// Writes the record if it has changed. Returns `true` if it was written.
+    async fn save(&mut self, role: Role, is_urgent: bool) -> bool {
+        let is_waiting = self
+            .save_failed_at
+            .is_some_and(|at| at.elapsed() < SAVE_RETRY_INTERVAL);
+        let ledger = self.admin.process.notifications.notifier().to_save(role);
+        let Some(ledger) = ledger.filter(|_| is_urgent || !is_waiting) else {
+            return false;
+        };
+
+        let settings = self.admin.member.settings();
+        let put = settings.put_record(RECORD, self.version, ledger.encode().into());
+        let result = timeout(REQUEST_TIMEOUT, put).await;
+        self.load_record();
+
+        let error = match result {
+            Ok(Ok(_)) => {
+                self.save_failed_at = None;
+                return true;
+            }
+            // The next step merges again.
+            Ok(Err(SettingsError::RecordChanged)) => return false,
+            Ok(Err(error)) => error.to_string(),
+            Err(elapsed) => elapsed.to_string(),
+        };
+        if self.save_failed_at.replace(Instant::now()).is_none() {
+            warn!(error, "failed to save notification history; retrying");
+        }
+        false
+    }
+
+    /// Starts a delivery in its own task, so that a hanging channel delays nothing else.
+    fn start(&mut self, attempt: Attempt, role: Role) {
+        let target = self.channels.target(&attempt.channel);
+        let mut channels = self.channels.list().iter();
+        // Without a quorum, this member may only not know the channel yet.
+        let is_removed =
+            role == Role::Leader && channels.all(|channel| channel.name != attempt.channel);
+        let origin = context::origin(&self.admin);
+
+        self.deliveries.spawn(async move {
+            let outcome = match target {
+                Err(_) if is_removed => Outcome::Rejected("the channel was removed".to_owned()),
+                Err(error) => Outcome::Unavailable(error.to_string()),
+                Ok(target) => {
+                    let result = deliver(&target, &origin, &attempt.notification).await;
+                    result.map_or_else(Outcome::from, |()| Outcome::Delivered)
+                }
+            };
+            (attempt, outcome)
+        });
+    }
+
+    fn finish(&mut self, attempt: &Attempt, outcome: Outcome) {
+        let mut notifier = self.admin.process.notifications.notifier();
+        if !notifier.finish(attempt, outcome.clone(), self.now_ms(), unix_ms()) {
+            return;
+        }
+
+        let (channel, summary) = (&attempt.channel, attempt.notification.summary());
+        match outcome {
+            Outcome::Delivered => info!(channel, summary, "sent notification"),
+            Outcome::Unavailable(error) => warn!(
+                channel,
+                summary, error, "failed to send notification; retrying"
+            ),
+            Outcome::Rejected(error) => {
+                warn!(channel, summary, error, "failed to send notification")
+            }
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! State of this process that the background tasks publish and other members query.
+
+pub(crate) mod executable;
+pub(crate) mod health_results;
+pub(crate) mod host;
+pub(crate) mod member_health;
+pub(crate) mod notifications;
+
+use std::sync::Arc;
+
+use kvorum_admin_api::{BackupReport, LogPage, LogRequest, SettingReport};
+use kvorum_backup::BackupService;
+use tokio::sync::watch;
+
+use crate::process::executable::Executable;
+use crate::process::health_results::HealthResults;
+use crate::process::host::HostInfo;
+use crate::process::notifications::Notifications;
+
+/// Settings, log and backup status of this process.
+#[derive(Clone, Debug)]
+pub struct ProcessInfo {
+    /// Effective settings, without secrets.
+    pub settings: watch::Receiver<Arc<[SettingReport]>>,
+    /// Latest results of the health checks.
+    pub health: HealthResults,
+    /// URL under which browsers reach this member's console; `None` if it has none.
+    pub console_url: Option<String>,
+    /// Like `console_url`, but `None` if the console has no login. Notifications and setup links point there.
+    pub login_url: Option<String>,
+    /// State of the notifications.
+    pub notifications: Notifications,
+    /// How the process was started, and how it authenticates clients.
+    pub host: Arc<HostInfo>,
+    /// The binary of this process, for rolling upgrades.
+    pub executable: Arc<Executable>,
+    /// Returns the latest lines of the log. Must not block.
+    pub read_log: fn(&LogRequest) -> LogPage,
+    /// The backup service.
+    pub backup_service: BackupService,
+    /// Backup status; `None` while this member is not taking backups.
+    pub backups: watch::Receiver<Option<BackupReport>>,
+}

@@ -1,0 +1,219 @@
+//! Requests to the backup service of a member, which may be the local one.
+
+use std::time::Duration;
+
+use kvorum_admin_api::base64;
+use kvorum_backup::{
+    BackupFile, BackupService, BackupTarget, CheckError, PlanError, RestorePoint, TargetError,
+    ViewPlan,
+};
+use kvorum_member::MemberHandle;
+use kvorum_member::settings::PreparedUpdate;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// Size of the parts in which files are read.
+const PART_BYTES: u64 = 1 << 20;
+/// Timeout for one step of the connection test.
+const TEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout for listing the target or reading a part of a file.
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
+/// Tolerated difference between the clocks of a browser and the cluster, in milliseconds.
+const CLOCK_TOLERANCE_MS: i64 = 60_000;
+
+/// Sent between members as JSON, so variant and field names must stay stable.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupRequest {
+    /// The response is an optional `BackupState`.
+    State,
+    /// Requests a snapshot. The response is `false` if the member is not saving backups.
+    Snapshot,
+    /// Selects the files for a time or a revision, as a [`PlannedFiles`].
+    Plan {
+        unix_ms: Option<i64>,
+        revision: Option<i64>,
+    },
+    /// Reads a part of a file, as a [`FilePart`].
+    Read { file: String, offset: u64 },
+    /// Runs one step of a connection test. The response is `false` if the member would not take backups.
+    Test {
+        /// Result of `PreparedUpdate::encode`; `None` to test the current settings.
+        update: Option<String>,
+        /// Random ID of the test.
+        test: u64,
+        step: TestStep,
+    },
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TestStep {
+    /// Writes this member's probe and reads it back.
+    Write,
+    /// Looks for the probe of the member with this ID and name.
+    Find(u64, String),
+    /// Deletes this member's probe.
+    Delete,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PlannedFiles {
+    /// Names of the snapshot and the change logs.
+    pub files: Vec<String>,
+    /// Number of change logs at the start that precede the snapshot.
+    pub earlier_files: usize,
+    /// Oldest revision in the backups.
+    pub oldest_revision: i64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct FilePart {
+    pub base64: String,
+    /// Size of the whole file.
+    pub file_bytes: u64,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BackupRequestError {
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    #[error(transparent)]
+    Check(#[from] CheckError),
+    #[error(transparent)]
+    Plan(#[from] PlanError),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+    #[error(
+        "revisions {0} to {1} are missing from the backups: choose a point within a restorable range"
+    )]
+    Gap(i64, i64),
+    #[error("the backup target did not respond within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("this member no longer takes the backups; try again")]
+    NotResponsible,
+    #[error("invalid {0}")]
+    Invalid(&'static str),
+    #[error(
+        "it does not see the files of member {0}, so the target is not shared: use a network share, or choose one \
+         backup member"
+    )]
+    NotShared(String),
+}
+
+impl BackupRequest {
+    /// Returns how long the member may wait for the backup target.
+    pub(crate) const fn timeout(&self) -> Duration {
+        match self {
+            Self::State | Self::Snapshot => Duration::ZERO,
+            Self::Plan { .. } | Self::Read { .. } => READ_TIMEOUT,
+            Self::Test { .. } => TEST_TIMEOUT,
+        }
+    }
+
+    /// Serves the request on this member.
+    pub(crate) async fn serve(
+        self,
+        handle: &MemberHandle,
+        service: &BackupService,
+    ) -> Result<Value, BackupRequestError> {
+        let timeout = self.timeout();
+        let folder = || service.folder().ok_or(BackupRequestError::NotResponsible);
+
+        let response = async {
+            Ok::<_, BackupRequestError>(match self {
+                Self::State => json!(service.state()),
+                Self::Snapshot => json!(service.request_snapshot()),
+                Self::Plan { unix_ms, revision } => {
+                    let point = restore_point(unix_ms, revision);
+                    json!(plan(&folder()?, point, handle.time().now_ms).await?)
+                }
+                Self::Read { file, offset } => json!(read(&folder()?, &file, offset).await?),
+                Self::Test { update, test, step } => {
+                    json!(run_test(handle, service, update, test, step).await?)
+                }
+            })
+        };
+        let response = tokio::time::timeout(timeout, response).await;
+        response.unwrap_or(Err(BackupRequestError::Timeout(timeout)))
+    }
+}
+
+pub fn restore_point(unix_ms: Option<i64>, revision: Option<i64>) -> RestorePoint {
+    let revision = revision.map(RestorePoint::Revision);
+    let point = revision.or(unix_ms.map(RestorePoint::Time));
+    point.unwrap_or(RestorePoint::Latest)
+}
+
+async fn plan(
+    folder: &BackupTarget,
+    point: RestorePoint,
+    now_ms: i64,
+) -> Result<PlannedFiles, BackupRequestError> {
+    let catalog = folder.list().await?;
+    let plan = match (catalog.plan(point), point) {
+        // No file is written while no key changes.
+        (Err(PlanError::AfterLastBackup(_)), RestorePoint::Time(unix_ms))
+            if unix_ms <= now_ms + CLOCK_TOLERANCE_MS =>
+        {
+            catalog.plan(RestorePoint::Latest)
+        }
+        (plan, _) => plan,
+    };
+
+    let plan = plan.map_err(|error| match error {
+        PlanError::Gap { first, last } => BackupRequestError::Gap(first, last),
+        error => error.into(),
+    })?;
+    let plan = ViewPlan::new(&catalog, plan, point);
+    Ok(PlannedFiles {
+        files: plan.files().map(|file| file.to_string()).collect(),
+        earlier_files: plan.earlier.len(),
+        oldest_revision: plan.oldest_revision,
+    })
+}
+
+async fn read(
+    folder: &BackupTarget,
+    name: &str,
+    offset: u64,
+) -> Result<FilePart, BackupRequestError> {
+    let file = BackupFile::parse(name).ok_or(BackupRequestError::Invalid("file name"))?;
+    let range = offset..offset.saturating_add(PART_BYTES);
+
+    let (content, file_bytes) = folder.get_part(file, range).await?;
+    Ok(FilePart {
+        base64: base64::encode(&content),
+        file_bytes,
+    })
+}
+
+async fn run_test(
+    handle: &MemberHandle,
+    service: &BackupService,
+    update: Option<String>,
+    test: u64,
+    step: TestStep,
+) -> Result<bool, BackupRequestError> {
+    let settings = handle.settings();
+    let view = match update.as_deref().map(PreparedUpdate::decode) {
+        Some(update) => settings.preview(&update.ok_or(BackupRequestError::Invalid("settings"))?),
+        None => settings.view(),
+    };
+    let Some(config) = service.check(handle, &view).await? else {
+        return Ok(false);
+    };
+
+    let target = tokio::task::spawn_blocking(move || BackupTarget::open_with(&config)).await??;
+    let own = handle.identity().member_id.0;
+    match step {
+        TestStep::Write => target.write_probe(test, own).await?,
+        TestStep::Find(member, name) => {
+            if !target.has_probe(test, member).await? {
+                return Err(BackupRequestError::NotShared(name));
+            }
+        }
+        TestStep::Delete => target.delete_probe(test, own).await?,
+    }
+    Ok(true)
+}

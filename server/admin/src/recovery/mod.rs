@@ -1,0 +1,42 @@
+//! Recovery plan: compares the survivors of quorum loss and the backups, and prints the commands for each way out.
+//!
+//! Nothing here needs a quorum or changes the cluster. Start reading at [`plan()`].
+
+mod plan;
+mod shell;
+mod situation;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+use kvorum_admin_api::recovery::RecoveryPlan;
+use kvorum_admin_api::settings::BACKUP_TARGET;
+
+use crate::context::Admin;
+use crate::queries::MemberQuery;
+use crate::queries::recovery::RecoveryReport;
+use situation::{Participant, Situation};
+
+/// Returns the recovery plan, based on the members that this member can reach.
+pub async fn plan(admin: &Admin) -> RecoveryPlan {
+    let reports = admin
+        .queries
+        .query_all::<RecoveryReport>(MemberQuery::Recovery)
+        .await;
+    let overview = admin.overview();
+
+    let members = overview.members.into_iter().map(|status| {
+        let report = reports.iter().find(|report| report.member_id == status.id);
+        Participant {
+            report: report.and_then(|report| report.report().cloned()),
+            status,
+        }
+    });
+    plan::plan(&Situation {
+        cluster_id: overview.identity.cluster_id,
+        now_ms: overview.now.unix_ms,
+        has_ca: admin.member.ca().state().is_initialized(),
+        backup_target: admin.member.settings().get(BACKUP_TARGET),
+        members: members.collect(),
+    })
+}

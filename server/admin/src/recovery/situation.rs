@@ -1,0 +1,139 @@
+//! What is known about the members and backups, and which of them hold the most recent data.
+
+use kvorum_admin_api::quorum::Quorum;
+use kvorum_admin_api::{BackupReport, MemberRole, MemberStatus};
+
+use crate::queries::recovery::RecoveryReport;
+
+/// State of the cluster as seen by the responding member.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Situation {
+    pub(super) cluster_id: String,
+    pub(super) now_ms: u64,
+    /// Members join with tokens of the cluster CA.
+    pub(super) has_ca: bool,
+    pub(super) backup_target: Option<String>,
+    pub(super) members: Vec<Participant>,
+}
+
+/// Member of the cluster, with its report if it responded.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Participant {
+    pub(super) status: MemberStatus,
+    pub(super) report: Option<RecoveryReport>,
+}
+
+/// Member that responded.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Survivor<'a> {
+    pub(super) member: &'a Participant,
+    pub(super) report: &'a RecoveryReport,
+}
+
+impl Participant {
+    pub(super) fn name(&self) -> &str {
+        if self.status.name.is_empty() {
+            &self.status.id
+        } else {
+            &self.status.name
+        }
+    }
+
+    pub(super) fn is_voter(&self) -> bool {
+        self.status.role != MemberRole::Learner
+    }
+
+    pub(super) const fn is_reachable(&self) -> bool {
+        self.status.unreachable_since_unix_ms.is_none()
+    }
+
+    pub(super) fn is(&self, other: &Self) -> bool {
+        self.status.id == other.status.id
+    }
+}
+
+impl Situation {
+    pub(super) fn quorum(&self) -> Quorum {
+        let voters = self.members.iter().filter(|member| member.is_voter());
+        Quorum {
+            voters: voters.clone().count(),
+            online: voters.filter(|member| member.is_reachable()).count(),
+        }
+    }
+
+    pub(super) fn survivors(&self) -> impl Iterator<Item = Survivor<'_>> {
+        self.members.iter().filter_map(|member| {
+            let report = member.report.as_ref()?;
+            Some(Survivor { member, report })
+        })
+    }
+
+    /// Returns the survivors whose data is not known to be corrupt.
+    pub(super) fn intact(&self) -> impl Iterator<Item = Survivor<'_>> {
+        self.survivors()
+            .filter(|survivor| !survivor.report.is_corrupt)
+    }
+
+    /// Returns the members that did not respond.
+    pub(super) fn missing(&self) -> impl Iterator<Item = &Participant> {
+        self.members.iter().filter(|member| member.report.is_none())
+    }
+
+    /// Returns the voters that may hold acknowledged writes that no intact survivor has.
+    pub(super) fn uncompared_voters(&self) -> impl Iterator<Item = &Participant> {
+        self.members.iter().filter(|member| {
+            let report = member.report.as_ref();
+            member.is_voter() && report.is_none_or(|report| report.is_corrupt)
+        })
+    }
+
+    /// Returns the survivor with the most recent log, as in a Raft election. Among equals, it prefers one that already
+    /// serves clients.
+    pub(super) fn best(&self) -> Option<Survivor<'_>> {
+        self.intact().max_by_key(|Survivor { member, report }| {
+            let position = (report.log.last_term, report.log.last_index);
+            let status = &member.status;
+            (
+                position,
+                !status.is_arbiter,
+                member.is_voter(),
+                status.is_self,
+            )
+        })
+    }
+
+    /// Returns the newest restorable backup, and a survivor that can read it.
+    pub(super) fn newest_backup(&self) -> Option<(Survivor<'_>, &BackupReport)> {
+        let backups = self
+            .survivors()
+            .filter_map(|survivor| Some((survivor, survivor.report.backup.as_ref()?)));
+        backups
+            .filter(|(_, backup)| backup.archived_revision > 0)
+            .max_by_key(|(survivor, backup)| {
+                (backup.archived_revision, survivor.member.status.is_self)
+            })
+    }
+
+    /// Returns when the voter whose failure ended the quorum was last seen, or `None` if a majority is reachable.
+    pub(super) fn quorum_lost_unix_ms(&self) -> Option<u64> {
+        let voters = self.members.iter().filter(|member| member.is_voter());
+        let mut failures: Vec<u64> = voters
+            .filter_map(|member| member.status.unreachable_since_unix_ms)
+            .collect();
+        failures.sort_unstable();
+
+        let quorum = self.quorum();
+        let tolerated = quorum.voters.saturating_sub(quorum.needed());
+        failures.get(tolerated).copied()
+    }
+}
+
+/// Joins the names of members, as in "a, b and c".
+pub(super) fn names<'a>(members: impl Iterator<Item = &'a Participant>) -> String {
+    let names: Vec<&str> = members.map(Participant::name).collect();
+    match names.split_last() {
+        Some((last, [])) => (*last).to_owned(),
+        Some((last, others)) => format!("{} and {last}", others.join(", ")),
+        None => String::new(),
+    }
+}

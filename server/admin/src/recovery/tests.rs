@@ -1,0 +1,134 @@
+use kvorum_admin_api::recovery::RecoveryAction::{self, Recover, Restore, Wait};
+use kvorum_admin_api::recovery::{LogStatus, RecoveryPlan};
+use kvorum_admin_api::{BackupReport, MemberStatus};
+
+use super::plan::plan;
+use super::situation::{Participant, Situation};
+use crate::process::host::{Launch, Supervisor};
+use crate::queries::recovery::RecoveryReport;
+
+const HOUR_MS: u64 = 3_600_000;
+
+fn lost(name: &str, since_ms: u64) -> Participant {
+    let status = MemberStatus {
+        id: name.into(),
+        name: name.into(),
+        unreachable_since_unix_ms: Some(since_ms),
+        ..MemberStatus::default()
+    };
+    Participant {
+        status,
+        report: None,
+    }
+}
+
+/// Returns a packaged service whose revision equals its last index.
+fn alive(name: &str, last_term: u64, last_index: u64) -> Participant {
+    let mut member = lost(name, 0);
+    member.status.unreachable_since_unix_ms = None;
+    member.report = Some(RecoveryReport {
+        log: LogStatus {
+            last_term,
+            last_index,
+            committed: last_index,
+            revision: last_index.cast_signed(),
+        },
+        launch: Launch {
+            supervisor: Supervisor::Systemd {
+                unit: "kvorum.service".into(),
+                is_user_unit: false,
+            },
+            program: "kvorum".into(),
+            user: "kvorum".into(),
+            data_dir: "/my data".into(),
+            setting_flags: Some(vec![format!("--name={name}")]),
+            ..Launch::default()
+        },
+        ..RecoveryReport::default()
+    });
+    member
+}
+
+fn with(mut member: Participant, change: impl FnOnce(&mut RecoveryReport)) -> Participant {
+    change(member.report.as_mut().expect("a survivor"));
+    member
+}
+
+fn with_backup(member: Participant, archived_revision: i64) -> Participant {
+    with(member, |report| {
+        report.backup = Some(BackupReport {
+            archived_revision,
+            ..BackupReport::default()
+        });
+    })
+}
+
+fn plan_for(members: Vec<Participant>) -> RecoveryPlan {
+    plan(&Situation {
+        cluster_id: "c1".into(),
+        now_ms: HOUR_MS,
+        has_ca: true,
+        backup_target: None,
+        members,
+    })
+}
+
+#[test]
+fn recommends_the_action_that_loses_least() {
+    let recommended = |a, c_since_ms| -> Option<RecoveryAction> {
+        let plan = plan_for(vec![a, lost("b", 0), lost("c", c_since_ms)]);
+        plan.options.first().map(|option| option.action)
+    };
+    let a = || alive("a", 2, 50);
+    let corrupt = || with(a(), |report| report.is_corrupt = true);
+
+    assert_eq!(recommended(a(), HOUR_MS - 1000), Some(Wait));
+    assert_eq!(recommended(a(), 0), Some(Recover));
+    assert_eq!(recommended(with_backup(a(), 50), 0), Some(Recover));
+    assert_eq!(recommended(with_backup(a(), 51), 0), Some(Restore));
+    assert_eq!(recommended(with_backup(corrupt(), 9), 0), Some(Restore));
+    assert_eq!(recommended(corrupt(), 0), Some(Wait));
+    assert_eq!(
+        recommended(with(a(), |report| report.has_leader = true), 0),
+        None
+    );
+
+    let electing = plan_for(vec![a(), alive("b", 2, 50), lost("c", 0)]);
+    assert!(electing.options.is_empty(), "{electing:?}");
+}
+
+#[test]
+fn recovers_from_highest_term_and_avoids_arbiter() {
+    let text = |arbiter_term, others: &[&str]| {
+        let mut arbiter = alive("z", arbiter_term, 40);
+        arbiter.status.is_arbiter = true;
+        let mut members = vec![
+            alive("a", 2, if arbiter_term > 2 { 50 } else { 40 }),
+            arbiter,
+        ];
+        members.extend(others.iter().map(|name| lost(name, 0)));
+        plan_for(members).to_text()
+    };
+
+    let equal = text(2, &["b", "c"]);
+    for part in [
+        "Recover from a (recommended)",
+        "Loses: No acknowledged write",
+        "sudo systemctl stop kvorum.service",
+        "sudo -u kvorum kvorum recover --force-single --data-dir '/my data' --other-survivors 40.2\n",
+        "token create --role arbiter",
+        "sudo mv -T '/my data' '/my data.old-c1'",
+        "sudo -u kvorum kvorum join TOKEN --name=z\n",
+    ] {
+        assert!(equal.contains(part), "{part}\n{equal}");
+    }
+
+    let ahead = text(3, &["b", "c", "d"]);
+    for part in [
+        "Recover from z (recommended)",
+        "This arbiter becomes a member",
+        "Loses: Any writes that reached only b, c and d",
+    ] {
+        assert!(ahead.contains(part), "{part}\n{ahead}");
+    }
+}

@@ -1,0 +1,126 @@
+//! Server side of a rolling upgrade: the plan, the restart of its next member, and the finalization.
+//!
+//! The loop is [`kvorum_admin_api::upgrade::RollingUpgrade`]. It runs in the client, which outlives every restart.
+
+use futures_util::future::join_all;
+use kvorum_admin_api::upgrade::{BinaryState, RestartMemberRequest, UpgradeMember, UpgradePlan};
+use kvorum_admin_api::{ErrorCode, MemberStatus, parse_hex_id};
+use kvorum_core::MemberId;
+use kvorum_member::Error;
+use kvorum_proto::AuditOperation;
+
+use crate::audit::{Actor, AuditRecord, run_to_completion};
+use crate::context::Admin;
+use crate::error::AdminError;
+use crate::members::parse_id;
+use crate::process::executable::UpgradeReport;
+use crate::queries::MemberQuery;
+
+/// Restarts a member if a fresh plan allows it, and records the attempt.
+pub async fn restart(
+    admin: Admin,
+    actor: Actor,
+    request: RestartMemberRequest,
+) -> Result<(), AdminError> {
+    let MemberId(id) = parse_id(&request.member_id)?;
+
+    run_to_completion(async move {
+        let plan = plan(&admin).await;
+        let member = plan
+            .members
+            .iter()
+            .find(|member| parse_hex_id(&member.id) == Some(id));
+        let attempt = AuditRecord {
+            operation: AuditOperation::MemberRestartRequested,
+            detail: match member {
+                Some(member) => format!("{}, id {id:x}", member.name),
+                None => format!("id {id:x}"),
+            },
+        };
+
+        // Record first: the restart may stop this member, or pause the cluster.
+        let allowed = check(&plan, id, request.allow_downtime);
+        actor.record(&admin.member, attempt.clone(), &allowed).await;
+        allowed?;
+
+        let sent = admin
+            .queries
+            .query_one::<()>(MemberId(id), MemberQuery::Restart)
+            .await;
+        if sent.is_err() {
+            actor.record(&admin.member, attempt, &sent).await;
+        }
+        sent.map_err(|reason| AdminError::new(ErrorCode::Unavailable, reason))
+    })
+    .await
+}
+
+/// Raises the feature level, and records the attempt.
+pub async fn finalize(admin: Admin, actor: Actor) -> Result<(), AdminError> {
+    run_to_completion(async move {
+        let by = actor.auth_info.clone();
+        let raised = admin.member.cluster().raise_feature_level(&by).await;
+        let raised = raised.map_err(|error| match error {
+            Error::Unhealthy => AdminError::new(
+                ErrorCode::Conflict,
+                "a member is disconnected: start or remove it first",
+            ),
+            error => AdminError::new(ErrorCode::Unavailable, error.to_string()),
+        });
+
+        let attempt = AuditRecord {
+            operation: AuditOperation::UpgradeFinalized,
+            detail: format!("feature level {}", admin.member.feature_level().level.0),
+        };
+        actor.record(&admin.member, attempt, &raised).await;
+        raised.map(drop)
+    })
+    .await
+}
+
+/// Allows only the plan's next member, so that concurrent upgrades agree on which member restarts.
+fn check(plan: &UpgradePlan, id: u64, allow_downtime: bool) -> Result<(), AdminError> {
+    let next = plan.next_member().and_then(|next| parse_hex_id(&next.id));
+    match plan.blocker(allow_downtime) {
+        Some(blocker) => Err(AdminError::new(ErrorCode::Conflict, blocker)),
+        None if next == Some(id) => Ok(()),
+        None => Err(AdminError::new(
+            ErrorCode::Conflict,
+            "this member is not the next one in the upgrade plan",
+        )),
+    }
+}
+
+/// Returns the installed binary and the health of each member, in restart order.
+pub async fn plan(admin: &Admin) -> UpgradePlan {
+    let overview = admin.overview();
+    let members = overview
+        .members
+        .iter()
+        .map(|member| describe(admin, member));
+    let mut members = join_all(members).await;
+
+    // A member that has just started learns who the leader is while the queries wait.
+    for status in admin.overview().members {
+        if let Some(member) = members.iter_mut().find(|member| member.id == status.id) {
+            member.role = status.role;
+        }
+    }
+    UpgradePlan::new(members)
+}
+
+async fn describe(admin: &Admin, member: &MemberStatus) -> UpgradeMember {
+    let id = MemberId(parse_hex_id(&member.id).unwrap_or_default());
+    match admin
+        .queries
+        .query_one::<UpgradeReport>(id, MemberQuery::Upgrade)
+        .await
+    {
+        Ok(report) => UpgradeMember {
+            version: Some(report.version),
+            is_healthy: report.is_healthy,
+            ..UpgradeMember::from_status(member, report.binary)
+        },
+        Err(_) => UpgradeMember::from_status(member, BinaryState::Unknown),
+    }
+}

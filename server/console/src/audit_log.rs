@@ -1,0 +1,139 @@
+//! Routes that list and export the audit log.
+
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use kvorum_admin::time;
+use kvorum_admin_api::{AuditEvent, AuditPage, format};
+use kvorum_core::console::ConsoleStore;
+use kvorum_proto::kvorumpb;
+use serde::Deserialize;
+
+use crate::error::ApiError;
+use crate::state::ConsoleStateExt;
+use crate::web::response::{json_response, parameters};
+
+/// Events per page.
+const EVENTS_PAGE: usize = 100;
+
+/// Result that an event must have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, utoipa::ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum ResultFilter {
+    Ok,
+    Failed,
+}
+
+/// Parameters of `/admin/v1/audit` and `/admin/v1/audit/export`.
+#[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AuditQuery {
+    /// `next` from the previous page.
+    before: Option<i64>,
+    /// Words that must all occur in the user, source, event, details or result. Case is ignored.
+    text: Option<String>,
+    /// Selects only successful or only failed events.
+    #[param(inline)]
+    result: Option<ResultFilter>,
+    /// Selects only the events of this many past seconds.
+    #[param(maximum = 4_294_967_295_u32)]
+    max_age_s: Option<u32>,
+}
+
+impl AuditQuery {
+    /// Returns the matching events, newest first.
+    fn select<'a>(&self, store: &'a ConsoleStore) -> impl Iterator<Item = AuditEvent> + use<'a> {
+        let before = self.before.unwrap_or(i64::MAX).max(0).unsigned_abs();
+        let since_unix_ms = self
+            .max_age_s
+            .map(|age_s| (time::unix_s() - i64::from(age_s)) * 1000);
+        let is_ok = self.result.map(|result| result == ResultFilter::Ok);
+        let words = self.text.as_deref().unwrap_or_default().to_lowercase();
+
+        let events = store.events(before).map(event);
+        events.filter(move |event| {
+            since_unix_ms.is_none_or(|since| event.unix_ms >= since)
+                && is_ok.is_none_or(|is_ok| is_ok == (event.result == "ok"))
+                && contains_all(event, &words)
+        })
+    }
+}
+
+fn event(event: &kvorumpb::AuditEvent) -> AuditEvent {
+    AuditEvent {
+        number: event.number,
+        unix_ms: event.unix_ms,
+        actor: event.actor.clone(),
+        source: event.from.clone(),
+        operation: event.operation.clone(),
+        result: event.result.clone(),
+        detail: event.detail.clone(),
+    }
+}
+
+/// Returns the texts of an event as the console displays them.
+fn texts(event: &AuditEvent) -> [&str; 5] {
+    [
+        event.user_label(),
+        event.source_label(),
+        &event.operation,
+        &event.detail,
+        &event.result,
+    ]
+}
+
+fn contains_all(event: &AuditEvent, lowercase_words: &str) -> bool {
+    let text = texts(event).join(" ").to_lowercase();
+    lowercase_words
+        .split_whitespace()
+        .all(|word| text.contains(word))
+}
+
+/// Returns one page of the matching events.
+pub(crate) async fn list(
+    State(console): ConsoleStateExt,
+    query: Result<Query<AuditQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let store = console.member.console();
+    let mut older = parameters(query)?.select(&store);
+    let events: Vec<AuditEvent> = older.by_ref().take(EVENTS_PAGE).collect();
+    let next = older.next().and(events.last()).map(|event| event.number);
+    Ok(json_response(&AuditPage { events, next }))
+}
+
+/// Returns all matching events as CSV. The number and size of stored events are bounded, so it fits in memory.
+pub(crate) async fn export(
+    State(console): ConsoleStateExt,
+    query: Result<Query<AuditQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let store = console.member.console();
+    let mut csv = "number,time,user,source,event,details,result\r\n".to_owned();
+    for event in parameters(query)?.select(&store) {
+        let texts = texts(&event).map(csv_field).join(",");
+        csv += &format!(
+            "{},{},{texts}\r\n",
+            event.number,
+            format::moment(event.unix_ms)
+        );
+    }
+
+    let headers = [
+        (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
+        (
+            header::CONTENT_DISPOSITION,
+            "attachment; filename=\"kvorum-audit.csv\"",
+        ),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    Ok((headers, csv).into_response())
+}
+
+/// Quotes a field. Users choose key and user names, so text that a spreadsheet would evaluate as a formula gets a
+/// leading apostrophe.
+fn csv_field(text: &str) -> String {
+    let is_formula = text.trim_start().starts_with(['=', '+', '-', '@']);
+    let guard = if is_formula { "'" } else { "" };
+    format!("\"{guard}{}\"", text.replace('"', "\"\""))
+}

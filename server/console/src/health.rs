@@ -1,0 +1,60 @@
+//! Routes of the health checks, and which of them a user may see.
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use kvorum_admin::settings;
+use kvorum_admin_api::Overview;
+use kvorum_admin_api::health::DismissAdviceRequest;
+use kvorum_admin_api::settings::{DISMISSED_ADVICE, SettingChanges};
+use kvorum_member::MemberHandle;
+
+use crate::error::ApiError;
+use crate::login::Caller;
+use crate::state::{Acting, ConsoleState, ConsoleStateExt};
+use crate::web::json_body::JsonBody;
+use crate::web::response::{json_response, respond_empty};
+
+pub(crate) async fn list(
+    State(console): ConsoleStateExt,
+    Extension(caller): Extension<Caller>,
+) -> Response {
+    json_response(&visible_overview(&console, &caller).checks)
+}
+
+/// Adds a check to the `dismissed-advice` setting, or removes it.
+pub(crate) async fn dismiss(
+    Acting(admin, actor): Acting,
+    JsonBody(request): JsonBody<DismissAdviceRequest>,
+) -> Result<Response, ApiError> {
+    let mut names = admin.member.settings().view().list(DISMISSED_ADVICE);
+    names.retain(|name| name != request.name.as_str());
+    if request.is_dismissed {
+        names.push(request.name.as_str().to_owned());
+    }
+
+    let value = serde_json::Value::from(names).to_string();
+    let changes = SettingChanges::default().set(DISMISSED_ADVICE, value);
+    respond_empty(settings::update(&admin, &actor, changes).await)
+}
+
+/// Returns the overview with the checks that `caller` may see.
+pub(crate) fn visible_overview(console: &ConsoleState, caller: &Caller) -> Overview {
+    let mut overview = console.admin.overview();
+    if !sees_all_checks(&console.member, caller) {
+        overview.checks.retain(|check| !check.name.requires_root());
+    }
+
+    overview
+}
+
+/// Returns `true` if `caller` has the root role now, or neither the console nor the store requires a login.
+pub(crate) fn sees_all_checks(member: &MemberHandle, caller: &Caller) -> bool {
+    let users = member.auth().store();
+    match caller {
+        Caller::Local => true,
+        Caller::SignedIn(_) => caller.user().is_some_and(|user| users.is_root(user)),
+        Caller::AuthDisabled => !users.is_enabled(),
+        Caller::Anonymous => false,
+    }
+}

@@ -1,0 +1,342 @@
+//! Routes that list leases, locks and elections, and that grant, renew and revoke leases. Every attempted change is
+//! recorded in the audit log.
+
+use std::fmt::Write as _;
+use std::future::Future;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::response::Response;
+use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::queries::MemberQuery;
+use kvorum_admin::text::quote;
+use kvorum_admin_api::{
+    ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport,
+    MemberReport, MemberResponse, lease_id_text, parse_lease_id,
+};
+use kvorum_core::MemberId;
+use kvorum_member::{AuthInfo, ClientOrigin, ConnectionInfo, Error};
+use kvorum_proto::AuditOperation;
+use kvorum_proto::etcdserverpb as pb;
+use serde::Deserialize;
+
+use crate::audit_record::{record, run_to_completion};
+use crate::error::ApiError;
+use crate::keys::masking::key_mask;
+use crate::login::Caller;
+use crate::state::{ConsoleState, ConsoleStateExt};
+use crate::store::error::StoreError;
+use crate::web::json_body::JsonBody;
+use crate::web::response::{json_response, parameters};
+
+/// Maximum number of deleted keys listed in an audit event.
+const RECORDED_KEYS: usize = 5;
+
+/// Parameters of `/admin/v1/leases`.
+#[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LeasesQuery {
+    /// Returns only the lease with this hexadecimal ID.
+    #[param(pattern = "^0*[1-9a-fA-F][0-9a-fA-F]{0,15}$")]
+    id: Option<String>,
+}
+
+/// Returns the leases closest to expiry, or the one with the requested ID.
+pub(crate) async fn list(
+    State(console): ConsoleStateExt,
+    Extension(caller): Extension<Caller>,
+    query: Result<Query<LeasesQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let id = parameters(query)?.id;
+    let ids = id.map(|id| Ok::<_, ApiError>(vec![parse(&id)?]));
+    let report = report(&console, &caller.auth_info(), ids.transpose()?).await?;
+    Ok(json_response(&report))
+}
+
+/// Returns the locks and elections with their leases.
+pub(crate) async fn locks(
+    State(console): ConsoleStateExt,
+    Extension(caller): Extension<Caller>,
+) -> Result<Response, ApiError> {
+    let auth_info = caller.auth_info();
+    let inspector = console.member.inspector();
+    let current = console.store.current(auth_info.clone());
+    // The report scans every key.
+    let locks = tokio::task::spawn_blocking(move || inspector.lock_report(&current)).await;
+    let mut locks = locks.unwrap_or(Err(Error::Stopped)).map_err(api_error)?;
+
+    let queue = locks.locks.iter().flat_map(|lock| &lock.queue);
+    let ids = queue.filter_map(|entry| parse_lease_id(&entry.lease_id));
+    let leases = report(&console, &auth_info, Some(ids.collect())).await?;
+    let mask = key_mask(&console.member);
+    for entry in locks.locks.iter_mut().flat_map(|lock| &mut lock.queue) {
+        let mut found = leases.leases.iter();
+        entry.lease = found.find(|lease| lease.id == entry.lease_id).cloned();
+        if mask.is_masked(&entry.key.bytes()) {
+            entry.value = ByteString::default();
+            entry.is_masked = true;
+        }
+    }
+
+    locks.unreachable_members = leases.unreachable_members;
+    Ok(json_response(&locks))
+}
+
+/// Queries the leader for the leases, and all members for the clients that renew them.
+async fn report(
+    console: &ConsoleState,
+    auth_info: &AuthInfo,
+    ids: Option<Vec<i64>>,
+) -> Result<LeaseReport, ApiError> {
+    let leader = console.admin.overview().raft.leader_id;
+    let leader = u64::from_str_radix(&leader, 16).map_err(|_| api_error(Error::NoLeader))?;
+    let query = MemberQuery::Leases {
+        user: auth_info.user_name().unwrap_or_default().to_owned(),
+        ids,
+    };
+    let response = console
+        .admin
+        .queries
+        .query_one(MemberId(leader), query)
+        .await;
+    let response: Result<LeaseReport, u32> = response.map_err(|reason| {
+        let text = format!("failed to get leases from the leader: {reason}");
+        ApiError::new(ErrorCode::Unavailable, text)
+    })?;
+    let mut report = response.map_err(|code| api_error(Error::from_code(code)))?;
+    let ids = report.leases.iter();
+    let ids = ids.filter_map(|lease| parse_lease_id(&lease.id)).collect();
+
+    // Renewals and cluster-wide totals reveal other clients, so they require read access to all keys.
+    let renewals = match console.store.check_read_all(auth_info.clone()) {
+        Ok(()) => {
+            console
+                .admin
+                .queries
+                .query_all(MemberQuery::LeaseRenewals { ids })
+                .await
+        }
+        Err(_) => {
+            let visible = || report.leases.iter();
+            report.overdue = visible().filter(|lease| lease.is_overdue).count() as u64;
+            report.keys = visible().map(|lease| lease.key_count).sum();
+            Vec::new()
+        }
+    };
+    add_renewals(&mut report, renewals);
+    Ok(report)
+}
+
+/// Adds each lease's latest renewal across all members. Sorts overdue leases first and the rest by ID, so that rows do
+/// not move between refreshes.
+fn add_renewals(report: &mut LeaseReport, members: Vec<MemberReport<Vec<Option<LeaseRenewal>>>>) {
+    for member in members {
+        match member.response {
+            MemberResponse::Report(renewals) => {
+                for (lease, renewal) in report.leases.iter_mut().zip(renewals) {
+                    let known = lease.renewal.take().into_iter().chain(renewal);
+                    lease.renewal = known.min_by_key(|renewal| renewal.age_ms);
+                }
+            }
+            MemberResponse::Missing(_) => report.unreachable_members.push(member.member_name),
+        }
+    }
+    report.leases.sort_by(|a, b| {
+        let late_ms = |lease: &kvorum_admin_api::LeaseSummary| {
+            if lease.is_overdue {
+                lease.remaining_ms
+            } else {
+                u64::MAX
+            }
+        };
+        (late_ms(a), &a.id).cmp(&(late_ms(b), &b.id))
+    });
+}
+
+pub(crate) async fn grant(
+    State(console): ConsoleStateExt,
+    Extension(peer): Extension<ConnectionInfo>,
+    Extension(caller): Extension<Caller>,
+    JsonBody(request): JsonBody<GrantLeaseRequest>,
+) -> Result<Response, ApiError> {
+    let id = match request.id.trim() {
+        "" => 0,
+        id => parse(id)?,
+    };
+    let ttl_s = request.ttl_s;
+    if ttl_s < 1 {
+        let text = format!("invalid ttl_s {ttl_s}: must be at least 1 second");
+        return Err(ApiError::invalid(text));
+    }
+
+    let member = console.member.clone();
+    let auth_info = console.store.current(caller.auth_info());
+    let granted = async move {
+        let response = member
+            .lease_grant(&auth_info, pb::LeaseGrantRequest { ttl: ttl_s, id })
+            .await?;
+        Ok(lease_id_text(response.id))
+    };
+    let attempt = AuditRecord {
+        operation: AuditOperation::LeaseGranted,
+        detail: format!("for {ttl_s} s"),
+    };
+    let id = change(console, caller, peer, attempt, granted).await?;
+    Ok(json_response(&LeaseRef { id }))
+}
+
+pub(crate) async fn keep_alive(
+    State(console): ConsoleStateExt,
+    Extension(peer): Extension<ConnectionInfo>,
+    Extension(caller): Extension<Caller>,
+    JsonBody(request): JsonBody<LeaseRef>,
+) -> Result<Response, ApiError> {
+    let id = parse(&request.id)?;
+    let client = ClientOrigin {
+        address: Some(peer.address),
+        port: 0,
+        user: caller.user().unwrap_or_default().to_owned(),
+        user_agent: "console".to_owned(),
+    };
+
+    let member = console.member.clone();
+    let auth_info = console.store.current(caller.auth_info());
+    let renewed = async move {
+        let request = pb::LeaseKeepAliveRequest { id };
+        match member
+            .lease_keep_alive(&auth_info, &Arc::new(client), request)
+            .await?
+            .ttl
+        {
+            0 => Err(Error::LeaseNotFound),
+            _ => Ok(String::new()),
+        }
+    };
+    let attempt = AuditRecord {
+        operation: AuditOperation::LeaseRenewed,
+        detail: lease_id_text(id),
+    };
+    change(console, caller, peer, attempt, renewed).await?;
+    Ok(json_response(&Empty {}))
+}
+
+pub(crate) async fn revoke(
+    State(console): ConsoleStateExt,
+    Extension(peer): Extension<ConnectionInfo>,
+    Extension(caller): Extension<Caller>,
+    JsonBody(request): JsonBody<LeaseRef>,
+) -> Result<Response, ApiError> {
+    let id = parse(&request.id)?;
+    let member = console.member.clone();
+    let auth_info = console.store.current(caller.auth_info());
+    let revoked = async move {
+        // The keys are only needed for the audit log. A user who may not read them may still revoke the lease.
+        let lookup = pb::LeaseTimeToLiveRequest { id, keys: true };
+        let lease = member.lease_time_to_live(&auth_info, lookup).await;
+        member
+            .lease_revoke(&auth_info, pb::LeaseRevokeRequest { id })
+            .await?;
+        Ok(describe_keys(
+            &lease.map(|lease| lease.keys).unwrap_or_default(),
+        ))
+    };
+    let attempt = AuditRecord {
+        operation: AuditOperation::LeaseRevoked,
+        detail: lease_id_text(id),
+    };
+    change(console, caller, peer, attempt, revoked).await?;
+    Ok(json_response(&Empty {}))
+}
+
+/// Runs and audits a change. Its output is appended to the audit detail and returned.
+async fn change(
+    console: Arc<ConsoleState>,
+    caller: Caller,
+    peer: ConnectionInfo,
+    mut attempt: AuditRecord,
+    change: impl Future<Output = Result<String, Error>> + Send + 'static,
+) -> Result<String, ApiError> {
+    run_to_completion(async move {
+        let changed = change.await.map_err(api_error);
+        if let Ok(result) = &changed
+            && !result.is_empty()
+        {
+            attempt.detail = format!("{}, {result}", attempt.detail);
+        }
+        record(&console.gate, &caller, &peer, attempt, &changed).await?;
+        changed
+    })
+    .await
+}
+
+/// Describes a revoked lease's keys for the audit log; empty if it had none.
+fn describe_keys(keys: &[impl AsRef<[u8]>]) -> String {
+    let named = keys
+        .iter()
+        .take(RECORDED_KEYS)
+        .map(|key| quote(key.as_ref()));
+    let mut text = named.collect::<Vec<_>>().join(", ");
+    if keys.len() > RECORDED_KEYS {
+        let _ = write!(text, " and {} more", keys.len() - RECORDED_KEYS);
+    }
+
+    if keys.is_empty() {
+        text
+    } else {
+        format!("with the keys {text}")
+    }
+}
+
+fn parse(id: &str) -> Result<i64, ApiError> {
+    parse_lease_id(id).ok_or_else(|| {
+        let text =
+            format!("invalid lease ID {id:?}: expected 1 to 16 hexadecimal digits, not all 0");
+        ApiError::invalid(text)
+    })
+}
+
+/// Converts a lease error to an API error with advice.
+fn api_error(error: Error) -> ApiError {
+    let (code, message) = match error {
+        Error::UserEmpty => return StoreError::Unauthenticated.into(),
+        Error::PermissionDenied | Error::UserNotFound => (
+            ErrorCode::Forbidden,
+            "permission denied: your roles do not cover this lease's keys",
+        ),
+        Error::LeaseNotFound => (
+            ErrorCode::NotFound,
+            "lease not found: it has expired or was revoked",
+        ),
+        Error::LeaseExists => (
+            ErrorCode::Conflict,
+            "a lease with this ID already exists: choose another ID, or leave it empty",
+        ),
+        Error::LeaseTtlTooLarge => (
+            ErrorCode::InvalidArgument,
+            "TTL is too large: the maximum is 9,000,000,000 seconds",
+        ),
+        Error::NoLeader | Error::NotExecuted | Error::NotLeader | Error::LeaderChanged => (
+            ErrorCode::Unavailable,
+            "leases are unavailable while the cluster has no leader: try again shortly",
+        ),
+        other => return ApiError::new(ErrorCode::Unavailable, other.to_string()),
+    };
+    ApiError::new(code, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn audit_detail_lists_first_keys() {
+        assert_eq!(describe_keys(&[""; 0]), "");
+        let keys: Vec<Vec<u8>> = (0..7).map(|number| format!("k{number}").into()).collect();
+        assert_eq!(describe_keys(&keys[..1]), "with the keys \"k0\"");
+        let text = describe_keys(&keys);
+        assert!(text.ends_with("\"k4\" and 2 more"), "{text}");
+    }
+}

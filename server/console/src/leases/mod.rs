@@ -1,5 +1,0 @@
-//! Leases, locks and elections.
-//!
-//! Start reading at [`handlers`].
-
-pub(crate) mod handlers;

@@ -1,0 +1,74 @@
+//! Routes that list, change, upgrade and recover the members.
+
+use axum::extract::State;
+use axum::response::Response;
+use kvorum_admin::queries::MemberQuery;
+use kvorum_admin::{members, recovery, upgrade};
+use kvorum_admin_api::upgrade::RestartMemberRequest;
+use kvorum_admin_api::{ChangeMemberRequest, Empty, MemberAction, MemberProcess};
+
+use crate::error::ApiError;
+use crate::state::{Acting, ConsoleStateExt};
+use crate::web::json_body::JsonBody;
+use crate::web::response::{json_response, respond_empty};
+
+/// Returns the version and uptime of each member.
+pub(crate) async fn processes(State(console): ConsoleStateExt) -> Response {
+    let queries = &console.admin.queries;
+    json_response(
+        &queries
+            .query_all::<MemberProcess>(MemberQuery::Process)
+            .await,
+    )
+}
+
+pub(crate) async fn promote(
+    Acting(admin, actor): Acting,
+    JsonBody(request): JsonBody<ChangeMemberRequest>,
+) -> Result<Response, ApiError> {
+    respond_empty(members::change(admin, actor, MemberAction::Promote, &request.member_id).await)
+}
+
+pub(crate) async fn remove(
+    Acting(admin, actor): Acting,
+    JsonBody(request): JsonBody<ChangeMemberRequest>,
+) -> Result<Response, ApiError> {
+    respond_empty(members::change(admin, actor, MemberAction::Remove, &request.member_id).await)
+}
+
+pub(crate) async fn transfer_leadership(
+    Acting(admin, actor): Acting,
+    JsonBody(request): JsonBody<ChangeMemberRequest>,
+) -> Result<Response, ApiError> {
+    respond_empty(
+        members::change(
+            admin,
+            actor,
+            MemberAction::TransferLeadership,
+            &request.member_id,
+        )
+        .await,
+    )
+}
+
+pub(crate) async fn upgrade_plan(State(console): ConsoleStateExt) -> Response {
+    json_response(&upgrade::plan(&console.admin).await)
+}
+
+pub(crate) async fn restart(
+    Acting(admin, actor): Acting,
+    JsonBody(request): JsonBody<RestartMemberRequest>,
+) -> Result<Response, ApiError> {
+    respond_empty(upgrade::restart(admin, actor, request).await)
+}
+
+pub(crate) async fn finalize_upgrade(
+    Acting(admin, actor): Acting,
+    JsonBody(Empty {}): JsonBody<Empty>,
+) -> Result<Response, ApiError> {
+    respond_empty(upgrade::finalize(admin, actor).await)
+}
+
+pub(crate) async fn recovery_plan(State(console): ConsoleStateExt) -> Response {
+    json_response(&recovery::plan(&console.admin).await)
+}

@@ -1,0 +1,8 @@
+//! Route table, and the checks in front of it. Start reading at [`table`].
+
+pub(crate) mod browser_guard;
+mod docs;
+mod openapi;
+pub(crate) mod rule;
+mod static_files;
+pub(crate) mod table;

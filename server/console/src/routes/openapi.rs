@@ -1,0 +1,148 @@
+//! OpenAPI document, generated from the route table and its request and response types.
+
+use axum::http::Method;
+use kvorum_admin_api::ErrorBody;
+use utoipa::openapi::path::{
+    HttpMethod, OperationBuilder, Parameter, ParameterBuilder, ParameterIn,
+};
+use utoipa::openapi::request_body::RequestBodyBuilder;
+use utoipa::openapi::response::ResponseBuilder;
+use utoipa::openapi::schema::{ComponentsBuilder, ObjectBuilder, Type};
+use utoipa::openapi::security::{ApiKey, ApiKeyValue, SecurityRequirement, SecurityScheme};
+use utoipa::openapi::{
+    Content, InfoBuilder, OpenApi, OpenApiBuilder, PathItem, PathsBuilder, Required,
+};
+use utoipa::{PartialSchema, ToSchema};
+
+use crate::routes::docs::{RouteDocs, Schemas};
+use crate::routes::rule::{RouteAccess, RouteRule};
+
+const DESCRIPTION: &str = "The API behind the console. Requests carry the session cookie from a login. Changes also \
+    require the headers `X-Kvorum`, `Origin` and `Content-Type: application/json`, regardless of the body.
+
+Keys and prefixes in a query string are text, as in `prefix=app/`. For binary data, append `64` to the parameter name \
+    and use base64, as in `prefix64=YXBwLw==`. In bodies they are always base64.
+
+Errors have a machine-readable `code` and a human-readable `message`. The status is 400 for a malformed request, 401 \
+    without a valid session, 403 without permission, 404 for a missing resource, 409 for a concurrent modification or \
+    a conflicting cluster state, 410 for a compacted revision or a used link, 416 for a future revision, 422 for \
+    inconsistent or disallowed values, 429 after too many failed logins, and 503 if the member is unavailable.";
+/// Name of the session cookie in the document.
+const SESSION: &str = "session";
+
+/// Builds the document. `cookie` is the session cookie's name, or `None` if login is disabled.
+pub(crate) fn document(rules: &[RouteRule], cookie: Option<&str>) -> OpenApi {
+    let mut schemas = Schemas::new();
+    ErrorBody::schemas(&mut schemas);
+    schemas.push((ErrorBody::name().into_owned(), ErrorBody::schema()));
+    let mut paths = PathsBuilder::new();
+    for rule in rules {
+        let docs = (rule.docs)();
+        schemas.extend(docs.schemas.iter().cloned());
+        let is_protected = cookie.is_some() && rule.access != RouteAccess::Public;
+        paths = paths.path(rule.path, operation(rule, docs, is_protected));
+    }
+
+    let mut components = ComponentsBuilder::new().schemas_from_iter(schemas);
+    if let Some(cookie) = cookie {
+        let session = SecurityScheme::ApiKey(ApiKey::Cookie(ApiKeyValue::new(cookie)));
+        components = components.security_scheme(SESSION, session);
+    }
+
+    let info = InfoBuilder::new()
+        .title("kvorum admin API")
+        .version(env!("CARGO_PKG_VERSION"))
+        .description(Some(DESCRIPTION));
+    OpenApiBuilder::new()
+        .info(info.build())
+        .paths(paths.build())
+        .components(Some(components.build()))
+        .build()
+}
+
+/// Returns the headers that protect against cross-site request forgery.
+fn csrf_headers() -> [Parameter; 2] {
+    let text = || ObjectBuilder::new().schema_type(Type::String);
+    let header = |name, description, schema: ObjectBuilder| {
+        ParameterBuilder::new()
+            .name(name)
+            .parameter_in(ParameterIn::Header)
+            .required(Required::True)
+            .description(Some(description))
+            .schema(Some(schema))
+            .build()
+    };
+    [
+        header("X-Kvorum", "Always 1", text().enum_values(Some(["1"]))),
+        header("Origin", "URL of the console, without a path", text()),
+    ]
+}
+
+fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathItem {
+    let access = match rule.access {
+        RouteAccess::Public => "No login required.",
+        RouteAccess::SignedIn => {
+            "Requires a session if login is enabled. Responses that contain keys require read permission for them."
+        }
+        RouteAccess::User => "Requires a user whose roles grant access to the keys.",
+        RouteAccess::Root => "Requires the root role.",
+    };
+
+    let (media_type, response) = docs.response;
+    let ok = ResponseBuilder::new().description("Success");
+    let error = ResponseBuilder::new().description("Error");
+    let error_body = utoipa::openapi::Ref::from_schema_name(ErrorBody::name());
+    let error = error.content("application/json", Content::new(Some(error_body)));
+    let body = docs.body.map(|(media_type, content)| {
+        RequestBodyBuilder::new()
+            .content(media_type, content)
+            .required(Some(Required::True))
+            .build()
+    });
+
+    let method = match rule.method {
+        Method::POST => HttpMethod::Post,
+        _ => HttpMethod::Get,
+    };
+    if method == HttpMethod::Post {
+        docs.parameters.extend(csrf_headers());
+    }
+
+    let mut operation = OperationBuilder::new()
+        .summary(Some(docs.summary))
+        .description(Some(access))
+        .parameters(Some(docs.parameters))
+        .request_body(body)
+        .response("200", ok.content(media_type, response).build())
+        .response("default", error.build());
+    if is_protected {
+        operation = operation.security(SecurityRequirement::new(SESSION, [""; 0]));
+    }
+
+    PathItem::new(method, operation)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::routes::table::RULES;
+
+    #[test]
+    fn documents_all_routes_and_schemas() {
+        let document = serde_json::to_value(document(RULES, None)).expect("it is JSON");
+        for rule in RULES {
+            let method = rule.method.as_str().to_ascii_lowercase();
+            let summary = &document["paths"][rule.path][&method]["summary"];
+            assert!(summary.is_string(), "{method} {}", rule.path);
+        }
+
+        let text = document.to_string();
+        for name in text.split("#/components/schemas/").skip(1) {
+            let name = name.split('"').next().unwrap_or_default();
+            assert!(
+                document["components"]["schemas"][name].is_object(),
+                "{name}"
+            );
+        }
+    }
+}

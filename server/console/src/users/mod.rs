@@ -1,5 +1,0 @@
-//! Users and roles.
-//!
-//! Start reading at [`handlers`].
-
-pub(crate) mod handlers;
