@@ -16,7 +16,6 @@ pub(crate) mod notices;
 pub mod prefix_listing;
 pub(crate) mod prefix_usage;
 pub(crate) mod recent_renewals;
-pub(crate) mod recent_watches;
 pub(crate) mod slow_requests;
 pub(crate) mod traffic;
 pub(crate) mod watch_list;

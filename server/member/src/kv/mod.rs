@@ -9,5 +9,6 @@ pub(crate) mod large_range;
 pub(crate) mod proposals;
 pub(crate) mod range_stream;
 pub(crate) mod reads;
+pub(crate) mod recent_watches;
 pub(crate) mod watch_service;
 pub(crate) mod watch_stream;

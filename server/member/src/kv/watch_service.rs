@@ -12,7 +12,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use crate::auth::shared_store::SharedAuthStore;
-use crate::inspect::recent_watches::RecentWatches;
+use crate::kv::recent_watches::RecentWatches;
 use crate::net::client_origin::ClientOrigin;
 use crate::runtime::replica_channel::ReplicaChannel;
 
