@@ -26,7 +26,7 @@ fn modules_form_no_cycles() {
     read_sources(Path::new("ui"), &mut sources);
     sources.sort();
 
-    let findings = module_cycles::check(&sources);
+    let findings = module_cycles::check(&sources, module_cycles::known::KNOWN_CYCLES);
     assert!(findings.is_empty(), "{}", findings.join("\n"));
 }
 

@@ -1,22 +1,21 @@
-//! Imports between the modules of a crate must not form a cycle.
+//! At every level of a crate's module tree, siblings must not import each other in a cycle.
 //!
-//! A module with code forms one unit with its submodules. A folder whose module only declares and re-exports others is
-//! a table of contents: each module in it is a separate unit.
+//! A folder counts as one module with everything in it, and a re-exported item belongs to the module that defines it.
+//! Imports between a module and its own submodules are not restricted. Exceptions are in [`known`].
+
+mod imports;
+pub(super) mod known;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use proc_macro2::{TokenStream, TokenTree};
-use syn::spanned::Spanned as _;
-use syn::visit::{self, Visit};
+use known::KnownCycle;
 
-/// Maximum length of a chain of re-exports.
-const REEXPORTS_MAX: usize = 16;
-
-/// Absolute path of a module without `crate`; empty for the root.
-type ModulePath = Vec<String>;
+/// Imports between sibling modules, as `(from, to)`, with their locations. Modules are named by their paths without
+/// `crate`.
+type Graph<'a> = BTreeMap<(&'a str, &'a str), &'a [String]>;
 
 /// Returns the findings of all crates, from paths and texts of the repository's Rust files.
-pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
+pub(super) fn check(files: &[(String, String)], known: &[KnownCycle]) -> Vec<String> {
     let mut crates: BTreeMap<&str, Vec<(&str, &str)>> = BTreeMap::new();
     for (path, text) in files {
         if let Some((name, _)) = path.split_once("/src/")
@@ -26,122 +25,163 @@ pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
         }
     }
 
-    crates
-        .values()
-        .flat_map(|files| find_cycles(files))
-        .collect()
+    // The entries of a crate that no longer exists are reported like any others.
+    for cycle in known {
+        crates.entry(cycle.krate).or_default();
+    }
+
+    let mut findings = Vec::new();
+    for (name, files) in &crates {
+        let known = known.iter().filter(|cycle| cycle.krate == *name);
+        let found = check_crate(files, known);
+        findings.extend(found.iter().map(|finding| format!("{name}: {finding}")));
+    }
+
+    findings
 }
 
-/// Path that a module uses.
-#[derive(Clone)]
-struct UsedPath {
-    segments: Vec<String>,
-    line: usize,
-}
+fn check_crate<'a>(
+    files: &[(&str, &str)],
+    known: impl Iterator<Item = &'a KnownCycle>,
+) -> Vec<String> {
+    let siblings = sibling_imports(files);
+    let graph: Graph = siblings
+        .iter()
+        .map(|((from, to), locations)| ((from.as_str(), to.as_str()), locations.as_slice()))
+        .collect();
 
-/// Module of a crate. An inline module belongs to its file but resolves its own paths.
-#[derive(Default)]
-struct Module {
-    file: String,
-    /// Paths of `use` items by the names that they add to the module.
-    imports: BTreeMap<String, Vec<String>>,
-    used: Vec<UsedPath>,
-    /// Has items other than `mod` and `use`.
-    has_code: bool,
-}
-
-/// Modules of a crate by path. Modules for tests are left out.
-#[derive(Default)]
-struct Modules {
-    all: BTreeMap<ModulePath, Module>,
-    /// External modules that are declared with `#[cfg(test)]`.
-    for_tests: BTreeSet<ModulePath>,
-}
-
-/// Module that is being read.
-struct Reader<'a> {
-    modules: &'a mut Modules,
-    file: &'a str,
-    path: ModulePath,
-}
-
-/// Returns one finding for each cycle; every import that is part of a cycle is part of at least one finding.
-fn find_cycles(files: &[(&str, &str)]) -> Vec<String> {
-    let mut modules = Modules::default();
-    for (file, text) in files {
-        let path = module_path(file);
-        // A file that does not parse is reported by the compiler.
-        if let Ok(parsed) = syn::parse_file(text) {
-            let mut reader = Reader {
-                modules: &mut modules,
-                file,
-                path,
-            };
-            reader.enter();
-            reader.visit_file(&parsed);
+    let mut findings = Vec::new();
+    let mut remaining = graph.clone();
+    for cycle in known {
+        findings.extend(compare(cycle, &graph));
+        for edge in cycle.upward_imports {
+            remaining.remove(edge);
         }
     }
 
-    let edges = modules.edges();
-    let mut seen = BTreeSet::new();
+    findings.extend(find_cycles(&remaining));
+    findings
+}
+
+/// Attributes each import to the two siblings in which the paths of its modules diverge.
+fn sibling_imports(files: &[(&str, &str)]) -> BTreeMap<(String, String), Vec<String>> {
+    let mut siblings: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for import in imports::read(files) {
+        let mut names = import.from.iter().zip(&import.to);
+        if let Some(level) = names.position(|(from, to)| from != to) {
+            let from = import.from[..=level].join("::");
+            let to = import.to[..=level].join("::");
+            siblings
+                .entry((from, to))
+                .or_default()
+                .push(import.location);
+        }
+    }
+
+    siblings
+}
+
+/// Returns the differences between a known cycle and the code.
+fn compare(cycle: &KnownCycle, graph: &Graph) -> Vec<String> {
     let mut findings = Vec::new();
-    for (from, to) in edges.keys() {
-        if seen.contains(&(from, to)) {
-            continue;
+    let mut modules = BTreeSet::new();
+    for &(from, to) in cycle.upward_imports {
+        if !graph.contains_key(&(from, to)) || shortest_path(graph, to, from).is_none() {
+            findings.push(format!(
+                "{from} → {to} no longer closes a cycle; remove it from KNOWN_CYCLES"
+            ));
         }
-        let Some(back) = shortest_path(&edges, to, from) else {
-            continue;
+
+        let are_mutually_reachable = |other: &&str| {
+            *other != from
+                && shortest_path(graph, from, other).is_some()
+                && shortest_path(graph, other, from).is_some()
         };
-
-        let cycle: Vec<&String> = std::iter::once(from).chain(back).collect();
-        let mut uses = Vec::new();
-        for pair in cycle.windows(2) {
-            if let [a, b] = pair
-                && let Some(((from, to), location)) =
-                    edges.get_key_value(&((*a).clone(), (*b).clone()))
-            {
-                seen.insert((from, to));
-                uses.push(location.as_str());
-            }
+        for other in graph
+            .keys()
+            .map(|edge| edge.0)
+            .filter(are_mutually_reachable)
+        {
+            modules.extend([from, other]);
         }
+    }
 
-        let names: Vec<&str> = cycle.iter().map(|name| name.as_str()).collect();
+    for module in cycle.modules.iter().filter(|name| !modules.contains(*name)) {
         findings.push(format!(
-            "module cycle {}: {}; move what they share to a module below both",
-            names.join(" → "),
-            uses.join(", ")
+            "{module} is no longer in its cycle; remove it from KNOWN_CYCLES"
+        ));
+    }
+
+    for module in modules.iter().filter(|name| !cycle.modules.contains(name)) {
+        let edges = graph.keys().copied().filter(|(from, to)| {
+            (from == module && modules.contains(to)) || (to == module && modules.contains(from))
+        });
+        findings.push(format!(
+            "{module} has joined a known cycle ({}){}",
+            cycle.reason,
+            describe(graph, edges)
         ));
     }
 
     findings
 }
 
-/// Returns the modules of a shortest path, ends included.
-fn shortest_path<'a>(
-    edges: &'a BTreeMap<(String, String), String>,
-    from: &'a String,
-    to: &String,
-) -> Option<Vec<&'a String>> {
-    let mut before: BTreeMap<&String, &String> = BTreeMap::new();
-    let mut queue = VecDeque::from([from]);
-    while let Some(at) = queue.pop_front() {
-        if at == to {
-            let mut path = vec![at];
-            while let Some(previous) = path
-                .last()
-                .filter(|last| **last != from)
-                .and_then(|last| before.get(last))
-            {
-                path.push(previous);
-            }
+/// Returns one finding for each edge that closes a cycle. Without those edges, the graph has none.
+fn find_cycles(graph: &Graph) -> Vec<String> {
+    // The edge with the fewest uses is added last and is blamed, because it is the likeliest mistake.
+    let mut edges: Vec<_> = graph.iter().collect();
+    edges.sort_by_key(|(_, locations)| std::cmp::Reverse(locations.len()));
 
-            path.reverse();
+    let mut findings = Vec::new();
+    let mut acyclic = Graph::new();
+    for (&(from, to), locations) in edges {
+        let Some(back) = shortest_path(&acyclic, to, from) else {
+            acyclic.insert((from, to), locations);
+            continue;
+        };
+
+        let back_edges = back.windows(2).map(|pair| (pair[0], pair[1]));
+        findings.push(format!(
+            "module cycle {from} → {}; move what they share to a module below them{}",
+            back.join(" → "),
+            describe(graph, std::iter::once((from, to)).chain(back_edges))
+        ));
+    }
+
+    findings
+}
+
+/// Returns an indented line for each of the first locations of each edge.
+fn describe<'a>(graph: &Graph<'a>, edges: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    const LOCATIONS_MAX: usize = 3;
+
+    let mut lines = vec![String::new()];
+    for (from, to) in edges {
+        let locations = graph[&(from, to)];
+        for location in locations.iter().take(LOCATIONS_MAX) {
+            lines.push(format!("{from} → {to}: {location}"));
+        }
+        if locations.len() > LOCATIONS_MAX {
+            let omitted = locations.len() - LOCATIONS_MAX;
+            lines.push(format!("{from} → {to}: {omitted} more"));
+        }
+    }
+
+    lines.join("\n    ")
+}
+
+/// Returns the modules of a shortest path, ends included.
+fn shortest_path<'a>(graph: &Graph<'a>, from: &'a str, to: &str) -> Option<Vec<&'a str>> {
+    let mut seen = BTreeSet::from([from]);
+    let mut queue = VecDeque::from([(from, vec![from])]);
+    while let Some((at, path)) = queue.pop_front() {
+        if at == to {
             return Some(path);
         }
-        for (_, next) in edges.keys().filter(|(start, _)| start == at) {
-            if next != from && !before.contains_key(next) {
-                before.insert(next, at);
-                queue.push_back(next);
+
+        for &(_, next) in graph.keys().filter(|(start, _)| *start == at) {
+            if seen.insert(next) {
+                queue.push_back((next, [path.as_slice(), &[next]].concat()));
             }
         }
     }
@@ -149,268 +189,40 @@ fn shortest_path<'a>(
     None
 }
 
-/// Returns the path of the module in a file such as `server/core/src/mvcc/store.rs`.
-fn module_path(file: &str) -> ModulePath {
-    let inner = file.split_once("/src/").map_or(file, |(_, inner)| inner);
-    let inner = inner.strip_suffix(".rs").unwrap_or(inner);
-    let mut path: ModulePath = inner.split('/').map(str::to_owned).collect();
-    let last = path.last().map(String::as_str);
-    if last == Some("mod") || (path.len() == 1 && matches!(last, Some("lib" | "main"))) {
-        path.pop();
-    }
-    path
-}
-
-impl Modules {
-    fn is_for_tests(&self, path: &[String]) -> bool {
-        path.iter().any(|name| name == "tests")
-            || (1..=path.len()).any(|end| self.for_tests.contains(&path[..end]))
-    }
-
-    /// Returns the name of the unit that a module belongs to; `None` for the root and for tables of contents.
-    fn unit(&self, path: &[String]) -> Option<String> {
-        let has_code = |end: &usize| {
-            self.all
-                .get(&path[..*end])
-                .is_some_and(|module| module.has_code)
-        };
-        (1..=path.len())
-            .find(has_code)
-            .map(|end| path[..end].join("::"))
-    }
-
-    /// Returns the imports between units, each with the first location where it occurs.
-    fn edges(&self) -> BTreeMap<(String, String), String> {
-        let mut edges = BTreeMap::new();
-        for (path, module) in &self.all {
-            let Some(from) = self.unit(path).filter(|_| !self.is_for_tests(path)) else {
-                continue;
-            };
-            for used in &module.used {
-                let Some(to) = self.resolve(path, &used.segments) else {
-                    continue;
-                };
-                if let Some(to) = self.unit(&to).filter(|to| *to != from) {
-                    let location = format!(
-                        "{}:{} uses {}",
-                        module.file,
-                        used.line,
-                        used.segments.join("::")
-                    );
-                    edges.entry((from.clone(), to)).or_insert(location);
-                }
-            }
-        }
-
-        edges
-    }
-
-    /// Returns the module that defines what `segments` names in the module `at`; `None` for other crates.
-    fn resolve(&self, at: &[String], segments: &[String]) -> Option<ModulePath> {
-        let mut path = self.absolute(at, segments)?;
-        for _ in 0..REEXPORTS_MAX {
-            let known = (0..=path.len())
-                .rev()
-                .find(|end| self.all.contains_key(&path[..*end]))?;
-            let (module, rest) = path.split_at(known);
-            let import = rest
-                .first()
-                .and_then(|name| self.all.get(module)?.imports.get(name));
-            let Some(import) = import else {
-                return Some(module.to_vec());
-            };
-
-            // Reexport of another crate's item, or an import of itself.
-            let Some(mut target) = self
-                .absolute(module, import)
-                .filter(|target| *target != path)
-            else {
-                return Some(module.to_vec());
-            };
-
-            target.extend_from_slice(rest.get(1..).unwrap_or_default());
-            path = target;
-        }
-
-        None
-    }
-
-    /// Returns a path from the crate's root.
-    fn absolute(&self, at: &[String], segments: &[String]) -> Option<ModulePath> {
-        let (first, mut rest) = segments.split_first()?;
-        let mut path = at.to_vec();
-        match first.as_str() {
-            "crate" => path.clear(),
-            "self" => {}
-            "super" => {
-                path.pop();
-                while rest.first().is_some_and(|name| name == "super") {
-                    path.pop();
-                    rest = &rest[1..];
-                }
-            }
-            name => {
-                path.push(name.to_owned());
-                if !self.all.contains_key(&path) {
-                    return None;
-                }
-            }
-        }
-
-        path.extend_from_slice(rest);
-        Some(path)
-    }
-}
-
-impl Reader<'_> {
-    fn enter(&mut self) {
-        let module = self.modules.all.entry(self.path.clone()).or_default();
-        module.file = self.file.to_owned();
-    }
-
-    fn add(&mut self, segments: Vec<String>, line: usize) {
-        let module = self.modules.all.entry(self.path.clone()).or_default();
-        module.used.push(UsedPath { segments, line });
-    }
-
-    fn add_imports(&mut self, tree: &syn::UseTree, before: &[String]) {
-        let with = |name: &syn::Ident| [before, &[name.to_string()]].concat();
-        let (name, path) = match tree {
-            syn::UseTree::Path(tree) => return self.add_imports(&tree.tree, &with(&tree.ident)),
-            syn::UseTree::Group(group) => {
-                return group
-                    .items
-                    .iter()
-                    .for_each(|tree| self.add_imports(tree, before));
-            }
-            syn::UseTree::Glob(_) => return self.add(before.to_vec(), tree.span().start().line),
-            syn::UseTree::Name(name) if name.ident == "self" => {
-                (before.last().cloned().unwrap_or_default(), before.to_vec())
-            }
-            syn::UseTree::Name(name) => (name.ident.to_string(), with(&name.ident)),
-            syn::UseTree::Rename(tree) if tree.ident == "self" => {
-                (tree.rename.to_string(), before.to_vec())
-            }
-            syn::UseTree::Rename(tree) => (tree.rename.to_string(), with(&tree.ident)),
-        };
-        self.add(path.clone(), tree.span().start().line);
-        let module = self.modules.all.entry(self.path.clone()).or_default();
-        module.imports.insert(name, path);
-    }
-
-    /// Finds `crate::…` and `super::…` in the tokens of a macro, whose syntax is unknown.
-    fn add_tokens(&mut self, tokens: TokenStream) {
-        let mut tokens = tokens.into_iter().peekable();
-        while let Some(token) = tokens.next() {
-            let first = match token {
-                TokenTree::Group(group) => {
-                    self.add_tokens(group.stream());
-                    continue;
-                }
-                TokenTree::Ident(ident) if ident == "crate" || ident == "super" => ident,
-                _ => continue,
-            };
-            let mut segments = vec![first.to_string()];
-
-            while let Some(TokenTree::Punct(_)) = tokens.peek() {
-                tokens.next();
-                if let Some(TokenTree::Ident(ident)) = tokens.peek() {
-                    segments.push(ident.to_string());
-                    tokens.next();
-                }
-            }
-
-            self.add(segments, first.span().start().line);
-        }
-    }
-}
-
-/// Returns `true` for items that are compiled only for tests.
-fn is_for_tests(attributes: &[syn::Attribute]) -> bool {
-    attributes.iter().any(|attribute| {
-        attribute.path().is_ident("cfg")
-            && attribute
-                .parse_args::<syn::Path>()
-                .is_ok_and(|path| path.is_ident("test"))
-    })
-}
-
-impl<'ast> Visit<'ast> for Reader<'_> {
-    fn visit_item(&mut self, item: &'ast syn::Item) {
-        if !matches!(item, syn::Item::Mod(_) | syn::Item::Use(_)) {
-            self.modules
-                .all
-                .entry(self.path.clone())
-                .or_default()
-                .has_code = true;
-        }
-        visit::visit_item(self, item);
-    }
-
-    fn visit_item_mod(&mut self, item: &'ast syn::ItemMod) {
-        self.path.push(item.ident.to_string());
-        match (is_for_tests(&item.attrs), &item.content) {
-            (true, _) => {
-                self.modules.for_tests.insert(self.path.clone());
-            }
-            (false, Some((_, items))) => {
-                self.enter();
-                items.iter().for_each(|item| self.visit_item(item));
-            }
-            (false, None) => {}
-        }
-
-        self.path.pop();
-    }
-
-    fn visit_item_fn(&mut self, item: &'ast syn::ItemFn) {
-        if !is_for_tests(&item.attrs) {
-            visit::visit_item_fn(self, item);
-        }
-    }
-
-    fn visit_item_impl(&mut self, item: &'ast syn::ItemImpl) {
-        if !is_for_tests(&item.attrs) {
-            visit::visit_item_impl(self, item);
-        }
-    }
-
-    fn visit_item_use(&mut self, item: &'ast syn::ItemUse) {
-        if !is_for_tests(&item.attrs) {
-            self.add_imports(&item.tree, &[]);
-        }
-    }
-
-    fn visit_path(&mut self, path: &'ast syn::Path) {
-        if path.segments.len() > 1 {
-            let names = path
-                .segments
-                .iter()
-                .map(|segment| segment.ident.to_string());
-            self.add(names.collect(), path.span().start().line);
-        }
-        visit::visit_path(self, path);
-    }
-
-    fn visit_macro(&mut self, item: &'ast syn::Macro) {
-        self.add_tokens(item.tokens.clone());
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Allows the cycle of `TWO_MODULES`.
+    const KNOWN: KnownCycle = KnownCycle {
+        krate: "server/x",
+        modules: &["a", "b"],
+        upward_imports: &[("b", "a")],
+        reason: "a reason",
+    };
+    const TWO_MODULES: [(&str, &str); 2] = [("a", "use crate::b::B;"), ("b", "use crate::a::A;")];
+
+    fn findings(files: &[(&str, &str)], known: &[KnownCycle]) -> Vec<String> {
+        let files: Vec<(String, String)> = files
+            .iter()
+            .map(|(name, text)| (format!("server/x/src/{name}.rs"), (*text).to_owned()))
+            .collect();
+        check(&files, known)
+    }
+
     fn cycles(files: &[(&str, &str)]) -> Vec<String> {
-        let files: Vec<(String, &str)> = files
-            .iter()
-            .map(|(name, text)| (format!("server/x/src/{name}.rs"), *text))
-            .collect();
-        let files: Vec<(&str, &str)> = files
-            .iter()
-            .map(|(name, text)| (name.as_str(), *text))
-            .collect();
-        find_cycles(&files)
+        findings(files, &[])
+    }
+
+    #[track_caller]
+    fn assert_one_finding(found: &[String], parts: &[&str]) {
+        let [finding] = found else {
+            panic!("expected one finding: {found:?}");
+        };
+
+        for part in parts {
+            assert!(finding.contains(part), "{part:?} is not in {finding}");
+        }
     }
 
     #[test]
@@ -445,18 +257,16 @@ mod tests {
             ("c", "mod part; pub struct C;"),
             ("c/part", "fn f() { println!(\"{}\", crate::a::name()) }"),
         ]);
-        let [cycle] = &found[..] else {
-            panic!("expected one cycle: {found:?}");
-        };
 
-        for part in [
-            "a → b → c → a",
-            "server/x/src/a.rs:2 uses crate::b::B",
-            "server/x/src/b.rs:1 uses crate::c::C",
-            "server/x/src/c/part.rs:1 uses crate::a::name",
-        ] {
-            assert!(cycle.contains(part), "{part:?} is not in {cycle}");
-        }
+        assert_one_finding(
+            &found,
+            &[
+                "c → a → b → c",
+                "a → b: server/x/src/a.rs:2 uses crate::b::B",
+                "b → c: server/x/src/b.rs:1 uses crate::c::C",
+                "c → a: server/x/src/c/part.rs:1 uses crate::a::name",
+            ],
+        );
     }
 
     #[test]
@@ -483,24 +293,108 @@ mod tests {
     }
 
     #[test]
-    fn checks_submodules_of_folder_without_code() {
-        let folder = ("a", "mod low; mod high; pub use low::Low;");
-        let other = ("b", "use crate::a::Low; pub struct B;");
-        let high = ("a/high", "use crate::b::B; pub struct High;");
-
-        let layered = cycles(&[folder, other, high, ("a/low", "pub struct Low;")]);
-        let cyclic = cycles(&[
-            folder,
-            other,
-            high,
-            ("a/low", "pub struct Low(super::high::High);"),
+    fn folder_without_code_is_one_module() {
+        let found = cycles(&[
+            ("lib", "mod a; mod b; pub use a::Low;"),
+            ("a/mod", "mod low; mod high; pub use low::Low;"),
+            ("a/high", "use crate::b::B; pub struct High;"),
+            ("a/low", "pub struct Low;"),
+            ("b", "use crate::Low; pub struct B;"),
         ]);
 
-        assert_eq!(layered, Vec::<String>::new());
-        assert!(
-            cyclic[0].contains("a::high → b → a::low → a::high"),
-            "{cyclic:?}"
+        assert_one_finding(
+            &found,
+            &[
+                "b → a → b",
+                "a/high.rs:1 uses crate::b::B",
+                "b.rs:1 uses crate::Low",
+            ],
         );
+    }
+
+    #[test]
+    fn checks_siblings_below_module_with_code() {
+        let found = cycles(&[
+            ("a", "mod x; mod y; pub use x::X; pub struct A;"),
+            ("a/x", "use super::y::Y; pub struct X;"),
+            ("a/y", "use crate::a; pub struct Y(a::X);"),
+        ]);
+
+        assert_one_finding(&found, &["a::y → a::x → a::y", "a/y.rs:1 uses a::X"]);
+    }
+
+    #[test]
+    fn accepts_imports_between_parent_and_child() {
+        let found = cycles(&[
+            ("a", "mod part; pub struct A(part::Part);"),
+            ("a/part", "pub struct Part(super::A);"),
+        ]);
+
+        assert_eq!(found, Vec::<String>::new());
+    }
+
+    #[test]
+    fn accepts_known_cycle() {
+        assert_eq!(cycles(&TWO_MODULES).len(), 1);
+        assert_eq!(findings(&TWO_MODULES, &[KNOWN]), Vec::<String>::new());
+    }
+
+    #[test]
+    fn rejects_module_that_joins_known_cycle() {
+        let files = [
+            ("a", "use crate::b::B; use crate::c::C;"),
+            ("b", "use crate::a::A;"),
+            ("c", "use crate::b::B;"),
+        ];
+
+        assert_one_finding(
+            &findings(&files, &[KNOWN]),
+            &[
+                "c has joined",
+                "a.rs:1 uses crate::c::C",
+                "c.rs:1 uses crate::b::B",
+            ],
+        );
+    }
+
+    #[test]
+    fn rejects_new_upward_import_in_known_cycle() {
+        let known = KnownCycle {
+            modules: &["a", "b", "c"],
+            upward_imports: &[("c", "a")],
+            ..KNOWN
+        };
+        let files = [
+            ("a", "use crate::b::B;"),
+            ("b", "use crate::c::C;"),
+            ("c", "use crate::a::A; use crate::b::B;"),
+        ];
+
+        assert_one_finding(&findings(&files, &[known]), &["module cycle c → b → c"]);
+    }
+
+    #[test]
+    fn rejects_known_cycle_that_has_shrunk() {
+        let known = KnownCycle {
+            modules: &["a", "b", "c"],
+            ..KNOWN
+        };
+
+        assert_one_finding(
+            &findings(&TWO_MODULES, &[known]),
+            &["c is no longer in its cycle"],
+        );
+    }
+
+    #[test]
+    fn rejects_known_cycle_that_is_gone() {
+        let without_upward_import = [("a", "use crate::b::B;"), ("b", "")];
+        let without_downward_import = [("a", ""), ("b", "use crate::a::A;")];
+
+        for files in [&without_upward_import[..], &without_downward_import, &[]] {
+            let found = findings(files, &[KNOWN]).join("\n");
+            assert!(found.contains("b → a no longer closes a cycle"), "{found}");
+        }
     }
 
     #[test]
@@ -511,7 +405,7 @@ mod tests {
                 file(&format!("{name}/src/a.rs"), "pub struct A(crate::b::B);"),
                 file(&format!("{name}/src/b.rs"), "pub struct B(crate::a::A);"),
             ];
-            assert_eq!(check(&cyclic).len(), findings, "{name}");
+            assert_eq!(check(&cyclic, &[]).len(), findings, "{name}");
         }
     }
 }
