@@ -15,7 +15,7 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-use crate::cluster::Cluster;
+use crate::in_process::InProcessMember;
 
 fn calls() -> impl Iterator<Item = &'static Method> {
     let ours = |method: &&Method| method.service == "kvorumpb.Trust";
@@ -68,7 +68,7 @@ async fn assert_all_allowed(rpc: &Rpc, metadata: &MetadataMap) {
 
 #[tokio::test]
 async fn trust_service_requires_admin_certificate() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let anonymous = cluster.rpc(None).await;
     let no_metadata = MetadataMap::new();
     assert_all_denied(&anonymous, &no_metadata, "no client certificate").await;
@@ -126,7 +126,7 @@ async fn log_in(rpc: &Rpc, name: &str) -> MetadataMap {
 
 #[tokio::test]
 async fn root_role_is_admin_and_token_overrides_certificate() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let anonymous = cluster.rpc(None).await;
     let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
@@ -174,7 +174,7 @@ async fn auth_management_requires_admin_while_auth_is_disabled() {
         "RoleList",
     ];
 
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let no_metadata = MetadataMap::new();
     let anonymous = cluster.rpc(None).await;
     let client = cluster.client("mallory").await;
@@ -211,7 +211,7 @@ async fn auth_management_requires_admin_while_auth_is_disabled() {
         .expect("authentication is disabled");
 }
 
-fn events(cluster: &Cluster) -> Vec<AuditEvent> {
+fn events(cluster: &InProcessMember) -> Vec<AuditEvent> {
     let console = cluster.handle.console();
     console.events(u64::MAX).cloned().collect()
 }
@@ -283,7 +283,7 @@ async fn change_user_and_role(admin: &Rpc, no_metadata: &MetadataMap) {
 
 #[tokio::test]
 async fn audits_ca_and_auth_changes_without_secrets() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let no_metadata = MetadataMap::new();
     let boss = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&boss)).await;
@@ -344,7 +344,7 @@ async fn audits_ca_and_auth_changes_without_secrets() {
 /// Wrong passwords slow down further attempts from the same address only.
 #[tokio::test]
 async fn rate_limits_wrong_passwords_per_address() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let no_metadata = MetadataMap::new();
     let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
@@ -384,7 +384,7 @@ async fn rate_limits_wrong_passwords_per_address() {
 
 #[tokio::test]
 async fn rejects_revoking_user_root() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let admin = cluster.issue(CertificateKind::Admin, "root", 0).await;
     let rpc = cluster.rpc(Some(&admin)).await;
     let revoke = async |subject| {

@@ -8,7 +8,7 @@ use kvorum_tests::rpc::{Raw, Rpc};
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use crate::administrators::add_user;
-use crate::cluster::Cluster;
+use crate::in_process::InProcessMember;
 
 /// A call that blocks for this long counts as admitted. Calls that are expected to be denied have no time limit.
 const BLOCKING_TIMEOUT: Duration = Duration::from_millis(300);
@@ -57,7 +57,7 @@ async fn is_denied(rpc: &Rpc, method: &Method) -> bool {
 
 #[tokio::test]
 async fn only_ca_and_auth_management_are_restricted() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let anonymous = cluster.rpc(None).await;
     let client = cluster.client("app").await;
     let client = cluster.rpc(Some(&client)).await;
@@ -89,7 +89,7 @@ async fn only_ca_and_auth_management_are_restricted() {
 /// As in etcd, a watch created before authentication was enabled continues under the client certificate's user.
 #[tokio::test]
 async fn watch_survives_auth_enable_if_permitted() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let admin = cluster.issue(CertificateKind::Admin, "root", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
     let no_metadata = MetadataMap::new();

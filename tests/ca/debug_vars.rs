@@ -6,15 +6,15 @@ use std::net::SocketAddr;
 use kvorum_proto::kvorumpb::CertificateKind;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::cluster::{ClientCredentials, Cluster};
+use crate::in_process::{ClientCredentials, InProcessMember};
 
 async fn get_debug_vars(
-    cluster: &Cluster,
+    cluster: &InProcessMember,
     address: SocketAddr,
     credentials: Option<&ClientCredentials>,
 ) -> String {
     let tls = cluster.tls(credentials, b"http/1.1");
-    let mut socket = Cluster::raw_at(address, tls)
+    let mut socket = InProcessMember::raw_at(address, tls)
         .await
         .expect("the client is accepted");
     let request = b"GET /debug/vars HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
@@ -27,7 +27,7 @@ async fn get_debug_vars(
 
 #[tokio::test]
 async fn debug_vars_requires_admin_or_loopback_metrics_listener() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let client = cluster.client("root").await;
     let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let [http, metrics] = cluster.other_addresses;

@@ -5,8 +5,8 @@
 
 mod administrators;
 mod auth_disabled;
-mod cluster;
 mod debug_vars;
+mod in_process;
 mod revoked;
 mod sessions;
 mod tokens;

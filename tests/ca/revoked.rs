@@ -12,7 +12,7 @@ use kvorum_tests::until::until_async;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tonic::{Code, Status, metadata::MetadataMap};
 
-use crate::cluster::{ClientCredentials, Cluster, expect_end};
+use crate::in_process::{ClientCredentials, InProcessMember, expect_end};
 
 fn put() -> pb::PutRequest {
     pb::PutRequest {
@@ -46,7 +46,7 @@ async fn lock(rpc: &Rpc) -> Result<LockResponse, Status> {
 
 /// Opens a watch over HTTP/1 or a WebSocket. The returned future completes when the connection closes.
 async fn open_gateway_watch(
-    cluster: &Cluster,
+    cluster: &InProcessMember,
     credentials: &ClientCredentials,
     websocket: bool,
 ) -> impl Future<Output = ()> {
@@ -105,7 +105,7 @@ async fn wait_for_queue(rpc: &Rpc, clients: i64) {
 /// Opens every kind of stream with one certificate, revokes the certificate or its user, and checks that all of them
 /// end.
 async fn assert_revocation_closes_streams(by_user: bool) {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let ann = cluster.client("ann").await;
     let also_ann = cluster.client("ann").await;
     let bob = cluster.client("bob").await;
@@ -184,7 +184,7 @@ async fn assert_revocation_closes_streams(by_user: bool) {
 }
 
 /// Asserts that a new connection is rejected, in the handshake or at its first call.
-async fn assert_rejected(cluster: &Cluster, credentials: &ClientCredentials) {
+async fn assert_rejected(cluster: &InProcessMember, credentials: &ClientCredentials) {
     let tls = cluster.tls(Some(credentials), b"h2");
     if let Ok(rpc) = Rpc::connect_tls(cluster.address, tls).await {
         rpc.call(put()).await.expect_err("the client is rejected");
@@ -221,7 +221,7 @@ async fn is_served(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
 /// When etcd had a second listener, it checked the revocation list on only one of them.
 #[tokio::test]
 async fn ghsa_3wh4_j44w_pg92_every_listener_rejects_revoked_certificate() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let ann = cluster.client("ann").await;
     let bob = cluster.client("bob").await;
     let tls = |credentials: &ClientCredentials| cluster.tls(Some(credentials), b"http/1.1");
@@ -235,7 +235,7 @@ async fn ghsa_3wh4_j44w_pg92_every_listener_rejects_revoked_certificate() {
     let mut open = Vec::new();
 
     for address in all {
-        let mut socket = Cluster::raw_at(address, ann_tls.clone())
+        let mut socket = InProcessMember::raw_at(address, ann_tls.clone())
             .await
             .expect("the client is accepted");
         assert!(is_served(&mut socket).await, "{address}");
@@ -246,10 +246,10 @@ async fn ghsa_3wh4_j44w_pg92_every_listener_rejects_revoked_certificate() {
     for (address, mut socket) in all.into_iter().zip(open) {
         let served = expect_end("a connection", is_served(&mut socket)).await;
         assert!(!served, "{address}: the open connection");
-        if let Ok(mut socket) = Cluster::raw_at(address, ann_tls.clone()).await {
+        if let Ok(mut socket) = InProcessMember::raw_at(address, ann_tls.clone()).await {
             assert!(!is_served(&mut socket).await, "{address}: a new connection");
         }
-        let mut socket = Cluster::raw_at(address, bob_tls.clone())
+        let mut socket = InProcessMember::raw_at(address, bob_tls.clone())
             .await
             .expect("the client is accepted");
         assert!(is_served(&mut socket).await, "{address}: bob is unaffected");
@@ -259,7 +259,7 @@ async fn ghsa_3wh4_j44w_pg92_every_listener_rejects_revoked_certificate() {
 /// Once the revocation is acknowledged, later requests are rejected, even on open connections.
 #[tokio::test]
 async fn revocation_takes_effect_immediately() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     for round in 0..40 {
         let credentials = cluster.client("ann").await;
         let rpc = cluster.rpc(Some(&credentials)).await;
@@ -276,7 +276,7 @@ async fn unrevoke_restores_access() {
     use kvorum_member::ca::CaChange;
     use kvorum_proto::kvorumpb::revocation::Subject;
 
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let credentials = cluster.client("ann").await;
     cluster.revoke_user("ann").await;
     assert_rejected(&cluster, &credentials).await;
@@ -300,7 +300,7 @@ async fn unrevoke_restores_access() {
 /// Expiry is checked while the connection is open.
 #[tokio::test]
 async fn certificate_expiry_closes_streams() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     // Long enough for the watch to start before the certificate expires, even on a busy host.
     let credentials = cluster.issue(CertificateKind::Client, "ann", 15).await;
     let rpc = cluster.rpc(Some(&credentials)).await;
@@ -316,6 +316,6 @@ async fn certificate_expiry_closes_streams() {
 /// A removed member still has a valid certificate for a while, so it must not grant client access.
 #[tokio::test]
 async fn rejects_member_certificate_as_client() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     assert_rejected(&cluster, &cluster.node()).await;
 }

@@ -6,10 +6,13 @@ use kvorum_tests::until::until_async;
 use rustls::{ClientConfig, HandshakeKind};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::cluster::Cluster;
+use crate::in_process::InProcessMember;
 
 /// Sends one request on a new connection. Returns the handshake kind, or `None` if the client was rejected.
-async fn connect_once(cluster: &Cluster, config: &Arc<ClientConfig>) -> Option<HandshakeKind> {
+async fn connect_once(
+    cluster: &InProcessMember,
+    config: &Arc<ClientConfig>,
+) -> Option<HandshakeKind> {
     let mut socket = cluster.raw(Arc::clone(config)).await.ok()?;
     let request = b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     socket.write_all(request).await.ok()?;
@@ -25,7 +28,7 @@ async fn connect_once(cluster: &Cluster, config: &Arc<ClientConfig>) -> Option<H
 
 #[tokio::test]
 async fn session_resumption_does_not_bypass_revocation() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let ann = cluster.client("ann").await;
     let bob = cluster.client("bob").await;
     let ann_tls = cluster.tls(Some(&ann), b"http/1.1");

@@ -9,7 +9,7 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-use crate::cluster::{Cluster, expect_end};
+use crate::in_process::{InProcessMember, expect_end};
 use crate::revoked::open_watch;
 
 async fn log_in(rpc: &Rpc, name: &str) -> Result<MetadataMap, Status> {
@@ -24,7 +24,7 @@ async fn log_in(rpc: &Rpc, name: &str) -> Result<MetadataMap, Status> {
 }
 
 /// Enables authentication with the user `root` and the given users, who have access to all keys.
-async fn enable_auth(cluster: &Cluster, users: &[&str]) {
+async fn enable_auth(cluster: &InProcessMember, users: &[&str]) {
     let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let rpc = cluster.rpc(Some(&admin)).await;
     let no_metadata = MetadataMap::new();
@@ -74,7 +74,7 @@ fn get() -> pb::RangeRequest {
 
 #[tokio::test]
 async fn revoked_user_is_rejected_by_token_and_password() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let rpc = cluster.rpc(None).await;
     enable_auth(&cluster, &["ann", "bob"]).await;
     let ann = log_in(&rpc, "ann").await;
@@ -120,7 +120,7 @@ async fn revoked_user_is_rejected_by_token_and_password() {
 
 #[tokio::test]
 async fn token_does_not_bypass_revoked_certificate() {
-    let cluster = Cluster::start().await;
+    let cluster = InProcessMember::start().await;
     let credentials = cluster.client("ann").await;
     let rpc = cluster.rpc(Some(&credentials)).await;
     enable_auth(&cluster, &["bob"]).await;

@@ -1,10 +1,9 @@
 //! Pair of a kvorum and an etcd server, started with empty data, the same flags and the same IDs.
 
 use kvorum_proto::etcdserverpb::{StatusRequest, StatusResponse};
-use kvorum_tests::{
-    process::{Server, ServerOptions, TestDir, start_etcd},
-    reference,
-};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::reference;
 use prost::Message;
 
 use crate::{
@@ -26,11 +25,11 @@ pub(crate) struct TestedServer {
     pub(crate) term: u64,
     pub(crate) version: String,
     /// Killed when dropped.
-    _server: Server,
+    _server: Member,
 }
 
 impl TestedServer {
-    async fn new(server: Server) -> Self {
+    async fn new(server: Member) -> Self {
         let connection = Connection::open(&server.url()).await;
         let head = Head::grpc(Rpc::Status.path());
         let request = framed(&StatusRequest {}.encode_to_vec());
@@ -52,7 +51,6 @@ impl TestedServer {
 pub(crate) struct ServerPair {
     pub(crate) kvorum: TestedServer,
     pub(crate) etcd: TestedServer,
-    _dir: TestDir,
 }
 
 impl ServerPair {
@@ -65,12 +63,9 @@ impl ServerPair {
             shared.push("--auto-compaction-retention=0".to_owned());
         }
 
-        let mut options = ServerOptions::new(&dir)
-            .flag("--heartbeat-interval=10ms")
-            .flag("--election-timeout=100ms");
-        for flag in &shared {
-            options = options.flag(flag);
-        }
+        let kvorum = Member::plain(&dir)
+            .flags(["--heartbeat-interval=10ms", "--election-timeout=100ms"])
+            .flags(&shared);
 
         // Cluster and member IDs are derived from the peer URL. With kvorum's default URL, both servers get the same.
         let mut flags = vec![
@@ -83,13 +78,9 @@ impl ServerPair {
         flags.extend(shared.iter().map(String::as_str));
 
         let binary = reference::etcd().expect("the suite has checked that etcd exists");
-        let etcd = TestedServer::new(start_etcd(&binary, &dir, &flags)).await;
-        let kvorum = TestedServer::new(options.start()).await;
-        Self {
-            kvorum,
-            etcd,
-            _dir: dir,
-        }
+        let etcd = TestedServer::new(Member::etcd(&binary, &dir).flags(flags).started()).await;
+        let kvorum = TestedServer::new(kvorum.started()).await;
+        Self { kvorum, etcd }
     }
 
     pub(crate) fn sides(&self) -> [&TestedServer; 2] {

@@ -5,15 +5,15 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::{run_cli, text};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::proxy::{LinkFaults, MemberIndex};
 use kvorum_tests::until::{until, until_async};
 
-use crate::ca::tls_client::{Files, address};
-use crate::ca::{Member, MemberFlags, join, run_cli, text, token_of};
 use crate::cluster::latency::LatencyStats;
 use crate::cluster::lock_cluster;
-use crate::cluster::members::Cluster;
 use crate::support::compare::{get, put};
 
 const ARBITER: MemberIndex = 2;
@@ -43,34 +43,32 @@ fn wait_status(member: &Member, expected: &str) {
     });
 }
 
-fn join_as(role: &str, first: &Member, flags: &MemberFlags) -> Member {
-    let line = first.run_ok(&["token", "create", "--role", role]);
-    let joined = join(token_of(&line), flags);
-    assert!(joined.status.success(), "{}", text(&joined));
-    flags.start()
+fn join_as(role: &str, first: &Member, name: &str) -> Member {
+    let member = Member::with_ca(first.dir(), name);
+    member.join_through(first, role);
+    member.started()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn joins_by_token_and_is_recovered_as_data_member() {
     let dir = TestDir::new("arbiter");
-    let mut a = MemberFlags::new(&dir, "a").start();
+    let mut a = Member::with_ca(&dir, "a").started();
     a.wait_for_ca();
-    let mut b = join_as("member", &a, &MemberFlags::new(&dir, "b"));
+    let mut b = join_as("member", &a, "b");
     wait_status(&a, "Add an arbiter");
 
-    let flags = MemberFlags::new(&dir, "c");
-    let mut c = join_as("arbiter", &a, &flags);
+    let mut c = join_as("arbiter", &a, "c");
     wait_listed(&a, "c", " - false arbiter");
     wait_status(&c, "one failure is tolerated");
     wait_status(&c, " arbiter ");
 
     // It serves no clients, and its own commands use the two servers.
-    assert!(TcpStream::connect(address(&c)).is_err());
+    assert!(TcpStream::connect(c.address()).is_err());
     for member in [&a, &b, &c] {
         until(|| {
             let file = fs::read_to_string(member.pki("endpoints")).unwrap_or_default();
             let mut urls: Vec<&str> = file.lines().collect();
-            urls.retain(|url| *url != a.client_url && *url != b.client_url);
+            urls.retain(|url| *url != a.url() && *url != b.url());
             (urls.is_empty() && file.lines().count() == 2)
                 .then_some(())
                 .ok_or(file.clone())
@@ -79,24 +77,21 @@ async fn joins_by_token_and_is_recovered_as_data_member() {
     wait_listed(&c, "c", "arbiter");
 
     // The leader needs the arbiter for this write.
-    assert!(b.server.terminate().success());
-    let admin = Files::admin(&a)
-        .connect(address(&a))
-        .await
-        .expect("accepted");
+    b.stop();
+    let admin = a.rpc().await;
     until_async(async || admin.call(put("k", "kept")).await).await;
-    a.server.kill();
-    c.server.kill();
+    a.kill();
+    c.kill();
 
     let recovered = run_cli(
         &c.data_dir,
         &["recover", "--force-single", "--sole-survivor"],
     );
     assert!(recovered.status.success(), "{}", text(&recovered));
-    let c = flags.start();
-    wait_listed(&c, "c", &format!("{} false voter", c.client_url));
+    c.start();
+    wait_listed(&c, "c", &format!("{} false voter", c.url()));
     let found = until_async(async || {
-        let admin = Files::admin(&c).connect(address(&c)).await;
+        let admin = c.admin_files().connect(c.address()).await;
         let admin = admin.map_err(|error| error.to_string())?;
         admin
             .call(get("k"))
@@ -110,19 +105,19 @@ async fn joins_by_token_and_is_recovered_as_data_member() {
 #[ignore = "slow tier"]
 fn corrupt_arbiter_replaces_itself_as_arbiter() {
     let dir = TestDir::new("arbiter-rebuild");
-    let a = MemberFlags::new(&dir, "a").start();
+    let a = Member::with_ca(&dir, "a").started();
     a.wait_for_ca();
-    let _b = join_as("member", &a, &MemberFlags::new(&dir, "b"));
+    let _b = join_as("member", &a, "b");
     wait_listed(&a, "b", "voter");
-    let flags = MemberFlags::new(&dir, "c");
-    let mut c = join_as("arbiter", &a, &flags);
+
+    let mut c = join_as("arbiter", &a, "c");
     let before = wait_listed(&a, "c", " - false arbiter");
 
-    assert!(c.server.terminate().success());
+    c.stop();
     fs::write(c.data_dir.join("rebuild"), "5eed5eed5eed5eed 0 0\na test\n").expect("written");
-    let c = flags.start();
+    c.start();
     assert_ne!(wait_listed(&a, "c", " - false arbiter"), before);
-    assert!(TcpStream::connect(address(&c)).is_err());
+    assert!(TcpStream::connect(c.address()).is_err());
 }
 
 /// Starts two servers and an arbiter. Returns the cluster, the leader, the other server and the arbiter's ID.
@@ -134,7 +129,7 @@ async fn start(name: &str) -> (Cluster, MemberIndex, MemberIndex, u64) {
 
     // Added without a token, it learns its role from the member list and restarts.
     let has_restarted = async || {
-        let log = cluster.server(ARBITER).log();
+        let log = cluster.members[ARBITER].log();
         let (_, later) = log.split_once("member role changed")?;
         later
             .contains("ready to serve client requests")

@@ -10,10 +10,9 @@ mod lock_waiters;
 mod matrix;
 mod requests;
 
-use std::{net::SocketAddr, path::Path, process::Command};
-
 use kvorum_proto::{authpb, etcdserverpb as pb};
-use kvorum_tests::process::{Server, TestDir, free_port, kvorum_bin};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
@@ -22,13 +21,10 @@ use certificates::Authority;
 /// To keep tests short, each user's password is the user name.
 const ROOT: &str = "root";
 
-/// A member that accepts TLS client certificates.
+/// A member, and the external CA whose client certificates it accepts.
 pub(crate) struct AuthTestServer {
-    pub(crate) server: Server,
-    pub(crate) address: SocketAddr,
+    pub(crate) server: Member,
     pub(crate) authority: Authority,
-    /// Declared last, so that it is dropped after the server.
-    pub(crate) dir: TestDir,
 }
 
 impl AuthTestServer {
@@ -36,43 +32,26 @@ impl AuthTestServer {
     pub(crate) fn start(name: &str, flags: &[&str]) -> Self {
         let dir = TestDir::new(name);
         let authority = Authority::new(dir.path());
-        let port = free_port();
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
-        let server = Server::spawn_on(command(dir.path(), port, flags), "kvorum", port);
-        assert!(server.wait_ready_or_exit(), "{}", server.log());
+        let mut server = Member::with_ca(&dir, "default").flag("--bcrypt-cost=4");
+        server.unset_flag("--listen-peer-urls");
+        server.set_flags(
+            certificates::FILES
+                .map(|(flag, file)| format!("{flag}={}", dir.path().join(file).display())),
+        );
 
         Self {
-            server,
-            address,
+            server: server.flags(flags).started(),
             authority,
-            dir,
         }
     }
 
     /// Connects with a client certificate for this common name.
     pub(crate) async fn certified(&self, common_name: &str) -> Rpc {
         let config = self.authority.client(common_name);
-        Rpc::connect_tls(self.address, config)
+        Rpc::connect_tls(self.server.address(), config)
             .await
             .expect("the certificate is valid")
     }
-}
-
-fn command(dir: &Path, port: u16, flags: &[&str]) -> Command {
-    let mut command = Command::new(kvorum_bin());
-    command
-        .args(["serve", "--name", "default", "--log-format", "json"])
-        .arg("--data-dir")
-        .arg(dir.join("member"))
-        .args(["--listen-client-urls", &format!("https://127.0.0.1:{port}")])
-        .args(["--listen-console-url", "none"])
-        .args(["--listen-metrics-urls", "none"]);
-    for (flag, file) in certificates::FILES {
-        command.arg(flag).arg(dir.join(file));
-    }
-
-    command.args(["--bcrypt-cost", "4"]).args(flags);
-    command
 }
 
 /// Creates call metadata with a token.

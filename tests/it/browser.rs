@@ -6,7 +6,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use kvorum_tests::process::{Server, ServerOptions, TestDir, kvorum_bin, lock_tool_dir, repo_path};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, kvorum_bin, lock_tool_dir, repo_path};
 use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
@@ -19,12 +20,10 @@ fn tour() {
     };
 
     let dir = TestDir::new("browser-tour");
-    let member = ServerOptions::new(&dir).flag("--console-login=off").start();
+    let member = Member::plain(&dir).flag("--console-login=off").started();
     scripts.seed(&member);
 
-    let url = member.ready["console_url"]
-        .as_str()
-        .expect("the log names the console");
+    let url = member.console_url();
     run(scripts
         .node("tour.mjs")
         .arg(url)
@@ -40,7 +39,7 @@ fn pages_are_accessible() {
     };
 
     let dir = TestDir::new("browser-pages");
-    let member = ServerOptions::new(&dir).flag(LOGIN).start();
+    let member = Member::plain(&dir).flag(LOGIN).started();
     scripts.seed(&member);
 
     run(scripts
@@ -58,7 +57,7 @@ fn restores_prefix_from_backup() {
 
     let [dir, backups] = ["browser-backups", "browser-backups-target"].map(TestDir::new);
     let allowed = format!("--backup-allowed-paths={}", backups.path().display());
-    let member = ServerOptions::new(&dir).flag(LOGIN).flag(&allowed).start();
+    let member = Member::plain(&dir).flag(LOGIN).flag(&allowed).started();
     scripts.seed(&member);
     let key_file = backups.path().join("backup.key");
     run(Command::new(kvorum_bin()).arg("backup-key").arg(&key_file));
@@ -78,7 +77,7 @@ fn setup_and_login() {
     };
 
     let dir = TestDir::new("browser-login");
-    let member = ServerOptions::new(&dir).flag(LOGIN).start();
+    let member = Member::plain(&dir).flag(LOGIN).started();
 
     run(scripts
         .node("login.mjs")
@@ -94,16 +93,11 @@ fn cluster_ca_pages() {
     };
 
     let dir = TestDir::new("browser-ca");
-    let mut command = Command::new(kvorum_bin());
-    command
-        .arg("--data-dir")
-        .arg(dir.path())
-        .args([LOGIN, "--listen-metrics-urls=none"]);
-    for listener in ["client-urls", "peer-urls", "console-url"] {
-        command.arg(format!("--listen-{listener}=https://127.0.0.1:0"));
-    }
-
-    let member = Server::spawn_on(command, "kvorum", 0);
+    let flags = [LOGIN, "--listen-console-url=https://127.0.0.1:0"];
+    let member = Member::with_ca(&dir, "default")
+        .in_dir(dir.path())
+        .flags(flags)
+        .started();
 
     let mut node = scripts.node("authority.mjs");
     run(node
@@ -200,8 +194,10 @@ impl Scripts {
     }
 
     /// Writes the sample keys.
-    fn seed(&self, member: &Server) {
-        run(self.command("sh", "seed.sh").arg(member.address()));
+    fn seed(&self, member: &Member) {
+        run(self
+            .command("sh", "seed.sh")
+            .arg(member.address().to_string()));
     }
 }
 
@@ -210,7 +206,7 @@ fn screenshots() -> PathBuf {
 }
 
 /// Returns the link that creates the first administrator.
-fn setup_link(member: &Server) -> String {
+fn setup_link(member: &Member) -> String {
     let line = member.wait_log(|line| line.contains("/setup#"));
     let link = line.split('"').find(|word| word.contains("/setup#"));
     link.expect("the link is in quotes").to_owned()

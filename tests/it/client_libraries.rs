@@ -8,11 +8,11 @@ use std::{
     process::{Command, Output},
 };
 
-use kvorum_tests::{
-    process::{ServerOptions, TestDir, lock_tool_dir, repo_path, start_etcd},
-    reference,
-    skip::{program_or_skip, skip},
-};
+use kvorum_tests::process::{TestDir, lock_tool_dir, repo_path};
+use kvorum_tests::reference;
+use kvorum_tests::skip::{program_or_skip, skip};
+
+use crate::support::compare::{start_kvorum, start_reference};
 
 #[test]
 #[ignore = "slow tier"]
@@ -164,19 +164,12 @@ fn on_both(name: &str, client: impl Fn() -> Command) {
 
 /// Runs the client against kvorum and etcd, with flags that both support.
 fn on_both_with(name: &str, flags: &[&str], client: impl Fn() -> Command) {
-    let dir = TestDir::new(name);
-    let options = flags
-        .iter()
-        .fold(ServerOptions::new(&dir), |options, flag| {
-            options.flag(*flag)
-        });
-    let member = options.start();
-    passes(name, "kvorum", client().arg(member.address()));
+    let member = start_kvorum(name, flags);
+    passes(name, "kvorum", client().arg(member.address().to_string()));
     drop(member);
 
-    if let Some(program) = reference::etcd() {
-        let etcd = start_etcd(&program, &dir, &[&["--unsafe-no-fsync"], flags].concat());
-        passes(name, "etcd", client().arg(etcd.address()));
+    if let Some(etcd) = start_reference(name, flags) {
+        passes(name, "etcd", client().arg(etcd.address().to_string()));
     }
 }
 

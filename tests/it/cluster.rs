@@ -37,7 +37,7 @@ mod history_check;
 pub(crate) mod latency;
 mod leases;
 mod load;
-pub(crate) mod members;
+
 mod membership;
 mod no_leader;
 mod overload;

@@ -27,9 +27,11 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::Command;
 
-use kvorum_tests::process::{Server, ServerOptions, TestDir, kvorum_bin};
+use kvorum_tests::cli::run_cli;
+use kvorum_tests::http::Response;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "vier gelbe Kaehne";
@@ -41,41 +43,9 @@ struct Browser {
     cookie: String,
 }
 
-/// An HTTP response.
-struct Response {
-    status: u16,
-    head: String,
-    /// The raw body.
-    text: String,
-    /// The body as JSON, or null.
-    body: Value,
-}
-
-impl Response {
-    fn read(text: &str) -> Self {
-        let (head, body) = text.split_once("\r\n\r\n").expect("a head and a body");
-        let status = head.split(' ').nth(1).and_then(|word| word.parse().ok());
-        Self {
-            status: status.expect("a status"),
-            head: head.to_owned(),
-            text: body.to_owned(),
-            body: serde_json::from_str(body).unwrap_or(Value::Null),
-        }
-    }
-
-    /// The cookie set by the response, if any.
-    fn cookie(&self) -> Option<&str> {
-        let lines = self.head.lines();
-        let set = lines.filter_map(|line| line.strip_prefix("Set-Cookie: "));
-        set.filter_map(|set| set.split(';').next()).next()
-    }
-}
-
 impl Browser {
-    fn new(server: &Server) -> Self {
-        let url = server.ready["console_url"]
-            .as_str()
-            .expect("the console is enabled");
+    fn new(server: &Member) -> Self {
+        let url = server.console_url();
         let host = url.strip_prefix("http://").expect("a plaintext URL");
         Self {
             host: host.to_owned(),
@@ -124,12 +94,12 @@ impl Browser {
     }
 }
 
-fn options(dir: &TestDir) -> ServerOptions {
-    ServerOptions::new(dir).flag("--console-login=required")
+fn member_with_login(dir: &TestDir) -> Member {
+    Member::plain(dir).flag("--console-login=required")
 }
 
 /// Returns the code from the setup link in the member's log.
-fn setup_code(server: &Server) -> String {
+fn setup_code(server: &Member) -> String {
     let line = server.wait_log(|line| line.contains(SETUP_LINK_LOG));
     code_of(
         line.split('"')
@@ -175,8 +145,7 @@ fn is_stored(dir: &Path, needle: &str) -> bool {
 #[test]
 fn setup_login_crash_and_reset() {
     let dir = TestDir::new("console-login");
-    let options = options(&dir);
-    let mut server = options.start();
+    let mut server = member_with_login(&dir).started();
     let code = setup_code(&server);
     let mut browser = Browser::new(&server);
     assert_eq!(browser.get("/admin/v1/overview").status, 401);
@@ -193,7 +162,7 @@ fn setup_login_crash_and_reset() {
 
     // The session is a cookie whose key the members store, so it survives a crash.
     server.kill();
-    let server = options.start();
+    server.start();
     let mut after = Browser::new(&server);
     after.cookie.clone_from(&browser.cookie);
     assert_eq!(after.get("/admin/v1/overview").status, 200);
@@ -205,20 +174,20 @@ fn setup_login_crash_and_reset() {
     let session = after.cookie.split_once('=').expect("a valid pair").1;
     for secret in [PASSWORD, code.as_str(), session] {
         assert!(
-            !is_stored(&options.data_dir, secret),
+            !is_stored(&server.data_dir, secret),
             "a secret is stored on disk"
         );
     }
 
     // A reset through the local admin socket ends all sessions and creates a new setup link.
-    let socket = options.data_dir.join("admin.sock");
+    let socket = server.data_dir.join("admin.sock");
     let mode = std::fs::metadata(socket)
         .expect("the path exists")
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);
 
-    let reset = admin_socket_request(&options.data_dir, &json!({"do": "reset"}));
+    let reset = admin_socket_request(&server.data_dir, &json!({"do": "reset"}));
     let link = reset["link"]["url"].as_str().expect("a link");
     assert_eq!(after.get("/admin/v1/overview").status, 401);
 
@@ -241,9 +210,9 @@ fn setup_login_crash_and_reset() {
 }
 
 /// Uses etcd's API to add a user with read-write access to `app/`.
-fn add_bob(server: &Server) {
+fn add_bob(server: &Member) {
     let mut gateway = Browser {
-        host: server.address(),
+        host: server.address().to_string(),
         cookie: String::new(),
     };
     let mut call = |path: &str, body: Value| {
@@ -267,8 +236,7 @@ fn add_bob(server: &Server) {
 #[test]
 fn enforces_roles_while_auth_is_disabled() {
     let dir = TestDir::new("console-users");
-    let options = options(&dir);
-    let server = options.start();
+    let server = member_with_login(&dir).started();
     let mut root = Browser::new(&server);
     let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(root.post("/admin/v1/setup", &setup).status, 200);
@@ -291,7 +259,7 @@ fn enforces_roles_while_auth_is_disabled() {
 
     // A login link resets the user's password and ends their sessions.
     let request = json!({"do": "login_link", "user": "bob"});
-    let response = admin_socket_request(&options.data_dir, &request);
+    let response = admin_socket_request(&server.data_dir, &request);
     let code = code_of(response["link"]["url"].as_str().expect("a link"));
     let setup = json!({"code": code, "password": "neun blaue Segel"});
     let mut again = Browser::new(&server);
@@ -310,7 +278,7 @@ fn enforces_roles_while_auth_is_disabled() {
         json!({"do": "login_link", "user": "nobody"}),
         json!({"do": "more"}),
     ] {
-        let response = admin_socket_request(&options.data_dir, &request);
+        let response = admin_socket_request(&server.data_dir, &request);
         assert!(response["refused"].is_string(), "{response}");
     }
 }
@@ -319,29 +287,22 @@ fn enforces_roles_while_auth_is_disabled() {
 #[test]
 fn admin_commands_print_login_link() {
     let dir = TestDir::new("console-command");
-    let mut options = options(&dir);
-    options.data_dir = dir.path().join("long".repeat(30)).join("member");
+    let mut server =
+        member_with_login(&dir).in_dir(dir.path().join("long".repeat(30)).join("member"));
     std::fs::create_dir(dir.path().join("long".repeat(30))).expect("the directory is created");
 
-    let server = options.start();
-    let run = |args: &[&str], data_dir: &Path| {
-        let mut command = Command::new(kvorum_bin());
-        command.args(args).arg("--data-dir").arg(data_dir);
-        command.output().expect("the binary starts")
-    };
+    server.start();
 
-    let url = server.ready["console_url"]
-        .as_str()
-        .expect("the console is enabled");
+    let url = server.console_url();
     for args in [&["admin", "login-link"][..], &["admin", "reset"]] {
-        let output = run(args, &options.data_dir);
+        let output = server.run_cli(args);
         let message = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{output:?}");
         assert!(message.starts_with(&format!("{url}/setup#")), "{message}");
         assert!(message.contains("\nsingle use, expires "), "{message}");
     }
 
-    let no_member = run(&["admin", "login-link"], &dir.path().join("empty"));
+    let no_member = run_cli(&dir.path().join("empty"), &["admin", "login-link"]);
     let message = String::from_utf8_lossy(&no_member.stderr);
     assert_eq!(no_member.status.code(), Some(7), "{message}");
     assert!(message.contains("no member is running on"), "{message}");

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{Server, ServerOptions, TestDir, free_port, kvorum_bin, repo_path};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::cli::{run_cli, text};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{Process, TestDir, free_port, kvorum_bin, repo_path};
 
-use crate::ca::{run_cli, text};
 use crate::support::compare::{put, range};
 
 /// Unpacks the files that `tests/fixtures/README.md` describes.
@@ -45,7 +45,7 @@ fn assert_rejected(dir: &TestDir, args: &str) {
     let mut command = Command::new(kvorum_bin());
     command.args(args.split(' ')).current_dir(dir.path());
 
-    let mut process = Server::spawn_on(command, "kvorum", 0);
+    let mut process = Process::spawn(command, "kvorum");
     let status = process.wait_exit();
     let output = process.log();
     assert!(!status.success(), "{args}: {output}");
@@ -114,25 +114,25 @@ fn rejects_backups_without_changes() {
 async fn restores_snapshots_without_their_ca() {
     for (file, has_ca) in [("snapshot.db", false), ("snapshot-with-ca.db", true)] {
         let dir = unpack("development-snapshot");
-        let options = ServerOptions::new(&dir);
+        let member = Member::plain(&dir);
         let file = dir.path().join(file).display().to_string();
 
         if has_ca {
             let keep_ca = ["snapshot", "restore", &file, "--pki-dir", "pki"];
-            let output = text(&run_cli(&options.data_dir, &keep_ca));
+            let output = text(&run_cli(&member.data_dir, &keep_ca));
             assert!(output.contains("omit this option"), "{output}");
         }
 
-        let restored = run_cli(&options.data_dir, &["snapshot", "restore", &file]);
+        let restored = run_cli(&member.data_dir, &["snapshot", "restore", &file]);
         let output = text(&restored);
         assert!(restored.status.success(), "{output}");
         assert_eq!(output.contains("CA was not restored"), has_ca, "{output}");
-        check_content(&options.start()).await;
+        check_content(&member.started()).await;
     }
 }
 
-async fn check_content(server: &Server) {
-    let rpc = Rpc::connect(&server.url()).await.expect("connects");
+async fn check_content(server: &Member) {
+    let rpc = server.rpc().await;
     let found = rpc.call(range("a", "z")).await.expect("range").kvs;
     let keys: Vec<_> = found.iter().map(|kv| &kv.key).collect();
     assert_eq!(keys, ["app/config", "compacted", "leased"]);

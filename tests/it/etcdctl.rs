@@ -15,12 +15,13 @@ use std::{
     time::Duration,
 };
 
+use kvorum_tests::cli::TIMEOUT_FLAGS;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, kvorum_bin};
+use kvorum_tests::reference;
+use kvorum_tests::skip::{program_or_skip, skip};
+
 use commands::{COMMANDS, DIFFERENT_TEXT};
-use kvorum_tests::{
-    process::{Server, ServerOptions, TestDir, kvorum_bin, start_etcd},
-    reference,
-    skip::{program_or_skip, skip},
-};
 use normalize::Normalizer;
 use script::{SCRIPT, Step};
 use users::USERS;
@@ -70,11 +71,13 @@ fn assert_same_output(name: &str, etcdctl: &Path, script: &[Step]) {
     };
 
     let dir = TestDir::new(name);
-    let member = ServerOptions::new(&dir).start();
+    let member = Member::plain(&dir).started();
     let kvorum = run(Shell::new(etcdctl, &member), script);
     drop(member);
 
-    let etcd = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
+    let etcd = Member::etcd(&etcd, &dir)
+        .flag("--unsafe-no-fsync")
+        .started();
     let etcd = run(Shell::new(etcdctl, &etcd), script);
     assert_same(name, script, &kvorum, &etcd);
 }
@@ -93,7 +96,7 @@ fn kvorum_ctl_output_matches_etcdctl() {
         let name = format!("kvorum-ctl-{number}");
         let print = |program: &Path, prefix_args: &'static [&'static str]| {
             let dir = TestDir::new(&format!("{name}-{}", prefix_args.len()));
-            let member = ServerOptions::new(&dir).flag("--bcrypt-cost=4").start();
+            let member = Member::plain(&dir).flag("--bcrypt-cost=4").started();
             let shell = Shell::new(program, &member);
             run(
                 Shell {
@@ -169,9 +172,6 @@ fn run(mut shell: Shell, script: &[Step]) -> Vec<String> {
     script.iter().map(|step| shell.step(step)).collect()
 }
 
-/// Generous etcdctl timeouts for a busy host.
-pub(crate) const TIMEOUT_FLAGS: [&str; 2] = ["--command-timeout=60s", "--dial-timeout=30s"];
-
 struct Shell {
     etcdctl: PathBuf,
     /// Arguments that precede those of each step.
@@ -183,11 +183,11 @@ struct Shell {
 }
 
 impl Shell {
-    fn new(etcdctl: &Path, server: &Server) -> Self {
+    fn new(etcdctl: &Path, server: &Member) -> Self {
         Self {
             etcdctl: etcdctl.to_owned(),
             prefix_args: &[],
-            endpoint: server.address(),
+            endpoint: server.address().to_string(),
             normalizer: Normalizer::default(),
             is_strict: false,
         }

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{ServerOptions, TestDir, start_etcd};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
 use tonic::Code;
@@ -217,10 +218,12 @@ async fn random_histories_hash_like_etcd() {
     let seed = number_from_env("KVORUM_TEST_HASH_SEED", 7);
     let steps = number_from_env("KVORUM_TEST_HASH_STEPS", 600);
     let dir = TestDir::new("hash-histories");
-    let ours = ServerOptions::new(&dir).start();
-    let etcd = start_etcd(&binary, &dir, &["--unsafe-no-fsync"]);
-    let ours = Rpc::connect(&ours.url()).await.expect("connects");
-    let etcd = Rpc::connect(&etcd.url()).await.expect("connects");
+    let ours = Member::plain(&dir).started();
+    let etcd = Member::etcd(&binary, &dir)
+        .flag("--unsafe-no-fsync")
+        .started();
+    let ours = ours.rpc().await;
+    let etcd = etcd.rpc().await;
 
     let mut history = History {
         rng: Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).max(1)),

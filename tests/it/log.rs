@@ -4,7 +4,8 @@ use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
 use std::process::{Child, Command, Stdio};
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{READY, TestDir, free_port, kvorum_bin};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{READY, TestDir};
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
 use serde_json::Value;
@@ -25,9 +26,9 @@ fn full_pipe() -> (PipeReader, PipeWriter, usize) {
 }
 
 /// Kills the process on drop.
-struct Member(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Member {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // The process may have exited already.
         let _ = self.0.kill();
@@ -36,9 +37,9 @@ impl Drop for Member {
 }
 
 /// Waits until the member serves writes.
-async fn connect(url: &str, member: &mut Member) -> Rpc {
+async fn connect(url: &str, process: &mut KillOnDrop) -> Rpc {
     until_async(async || {
-        let exit = member.0.try_wait().expect("the child can be reaped");
+        let exit = process.0.try_wait().expect("the child can be reaped");
         assert!(exit.is_none(), "{exit:?}");
         let rpc = Rpc::connect(url).await.map_err(|error| error.to_string())?;
         let written = rpc.call(put()).await;
@@ -58,27 +59,17 @@ fn put() -> pb::PutRequest {
 #[tokio::test]
 async fn issue_22214_serves_with_blocked_log_pipe() {
     let dir = TestDir::new("log");
-    let url = format!("http://127.0.0.1:{}", free_port());
+    let member = Member::plain(&dir);
     let (mut reader, writer, filled) = full_pipe();
-    let mut command = Command::new(kvorum_bin());
+    let mut command = member.server_command();
     command
-        .args([
-            "serve",
-            "--log-format",
-            "json",
-            "--client-allow-plaintext",
-            "true",
-        ])
-        .args(["--listen-client-urls", &url, "--data-dir"])
-        .arg(dir.path().join("member"))
-        .args(["--listen-metrics-urls=none", "--listen-console-url=none"])
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(writer);
 
-    let mut member = Member(command.spawn().expect("the binary starts"));
+    let mut process = KillOnDrop(command.spawn().expect("the binary starts"));
     drop(command); // Close our copy of the write end, or the read below never sees EOF.
-    let rpc = connect(&url, &mut member).await;
+    let rpc = connect(&member.url(), &mut process).await;
     for _ in 0..100 {
         rpc.call(put()).await.expect("served");
         let range = pb::RangeRequest {
@@ -90,13 +81,13 @@ async fn issue_22214_serves_with_blocked_log_pipe() {
     }
 
     // Once the pipe is read, no line may be missing.
-    let pid = member.0.id().to_string();
+    let pid = process.0.id().to_string();
     let killed = Command::new("kill").args(["-s", "TERM", &pid]).status();
     assert!(killed.is_ok_and(|status| status.success()));
 
     let mut log = Vec::new();
     reader.read_to_end(&mut log).expect("readable");
-    let status = member.0.wait().expect("the child can be reaped");
+    let status = process.0.wait().expect("the child can be reaped");
     assert!(status.success(), "{status}");
 
     let log = String::from_utf8(log.split_off(filled)).expect("valid UTF-8");

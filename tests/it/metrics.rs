@@ -6,9 +6,11 @@ mod list;
 pub(crate) mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{ServerOptions, TestDir, start_etcd};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
@@ -103,10 +105,10 @@ fn find<'a>(rows: &'a [(&str, &str)], name: &str) -> Option<&'a str> {
 #[tokio::test]
 async fn exported_metrics_match_list() {
     let dir = TestDir::new("metrics-list");
-    let server = ServerOptions::new(&dir).flag("--metrics=extensive").start();
-    let rpc = Rpc::connect(&server.url()).await.expect("connects");
+    let server = Member::plain(&dir).flag("--metrics=extensive").started();
+    let rpc = server.rpc().await;
     run_workload(&rpc).await;
-    fetch(&server.address(), "/readyz");
+    fetch(server.address(), "/readyz");
 
     let raise = pb::AlarmRequest {
         action: pb::alarm_request::AlarmAction::Activate.into(),
@@ -115,7 +117,7 @@ async fn exported_metrics_match_list() {
     };
     rpc.call(raise).await.expect("raised");
 
-    let scrape = Scrape::fetch(&server.address());
+    let scrape = Scrape::fetch(server.address());
     let listed = listed();
     let mut mismatches = Vec::new();
     for row in &listed {
@@ -153,13 +155,13 @@ async fn metric_families_match_etcd() {
 
     let dir = TestDir::new("metrics-etcd");
     let flags = ["--metrics=extensive", "--unsafe-no-fsync"];
-    let theirs = start_etcd(&etcd, &dir, &flags);
-    let ours = ServerOptions::new(&dir).flag("--metrics=extensive").start();
+    let theirs = Member::etcd(&etcd, &dir).flags(flags).started();
+    let ours = Member::plain(&dir).flag("--metrics=extensive").started();
     let mut scrapes = Vec::new();
     for server in [&theirs, &ours] {
-        let rpc = Rpc::connect(&server.url()).await.expect("connects");
+        let rpc = server.rpc().await;
         run_workload(&rpc).await;
-        scrapes.push(Scrape::fetch(&server.address()));
+        scrapes.push(Scrape::fetch(server.address()));
     }
 
     let [theirs, ours] = &scrapes[..] else {
@@ -241,8 +243,8 @@ const MIXIN: &[&str] = &[
 #[tokio::test]
 async fn mixin_series_exist_at_startup() {
     let dir = TestDir::new("metrics-mixin");
-    let server = ServerOptions::new(&dir).flag("--metrics=extensive").start();
-    let scrape = Scrape::fetch(&server.address());
+    let server = Member::plain(&dir).flag("--metrics=extensive").started();
+    let scrape = Scrape::fetch(server.address());
     let missing: Vec<_> = MIXIN
         .iter()
         .filter(|series| {
@@ -258,23 +260,20 @@ async fn mixin_series_exist_at_startup() {
 /// Starts a member with TLS and backups, which exports the most metrics, and returns a scrape.
 async fn scrape_with_all_features() -> String {
     let dir = TestDir::new("metrics-monitoring");
-    let options = ServerOptions {
-        // With TLS, the certificate expiry metrics are exported.
-        console_url: "https://127.0.0.1:0".to_owned(),
-        ..ServerOptions::new(&dir)
-    };
+    // With TLS, the certificate expiry metrics are exported.
+    let member = Member::plain(&dir).flag("--listen-console-url=https://127.0.0.1:0");
 
     let backups = dir.path().join("backups");
     std::fs::create_dir(&backups).expect("a new directory");
-    let server = options
+    let server = member
         .flag(format!("--backup-target={}", backups.display()))
-        .start();
+        .started();
     let has_started = |text: &str| {
         text.contains("certificate=")
             && text.contains("kvorum_health_check_status")
             && text.contains("kvorum_backup_waiting_files")
     };
-    scrape_until(&server.address(), has_started).await
+    scrape_until(server.address(), has_started).await
 }
 
 #[tokio::test]
@@ -332,9 +331,9 @@ async fn packaged_alerts_and_dashboard_use_existing_metrics() {
 #[tokio::test]
 async fn values_track_workload_in_etcd_format() {
     let dir = TestDir::new("metrics-values");
-    let server = ServerOptions::new(&dir).start();
-    let rpc = Rpc::connect(&server.url()).await.expect("connects");
-    let before = Scrape::fetch(&server.address());
+    let server = Member::plain(&dir).started();
+    let rpc = server.rpc().await;
+    let before = Scrape::fetch(server.address());
     for key in ["a", "b"] {
         rpc.call(put(key, "1")).await.expect("put");
     }
@@ -352,7 +351,7 @@ async fn values_track_workload_in_etcd_format() {
         .keys()
         .find_map(|series| series.strip_prefix("etcd_server_id"));
     let id = id.expect("a member ID").to_owned();
-    let text = scrape_until(&server.address(), |text| text.contains(CANCELED)).await;
+    let text = scrape_until(server.address(), |text| text.contains(CANCELED)).await;
 
     for line in [
         "etcd_mvcc_put_total 2",
@@ -377,7 +376,7 @@ async fn values_track_workload_in_etcd_format() {
     }
 
     assert!(!text.contains("grpc_server_handling_seconds"));
-    let after = Scrape::fetch(&server.address());
+    let after = Scrape::fetch(server.address());
     let syncs = "etcd_disk_wal_fsync_duration_seconds_count";
     assert!(after.value(syncs) >= before.value(syncs) + 4.0);
 
@@ -391,7 +390,7 @@ const CANCELED: &str = "grpc_server_handled_total{grpc_code=\"Canceled\",grpc_me
                         grpc_service=\"etcdserverpb.Watch\",grpc_type=\"bidi_stream\"} 6";
 
 /// Scrapes until the output satisfies `is_ready`.
-async fn scrape_until(address: &str, is_ready: impl Fn(&str) -> bool) -> String {
+async fn scrape_until(address: SocketAddr, is_ready: impl Fn(&str) -> bool) -> String {
     until_async(async || {
         let text = fetch(address, "/metrics");
         if is_ready(&text) { Ok(text) } else { Err(text) }
@@ -402,10 +401,10 @@ async fn scrape_until(address: &str, is_ready: impl Fn(&str) -> bool) -> String 
 #[tokio::test]
 async fn reports_rejected_write_and_alarm() {
     let dir = TestDir::new("metrics-refused");
-    let server = ServerOptions::new(&dir)
+    let server = Member::plain(&dir)
         .flag("--quota-backend-bytes=53248")
-        .start();
-    let rpc = Rpc::connect(&server.url()).await.expect("connects");
+        .started();
+    let rpc = server.rpc().await;
     let value = "x".repeat(60_000);
     rpc.call(put("k", &value))
         .await
@@ -417,7 +416,7 @@ async fn reports_rejected_write_and_alarm() {
     };
     rpc.call(keep).await.expect_err("the key does not exist");
 
-    let scrape = Scrape::fetch(&server.address());
+    let scrape = Scrape::fetch(server.address());
     let alarm = scrape
         .samples
         .keys()
@@ -430,15 +429,15 @@ async fn reports_rejected_write_and_alarm() {
 
     let health = "etcd_server_health_failures";
     assert_eq!(
-        http_get(&server.address(), "/health"),
+        http_get(server.address(), "/health"),
         (
             "503".to_owned(),
             "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n".to_owned()
         )
     );
 
-    fetch(&server.address(), "/health?exclude=NOSPACE");
-    let scrape = Scrape::fetch(&server.address());
+    fetch(server.address(), "/health?exclude=NOSPACE");
+    let scrape = Scrape::fetch(server.address());
     assert_eq!(
         [
             scrape.value(health),

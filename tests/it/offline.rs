@@ -11,8 +11,7 @@ mod verify;
 use std::path::Path;
 use std::process::Command;
 
-use kvorum_tests::process::{Server, kvorum_bin};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::process::kvorum_bin;
 
 /// Exit code of a failed command.
 const FAILED: i32 = 7;
@@ -42,10 +41,4 @@ fn run_failing(args: &[&str]) -> String {
 
 fn path(path: &Path) -> &str {
     path.to_str().expect("UTF-8")
-}
-
-async fn connect(server: &Server) -> Rpc {
-    Rpc::connect(&server.url())
-        .await
-        .expect("a ready server accepts connections")
 }

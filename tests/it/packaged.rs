@@ -11,10 +11,8 @@ use std::process::Command;
 use std::sync::Arc;
 use std::thread;
 
-use kvorum_tests::process::{
-    READY, Server, ServerOptions, TestDir, free_ports, kvorum_bin, lock_tool_dir,
-};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, free_port, kvorum_bin, lock_tool_dir};
 use kvorum_tests::skip::{program_or_skip, skip};
 use kvorum_tests::until::until_async;
 use parking_lot::Mutex;
@@ -74,8 +72,8 @@ fn lacks_the_test_feature_level() {
 fn reserves_little_address_space() {
     if is_packaged() {
         let dir = TestDir::new("packaged-address-space");
-        let member = ServerOptions::new(&dir).flag("--io-threads=2").start();
-        let reserved = status_bytes(member.pid(), "VmSize");
+        let member = Member::plain(&dir).flag("--io-threads=2").started();
+        let reserved = status_bytes(member.process().pid(), "VmSize");
         assert!(reserved < 256 << 20, "{reserved} bytes");
     }
 }
@@ -171,10 +169,11 @@ async fn assert_forms_cluster(root: &Path) {
     fs::create_dir_all(root.join("usr/bin")).expect("writable");
     fs::copy(kvorum_bin(), root.join("usr/bin/kvorum")).expect("writable");
 
-    let cluster = ChrootCluster::new(root);
-    let mut a = cluster.start("a", "127.0.0.2");
-    let mut b = cluster.start("b", "127.0.0.3");
-    let mut c = cluster.start("c", "[::1]");
+    let peer_port = free_port();
+    let hosts = [("a", "127.0.0.2"), ("b", "127.0.0.3"), ("c", "[::1]")];
+    let dir = TestDir::new("packaged-members");
+    let [mut a, mut b, mut c] =
+        hosts.map(|(name, ip)| spawn_in_root(&dir, root, name, ip, peer_port));
     for member in [&a, &b, &c] {
         write_through(member).await;
     }
@@ -184,21 +183,19 @@ async fn assert_forms_cluster(root: &Path) {
     b.kill();
     dns.set("b", Ipv4Addr::new(127, 0, 0, 4).into());
 
-    let mut b = cluster.start("b", "127.0.0.4");
+    b.spawn_with([format!("--listen-peer-urls=http://127.0.0.4:{peer_port}")]);
     write_through(&c).await;
 
     b.kill();
     c.kill();
     for name in ["a", "b", "c"] {
-        assert_no_shared_object(&cluster.trace(name));
+        assert_no_shared_object(&trace_path(root, name));
     }
 }
 
-async fn write_through(member: &Server) {
-    member.wait_log(|line| line.contains(READY));
-    let rpc = Rpc::connect(&member.url())
-        .await
-        .expect("the member is ready");
+async fn write_through(member: &Member) {
+    member.wait_ready();
+    let rpc = member.rpc().await;
     until_async(async || rpc.call(put("key", "value")).await).await;
 }
 
@@ -221,45 +218,34 @@ fn assert_no_shared_object(trace: &Path) {
     assert!(libraries.is_empty(), "{}", libraries.join("\n"));
 }
 
-/// Members `a`, `b` and `c`, each started under strace with `root` as its root directory.
-struct ChrootCluster<'a> {
-    root: &'a Path,
-    peer_port: u16,
+fn trace_path(root: &Path, name: &str) -> PathBuf {
+    root.join(format!("{name}.trace"))
 }
 
-impl<'a> ChrootCluster<'a> {
-    fn new(root: &'a Path) -> Self {
-        let [peer_port] = free_ports();
-        Self { root, peer_port }
-    }
+/// Starts one of the members `a`, `b` and `c` under strace, with `root` as its root directory.
+fn spawn_in_root(dir: &TestDir, root: &Path, name: &str, ip: &str, peer_port: u16) -> Member {
+    let peer_url = |host: &str| format!("http://{host}:{peer_port}");
+    let members = ["a", "b", "c"].map(|name| format!("{name}={}", peer_url(name)));
+    let trace = format!("--output={}", trace_path(root, name).display());
 
-    fn trace(&self, name: &str) -> PathBuf {
-        self.root.join(format!("{name}.trace"))
-    }
-
-    fn start(&self, name: &str, ip: &str) -> Server {
-        let [client_port] = free_ports();
-        let client_url = format!("http://127.0.0.1:{client_port}");
-        let peer_url = |host: &str| format!("http://{host}:{}", self.peer_port);
-        let members = ["a", "b", "c"].map(|name| format!("{name}={}", peer_url(name)));
-
-        let mut command = Command::new("strace");
-        command
-            .args(["-f", "--seccomp-bpf", "--trace=%file", "-o"])
-            .arg(self.trace(name));
-        command
-            .arg("chroot")
-            .arg(self.root)
-            .args(["/usr/bin/kvorum", "etcd"]);
-        command
-            .args(["--name", name, "--data-dir", &format!("/{name}")])
-            .args(["--listen-client-urls", &client_url])
-            .args(["--advertise-client-urls", &client_url])
-            .args(["--listen-peer-urls", &peer_url(ip)])
-            .args(["--initial-advertise-peer-urls", &peer_url(name)])
-            .args(["--initial-cluster", &members.join(",")]);
-        Server::spawn_on(command, "kvorum", client_port)
-    }
+    let mut member = Member::etcd(Path::new("/usr/bin/kvorum"), dir)
+        .named(name)
+        .in_dir(format!("/{name}"))
+        .under([
+            "strace",
+            "-f",
+            "--seccomp-bpf",
+            "--trace=%file",
+            &trace,
+            "chroot",
+            &root.to_string_lossy(),
+        ])
+        .flags(["--listen-peer-urls", &peer_url(ip)])
+        .flags(["--initial-advertise-peer-urls", &peer_url(name)])
+        .flags(["--initial-cluster", &members.join(",")]);
+    member.program.push("etcd".to_owned());
+    member.spawn();
+    member
 }
 
 /// DNS server on a loopback address of its own, with A and AAAA records below [`SEARCH_DOMAIN`] (RFC 1035, section 4).

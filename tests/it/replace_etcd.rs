@@ -20,7 +20,8 @@ use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
-use kvorum_tests::process::{Server, ServerOptions, TestDir, kvorum_bin, start_etcd};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until;
@@ -84,10 +85,8 @@ fn accepts_all_etcd_flags() {
     }
 }
 
-async fn content(server: &Server) -> impl PartialEq + std::fmt::Debug + use<> {
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is ready");
+async fn content(server: &Member) -> impl PartialEq + std::fmt::Debug + use<> {
+    let rpc = server.rpc().await;
     let (revision, pairs) = range_all(&rpc, 0).await;
     (hash_kv(&rpc, revision).await, leases(&rpc).await, pairs)
 }
@@ -143,10 +142,8 @@ async fn write_until_rejected(url: String, writer: usize) -> BTreeMap<String, St
 
 /// Revokes a lease with more keys than the transaction limit, interleaved with unleased keys. Also leaves a lease
 /// without keys.
-async fn revoke_large_lease(server: &Server) {
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is ready");
+async fn revoke_large_lease(server: &Member) {
+    let rpc = server.rpc().await;
     let id = 4711;
 
     // With ID 0, the server chooses the ID.
@@ -201,7 +198,7 @@ fn cut_over_after_other_shadow(args: &[String]) -> String {
 }
 
 /// Cuts over from `source` to `target` under load. `direction` is `--from` or `--to`.
-async fn cut_over_under_load(source: &Server, target: &Server, direction: &str) {
+async fn cut_over_under_load(source: &Member, target: &Member, direction: &str) {
     let (other, own) = match direction {
         "--from" => (source.url(), target.url()),
         _ => (target.url(), source.url()),
@@ -216,9 +213,7 @@ async fn cut_over_under_load(source: &Server, target: &Server, direction: &str) 
     let printed = cut_over.await.expect("the cut-over succeeds");
     assert!(printed.contains("moved at revision"), "{printed}");
 
-    let rpc = Rpc::connect(&target.url())
-        .await
-        .expect("the server is ready");
+    let rpc = target.rpc().await;
     let (_, pairs) = range_all(&rpc, 0).await;
     for writer in writers {
         for (key, value) in writer.await.expect("the writer finishes") {
@@ -246,12 +241,14 @@ async fn cut_over_and_rollback_lose_no_writes() {
     let [first, second, third] =
         ["one", "two", "three"].map(|name| TestDir::new(&format!("move-{name}")));
     let program = link_as_etcd(&first);
-    let old = start_etcd(&etcd, &first, &["--unsafe-no-fsync"]);
-    write_mixed(&Rpc::connect(&old.url()).await.expect("the server is ready")).await;
+    let old = Member::etcd(&etcd, &first)
+        .flag("--unsafe-no-fsync")
+        .started();
+    write_mixed(&old.rpc().await).await;
 
     let path = |dir: &TestDir, name: &str| dir.path().join(name).display().to_string();
     run(&["import", &old.url(), "--data-dir", &path(&second, "etcd")]);
-    let new = start_etcd(&program, &second, &[]);
+    let new = Member::etcd(&program, &second).started();
     cut_over_under_load(&old, &new, "--from").await;
 
     let snapshot = path(&third, "snapshot");
@@ -268,7 +265,9 @@ async fn cut_over_and_rollback_lose_no_writes() {
         &etcdutl,
         &["snapshot", "restore", &snapshot, "--data-dir", &data],
     );
-    let rolled_back = start_etcd(&etcd, &third, &["--unsafe-no-fsync"]);
+    let rolled_back = Member::etcd(&etcd, &third)
+        .flag("--unsafe-no-fsync")
+        .started();
     cut_over_under_load(&new, &rolled_back, "--to").await;
 }
 
@@ -280,12 +279,12 @@ async fn shadow_reports_differing_key() {
 
     let first = TestDir::new("differ-1");
     let second = TestDir::new("differ-2");
-    let source = start_etcd(&etcd, &first, &["--unsafe-no-fsync"]);
-    let target = start_etcd(&link_as_etcd(&second), &second, &[]);
+    let source = Member::etcd(&etcd, &first)
+        .flag("--unsafe-no-fsync")
+        .started();
+    let target = Member::etcd(&link_as_etcd(&second), &second).started();
     for (server, value) in [(&source, "right"), (&target, "wrong")] {
-        let rpc = Rpc::connect(&server.url())
-            .await
-            .expect("the server is ready");
+        let rpc = server.rpc().await;
         for number in 0..2000 {
             let value = if number == 1500 { value } else { "same" };
             rpc.call(put(&format!("key{number:04}"), value))
@@ -316,11 +315,9 @@ async fn shadow_reports_differing_key() {
 async fn failed_cut_over_preserves_alarms() {
     let first = TestDir::new("alarm-1");
     let second = TestDir::new("alarm-2");
-    let source = start_etcd(&link_as_etcd(&first), &first, &[]);
-    let target = start_etcd(&link_as_etcd(&second), &second, &[]);
-    let rpc = Rpc::connect(&source.url())
-        .await
-        .expect("the server is ready");
+    let source = Member::etcd(&link_as_etcd(&first), &first).started();
+    let target = Member::etcd(&link_as_etcd(&second), &second).started();
+    let rpc = source.rpc().await;
     let alarm = async |action: AlarmAction| {
         let request = pb::AlarmRequest {
             action: action.into(),
@@ -352,12 +349,10 @@ async fn failed_cut_over_preserves_alarms() {
 async fn rejects_cut_over_with_shorter_lease() {
     let first = TestDir::new("lease-1");
     let second = TestDir::new("lease-2");
-    let source = start_etcd(&link_as_etcd(&first), &first, &[]);
-    let target = start_etcd(&link_as_etcd(&second), &second, &[]);
+    let source = Member::etcd(&link_as_etcd(&first), &first).started();
+    let target = Member::etcd(&link_as_etcd(&second), &second).started();
     for (server, ttl) in [(&source, 3600), (&target, 100)] {
-        let rpc = Rpc::connect(&server.url())
-            .await
-            .expect("the server is ready");
+        let rpc = server.rpc().await;
         let grant = pb::LeaseGrantRequest { id: 4711, ttl };
         rpc.call(grant).await.expect("grant");
         let leased = pb::PutRequest {
@@ -400,9 +395,7 @@ fn rejects_data_dir_of_killed_import() {
     import.kill().expect("the process is running");
     import.wait().expect("the process exits");
 
-    let mut options = ServerOptions::new(&dir);
-    options.data_dir = data;
-    let (status, log) = options.start_expecting_failure();
+    let (status, log) = Member::plain(&dir).in_dir(data).start_failing();
     assert_eq!(status.code(), Some(3), "{log}");
     assert!(log.contains("import into"), "{log}");
 }

@@ -12,10 +12,9 @@ use std::process::Command;
 use bytes::{Bytes, BytesMut};
 use kvorum_etcd_files::bbolt::{ChecksumPolicy, SnapshotItem, SnapshotSummary, read_snapshot};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::TIMEOUT_FLAGS;
 use kvorum_tests::rpc::Rpc;
 use tonic::Status;
-
-use crate::etcdctl::TIMEOUT_FLAGS;
 
 /// Takes a snapshot and checks the framing that etcd's clients rely on.
 async fn save(rpc: &Rpc) -> Result<Bytes, Status> {

@@ -8,7 +8,8 @@ use std::{
 };
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::WAIT_TIMEOUT;
 
@@ -23,18 +24,16 @@ async fn connect(url: &str) -> Rpc {
 #[test]
 fn rejects_locked_data_dir_with_owner_pid() {
     let dir = TestDir::new("two-processes");
-    let options = ServerOptions::new(&dir);
-    let first = options.start();
-    let (status, log) = options.start_expecting_failure();
+    let first = Member::plain(&dir).started();
+    let (status, log) = Member::plain(&dir).start_failing();
     assert!(!status.success(), "{log}");
-    assert!(log.contains(&first.pid().to_string()), "{log}");
+    assert!(log.contains(&first.process().pid().to_string()), "{log}");
 }
 
 #[tokio::test]
 async fn restart_preserves_state() {
     let dir = TestDir::new("restart");
-    let options = ServerOptions::new(&dir);
-    let mut server = options.start();
+    let mut server = Member::plain(&dir).started();
     let rpc = connect(&server.url()).await;
     let before = rpc
         .call(put("k", "old"))
@@ -52,9 +51,9 @@ async fn restart_preserves_state() {
         ..put("k", "new")
     };
     rpc.call(leased).await.expect("put");
-    assert!(server.terminate().success(), "{}", server.log());
+    server.stop();
 
-    let server = options.start();
+    server.start();
     let rpc = connect(&server.url()).await;
     let now = rpc.call(get("k")).await.expect("range");
     let header = now.header.expect("header");
@@ -101,8 +100,7 @@ fn files_with(dir: &Path, needle: &[u8]) -> Vec<(PathBuf, usize)> {
 #[tokio::test]
 async fn reports_log_corruption_with_file_and_offset() {
     let dir = TestDir::new("damaged-log");
-    let options = ServerOptions::new(&dir);
-    let mut server = options.start();
+    let mut server = Member::plain(&dir).started();
     let rpc = connect(&server.url()).await;
     for number in 0..200 {
         rpc.call(put(&format!("damaged/{number:03}"), "value"))
@@ -111,7 +109,7 @@ async fn reports_log_corruption_with_file_and_offset() {
     }
 
     server.kill();
-    let matches = files_with(&options.data_dir, b"damaged/190");
+    let matches = files_with(&server.data_dir, b"damaged/190");
     let log = matches
         .iter()
         .find(|(path, _)| path.extension().is_none_or(|extension| extension != "redb"));
@@ -120,7 +118,7 @@ async fn reports_log_corruption_with_file_and_offset() {
     bytes[*offset] ^= 1;
     fs::write(path, &bytes).expect("the log can be written");
 
-    let (status, log) = options.start_expecting_failure();
+    let (status, log) = server.start_failing();
     assert!(!status.success(), "{log}");
     let name = path
         .file_name()
@@ -133,7 +131,7 @@ async fn reports_log_corruption_with_file_and_offset() {
     // After the byte is repaired, all data is there: the failed start changed nothing.
     bytes[*offset] ^= 1;
     fs::write(path, &bytes).expect("the log can be written");
-    let server = options.start();
+    server.start();
     let rpc = connect(&server.url()).await;
     assert_eq!(
         rpc.call(range("damaged/", "damaged0"))
@@ -147,20 +145,20 @@ async fn reports_log_corruption_with_file_and_offset() {
 #[test]
 fn existing_flag_requires_initialized_data_dir() {
     let dir = TestDir::new("no-member");
-    let options = ServerOptions::new(&dir).flag("--existing");
-    let (status, log) = options.start_expecting_failure();
+    let mut server = Member::plain(&dir).flag("--existing");
+    let (status, log) = server.start_failing();
     assert_eq!(status.code(), Some(3), "{log}");
     assert!(log.contains("run `kvorum init`"), "{log}");
-    assert!(!options.data_dir.exists());
+    assert!(!server.data_dir.exists());
 
     // Create the directories as `kvorum init` does.
-    fs::create_dir_all(&options.data_dir).expect("writable");
+    fs::create_dir_all(&server.data_dir).expect("writable");
     let pki = fs::DirBuilder::new()
         .mode(0o700)
-        .create(options.data_dir.join("pki"));
+        .create(server.data_dir.join("pki"));
     pki.expect("writable");
-    let mut server = options.start();
-    assert!(server.terminate().success(), "{}", server.log());
+    server.start();
+    server.stop();
 }
 
 #[test]
@@ -187,23 +185,23 @@ fn notifies_systemd() {
     };
     fs::write(&config, "log-level = \"info\"").expect("writable");
 
-    let mut options = ServerOptions::new(&dir).flag(format!("--config={}", config.display()));
+    let mut server = Member::plain(&dir).flag(format!("--config={}", config.display()));
     let variables = [
         format!("NOTIFY_SOCKET={}", path.display()),
         "WATCHDOG_USEC=2000000".into(),
     ];
-    options.wrapper = ["env".to_owned()].into_iter().chain(variables).collect();
+    server.wrapper = ["env".to_owned()].into_iter().chain(variables).collect();
 
-    let mut server = options.start();
+    server.start();
     wait_for(&[
         "READY=1",
         "STATUS=leader, 1 of 1 voters connected",
         "WATCHDOG=1",
     ]);
     fs::write(&config, "log-level = \"warn\"").expect("writable");
-    server.signal("HUP");
+    server.process().signal("HUP");
     wait_for(&["RELOADING=1", "READY=1"]);
-    assert!(server.terminate().success(), "{}", server.log());
+    server.stop();
 
     wait_for(&["STOPPING=1"]);
     let log = server.log();

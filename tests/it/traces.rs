@@ -1,7 +1,7 @@
 //! Request traces, as received by an OpenTelemetry collector.
 
-use kvorum_tests::process::{ServerOptions, TestDir};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -44,12 +44,9 @@ async fn spans_join_client_trace() {
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
 
     let dir = TestDir::new("traces");
-    let member =
-        ServerOptions::new(&dir).flag(format!("--tracing-endpoint=http://127.0.0.1:{port}"));
-    let mut member = member.start();
-    let rpc = Rpc::connect(&member.url())
-        .await
-        .expect("the server is ready");
+    let member = Member::plain(&dir).flag(format!("--tracing-endpoint=http://127.0.0.1:{port}"));
+    let mut member = member.started();
+    let rpc = member.rpc().await;
     rpc.call(put("untraced", "1")).await.expect("put");
 
     let mut metadata = MetadataMap::new();

@@ -8,8 +8,8 @@ use kvorum_core::feature_level::{META_FEATURE_LEVEL, SupportedLevels};
 use kvorum_core::raft_log::{Entry, EntryKind, LogBatch};
 use kvorum_proto::kvorumpb::FeatureLevelUpdate;
 use kvorum_storage::{RaftLog, RaftLogOptions, RealDisk, StateStore, StateStoreOptions};
-use kvorum_tests::process::{ServerOptions, TestDir};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use prost::Message as _;
 use prost::encoding::bytes::encode as add_field;
 
@@ -23,17 +23,11 @@ fn open_state(data_dir: &Path) -> (StateStore, kvorum_core::backend::RecoveredSt
 #[tokio::test]
 async fn unknown_log_command_stops_member() {
     let dir = TestDir::new("unknown-command");
-    let options = ServerOptions::new(&dir);
-    let mut server = options.start();
-    Rpc::connect(&server.url())
-        .await
-        .expect("connects")
-        .call(get("k"))
-        .await
-        .expect("range");
-    assert!(server.terminate().success());
+    let mut server = Member::plain(&dir).started();
+    server.rpc().await.call(get("k")).await.expect("range");
+    server.stop();
 
-    let disk = Arc::new(RealDisk::new(options.data_dir.join("log")));
+    let disk = Arc::new(RealDisk::new(server.data_dir.join("log")));
     let (mut log, recovered) =
         RaftLog::open(disk, RaftLogOptions::default()).expect("the log opens");
     let mut command = Vec::new();
@@ -56,23 +50,23 @@ async fn unknown_log_command_stops_member() {
     drop(log);
 
     for _ in 0..2 {
-        let (status, log) = options.start_expecting_failure();
+        let (status, log) = server.start_failing();
         assert_eq!(status.code(), Some(3), "{log}");
         assert!(
             log.contains(&format!("log entry {index} contains a command or field")),
             "{log}"
         );
-        assert_eq!(open_state(&options.data_dir).1.applied.0, index - 1);
+        assert_eq!(open_state(&server.data_dir).1.applied.0, index - 1);
     }
 }
 
 #[test]
 fn rejects_newer_data_dir_without_changes() {
     let dir = TestDir::new("later-level");
-    let options = ServerOptions::new(&dir);
-    assert!(options.start().terminate().success());
+    let mut member = Member::plain(&dir).started();
+    member.stop();
 
-    let (state, recovered) = open_state(&options.data_dir);
+    let (state, recovered) = open_state(&member.data_dir);
     let level = SupportedLevels::RELEASE.max.0 + 1;
     let row = FeatureLevelUpdate {
         level,
@@ -91,16 +85,14 @@ fn rejects_newer_data_dir_without_changes() {
     state.flush(std::iter::empty(), &metadata).expect("flush");
     drop(state);
 
+    let data_dir = member.data_dir.clone();
     let content = || {
-        let segment = std::fs::read(options.data_dir.join("log/0000000000000001.log"));
-        (
-            segment.expect("the segment"),
-            open_state(&options.data_dir).1.meta,
-        )
+        let segment = std::fs::read(data_dir.join("log/0000000000000001.log"));
+        (segment.expect("the segment"), open_state(&data_dir).1.meta)
     };
     let before = content();
 
-    let (status, log) = options.start_expecting_failure();
+    let (status, log) = member.start_failing();
     assert_eq!(status.code(), Some(3), "{log}");
     assert!(
         log.contains(&format!("the cluster is at feature level {level}")),

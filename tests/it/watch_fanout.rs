@@ -14,7 +14,8 @@ mod write;
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use tokio::sync::oneshot;
 
@@ -34,14 +35,10 @@ const KEYS_PER_GROUP: usize = 100;
 async fn delivers_every_event_once_in_order() {
     let seconds = crate::number_from_env("KVORUM_TEST_FANOUT_SECONDS", 10);
     let dir = TestDir::new("watch-fanout");
-    let server = ServerOptions::new(&dir).start();
+    let server = Member::plain(&dir).started();
     let mut connections = Vec::new();
     for _ in 0..CONNECTIONS {
-        connections.push(
-            Rpc::connect(&server.url())
-                .await
-                .expect("the server accepts connections"),
-        );
+        connections.push(server.rpc().await);
     }
 
     let watchers: Vec<Watcher> = (0..WATCHERS).map(Watcher::from_index).collect();

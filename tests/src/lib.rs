@@ -1,8 +1,29 @@
-//! Support code shared by the test suites.
+//! The harness for tests that run real processes.
 //!
-//! Tests that run real servers start at [`process`], find etcd with [`mod@reference`], poll with [`until`] and report
-//! missing tools with [`skip`].
+//! - [`member::Member`] is one kvorum or etcd: its files, ports, flags, process and clients. Start there.
+//! - [`cluster::Cluster`] is several of them, optionally with [`proxy`] faults on their links.
+//! - [`network`] provides hosts with their own addresses, and [`cli`] runs commands on them.
+//! - [`rpc`], [`tls`] and [`http`] are the clients.
+//! - Tests poll with [`until`], find etcd with [`mod@reference`], and report missing tools with [`skip`].
+//!
+//! Functions panic where a test could not continue. A failed test keeps its directory and prints the end of each log.
+//!
+//! ```no_run
+//! use kvorum_tests::{cluster::Cluster, process::TestDir};
+//!
+//! let dir = TestDir::new("example");
+//! let mut cluster = Cluster::with_ca(&dir, 3, &["--log-level=debug"]);
+//! cluster.members[0].run_ok(&["put", "k", "v"]);
+//!
+//! cluster.kill(2);
+//! cluster.restart(2);
+//! assert_eq!(cluster.members[2].run_ok(&["get", "k"]), "k\nv\n");
+//! ```
 
+pub mod cli;
+pub mod cluster;
+pub mod http;
+pub mod member;
 pub mod network;
 pub mod process;
 pub mod proxy;
@@ -10,4 +31,5 @@ pub mod reference;
 pub mod rng;
 pub mod rpc;
 pub mod skip;
+pub mod tls;
 pub mod until;

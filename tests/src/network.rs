@@ -3,12 +3,13 @@
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use crate::cli::Host;
 use crate::skip::{program_or_skip, skip};
 
 /// Hosts are numbered from 1.
 const HOSTS: usize = 4;
 
-/// A bridge and one namespace for each host. Dropping it removes them.
+/// A bridge and the namespaces of the hosts 1 to 4. Dropping it removes them.
 pub struct Network {
     tag: String,
 }
@@ -64,18 +65,15 @@ impl Network {
         Some(network)
     }
 
-    /// Returns the command prefix that runs a program on a host.
-    pub fn prefix(&self, host: usize) -> Vec<String> {
-        ["ip", "netns", "exec", &format!("{}-{host}", self.tag)]
-            .map(str::to_owned)
-            .into()
-    }
-
-    /// Returns a command that runs a program on a host.
-    pub fn on(&self, host: usize, program: &str) -> Command {
-        let mut command = Command::new("ip");
-        command.args(&self.prefix(host)[1..]).arg(program);
-        command
+    /// Returns a host with its initial address.
+    pub fn host(&self, host: usize) -> Host {
+        let namespace = format!("{}-{host}", self.tag);
+        Host {
+            ip: address(host).parse().expect("an IPv4 address"),
+            prefix: ["ip", "netns", "exec", &namespace]
+                .map(str::to_owned)
+                .into(),
+        }
     }
 
     /// Runs `ip` on a host.

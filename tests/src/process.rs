@@ -1,6 +1,7 @@
-//! Real server processes on loopback: start, wait, kill and restart, with their log output.
+//! What any test process needs: a directory, ports, and a child with its log.
 
 use std::{
+    env,
     fs::{self, File},
     io::{BufRead, BufReader, PipeReader},
     net::{Ipv4Addr, TcpStream},
@@ -14,20 +15,20 @@ use std::{
         atomic::{AtomicU32, Ordering},
     },
     thread,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
-use serde_json::Value;
+use crate::until::WAIT_TIMEOUT;
 
 /// The readiness log line that etcd's test harnesses wait for.
 pub const READY: &str = "ready to serve client requests";
 
-/// Far longer than startup takes on a loaded host, so reaching it means that the server is stuck.
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// A temporary directory for one test. It is removed with its last clone, unless the test fails.
+#[derive(Clone, Debug)]
+pub struct TestDir(Arc<RemovedOnDrop>);
 
-/// A temporary directory for one test. It is kept if the test fails.
 #[derive(Debug)]
-pub struct TestDir {
+struct RemovedOnDrop {
     path: PathBuf,
 }
 
@@ -40,16 +41,16 @@ impl TestDir {
         let dir_name = format!("{name}-{}-{number}", std::process::id());
         let path = repo_path("target/test-data").join(dir_name);
         fs::create_dir_all(&path).expect("the target directory is writable");
-        Self { path }
+        Self(Arc::new(RemovedOnDrop { path }))
     }
 
     #[must_use]
     pub fn path(&self) -> &Path {
-        &self.path
+        &self.0.path
     }
 }
 
-impl Drop for TestDir {
+impl Drop for RemovedOnDrop {
     fn drop(&mut self) {
         if thread::panicking() {
             eprintln!("kept for inspection: {}", self.path.display());
@@ -90,7 +91,7 @@ pub fn kvorum_bin() -> PathBuf {
         "CARGO_BIN_EXE_kvorum",
         "NEXTEST_BIN_EXE_kvorum",
     ];
-    let path = variables.into_iter().find_map(std::env::var_os);
+    let path = variables.into_iter().find_map(env::var_os);
     path.expect("run this test with `cargo test` or `cargo nextest run`")
         .into()
 }
@@ -148,146 +149,14 @@ fn reserve_ports() -> Range<u16> {
     panic!("all test ports are reserved")
 }
 
-/// Options of a kvorum member.
-#[derive(Clone, Debug)]
-pub struct ServerOptions {
-    /// `--data-dir`.
-    pub data_dir: PathBuf,
-    /// A program and its arguments to run the server under, as in `strace -f -o FILE`.
-    pub wrapper: Vec<String>,
-    /// Flags in addition to the default ones.
-    pub flags: Vec<String>,
-    /// The client port; 0 lets the server choose.
-    pub client_port: u16,
-    /// URL of the console.
-    pub console_url: String,
-}
-
-impl ServerOptions {
-    /// Returns the default options, with the data directory under `dir`.
-    #[must_use]
-    pub fn new(dir: &TestDir) -> Self {
-        let data_dir = dir.path().join("member");
-        Self {
-            data_dir,
-            wrapper: Vec::new(),
-            flags: Vec::new(),
-            client_port: 0,
-            console_url: "http://127.0.0.1:0".to_owned(),
+/// Keeps the developer's kvorum and etcd variables from a command.
+pub(crate) fn clear_settings(command: &mut Command) {
+    for (variable, _) in env::vars_os() {
+        let name = variable.to_string_lossy();
+        if name.starts_with("ETCD") || (name.starts_with("KVORUM_") && name != "KVORUM_LOG") {
+            command.env_remove(&variable);
         }
     }
-
-    #[must_use]
-    pub fn flag(mut self, flag: impl Into<String>) -> Self {
-        self.flags.push(flag.into());
-        self
-    }
-
-    /// Returns the command line of `kvorum SUBCOMMAND` with these settings.
-    #[must_use]
-    pub fn command(&self, subcommand: &str) -> Command {
-        let binary = kvorum_bin();
-        let mut command = match self.wrapper.split_first() {
-            Some((program, arguments)) => {
-                let mut command = Command::new(program);
-                command.args(arguments).arg(binary);
-                command
-            }
-            None => Command::new(binary),
-        };
-
-        let client = format!("http://127.0.0.1:{}", self.client_port);
-        command
-            .args([subcommand, "--name", "default", "--log-format", "json"])
-            .arg("--data-dir")
-            .arg(&self.data_dir)
-            .args(["--listen-client-urls", &client])
-            .args(["--client-allow-plaintext", "true"])
-            .args(["--listen-console-url", &self.console_url])
-            .args(["--console-allow-plaintext", "true"])
-            .args(["--listen-metrics-urls", "http://127.0.0.1:0"])
-            .args(&self.flags);
-        command
-    }
-
-    /// Starts the member and waits until it serves clients.
-    ///
-    /// # Panics
-    /// If it does not become ready. The message includes its log.
-    #[must_use]
-    pub fn start(&self) -> Server {
-        let mut server = Server::spawn(self.command("serve"), "kvorum");
-        let line = server.wait_ready();
-        let ready: Value = serde_json::from_str(&line).expect("every log line is JSON");
-        let url = ready["client_urls"][0]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned();
-        let port = url.rsplit(':').next().and_then(|port| port.parse().ok());
-        server.client_port = port.unwrap_or_else(|| panic!("no client URL in {line}"));
-        server.ready = ready;
-        server
-    }
-
-    /// Starts a member that may fail to start, stops it if it becomes ready, and returns its exit status and log.
-    ///
-    /// # Panics
-    /// If it neither becomes ready nor exits within a minute.
-    #[must_use]
-    pub fn start_and_stop(&self) -> (ExitStatus, String) {
-        let mut server = Server::spawn(self.command("serve"), "kvorum");
-        let status = if server.wait_ready_or_exit() {
-            server.terminate()
-        } else {
-            server.wait_exit()
-        };
-        (status, server.log())
-    }
-
-    /// Starts a member that is expected to fail, and returns its exit status and log.
-    ///
-    /// # Panics
-    /// If it is still running after a minute.
-    #[must_use]
-    pub fn start_expecting_failure(&self) -> (ExitStatus, String) {
-        let mut server = Server::spawn(self.command("serve"), "kvorum");
-        let status = server.wait_exit();
-        (status, server.log())
-    }
-}
-
-/// Starts a single-member etcd cluster from `binary`, with its data under `dir`.
-///
-/// # Panics
-/// If it does not become ready. The message includes its log.
-#[must_use]
-pub fn start_etcd(binary: &Path, dir: &TestDir, flags: &[&str]) -> Server {
-    let [client_port, peer_port] = free_ports();
-    let client = format!("http://127.0.0.1:{client_port}");
-    let peer = format!("http://127.0.0.1:{peer_port}");
-    let mut command = Command::new(binary);
-    command
-        .args(["--name", "default", "--data-dir"])
-        .arg(dir.path().join("etcd"))
-        .args([
-            "--listen-client-urls",
-            &client,
-            "--advertise-client-urls",
-            &client,
-        ])
-        .args([
-            "--listen-peer-urls",
-            &peer,
-            "--initial-advertise-peer-urls",
-            &peer,
-        ])
-        .args(["--initial-cluster", &format!("default={peer}")])
-        .args(flags);
-
-    let mut server = Server::spawn(command, "etcd");
-    server.client_port = client_port;
-    server.wait_ready();
-    server
 }
 
 /// Output of a process so far.
@@ -334,36 +203,23 @@ pub fn write_private(path: &Path, bytes: &[u8]) {
     written.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
 }
 
-/// A running server; killed when dropped.
+/// A child process with its output; killed when dropped. For servers, use [`Member`](crate::member::Member).
 #[derive(Debug)]
-pub struct Server {
+pub struct Process {
     child: Child,
     log: Arc<Log>,
-    name: &'static str,
-    client_port: u16,
-    /// The parsed readiness log line; `Null` for etcd.
-    pub ready: Value,
+    name: String,
+    is_reaped: bool,
 }
 
-impl Server {
-    /// Starts a server that will serve clients on `client_port`, without waiting until it is ready.
+impl Process {
+    /// Starts a command. `name` identifies it in the output of a failed test.
     #[must_use]
-    pub fn spawn_on(command: Command, name: &'static str, client_port: u16) -> Self {
-        let mut server = Self::spawn(command, name);
-        server.client_port = client_port;
-        server
-    }
-
-    fn spawn(mut command: Command, name: &'static str) -> Self {
+    pub fn spawn(mut command: Command, name: &str) -> Self {
         let (reader, writer) = std::io::pipe().expect("failed to create a pipe");
         let stderr = writer.try_clone().expect("failed to duplicate the pipe");
-        for (variable, _) in std::env::vars_os() {
-            let key = variable.to_string_lossy();
-            if key.starts_with("ETCD") || (key.starts_with("KVORUM_") && key != "KVORUM_LOG") {
-                command.env_remove(&variable);
-            }
-        }
 
+        clear_settings(&mut command);
         command.stdin(Stdio::null()).stdout(writer).stderr(stderr);
         let child = command
             .spawn()
@@ -376,14 +232,9 @@ impl Server {
         Self {
             child,
             log,
-            name,
-            client_port: 0,
-            ready: Value::Null,
+            name: name.to_owned(),
+            is_reaped: false,
         }
-    }
-
-    fn wait_ready(&self) -> String {
-        self.wait_log(|line| line.contains(READY))
     }
 
     /// Waits until the process is ready or has closed its log. Returns `true` if it is ready.
@@ -392,27 +243,8 @@ impl Server {
     /// After a minute. The message includes the log.
     #[must_use]
     pub fn wait_ready_or_exit(&self) -> bool {
-        let mut state = self.log.lock();
-        loop {
-            let ready = state.lines.iter().any(|line| line.contains(READY));
-            if ready || state.closed {
-                return ready;
-            }
-
-            let (next, waited) = self
-                .log
-                .changed
-                .wait_timeout(state, READY_TIMEOUT)
-                .unwrap_or_else(PoisonError::into_inner);
-            state = next;
-
-            assert!(
-                !waited.timed_out(),
-                "{} neither became ready nor exited:\n{}",
-                self.name,
-                state.lines.join("\n")
-            );
-        }
+        self.find_line("become ready", |line| line.contains(READY))
+            .is_some()
     }
 
     /// Waits for a log line and returns it.
@@ -420,54 +252,33 @@ impl Server {
     /// # Panics
     /// If the process exits or a minute passes first. The message includes the log.
     pub fn wait_log(&self, predicate: impl Fn(&str) -> bool) -> String {
-        let deadline = Instant::now() + READY_TIMEOUT;
+        let line = self.find_line("log the expected line", predicate);
+        line.unwrap_or_else(|| panic!("{} exited; its log:\n{}", self.name, self.log()))
+    }
+
+    /// Waits for a log line. Returns `None` if the process closes its log without it.
+    fn find_line(&self, expectation: &str, predicate: impl Fn(&str) -> bool) -> Option<String> {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         let mut state = self.log.lock();
         let mut seen = 0;
         loop {
-            if let Some(line) = state.lines[seen..].iter().find(|line| predicate(line)) {
-                return line.clone();
+            let found = state.lines[seen..].iter().find(|line| predicate(line));
+            if found.is_some() || state.closed {
+                return found.cloned();
             }
 
             seen = state.lines.len();
             let remaining = deadline.saturating_duration_since(Instant::now());
-            if state.closed || remaining.is_zero() {
-                let reason = if state.closed {
-                    "exited"
-                } else {
-                    "did not log the expected line"
-                };
-                panic!(
-                    "{} {reason}; its log:\n{}",
-                    self.name,
-                    state.lines.join("\n")
-                );
-            }
+            assert!(
+                !remaining.is_zero(),
+                "{} did not {expectation}; its log:\n{}",
+                self.name,
+                state.lines.join("\n")
+            );
 
-            state = self
-                .log
-                .changed
-                .wait_timeout(state, remaining)
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
+            let waited = self.log.changed.wait_timeout(state, remaining);
+            state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
-    }
-
-    /// Returns the client URL, `http://127.0.0.1:PORT`.
-    #[must_use]
-    pub fn url(&self) -> String {
-        format!("http://{}", self.address())
-    }
-
-    /// Returns the client address, `127.0.0.1:PORT`.
-    #[must_use]
-    pub fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.client_port)
-    }
-
-    /// The client port.
-    #[must_use]
-    pub fn port(&self) -> u16 {
-        self.client_port
     }
 
     /// Returns the PID of the spawned process, which is the wrapper if there is one.
@@ -495,22 +306,18 @@ impl Server {
 
     /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
+        // The PID may belong to another process by now.
+        if self.is_reaped {
+            return;
+        }
+
         // Killing only the tracer would leave the server running.
         for pid in self.wrapped() {
             let _ = Command::new("kill").args(["-KILL", &pid]).status();
         }
         // The process may have exited already.
         let _ = self.child.kill();
-        self.child.wait().expect("failed to wait for the child");
-    }
-
-    /// Sends SIGTERM and returns the exit status.
-    ///
-    /// # Panics
-    /// If the process does not exit within a minute.
-    pub fn terminate(&mut self) -> ExitStatus {
-        self.signal("TERM");
-        self.wait_exit()
+        self.reap();
     }
 
     /// Returns the PID of the server itself, even if it runs under a wrapper.
@@ -527,6 +334,8 @@ impl Server {
     /// # Panics
     /// If the server has exited.
     pub fn signal(&self, signal: &str) {
+        assert!(!self.is_reaped, "{} has exited", self.name);
+
         let pid = self.server_pid().to_string();
         let sent = Command::new("kill").args(["-s", signal, &pid]).status();
         assert!(
@@ -546,31 +355,21 @@ impl Server {
     /// # Panics
     /// If that takes more than a minute.
     pub fn wait_exit(&mut self) -> ExitStatus {
-        let deadline = Instant::now() + READY_TIMEOUT;
-        let mut state = self.log.lock();
-        while !state.closed {
-            let left = deadline.saturating_duration_since(Instant::now());
-            assert!(
-                !left.is_zero(),
-                "{} is still running:\n{}",
-                self.name,
-                state.lines.join("\n")
-            );
+        self.find_line("exit", |_| false);
+        self.reap()
+    }
 
-            state = self
-                .log
-                .changed
-                .wait_timeout(state, left)
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
-        }
-
-        drop(state);
+    fn reap(&mut self) -> ExitStatus {
+        self.is_reaped = true;
         self.child.wait().expect("failed to wait for the child")
+    }
+
+    pub(crate) fn is_reaped(&self) -> bool {
+        self.is_reaped
     }
 }
 
-impl Drop for Server {
+impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
         if thread::panicking() {

@@ -28,9 +28,11 @@ async fn http(
 ) -> String {
     let mut config = ClientConfig::clone(&config);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let socket = TcpStream::connect(member.address).await.expect("listening");
+    let socket = TcpStream::connect(member.server.address())
+        .await
+        .expect("listening");
     let tls = TlsConnector::from(Arc::new(config));
-    let name = ServerName::from(member.address.ip());
+    let name = ServerName::from(member.server.address().ip());
     let mut socket = tls
         .connect(name, socket)
         .await
@@ -138,9 +140,11 @@ async fn http2_rejection_arrives_during_upload() {
     let member = AuthTestServer::start("gateway-refusal", &[]);
     let root = member.certified(ROOT).await;
     enable_auth(&root).await;
-    let socket = TcpStream::connect(member.address).await.expect("listening");
+    let socket = TcpStream::connect(member.server.address())
+        .await
+        .expect("listening");
     let tls = TlsConnector::from(member.authority.client(ROOT));
-    let name = ServerName::from(member.address.ip());
+    let name = ServerName::from(member.server.address().ip());
     let socket = tls
         .connect(name, socket)
         .await
@@ -150,7 +154,7 @@ async fn http2_rejection_arrives_during_upload() {
 
     for round in 0..50 {
         sender = sender.ready().await.expect("open");
-        let uri = format!("https://{}/v3/kv/range", member.address);
+        let uri = format!("https://{}/v3/kv/range", member.server.address());
         let request = http::Request::post(uri).body(()).expect("a request");
         let (response, mut body) = sender.send_request(request, false).expect("sent");
         for part in [&b"{\"key\":"[..], b"\"aw==\"}"] {
@@ -179,7 +183,7 @@ async fn rejects_certificate_from_foreign_ca() {
     let member = AuthTestServer::start("auth-foreign", &[]);
     let dir = TestDir::new("auth-foreign-authority");
     let foreign = Authority::new(dir.path()).client_of(ROOT, &member.authority);
-    let rpc = Rpc::connect_tls(member.address, foreign).await;
+    let rpc = Rpc::connect_tls(member.server.address(), foreign).await;
 
     // In TLS 1.3 the client only sees the failure on its first call.
     if let Ok(rpc) = rpc {
@@ -355,7 +359,7 @@ async fn cve_2021_28235_secrets_do_not_leak() {
         assert!(log.contains("token_fingerprint"), "{log}");
 
         canaries.assert_absent_from("the log", log.as_bytes());
-        let files = canaries.assert_absent_from_dir(member.dir.path());
+        let files = canaries.assert_absent_from_dir(member.server.dir().path());
         assert!(files > 0, "the data directory is empty");
     }
 }

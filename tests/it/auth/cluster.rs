@@ -3,6 +3,7 @@
 use std::{path::Path, process::Command};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cluster::Cluster;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::program_or_skip;
@@ -11,7 +12,6 @@ use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::{ROOT, enable_auth, log_in, with_token};
 use crate::cluster::lock_cluster;
-use crate::cluster::members::Cluster;
 use crate::support::compare::{assert_rejected, get, put};
 
 fn assert_invalid_token<T: std::fmt::Debug>(response: Result<T, Status>) {

@@ -7,7 +7,8 @@
 use std::{collections::HashMap, fmt::Debug};
 
 use kvorum_proto::{authpb, etcdserverpb as pb};
-use kvorum_tests::process::{ServerOptions, TestDir, start_etcd};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::{Call, Rpc};
@@ -359,14 +360,13 @@ async fn auth_responses_match_etcd() {
 
     let dir = TestDir::new("auth-beside");
     let flags = ["--unsafe-no-fsync", "--bcrypt-cost", "4"];
-    let member = ServerOptions::new(&dir).flag("--bcrypt-cost").flag("4");
+    let member = Member::plain(&dir).flag("--bcrypt-cost=4");
 
     // etcd does not rate-limit failed logins.
     let member = member
-        .flag("--max-failed-logins-per-minute")
-        .flag("60000")
-        .start();
-    let etcd = start_etcd(&etcd, &dir, &flags);
+        .flag("--max-failed-logins-per-minute=60000")
+        .started();
+    let etcd = Member::etcd(&etcd, &dir).flags(flags).started();
     let mut pair = Pair {
         kvorum: Side::new(&member.url()).await,
         etcd: Side::new(&etcd.url()).await,

@@ -168,10 +168,10 @@ async fn post(
     let mut config = ClientConfig::clone(tls);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-    let socket = TcpStream::connect(member.address)
+    let socket = TcpStream::connect(member.server.address())
         .await
         .expect("the server is listening");
-    let name = ServerName::from(member.address.ip());
+    let name = ServerName::from(member.server.address().ip());
     let mut stream = connector.connect(name, socket).await.expect("accepted");
     let path = route.path;
     let body = route.body.to_string();

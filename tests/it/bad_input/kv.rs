@@ -1,9 +1,10 @@
 //! Range, Put, DeleteRange, Compact.
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::member::ServerKind;
 use tonic::Code;
 
-use crate::support::compare::{ServerKind, assert_rejected, delete, get, on_both, put, range};
+use crate::support::compare::{assert_rejected, delete, get, on_both, put, range};
 
 const KEY_MISSING: &str = "etcdserver: key is not provided";
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";

@@ -1,12 +1,13 @@
 //! Malformed messages, headers and method names.
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::member::ServerKind;
 use kvorum_tests::rpc::{Call, Raw};
 use prost::Message;
 use tonic::Code;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use crate::support::compare::{ServerKind, get, on_both, put};
+use crate::support::compare::{get, on_both, put};
 
 const PUT: &str = pb::PutRequest::PATH;
 

@@ -1,11 +1,10 @@
 //! Transactions that etcd rejects.
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::member::ServerKind;
 use tonic::Code;
 
-use crate::support::compare::{
-    ServerKind, assert_rejected, delete, get, on_both, op, put, range, txn,
-};
+use crate::support::compare::{assert_rejected, delete, get, on_both, op, put, range, txn};
 
 const DUPLICATE: &str = "etcdserver: duplicate key given in txn request";
 const TOO_MANY: &str = "etcdserver: too many operations in txn request";

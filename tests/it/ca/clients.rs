@@ -1,34 +1,17 @@
 //! Client authentication with the cluster CA: etcdctl with passwords and certificates, and kube-apiserver's flags.
 
-use std::path::Path;
 use std::process::{Command, Output};
 
+use kvorum_tests::cli::{TIMEOUT_FLAGS, text};
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
+use kvorum_tests::tls::Files;
 
-use super::{Member, MemberFlags, text};
 use crate::client_libraries;
-use crate::etcdctl::TIMEOUT_FLAGS;
 
-/// A user's client certificate, issued by `kvorum cert client`.
-struct Files<'a> {
-    dir: &'a Path,
-    user: &'a str,
-}
-
-impl<'a> Files<'a> {
-    fn issue(member: &Member, dir: &'a Path, user: &'a str) -> Self {
-        let out = dir.to_string_lossy();
-        member.run_ok(&["cert", "client", user, "--out-dir", &out]);
-        Self { dir, user }
-    }
-
-    fn etcdctl(&self, member: &Member, args: &[&str]) -> Output {
-        let cert = self.dir.join(format!("{}.crt", self.user));
-        let key = self.dir.join(format!("{}.key", self.user));
-        let output = member.etcdctl(&cert, &key, args);
-        output.expect("the tool is installed")
-    }
+fn etcdctl(member: &Member, files: &Files, args: &[&str]) -> Output {
+    member.etcdctl(files, args).expect("the tool is installed")
 }
 
 fn assert_success(output: &Output) -> String {
@@ -37,8 +20,6 @@ fn assert_success(output: &Output) -> String {
 }
 
 fn enable_auth(member: &Member) {
-    let cert = member.pki("admin.crt");
-    let key = member.pki("admin.key");
     for args in [
         &["user", "add", "root:secret of root"][..],
         &["user", "grant-role", "root", "root"],
@@ -55,9 +36,7 @@ fn enable_auth(member: &Member) {
         &["user", "grant-role", "app", "apps"],
         &["auth", "enable"],
     ] {
-        let output = member
-            .etcdctl(&cert, &key, args)
-            .expect("the tool is installed");
+        let output = etcdctl(member, &member.admin_files(), args);
         assert!(output.status.success(), "{args:?}: {}", text(&output));
     }
 }
@@ -69,25 +48,33 @@ fn etcdctl_authenticates_by_certificate_or_password() {
     }
 
     let dir = TestDir::new("users");
-    let member = MemberFlags::new(&dir, "a").start();
-    let app = Files::issue(&member, dir.path(), "app");
-    let unknown_user = Files::issue(&member, dir.path(), "unknown");
+    let member = Member::with_ca(&dir, "a").started();
+    let app = member.issue(dir.path(), "app", &[]);
+    let unknown_user = member.issue(dir.path(), "unknown", &[]);
     enable_auth(&member);
-    assert_success(&app.etcdctl(&member, &["put", "/app/a", "1"]));
+    assert_success(&etcdctl(&member, &app, &["put", "/app/a", "1"]));
 
-    let rejected = text(&app.etcdctl(&member, &["put", "/other", "1"]));
+    let rejected = text(&etcdctl(&member, &app, &["put", "/other", "1"]));
     assert!(rejected.contains("permission denied"), "{rejected}");
 
     // A valid certificate for a user that does not exist.
-    let denied = unknown_user.etcdctl(&member, &["get", "/app/a"]);
+    let denied = etcdctl(&member, &unknown_user, &["get", "/app/a"]);
     assert!(!denied.status.success(), "{}", text(&denied));
 
     // A password takes precedence over the certificate.
     let password = ["--user", "app:secret of app"];
-    let received = unknown_user.etcdctl(&member, &[&password[..], &["get", "/app/a"]].concat());
+    let received = etcdctl(
+        &member,
+        &unknown_user,
+        &[&password[..], &["get", "/app/a"]].concat(),
+    );
     assert_eq!(assert_success(&received), "/app/a\n1\n");
 
-    let wrong = unknown_user.etcdctl(&member, &["--user", "app:guess", "get", "/app/a"]);
+    let wrong = etcdctl(
+        &member,
+        &unknown_user,
+        &["--user", "app:guess", "get", "/app/a"],
+    );
     assert!(
         text(&wrong).contains("invalid user ID or password"),
         "{}",
@@ -105,12 +92,14 @@ fn password_suffices_without_client_cert_auth() {
     };
 
     let dir = TestDir::new("passwords");
-    let member = MemberFlags::new(&dir, "a").start_with(&["--client-cert-auth=false"]);
+    let member = Member::with_ca(&dir, "a")
+        .flags(["--client-cert-auth=false"])
+        .started();
     enable_auth(&member);
     let run = |args: &[&str]| {
         let mut command = Command::new(&etcdctl);
         command
-            .arg(format!("--endpoints={}", member.client_url))
+            .arg(format!("--endpoints={}", member.url()))
             .arg(format!("--cacert={}", member.pki("ca.pem").display()))
             .args(TIMEOUT_FLAGS)
             .args(args);
@@ -135,7 +124,7 @@ fn go_client_accepts_apiserver_files() {
     };
 
     let dir = TestDir::new("apiserver");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let out = dir.path().to_string_lossy().into_owned();
     let output = member.run_ok(&["cert", "client", "apiserver", "--out-dir", &out]);
 

@@ -5,52 +5,42 @@ use std::net::TcpListener;
 use std::process::Stdio;
 
 use kvorum_pki::{CertificateSubject, JoinToken, RootPin, Validity};
-use kvorum_tests::process::{Server, TestDir};
+use kvorum_tests::cli::text;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
 use rustls::{ServerConnection, StreamOwned};
 
 use super::known_ca::{DAY_S, KnownCa, now};
-use super::{MemberFlags, join_command, text};
 
 /// Creates a member whose certificate was issued at `unix_s`.
-fn with_known_authority(options: &MemberFlags, unix_s: i64) {
-    let client = format!("http://127.0.0.1:{}", options.client_port);
-    let peer = format!("127.0.0.1:{}", options.peer_port);
-    let mut command = std::process::Command::new(kvorum_tests::process::kvorum_bin());
-    command
-        .args(["serve", "--log-format", "json", "--name", &options.name])
-        .arg("--data-dir")
-        .arg(&options.data_dir)
-        .args([
-            "--listen-client-urls",
-            &client,
-            "--client-allow-plaintext=true",
-        ])
-        .args(["--listen-peer-urls", &format!("http://{peer}")])
-        .args(["--initial-advertise-peer-urls", &format!("https://{peer}")])
-        .args(["--peer-allow-plaintext=true", "--listen-metrics-urls=none"])
-        .args(["--listen-console-url=none"]);
-
-    let mut server = Server::spawn_on(command, "kvorum", options.client_port);
-    assert!(server.wait_ready_or_exit(), "{}", server.log());
-    assert!(server.terminate().success());
+fn with_known_authority(member: &mut Member, unix_s: i64) {
+    let peer = member.peer_address();
+    member.spawn_with([
+        format!("--listen-client-urls=http://{}", member.address()),
+        format!("--listen-peer-urls=http://{peer}"),
+        format!("--initial-advertise-peer-urls=https://{peer}"),
+        "--client-allow-plaintext=true".to_owned(),
+        "--peer-allow-plaintext=true".to_owned(),
+    ]);
+    member.wait_ready();
+    member.stop();
 
     let known = KnownCa::generate();
-    let bundle = known.node(&options.data_dir, Validity::from_now(unix_s, 30 * DAY_S));
-    known.install(&options.data_dir, &bundle);
+    let bundle = known.node(&member.data_dir, Validity::from_now(unix_s, 30 * DAY_S));
+    known.install(&member.data_dir, &bundle);
 }
 
 #[test]
 fn renews_certificates_after_long_downtime() {
     let dir = TestDir::new("long-off");
-    let options = MemberFlags::new(&dir, "a");
-    with_known_authority(&options, now() - 400 * DAY_S);
+    let mut member = Member::with_ca(&dir, "a");
+    with_known_authority(&mut member, now() - 400 * DAY_S);
 
-    let member = options.start();
+    member.start();
 
-    let cert = member.pki("admin.crt");
-    let key = member.pki("admin.key");
-    until(|| match member.etcdctl(&cert, &key, &["put", "k", "v"]) {
+    let admin = member.admin_files();
+    until(|| match member.etcdctl(&admin, &["put", "k", "v"]) {
         Some(put) if !put.status.success() => Err(text(&put)),
         _ => Ok(()),
     });
@@ -68,7 +58,7 @@ fn join_tolerates_clock_skew() {
         let pin = RootPin::from_certificate(&known.root.certificate).expect("a root");
         let token = JoinToken::generate(pin, &[address]).expect("random");
 
-        let mut joining = join_command(&token.to_text(), &MemberFlags::new(&dir, "b"));
+        let mut joining = Member::with_ca(&dir, "b").cli_with_settings(&["join", &token.to_text()]);
         let mut joining = joining.stderr(Stdio::null()).spawn().expect("starts");
         let (socket, _) = listener.accept().expect("the host connects");
         let mut stream = StreamOwned::new(ServerConnection::new(config).expect("valid"), socket);

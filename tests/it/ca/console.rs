@@ -2,19 +2,10 @@
 
 use std::process::{Command, Output};
 
+use kvorum_tests::cli::{run_cli, text};
+use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_port};
 use kvorum_tests::skip::program_or_skip;
-
-use super::{Member, MemberFlags, text};
-
-/// Starts a member with a console and returns the console port.
-fn with_console(options: &MemberFlags) -> (Member, u16) {
-    let port = free_port();
-    (
-        options.start_listening(&[("--listen-console-url", port)]),
-        port,
-    )
-}
 
 fn curl(member: &Member, args: &[&str]) -> Output {
     let mut command = Command::new("curl");
@@ -29,18 +20,19 @@ fn curl(member: &Member, args: &[&str]) -> Output {
 #[test]
 fn console_defaults_to_tls_and_login() {
     let dir = TestDir::new("https-console");
-    let (member, port) = with_console(&MemberFlags::new(&dir, "a"));
+    let port = free_port();
     let url = format!("https://127.0.0.1:{port}");
-    let log_line = member
-        .server
-        .wait_log(|line| line.contains("the console has no administrator yet"));
+    let member = Member::with_ca(&dir, "a")
+        .flags(["--listen-console-url", &url])
+        .started();
+    let log_line = member.wait_log(|line| line.contains("the console has no administrator yet"));
     assert!(log_line.contains(&format!("{url}/setup#")), "{log_line}");
 
     let link = member.run_ok(&["admin", "login-link"]);
     assert!(link.starts_with(&format!("{url}/setup#")), "{link}");
     assert!(link.contains("single use, expires "), "{link}");
 
-    let no_member = super::run_cli(&dir.path().join("empty"), &["admin", "login-link"]);
+    let no_member = run_cli(&dir.path().join("empty"), &["admin", "login-link"]);
     assert!(
         text(&no_member).contains("no member is running on"),
         "{}",

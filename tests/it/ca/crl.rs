@@ -4,19 +4,19 @@ use std::fs;
 use std::process::Command;
 
 use kvorum_pki::Serial;
+use kvorum_tests::cli::text;
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::skip::program_or_skip;
+use kvorum_tests::tls::certificates;
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
-
-use super::tls_client::{Files, certificates};
-use super::{MemberFlags, text};
 
 #[test]
 fn crl_is_signed_and_complete() {
     let dir = TestDir::new("crl");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let out = dir.path().join("out");
-    let created = ["stolen", "left", "kept"].map(|user| Files::issue(&member, &out, user, &[]));
+    let created = ["stolen", "left", "kept"].map(|user| member.issue(&out, user, &[]));
     let chains = created.each_ref().map(|files| certificates(&files.cert));
     let serials = chains.each_ref().map(|chain| {
         let serial = Serial::from_certificate(&chain[0]).expect("a certificate");

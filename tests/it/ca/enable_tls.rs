@@ -1,139 +1,81 @@
 //! Rolling migration from plaintext to TLS: a three-member cluster gets a CA and certificates while a client writes.
 
-use std::process::Command;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin};
+use kvorum_tests::cli::{output, run_cli, text};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, free_ports};
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::{until, until_async};
 use tokio::task::JoinHandle;
 
-use super::tls_client::Files;
-use super::{Member, run_cli, text};
 use crate::support::compare::{get, put};
 
 /// Accepted protocols of a member.
 #[derive(Clone, Copy)]
 enum TransportMode {
-    Plain,
     Both,
     Tls,
 }
 
-/// A member and its ports: client, plaintext peer and TLS peer.
-struct MigratingMember {
-    name: &'static str,
-    member: Member,
-    ports: [u16; 3],
-}
-
-impl MigratingMember {
-    fn peer_url(&self, mode: TransportMode) -> String {
-        let [_, plain, tls] = self.ports;
-        match mode {
-            TransportMode::Plain => format!("http://127.0.0.1:{plain}"),
-            TransportMode::Both => format!("http://127.0.0.1:{plain},https://127.0.0.1:{tls}"),
-            TransportMode::Tls => format!("https://127.0.0.1:{tls}"),
+impl TransportMode {
+    fn urls(self, plain: SocketAddr, tls: SocketAddr) -> String {
+        match self {
+            Self::Both => format!("http://{plain},https://{tls}"),
+            Self::Tls => format!("https://{tls}"),
         }
     }
+}
 
-    /// The flags shared by the server and the commands that obtain its certificates.
-    fn settings(&self, mode: TransportMode) -> Vec<String> {
-        let port = self.ports[0];
-        let (clients, plain) = match mode {
-            TransportMode::Plain => (format!("http://127.0.0.1:{port}"), true),
-            TransportMode::Both => (
-                format!("http://127.0.0.1:{port},https://127.0.0.1:{port}"),
-                true,
-            ),
-            TransportMode::Tls => (format!("https://127.0.0.1:{port}"), false),
-        };
+/// Returns the peer URLs of a member whose TLS peer listener is on `tls_port`.
+fn peer_urls(member: &Member, tls_port: u16, mode: TransportMode) -> String {
+    mode.urls(member.peer_address(), ([127, 0, 0, 1], tls_port).into())
+}
 
-        let peers = self.peer_url(mode);
-        let mut args = vec!["--data-dir", self.member.data_dir.to_str().expect("UTF-8")];
-        args.extend(["--name", self.name, "--listen-client-urls", &clients]);
-        args.extend(["--listen-peer-urls", &peers]);
-        args.extend([
-            "--listen-metrics-urls",
-            "none",
-            "--listen-console-url",
-            "none",
-        ]);
-        args.extend(
-            plain
-                .then_some(["--client-allow-plaintext", "--peer-allow-plaintext"])
-                .iter()
-                .flatten(),
-        );
-        args.into_iter().map(str::to_owned).collect()
+/// Sets the flags that the server shares with the commands that obtain its certificates.
+fn set_mode(member: &mut Member, tls_port: u16, mode: TransportMode) {
+    let clients = mode.urls(member.address(), member.address());
+    let peers = peer_urls(member, tls_port, mode);
+    member.set_flags([
+        "--listen-client-urls",
+        &clients,
+        "--listen-peer-urls",
+        &peers,
+    ]);
+
+    if matches!(mode, TransportMode::Tls) {
+        member.unset_flag("--client-allow-plaintext");
+        member.unset_flag("--peer-allow-plaintext");
     }
+}
 
-    /// Spawns the server without waiting for it to become ready.
-    fn start(&mut self, mode: TransportMode, extra_flags: &[String]) {
-        let mut command = Command::new(kvorum_bin());
-        command
-            .arg("serve")
-            .args(self.settings(mode))
-            .args(extra_flags);
-        let server = Server::spawn_on(command, "kvorum", self.ports[0]);
-        self.member.server = server;
-    }
-
-    fn wait_ready(&self) {
-        assert!(
-            self.member.server.wait_ready_or_exit(),
-            "{}",
-            self.member.server.log()
-        );
-    }
-
-    fn restart(&mut self, mode: TransportMode) {
-        assert!(self.member.server.terminate().success());
-        self.start(mode, &[]);
-        self.wait_ready();
-    }
-
-    /// Runs a command with the member's flags and asserts that it succeeds.
-    fn run(&self, args: &[&str]) -> String {
-        let mut command = Command::new(kvorum_bin());
-        let output = command
-            .args(args)
-            .args(self.settings(TransportMode::Both))
-            .output()
-            .expect("starts");
-        assert!(output.status.success(), "{args:?}: {}", text(&output));
-        text(&output)
-    }
+/// Runs a command with the member's flags and asserts that it succeeds.
+fn run_with_settings(member: &Member, args: &[&str]) -> String {
+    let output = output(&mut member.cli_with_settings(args));
+    assert!(output.status.success(), "{args:?}: {}", text(&output));
+    text(&output)
 }
 
 /// Starts three members with `--initial-cluster` and without certificates.
-fn start_plaintext_cluster(dir: &TestDir) -> Vec<MigratingMember> {
-    let mut nodes: Vec<MigratingMember> = ["m1", "m2", "m3"]
-        .into_iter()
-        .map(|name| MigratingMember {
-            name,
-            member: Member {
-                // A placeholder until the ports of all members are known.
-                server: Server::spawn_on(Command::new("true"), "nothing yet", 0),
-                data_dir: dir.path().join(name),
-                client_url: String::new(),
-            },
-            ports: free_ports(),
-        })
-        .collect();
-    let all: Vec<String> = nodes
-        .iter()
-        .map(|node| format!("{}={}", node.name, node.peer_url(TransportMode::Plain)))
-        .collect();
+fn start_plaintext_cluster(dir: &TestDir) -> Vec<Member> {
+    let member =
+        |_| Member::plain(dir).flags(["--listen-metrics-urls=none", "--listen-console-url=none"]);
+    let mut members = Cluster::fixed((0..3).map(member)).started().members;
 
-    let initial_cluster = ["--initial-cluster".to_owned(), all.join(",")];
-    for node in &mut nodes {
-        node.start(TransportMode::Plain, &initial_cluster);
+    // From now on, the members advertise what they listen on.
+    for member in &mut members {
+        for flag in [
+            "--initial-cluster",
+            "--initial-advertise-peer-urls",
+            "--advertise-client-urls",
+        ] {
+            member.unset_flag(flag);
+        }
     }
-
-    nodes.iter().for_each(MigratingMember::wait_ready);
-    nodes
+    members
 }
 
 /// Client that writes in plain text to any member that accepts it.
@@ -214,15 +156,13 @@ fn id(member: &Member, name: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn migrates_plaintext_cluster_to_tls_online() {
     let dir = TestDir::new("from-plain");
-    let mut nodes = start_plaintext_cluster(&dir);
-    let urls = nodes
-        .iter()
-        .map(|node| format!("http://127.0.0.1:{}", node.ports[0]));
-    let writer = Writer::start(urls.collect());
+    let mut members = start_plaintext_cluster(&dir);
+    let tls_ports: [u16; 3] = free_ports();
+    let writer = Writer::start(members.iter().map(Member::url).collect());
     writer.wait_for_write().await;
 
     // Create the CA on the first member.
-    assert!(nodes[0].member.server.terminate().success());
+    members[0].stop();
     let rejected = run_cli(&dir.path().join("nobody"), &["ca", "create"]);
     assert!(
         text(&rejected).contains("contains no member"),
@@ -230,58 +170,59 @@ async fn migrates_plaintext_cluster_to_tls_online() {
         text(&rejected)
     );
 
-    let output = nodes[0].run(&["ca", "create"]);
+    set_mode(&mut members[0], tls_ports[0], TransportMode::Both);
+    let output = run_with_settings(&members[0], &["ca", "create"]);
     assert!(
         output.contains("created the certificate authority"),
         "{output}"
     );
-    nodes[0].start(TransportMode::Both, &[]);
-    nodes[0].wait_ready();
-    update_peer_urls(&nodes, 0, TransportMode::Both);
+    members[0].start();
+    update_peer_urls(&members, 0, tls_ports[0], TransportMode::Both);
     writer.wait_for_write().await;
 
     // The other members obtain their certificates from it.
     for index in [1, 2] {
-        let first = &nodes[0].member;
-        let id = id(first, nodes[index].name);
+        let first = &members[0];
+        let id = id(first, members[index].name());
         let line = first.run_ok(&["token", "create", "--role", "rejoin", "--member", &id]);
         let token = line
             .trim()
             .strip_prefix("kvorum rejoin ")
             .expect("a rejoin command");
-        assert!(nodes[index].member.server.terminate().success());
+        members[index].stop();
 
-        nodes[index].run(&["rejoin", token]);
-        nodes[index].start(TransportMode::Both, &[]);
-        nodes[index].wait_ready();
-        update_peer_urls(&nodes, index, TransportMode::Both);
+        set_mode(&mut members[index], tls_ports[index], TransportMode::Both);
+        run_with_settings(&members[index], &["rejoin", token]);
+        members[index].start();
+        update_peer_urls(&members, index, tls_ports[index], TransportMode::Both);
         writer.wait_for_write().await;
     }
 
     let written = writer.finish().await;
 
-    disable_plaintext(&mut nodes, &written.to_string()).await;
+    disable_plaintext(&mut members, tls_ports, &written.to_string()).await;
 }
 
 /// Updates a member's peer URLs in the cluster.
-fn update_peer_urls(nodes: &[MigratingMember], index: usize, mode: TransportMode) {
-    let first = &nodes[0].member;
-    let node = &nodes[index];
-    let id = id(first, node.name);
-    let urls = node.peer_url(mode);
+fn update_peer_urls(members: &[Member], index: usize, tls_port: u16, mode: TransportMode) {
+    let first = &members[0];
+    let member = &members[index];
+    let id = id(first, member.name());
+    let urls = peer_urls(member, tls_port, mode);
     first.run_ok(&["member", "update", &id, "--peer-urls", &urls]);
 }
 
 /// Switches all members to TLS only.
-async fn disable_plaintext(nodes: &mut [MigratingMember], written: &str) {
+async fn disable_plaintext(members: &mut [Member], tls_ports: [u16; 3], written: &str) {
     for index in 0..3 {
-        update_peer_urls(nodes, index, TransportMode::Tls);
+        update_peer_urls(members, index, tls_ports[index], TransportMode::Tls);
     }
 
     for index in 0..3 {
-        nodes[index].restart(TransportMode::Tls);
-        let port = nodes[index].ports[0];
-        let files = Files::admin(&nodes[0].member);
+        set_mode(&mut members[index], tls_ports[index], TransportMode::Tls);
+        members[index].restart();
+        let port = members[index].address().port();
+        let files = members[0].admin_files();
         let rpc = files
             .connect(([127, 0, 0, 1], port).into())
             .await
@@ -293,7 +234,7 @@ async fn disable_plaintext(nodes: &mut [MigratingMember], written: &str) {
 
     // A member reports its certificate shortly after it starts serving.
     until(|| {
-        let status = text(&nodes[0].member.run_cli(&["ca", "status"]));
+        let status = text(&members[0].run_cli(&["ca", "status"]));
         let certified = status.lines().filter(|line| line.starts_with("member "));
         let has_all = certified.count() == 3;
         has_all.then_some(()).ok_or(status)

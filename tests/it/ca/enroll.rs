@@ -7,10 +7,10 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::{text, token_of};
+use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
-
-use super::tls_client::{Files, address};
-use super::{Member, MemberFlags, join, text, token_of};
+use kvorum_tests::tls::Files;
 
 /// Creates a client token and extracts it from the printed command.
 fn client_token(member: &Member, role: &str, user: &str) -> String {
@@ -62,15 +62,15 @@ async fn put(at: SocketAddr, files: &Files) {
 #[tokio::test]
 async fn join_writes_all_client_files() {
     let dir = TestDir::new("enrol");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let token = client_token(&member, "client", "app");
     let out = dir.path().join("out");
     let output = assert_success(&enroll(&token, &out));
 
     for part in [
-        format!("--endpoints={}", member.client_url),
+        format!("--endpoints={}", member.url()),
         format!("--etcd-certfile={}", out.join("app.crt").display()),
-        format!("--etcd-servers={}", member.client_url),
+        format!("--etcd-servers={}", member.url()),
     ] {
         assert!(output.contains(&part), "{part:?} is not in {output}");
     }
@@ -94,10 +94,8 @@ async fn join_writes_all_client_files() {
     ];
     assert_eq!(found, expected.map(|(name, mode)| (name.to_owned(), mode)));
 
-    put(address(&member), &Files::in_dir(&out, "app")).await;
-    let cert = out.join("app.crt");
-    let key = out.join("app.key");
-    if let Some(received) = member.etcdctl(&cert, &key, &["get", "k"]) {
+    put(member.address(), &Files::in_dir(&out, "app")).await;
+    if let Some(received) = member.etcdctl(&Files::in_dir(&out, "app"), &["get", "k"]) {
         assert_eq!(assert_success(&received), "k\nv\n");
     }
 
@@ -118,7 +116,7 @@ async fn join_writes_all_client_files() {
 #[test]
 fn interrupted_join_resumes_with_same_key() {
     let dir = TestDir::new("enrol-again");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let token = client_token(&member, "client", "app");
     let out = dir.path().join("out");
     fs::create_dir(&out).expect("the test directory is writable");
@@ -142,11 +140,11 @@ fn interrupted_join_resumes_with_same_key() {
 #[test]
 fn token_is_limited_to_its_role() {
     let dir = TestDir::new("enrol-roles");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let token = client_token(&member, "client", "app");
-    let b = MemberFlags::new(&dir, "b");
+    let b = Member::with_ca(&dir, "b");
     assert_fails(
-        &join(&token, &b),
+        &b.join(&token),
         "not for a member: use it with `kvorum join TOKEN --out-dir DIR`",
     );
 
@@ -179,7 +177,7 @@ fn token_is_limited_to_its_role() {
     // The failed attempts did not consume either token.
     assert_success(&as_user("app"));
     assert_fails(&as_user("app"), "already exists");
-    assert_success(&join(member_token, &b));
+    assert_success(&b.join(member_token));
     let nameless = member.run_cli(&["token", "create", "--role", "client"]);
     assert!(text(&nameless).contains("--name"), "{}", text(&nameless));
 }
@@ -187,7 +185,7 @@ fn token_is_limited_to_its_role() {
 #[test]
 fn admin_token_grants_admin_access() {
     let dir = TestDir::new("enrol-admin");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let token = client_token(&member, "admin", "boss");
     let out = dir.path().join("out");
     assert_success(&enroll(&token, &out));
@@ -196,7 +194,7 @@ fn admin_token_grants_admin_access() {
     let [ca, cert, key] = files.each_ref().map(|path| path.to_string_lossy());
     let access = ["--cacert", &ca, "--cert", &cert, "--key", &key];
     let with = |args: &[&str]| {
-        let endpoints = ["--endpoints", &*member.client_url];
+        let endpoints = ["--endpoints", &member.url()];
         assert_success(&kvorum(&[args, &endpoints[..], &access[..]].concat()))
     };
     let list = with(&["token", "list"]);
@@ -212,7 +210,7 @@ fn admin_token_grants_admin_access() {
     let [cert, key] = [&cert, &key].map(|path| path.to_string_lossy());
     let args = ["token", "create", "--role", "admin", "--name", "app"];
     let access = ["--cacert", &*ca, "--cert", &cert, "--key", &key];
-    let endpoints = ["--endpoints", &*member.client_url];
+    let endpoints = ["--endpoints", &member.url()];
     let output = kvorum(&[&args[..], &endpoints[..], &access[..]].concat());
     assert_fails(&output, "only administrators may do this");
 }

@@ -3,25 +3,24 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::Command;
 
-use kvorum_tests::process::{Server, TestDir, kvorum_bin};
-
-use super::{MemberFlags, text};
+use kvorum_tests::cli::{text, token_of};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::tls::Files;
 
 #[test]
 fn generated_certificates_work_with_etcdctl() {
     let dir = TestDir::new("first-start");
-    let member = MemberFlags::new(&dir, "a").start();
-    let cert = member.pki("admin.crt");
-    let key = member.pki("admin.key");
-    let Some(put) = member.etcdctl(&cert, &key, &["put", "hello", "world"]) else {
+    let member = Member::with_ca(&dir, "a").started();
+    let admin = member.admin_files();
+    let Some(put) = member.etcdctl(&admin, &["put", "hello", "world"]) else {
         return;
     };
 
     assert!(put.status.success(), "{}", text(&put));
     let received = member
-        .etcdctl(&cert, &key, &["get", "hello"])
+        .etcdctl(&admin, &["get", "hello"])
         .expect("the tool is installed");
     assert_eq!(text(&received), "hello\nworld\n");
 
@@ -58,15 +57,15 @@ fn generated_certificates_work_with_etcdctl() {
 #[test]
 fn issues_and_renews_client_certificate() {
     let dir = TestDir::new("client-cert");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let out = dir.path().join("out");
     let out_dir = out.to_string_lossy().into_owned();
     let output = member.run_ok(&["cert", "client", "app", "--out-dir", &out_dir]);
 
     for part in [
-        format!("--endpoints={}", member.client_url),
+        format!("--endpoints={}", member.url()),
         format!("--etcd-certfile={}", out.join("app.crt").display()),
-        format!("--etcd-servers={}", member.client_url),
+        format!("--etcd-servers={}", member.url()),
     ] {
         assert!(output.contains(&part), "{part:?} is not in {output}");
     }
@@ -82,7 +81,7 @@ fn issues_and_renews_client_certificate() {
 
     let cert = out.join("app.crt");
     let key = out.join("app.key");
-    if let Some(put) = member.etcdctl(&cert, &key, &["put", "k", "v"]) {
+    if let Some(put) = member.etcdctl(&Files::in_dir(&out, "app"), &["put", "k", "v"]) {
         assert!(put.status.success(), "{}", text(&put));
     }
 
@@ -104,7 +103,7 @@ fn issues_and_renews_client_certificate() {
     assert!(list.contains(" client app valid "), "{list}");
 
     // A client certificate does not grant admin access.
-    let member_flags = ["token", "create", "--endpoints", &member.client_url];
+    let member_flags = ["token", "create", "--endpoints", &member.url()];
     let ca = member.pki("ca.pem");
     let files = [("--cacert", &ca), ("--cert", &cert), ("--key", &key)];
     let mut args: Vec<String> = member_flags.map(str::to_owned).into();
@@ -125,7 +124,7 @@ fn issues_and_renews_client_certificate() {
 #[test]
 fn ca_status_and_export() {
     let dir = TestDir::new("ca");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let status = member.run_ok(&["ca", "status"]);
     assert!(status.contains("trust domain "), "{status}");
     assert!(status.contains("no rotation in progress"), "{status}");
@@ -137,18 +136,11 @@ fn ca_status_and_export() {
 #[test]
 fn token_create_requires_advertised_address() {
     let dir = TestDir::new("unreachable");
-    let options = MemberFlags::new(&dir, "a");
-    let url = format!("https://127.0.0.1:{}", options.client_port);
-    let mut command = Command::new(kvorum_bin());
-    command
-        .args(["serve", "--log-format", "json", "--data-dir"])
-        .arg(&options.data_dir)
-        .args(["--listen-client-urls", &url, "--listen-metrics-urls=none"])
-        .arg("--listen-console-url=none");
+    let mut member = Member::with_ca(&dir, "a");
+    member.unset_flag("--listen-peer-urls");
+    member.start();
 
-    let server = Server::spawn_on(command, "kvorum", options.client_port);
-    assert!(server.wait_ready_or_exit(), "{}", server.log());
-    let rejected = super::run_cli(&options.data_dir, &["token", "create"]);
+    let rejected = member.run_cli(&["token", "create"]);
     assert_eq!(rejected.status.code(), Some(7));
 
     assert!(
@@ -161,19 +153,18 @@ fn token_create_requires_advertised_address() {
 #[test]
 fn creates_lists_and_revokes_tokens() {
     let dir = TestDir::new("tokens");
-    let options = MemberFlags::new(&dir, "a");
-    let member = options.start();
+    let member = Member::with_ca(&dir, "a").started();
     let line = member.run_ok(&["token", "create", "--name", "b", "--ttl", "10m"]);
     assert_eq!(line.lines().count(), 1, "{line}");
 
-    let token = super::token_of(&line);
+    let token = token_of(&line);
     let id = token.split('.').nth(1).expect("kv1.ID.…");
     let list = member.run_ok(&["token", "list"]);
     assert!(list.contains(&format!("{id}, member, b, open, ")), "{list}");
 
     member.run_ok(&["token", "revoke", id]);
-    let other = MemberFlags::new(&dir, "b");
-    let rejected = super::join(token, &other);
+    let other = Member::with_ca(&dir, "b");
+    let rejected = other.join(token);
     assert_eq!(rejected.status.code(), Some(7));
     assert!(
         text(&rejected).contains("unknown token"),
@@ -182,7 +173,7 @@ fn creates_lists_and_revokes_tokens() {
     );
 
     let typo = token.replacen(id, &id.chars().rev().collect::<String>(), 1);
-    let typo = super::join(&typo, &other);
+    let typo = other.join(&typo);
     assert_eq!(typo.status.code(), Some(7));
     assert!(!text(&typo).contains("unknown token"), "{}", text(&typo));
     assert_ne!(text(&typo), text(&rejected));
@@ -191,19 +182,19 @@ fn creates_lists_and_revokes_tokens() {
 #[test]
 fn status_reports_remote_endpoints() {
     let dir = TestDir::new("remote-status");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let local = text(&member.run_cli(&["status"]));
     assert!(local.contains(" in use), quota "), "{local}");
 
-    let table = member.run_ok(&["status", "--endpoints", &member.client_url]);
-    let row = format!("{} a leader running ", member.client_url);
+    let table = member.run_ok(&["status", "--endpoints", &member.url()]);
+    let row = format!("{} a leader running ", member.url());
     assert!(
         crate::support::single_spaced(&table).contains(&row),
         "{table}"
     );
 
     let unreachable = "https://127.0.0.1:1";
-    let both = format!("{},{unreachable}", member.client_url);
+    let both = format!("{},{unreachable}", member.url());
     for (endpoints, code) in [(both.as_str(), 1), (unreachable, 7)] {
         let output = member.run_cli(&["status", "--endpoints", endpoints]);
         assert_eq!(output.status.code(), Some(code), "{}", text(&output));

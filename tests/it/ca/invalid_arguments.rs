@@ -1,8 +1,8 @@
 //! Invalid arguments must fail without side effects, and must not create anything unusable.
 
+use kvorum_tests::cli::{run_cli, text, token_of};
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
-
-use super::{Member, MemberFlags, join, run_cli, text, token_of};
 
 /// Runs a `kvorum` command that must fail and returns its output.
 fn run_failing(member: &Member, args: &[&str]) -> String {
@@ -14,7 +14,7 @@ fn run_failing(member: &Member, args: &[&str]) -> String {
 #[test]
 fn revoking_unknown_certificate_requires_flag() {
     let dir = TestDir::new("mistyped");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let serial = "1".repeat(32);
     for args in [
         &["cert", "revoke", &serial][..],
@@ -34,7 +34,7 @@ fn revoking_unknown_certificate_requires_flag() {
 #[test]
 fn does_not_issue_for_revoked_user() {
     let dir = TestDir::new("made-in-vain");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let out = dir.path().join("clients");
     let out = out.to_string_lossy();
     member.run_ok(&["cert", "client", "app", "--out-dir", &out]);
@@ -65,7 +65,7 @@ fn does_not_issue_for_revoked_user() {
 #[test]
 fn rejects_invalid_token_name_and_ttl() {
     let dir = TestDir::new("steering-names");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     for args in [
         &["--role", "client", "--name", "a\nb"][..],
         &["--role", "client", "--name", "a\u{1b}[2Jb"],
@@ -86,15 +86,15 @@ fn rejects_invalid_token_name_and_ttl() {
 #[test]
 fn join_after_data_loss_suggests_member_remove() {
     let dir = TestDir::new("emptied");
-    let member = MemberFlags::new(&dir, "a").start();
-    let second = MemberFlags::new(&dir, "b");
-    let joined = join(token_of(&member.run_ok(&["token", "create"])), &second);
+    let member = Member::with_ca(&dir, "a").started();
+    let mut second = Member::with_ca(&dir, "b");
+    let joined = second.join(token_of(&member.run_ok(&["token", "create"])));
     assert!(joined.status.success(), "{}", text(&joined));
 
     std::fs::remove_dir_all(&second.data_dir).expect("the path exists");
     let line = member.run_ok(&["token", "create"]);
     let token = token_of(&line);
-    let run_failing = join(token, &second);
+    let run_failing = second.join(token);
     assert!(!run_failing.status.success(), "{}", text(&run_failing));
 
     let output = text(&run_failing);
@@ -104,11 +104,10 @@ fn join_after_data_loss_suggests_member_remove() {
     member.run_ok(&["member", "remove", id]);
 
     // Retry with the same token and directory.
-    let again = join(token, &second);
+    let again = second.join(token);
     assert!(again.status.success(), "{}", text(&again));
 
-    let started = second.start();
-    drop(started);
+    second.start();
 }
 
 #[test]

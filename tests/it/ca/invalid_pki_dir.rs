@@ -5,33 +5,29 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
+use kvorum_tests::cli::{run_cli, text, token_of};
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 
-use super::{Member, MemberFlags, join, run_cli, text, token_of};
-
 /// Runs the member until the cluster has adopted its CA. Before that, a restart would generate a new one.
-fn initialize(options: &MemberFlags) {
-    let mut member = options.start();
+fn initialize(member: &mut Member) {
+    member.start();
     member.wait_for_ca();
-    assert!(member.server.terminate().success());
-}
-
-fn pki(options: &MemberFlags, name: &str) -> std::path::PathBuf {
-    options.data_dir.join("pki").join(name)
+    member.stop();
 }
 
 #[test]
 fn reports_missing_or_truncated_file_with_advice() {
     let dir = TestDir::new("lost-files");
-    let options = MemberFlags::new(&dir, "a");
-    initialize(&options);
+    let mut member = Member::with_ca(&dir, "a");
+    initialize(&mut member);
     let backup = dir.path().join("kept");
     for (name, advice) in [
         ("seal.key", "copy it from another one (mode 600)"),
         ("ca.pem", "copy it from another one (mode 600)"),
         ("node.pem", "`kvorum rejoin TOKEN`"),
     ] {
-        let path = pki(&options, name);
+        let path = member.pki(name);
         fs::copy(&path, &backup).expect("the test directory is writable");
         let length = fs::metadata(&path).expect("the path exists").len();
         let file = OpenOptions::new().write(true).open(&path);
@@ -39,15 +35,15 @@ fn reports_missing_or_truncated_file_with_advice() {
             .set_len(length / 2)
             .expect("the test directory is writable");
 
-        let (code, output) = options.start_failing();
-        assert_eq!(code, Some(3), "{output}");
+        let (status, output) = member.start_failing();
+        assert_eq!(status.code(), Some(3), "{output}");
         for part in [format!("{} is corrupt", path.display()), advice.to_owned()] {
             assert!(output.contains(&part), "{part:?} is not in {output}");
         }
 
         fs::remove_file(&path).expect("the test directory is writable");
-        let (code, output) = options.start_failing();
-        assert_eq!(code, Some(3), "{output}");
+        let (status, output) = member.start_failing();
+        assert_eq!(status.code(), Some(3), "{output}");
 
         for part in [format!("{} is missing", path.display()), advice.to_owned()] {
             assert!(output.contains(&part), "{part:?} is not in {output}");
@@ -56,23 +52,23 @@ fn reports_missing_or_truncated_file_with_advice() {
     }
 
     // A temporary file left by a crash is ignored.
-    fs::write(pki(&options, ".node.pem.new"), "half of").expect("the test directory is writable");
-    drop(options.start());
+    fs::write(member.pki(".node.pem.new"), "half of").expect("the test directory is writable");
+    member.start();
 }
 
 #[test]
 fn recovers_from_interrupted_first_start() {
     let dir = TestDir::new("cut-short");
-    let options = MemberFlags::new(&dir, "a");
-    initialize(&options);
+    let mut member = Member::with_ca(&dir, "a");
+    initialize(&mut member);
 
     // The domain file is written last, so without it the member has never served.
     for name in ["domain", "node.pem", "admin.pem"] {
-        fs::remove_file(pki(&options, name)).expect("the path exists");
+        fs::remove_file(member.pki(name)).expect("the path exists");
     }
 
     for name in ["log", "state.redb", "member.json"] {
-        let path = options.data_dir.join(name);
+        let path = member.data_dir.join(name);
         if path.is_dir() {
             fs::remove_dir_all(path).expect("the test directory is writable")
         } else {
@@ -80,7 +76,7 @@ fn recovers_from_interrupted_first_start() {
         }
     }
 
-    let member = options.start();
+    member.start();
     member.run_ok(&["token", "list"]);
 }
 
@@ -88,59 +84,64 @@ fn recovers_from_interrupted_first_start() {
 #[test]
 fn missing_domain_file_preserves_keys() {
     let dir = TestDir::new("lost-domain");
-    let options = MemberFlags::new(&dir, "a");
-    initialize(&options);
+    let mut member = Member::with_ca(&dir, "a");
+    initialize(&mut member);
     let names = ["seal.key", "ca.pem", "node.pem", "admin.key"];
-    let keys = || names.map(|name| fs::read(pki(&options, name)).expect("the path exists"));
+    let paths = names.map(|name| member.pki(name));
+    let keys = || {
+        paths
+            .each_ref()
+            .map(|path| fs::read(path).expect("the path exists"))
+    };
     let before = keys();
 
     // Remove the whole directory. The CA is still in the replicated state.
-    let pki_dir = options.data_dir.join("pki");
+    let pki_dir = member.data_dir.join("pki");
     let moved_dir = dir.path().join("away");
     fs::rename(&pki_dir, &moved_dir).expect("the test directory is writable");
 
-    let (code, output) = options.start_failing();
-    assert_eq!(code, Some(3), "{output}");
+    let (status, output) = member.start_failing();
+    assert_eq!(status.code(), Some(3), "{output}");
     assert!(output.contains("restore it from a backup"), "{output}");
     assert!(!pki_dir.exists(), "new keys were generated");
 
     fs::rename(&moved_dir, &pki_dir).expect("the test directory is writable");
-    let domain = fs::read(pki(&options, "domain")).expect("the path exists");
-    fs::remove_file(pki(&options, "domain")).expect("the test directory is writable");
-    let (code, output) = options.start_failing();
-    assert_eq!(code, Some(3), "{output}");
+    let domain = fs::read(member.pki("domain")).expect("the path exists");
+    fs::remove_file(member.pki("domain")).expect("the test directory is writable");
+    let (status, output) = member.start_failing();
+    assert_eq!(status.code(), Some(3), "{output}");
 
     for part in ["pki/domain is missing", "copy it from another member"] {
         assert!(output.contains(part), "{part:?} is not in {output}");
     }
     assert!(keys() == before, "the keys changed");
 
-    fs::write(pki(&options, "domain"), domain).expect("the test directory is writable");
-    fs::set_permissions(pki(&options, "domain"), fs::Permissions::from_mode(0o600))
+    fs::write(member.pki("domain"), domain).expect("the test directory is writable");
+    fs::set_permissions(member.pki("domain"), fs::Permissions::from_mode(0o600))
         .expect("the test directory is writable");
-    options.start().run_ok(&["token", "list"]);
+    member.start();
+    member.run_ok(&["token", "list"]);
 }
 
 #[test]
 fn logs_foreign_seal_key_and_keeps_serving() {
     let dir = TestDir::new("foreign-seal");
-    let options = MemberFlags::new(&dir, "a");
-    let other = MemberFlags::new(&dir, "b");
-    initialize(&options);
-    initialize(&other);
-    fs::copy(pki(&other, "seal.key"), pki(&options, "seal.key"))
+    let mut member = Member::with_ca(&dir, "a");
+    let mut other = Member::with_ca(&dir, "b");
+    initialize(&mut member);
+    initialize(&mut other);
+    fs::copy(other.pki("seal.key"), member.pki("seal.key"))
         .expect("the test directory is writable");
 
-    let member = options.start();
+    member.start();
     let part = "with pki/seal.key; the file may belong to another cluster";
-    member.server.wait_log(|line| line.contains(part));
-    fs::copy(pki(&other, "domain"), pki(&options, "domain"))
-        .expect("the test directory is writable");
-    drop(member);
+    member.wait_log(|line| line.contains(part));
+    fs::copy(other.pki("domain"), member.pki("domain")).expect("the test directory is writable");
+    member.kill();
 
-    let member = options.start();
+    member.start();
     let part = "it belongs to another cluster; see pki/domain";
-    member.server.wait_log(|line| line.contains(part));
+    member.wait_log(|line| line.contains(part));
 }
 
 /// Runs `token list` against `member` with these roots and `identity`'s admin certificate, and returns the error.
@@ -150,7 +151,7 @@ fn token_list_error(member: &Member, ca: &Path, identity: &Member) -> String {
         "token".to_owned(),
         "list".to_owned(),
         "--endpoints".to_owned(),
-        member.client_url.clone(),
+        member.url(),
         "--cacert".to_owned(),
         path(ca),
         "--cert".to_owned(),
@@ -168,8 +169,8 @@ fn token_list_error(member: &Member, ca: &Path, identity: &Member) -> String {
 #[test]
 fn rejects_foreign_ca_on_both_sides() {
     let dir = TestDir::new("foreign-ca");
-    let member = MemberFlags::new(&dir, "a").start();
-    let other = MemberFlags::new(&dir, "b").start();
+    let member = Member::with_ca(&dir, "a").started();
+    let other = Member::with_ca(&dir, "b").started();
     let output = token_list_error(&member, &other.pki("ca.pem"), &member);
     for part in ["not signed by any CA in ", "belong to the same cluster"] {
         assert!(output.contains(part), "{part:?} is not in {output}");
@@ -185,59 +186,52 @@ fn rejects_foreign_ca_on_both_sides() {
     let token = token_of(&other.run_ok(&["token", "create"])).to_owned();
     let (secrets, _) = token.split_once('@').expect("addresses come last");
     let forged = format!("{secrets}@127.0.0.1:1");
-    let output = text(&join(&forged, &MemberFlags::new(&dir, "c")));
+    let output = text(&Member::with_ca(&dir, "c").join(&forged));
     assert!(output.contains("typo"), "{output}");
 }
 
 #[test]
 fn moved_data_dir_gets_certificates_for_new_names() {
     let dir = TestDir::new("moved");
-    let options = MemberFlags::new(&dir, "a");
-    initialize(&options);
-    let moved = MemberFlags {
-        data_dir: dir.path().join("moved"),
-        ..MemberFlags::new(&dir, "a")
-    };
+    let mut member = Member::with_ca(&dir, "a");
+    initialize(&mut member);
+    let mut moved = Member::with_ca(&dir, "a").in_dir(dir.path().join("moved"));
 
     let copied = Command::new("cp")
         .arg("-a")
-        .args([&options.data_dir, &moved.data_dir])
+        .args([&member.data_dir, &moved.data_dir])
         .status();
     assert!(copied.expect("cp starts").success());
 
     // On the new host, the file belongs to another user.
-    let log = match std::os::unix::fs::chown(pki(&moved, "seal.key"), Some(65_534), None) {
+    let log = match std::os::unix::fs::chown(moved.pki("seal.key"), Some(65_534), None) {
         Ok(()) => moved.start_failing().1,
         Err(_) => "chown 0 ".to_owned(),
     };
     assert!(log.contains("chown 0 "), "{log}");
 
-    let _ = std::os::unix::fs::chown(pki(&moved, "seal.key"), Some(0), None);
-    let url = format!("https://127.0.0.2:{}", moved.client_port);
-    let member = moved.start_with(&["--advertise-client-urls", &url]);
-    member
-        .server
-        .wait_log(|line| line.contains("renewed member certificates"));
-
-    let list = member.run_ok(&["ca", "status"]);
+    let _ = std::os::unix::fs::chown(moved.pki("seal.key"), Some(0), None);
+    let url = format!("https://127.0.0.2:{}", moved.address().port());
+    let moved = moved.flags(["--advertise-client-urls", &url]).started();
+    moved.wait_log(|line| line.contains("renewed member certificates"));
+    let list = moved.run_ok(&["ca", "status"]);
     assert!(list.contains("trust domain "), "{list}");
-    let renewed = fs::read(member.pki("node.pem")).expect("the path exists");
+    let renewed = fs::read(moved.pki("node.pem")).expect("the path exists");
     assert_ne!(
         renewed,
-        fs::read(pki(&options, "node.pem")).expect("the path exists")
+        fs::read(member.pki("node.pem")).expect("the path exists")
     );
 }
 
 #[test]
 fn join_requires_empty_data_dir() {
     let dir = TestDir::new("not-empty");
-    let options = MemberFlags::new(&dir, "a");
-    let member = options.start();
+    let member = Member::with_ca(&dir, "a").started();
     let token = token_of(&member.run_ok(&["token", "create"])).to_owned();
-    let existing_member = MemberFlags::new(&dir, "b");
-    initialize(&existing_member);
+    let mut existing_member = Member::with_ca(&dir, "b");
+    initialize(&mut existing_member);
 
-    let rejected = join(&token, &existing_member);
+    let rejected = existing_member.join(&token);
     assert_eq!(rejected.status.code(), Some(7), "{}", text(&rejected));
     for part in [
         "already contains a member",
@@ -251,10 +245,10 @@ fn join_requires_empty_data_dir() {
         );
     }
 
-    let nonempty = MemberFlags::new(&dir, "c");
+    let mut nonempty = Member::with_ca(&dir, "c");
     fs::create_dir_all(&nonempty.data_dir).expect("the test directory is writable");
     fs::write(nonempty.data_dir.join("holiday.jpg"), "x").expect("the test directory is writable");
-    let rejected = join(&token, &nonempty);
+    let rejected = nonempty.join(&token);
     assert_eq!(rejected.status.code(), Some(7), "{}", text(&rejected));
     assert!(
         text(&rejected).contains("holiday.jpg"),
@@ -264,10 +258,10 @@ fn join_requires_empty_data_dir() {
 
     fs::remove_file(nonempty.data_dir.join("holiday.jpg")).expect("the test directory is writable");
     // The token is still valid, because the cluster was never contacted.
-    let joined = join(&token, &nonempty);
+    let joined = nonempty.join(&token);
     assert!(joined.status.success(), "{}", text(&joined));
 
-    let again = join(&token, &nonempty);
+    let again = nonempty.join(&token);
     assert!(
         text(&again).contains("already contains a member"),
         "{}",
@@ -275,14 +269,14 @@ fn join_requires_empty_data_dir() {
     );
 
     // An interrupted join must not bootstrap a new cluster.
-    fs::write(pki(&nonempty, "joining.key"), "x").expect("the test directory is writable");
-    let key = pki(&nonempty, "joining.key");
+    fs::write(nonempty.pki("joining.key"), "x").expect("the test directory is writable");
+    let key = nonempty.pki("joining.key");
     fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o600))
         .expect("the test directory is writable");
     fs::remove_file(nonempty.data_dir.join("member.json")).expect("the path exists");
 
-    let (code, output) = nonempty.start_failing();
-    assert_eq!(code, Some(3), "{output}");
+    let (status, output) = nonempty.start_failing();
+    assert_eq!(status.code(), Some(3), "{output}");
     assert!(
         output.contains("repeat `kvorum join` with the same token"),
         "{output}"

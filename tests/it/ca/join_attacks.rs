@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
@@ -14,14 +14,15 @@ use kvorum_pki::{CertificateSubject, JoinToken, KeyPair, KeyPairChain, Validity,
 use kvorum_proto::kvorumpb::{
     JoinErrorCode, JoinRequest, TokenRole, join_response::Result as JoinResult,
 };
-use kvorum_tests::process::{TestDir, free_ports, kvorum_bin};
+use kvorum_tests::cli::text;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, free_ports};
 use kvorum_tests::until::until;
 use rustls::pki_types::ServerName;
 use rustls::{ServerConnection, StreamOwned};
 use tokio_rustls::TlsConnector;
 
 use super::known_ca::{DAY_S, KnownCa, now};
-use super::{Member, MemberFlags, join, text};
 
 /// Behavior of the proxy between the joining host and the member.
 #[derive(Clone)]
@@ -136,15 +137,13 @@ impl JoinAttackSetup {
     fn new(name: &str) -> Self {
         let dir = TestDir::new(name);
         let [port] = free_ports();
-        let mut options = MemberFlags::new(&dir, "a");
-        options.extra_flags = vec![
-            "--initial-advertise-peer-urls".to_owned(),
-            format!("https://127.0.0.1:{port}"),
-        ];
+        let mut member = Member::with_ca(&dir, "a").flag(format!(
+            "--initial-advertise-peer-urls=https://127.0.0.1:{port}"
+        ));
 
-        let peer = SocketAddr::from(([127, 0, 0, 1], options.peer_port));
+        let peer = member.peer_address();
         let proxy = MitmProxy::listen(port, ProxyMode::Relay(peer));
-        let member = options.start();
+        member.start();
 
         // From here on, a join succeeds without retries.
         member.wait_for_ca();
@@ -163,8 +162,8 @@ impl JoinAttackSetup {
     }
 
     /// Returns the flags of a new host with an empty data directory.
-    fn host(&self, name: &str) -> MemberFlags {
-        MemberFlags::new(&self.dir, name)
+    fn host(&self, name: &str) -> Member {
+        Member::with_ca(&self.dir, name)
     }
 
     fn members(&self) -> usize {
@@ -240,7 +239,7 @@ fn token_admits_exactly_one_host() {
     // A man in the middle with another CA receives nothing, and the token stays valid.
     let token = setup.token(&[]);
     setup.proxy.set_mode(impostor_mode());
-    let joined = join(&token, &setup.host("b"));
+    let joined = setup.host("b").join(&token);
     rejections.record(IMPOSTOR, &token, &joined);
     assert_eq!(
         setup.proxy.leaked_bytes.load(Ordering::SeqCst),
@@ -249,42 +248,41 @@ fn token_admits_exactly_one_host() {
     );
 
     // The address leads to another cluster's member.
-    let foreign_options = MemberFlags::new(&setup.dir, "x");
-    let foreign_member = foreign_options.start();
-    let port = foreign_options.peer_port;
+    let foreign_member = Member::with_ca(&setup.dir, "x").started();
+
     setup
         .proxy
-        .set_mode(ProxyMode::Relay(SocketAddr::from(([127, 0, 0, 1], port))));
+        .set_mode(ProxyMode::Relay(foreign_member.peer_address()));
 
-    let joined = join(&token, &setup.host("b"));
+    let joined = setup.host("b").join(&token);
     rejections.record(OTHER_CLUSTER, &token, &joined);
     drop(foreign_member);
 
     // The join works through a passive relay, but the captured bytes cannot be replayed.
     setup.proxy.set_mode(ProxyMode::Relay(setup.peer));
     lock(&setup.proxy.captured).clear();
-    let joined = join(&token, &setup.host("b"));
+    let joined = setup.host("b").join(&token);
     assert!(joined.status.success(), "{}", text(&joined));
     assert_eq!(setup.members(), 2);
 
     replay(&setup);
 
-    let joined = join(&token, &setup.host("c"));
+    let joined = setup.host("c").join(&token);
     rejections.record("used", &token, &joined);
 
     let token = expired(&setup);
-    rejections.record("expired", &token, &join(&token, &setup.host("c")));
+    rejections.record("expired", &token, &setup.host("c").join(&token));
 
     let token = setup.token(&[]);
     let id = token.split('.').nth(1).expect("kv1.ID.…");
     setup.member.run_ok(&["token", "revoke", id]);
-    rejections.record("revoked", &token, &join(&token, &setup.host("c")));
+    rejections.record("revoked", &token, &setup.host("c").join(&token));
 
     let list = setup.member.run_ok(&["member", "list", "--json"]);
     let list: serde_json::Value = serde_json::from_str(&list).expect("valid JSON");
     let id = list["members"][0]["id"].as_str().expect("a member ID");
     let token = setup.token(&["--role", "rejoin", "--member", id]);
-    rejections.record("another purpose", &token, &join(&token, &setup.host("c")));
+    rejections.record("another purpose", &token, &setup.host("c").join(&token));
 
     assert_eq!(setup.members(), 2, "an unexpected member joined");
     rejections.assert_distinct_messages(&[
@@ -301,7 +299,7 @@ fn token_admits_exactly_one_host() {
 impl JoinAttackSetup {
     /// Checks that the member logs the rejected join, but not the token's secret.
     fn assert_secret_not_logged(&self, token: &str) {
-        let server = &self.member.server;
+        let server = &self.member;
         // The last attempt may not be logged yet.
         server.wait_log(|line| {
             line.contains("rejected a join request") && line.contains("wrong role")
@@ -351,9 +349,7 @@ fn concurrent_joins_with_one_token_admit_one() {
     for round in 0..3 {
         let token = setup.token(&["--role", "learner"]);
         let start = |name: String| {
-            let options = setup.host(&name);
-            let mut command = Command::new(kvorum_bin());
-            command.arg("join").arg(&token).args(options.settings());
+            let mut command = setup.host(&name).cli_with_settings(&["join", &token]);
             command.stdout(Stdio::piped()).stderr(Stdio::piped());
             command.spawn().expect("starts")
         };
@@ -492,7 +488,7 @@ fn detects_token_typos_locally() {
         let mut changed = all.clone();
         changed[position] = if changed[position] == '7' { '8' } else { '7' };
         let changed: String = changed.into_iter().collect();
-        let rejected = join(&changed, &setup.host("b"));
+        let rejected = setup.host("b").join(&changed);
         let output = text(&rejected);
         assert_eq!(rejected.status.code(), Some(7), "{position}: {output}");
         assert!(
@@ -503,7 +499,7 @@ fn detects_token_typos_locally() {
 
     assert_eq!(setup.proxy.connections.load(Ordering::SeqCst), before);
     let started = Instant::now();
-    let joined = join(&token, &setup.host("b"));
+    let joined = setup.host("b").join(&token);
     assert!(
         joined.status.success(),
         "after {:?}: {}",

@@ -16,11 +16,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::tls::{Files, PresentedCertificates};
 use kvorum_tests::until::WAIT_TIMEOUT;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::tls_client::{Files, PresentedSerials};
 use crate::support::compare::{get, put};
 
 /// Deadline of one call.
@@ -96,7 +96,7 @@ pub(crate) struct Load {
     pub(crate) tally: Arc<Tally>,
     pub(crate) failures: Arc<InjectedFailures>,
     /// The certificates that each member has presented.
-    pub(crate) seen: Vec<PresentedSerials>,
+    pub(crate) seen: Vec<PresentedCertificates>,
     stop: Arc<AtomicBool>,
     workers: Vec<JoinHandle<()>>,
 }
@@ -109,7 +109,7 @@ impl Load {
             failures: Arc::default(),
             seen: members
                 .iter()
-                .map(|_| PresentedSerials::default())
+                .map(|_| PresentedCertificates::default())
                 .collect(),
             stop: Arc::default(),
             workers: Vec::new(),
@@ -135,7 +135,7 @@ impl Load {
     }
 
     /// Stops the workers and returns the final tally.
-    pub(crate) async fn stop(self) -> (Arc<Tally>, Vec<PresentedSerials>) {
+    pub(crate) async fn stop(self) -> (Arc<Tally>, Vec<PresentedCertificates>) {
         self.stop.store(true, Ordering::SeqCst);
         for worker in self.workers {
             worker.await.expect("no panic");
@@ -149,7 +149,7 @@ struct Worker {
     index: usize,
     members: Vec<SocketAddr>,
     files: Files,
-    seen: Vec<PresentedSerials>,
+    seen: Vec<PresentedCertificates>,
     tally: Arc<Tally>,
     failures: Arc<InjectedFailures>,
     stop: Arc<AtomicBool>,

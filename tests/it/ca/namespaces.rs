@@ -1,69 +1,39 @@
 //! Three hosts, simulated by network namespaces: two commands per host create a TLS-only cluster.
 
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::path::Path;
 use std::time::Instant;
 
+use kvorum_tests::cli::{output, text, token_of};
+use kvorum_tests::member::Member;
 use kvorum_tests::network::{Network, address};
-use kvorum_tests::process::{Server, TestDir, kvorum_bin};
+use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
 
-use super::{text, token_of, voters};
+use super::voters;
 
 const HOSTS: usize = 3;
 
-fn settings(dir: &TestDir, host: usize) -> [String; 6] {
-    let data_dir: PathBuf = dir.path().join(host.to_string());
-    [
-        "--data-dir".to_owned(),
-        data_dir.to_string_lossy().into_owned(),
-        "--name".to_owned(),
-        format!("m{host}"),
-        "--advertise".to_owned(),
-        address(host),
-    ]
-}
-
-fn start(network: &Network, dir: &TestDir, host: usize) -> Server {
-    let mut command = network.on(host, &kvorum_bin().to_string_lossy());
-    command
-        .args(settings(dir, host))
-        .args(["--log-format", "json"]);
-    let server = Server::spawn_on(command, "kvorum", 2379);
-    assert!(server.wait_ready_or_exit(), "{}", server.log());
-    server
-}
-
-fn run(mut command: Command) -> Output {
-    command.output().expect("starts")
+fn member(network: &Network, dir: &TestDir, host: usize) -> Member {
+    Member::on_host(dir, &format!("m{host}"), network.host(host))
 }
 
 /// Checks from the last host that all members are voters and serve linearizable reads.
-fn check_healthy(network: &Network, etcdctl: &Path, pki: &Path) -> Result<(), String> {
+fn check_healthy(last: &Member, etcdctl: &Path) -> Result<(), String> {
+    let admin = last.admin_files();
     let run_etcdctl = |args: &[&str]| {
-        let mut command = network.on(HOSTS, &etcdctl.to_string_lossy());
         let urls: Vec<_> = (1..=HOSTS)
-            .map(|m| format!("https://{}:2379", address(m)))
+            .map(|host| format!("https://{}:2379", address(host)))
             .collect();
+        let mut command = last.host.command(etcdctl);
         command.arg(format!("--endpoints={}", urls.join(",")));
-
-        for (flag, name) in [
-            ("cacert", "ca.pem"),
-            ("cert", "admin.crt"),
-            ("key", "admin.key"),
-        ] {
-            command.arg(format!("--{flag}={}", pki.join(name).display()));
-        }
-
-        command.args(args);
-        run(command)
+        output(command.args(admin.flags()).args(args))
     };
 
     // The last member gets its admin certificate once it has received the CA.
-    if !pki.join("admin.key").exists() {
+    if !admin.key.exists() {
         return Err("no admin certificate yet".to_owned());
     }
 
@@ -77,33 +47,18 @@ fn check_healthy(network: &Network, etcdctl: &Path, pki: &Path) -> Result<(), St
 }
 
 /// Creates a token on the first host, then joins and starts another host.
-fn add(network: &Network, dir: &TestDir, host: usize, first: &Server) -> Server {
-    let kvorum = kvorum_bin().to_string_lossy().into_owned();
-    let mut create = network.on(1, &kvorum);
-    create
-        .args(["token", "create", "--data-dir"])
-        .arg(dir.path().join("1"));
+fn add(network: &Network, dir: &TestDir, host: usize, first: &Member) -> Member {
+    let line = first.run_ok(&["token", "create"]);
+    let member = member(network, dir, host);
 
-    let created = run(create);
-    assert!(created.status.success(), "{}", text(&created));
-    let line = String::from_utf8_lossy(&created.stdout).into_owned();
-    let mut join = network.on(host, &kvorum);
-
-    // A host with a single address does not need `--advertise`, the last of the flags.
-    let args = settings(dir, host);
-    join.args(["join", token_of(&line)]).args(&args[..4]);
-    let joined = run(join);
+    // A host with a single address does not need `--advertise`.
+    let joined = member.run_cli(&["join", token_of(&line), "--name", member.name()]);
+    assert!(joined.status.success(), "{}", text(&joined));
 
     // The member remembers its address and name.
-    let start_line = format!("kvorum --data-dir {}\n", args[1]);
+    let start_line = format!("kvorum --data-dir {}\n", member.data_dir.display());
     assert!(text(&joined).contains(&start_line), "{}", text(&joined));
-    assert!(
-        joined.status.success(),
-        "{}\n{}",
-        text(&joined),
-        first.log()
-    );
-    start(network, dir, host)
+    member.started()
 }
 
 #[test]
@@ -116,14 +71,13 @@ fn three_hosts_form_tls_cluster() {
 
     let dir = TestDir::new("machines");
     let started = Instant::now();
-    let mut servers = vec![start(&network, &dir, 1)];
+    let mut servers = vec![member(&network, &dir, 1).started()];
     for host in 2..=HOSTS {
         let next = add(&network, &dir, host, &servers[0]);
         servers.push(next);
     }
 
-    let pki = dir.path().join(HOSTS.to_string()).join("pki");
-    until(|| check_healthy(&network, &etcdctl, &pki));
+    until(|| check_healthy(&servers[HOSTS - 1], &etcdctl));
     println!(
         "three hosts: {HOSTS} voters serve over mTLS after {:.1} s, with 2 commands each",
         started.elapsed().as_secs_f64()
@@ -138,9 +92,9 @@ fn three_hosts_form_tls_cluster() {
 
 /// Returns the host's listeners that respond to a plaintext request with anything but a redirect to HTTPS.
 fn plaintext_listeners(network: &Network, host: usize) -> Vec<String> {
-    let mut command = network.on(host, "ss");
+    let mut command = network.host(host).command("ss");
     command.args(["-ltnH"]);
-    let listed = run(command);
+    let listed = output(&mut command);
     assert!(listed.status.success(), "{}", text(&listed));
 
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
@@ -160,9 +114,9 @@ fn plaintext_listeners(network: &Network, host: usize) -> Vec<String> {
              timeout 30 cat <&3"
         );
 
-        let mut command = network.on(host, "bash");
+        let mut command = network.host(host).command("bash");
         command.args(["-c", &script]);
-        let response = String::from_utf8_lossy(&run(command).stdout).into_owned();
+        let response = String::from_utf8_lossy(&output(&mut command).stdout).into_owned();
         response.contains("HTTP/1.") && !response.contains("Location: https://")
     };
 

@@ -4,75 +4,46 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_pki::Serial;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::text;
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_ports};
 use kvorum_tests::rpc::{Duplex, Rpc};
+use kvorum_tests::tls::{Files, certificates};
 use kvorum_tests::until::{WAIT_TIMEOUT, until_async};
-use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
-use super::test_cluster::TestCluster;
-use super::tls_client::{Files, PresentedSerials, address, certificates};
-use super::{Member, MemberFlags, text};
+use super::wait_until_listed;
 use crate::support::compare::{get, put};
-
-/// Starts the member with TLS console and metrics listeners, and returns their addresses.
-fn start_with_console_and_metrics(options: &MemberFlags) -> (Member, SocketAddr, SocketAddr) {
-    let [console, metrics] = free_ports();
-    let listeners = [
-        ("--listen-console-url", console),
-        ("--listen-metrics-urls", metrics),
-    ];
-    let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
-    (
-        options.start_listening(&listeners),
-        at(console),
-        at(metrics),
-    )
-}
 
 /// Console login with a client certificate.
 const SIGN_IN: &str = "POST /admin/v1/login/certificate";
 const METRICS: &str = "GET /metrics";
 
 /// Sends a request and returns the status line, or `None` if there is no response.
-async fn status(at: SocketAddr, files: &Files, request_line: &str) -> Option<String> {
-    let config = files.load_config(&PresentedSerials::default());
-    let mut config = ClientConfig::clone(&config);
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-    let socket = TcpStream::connect(at).await.ok()?;
-    let stream = connector.connect(ServerName::from(at.ip()), socket).await;
-    let mut stream = stream.ok()?;
-
-    let request = format!(
-        "{request_line} HTTP/1.1\r\nHost: {at}\r\nOrigin: https://{at}\r\nX-Kvorum: 1\r\nContent-Type: application/json\r\n\
-         Content-Length: 2\r\nConnection: close\r\n\r\n{{}}"
-    );
-    stream.write_all(request.as_bytes()).await.ok()?;
-
-    let mut response = Vec::new();
-    // Treat a close without a TLS close_notify as end of stream.
-    let _ended = stream.read_to_end(&mut response).await;
-    let response = String::from_utf8_lossy(&response).into_owned();
-    response.lines().next().map(str::to_owned)
+fn status(at: SocketAddr, files: &Files, request_line: &str) -> Option<u16> {
+    let host = format!("Host: {at}");
+    let origin = format!("Origin: https://{at}");
+    let headers = [
+        &*host,
+        &origin,
+        "X-Kvorum: 1",
+        "Content-Type: application/json",
+    ];
+    Some(files.request(at, request_line, &headers, "{}").ok()?.status)
 }
 
-async fn is_served(at: SocketAddr, files: &Files, request_line: &str) -> bool {
-    let status = status(at, files, request_line).await;
-    status.is_some_and(|line| line.contains(" 200"))
+fn is_served(at: SocketAddr, files: &Files, request_line: &str) -> bool {
+    status(at, files, request_line) == Some(200)
 }
 
 /// Copies a member's admin certificate, key and roots.
 fn copy_admin_files(member: &Member, to: &Path) -> Files {
     fs::create_dir_all(to).expect("a directory");
-    let own = Files::admin(member);
+    let own = member.admin_files();
     let copy = Files {
         cert: to.join("admin.crt"),
         key: to.join("admin.key"),
@@ -131,7 +102,7 @@ async fn wait_for_ca_status(member: &Member, part: &str) -> String {
 }
 
 /// Removes the third member and returns its ID.
-async fn remove_third(cluster: &TestCluster) -> String {
+async fn remove_third(cluster: &Cluster) -> String {
     let own = cluster.members[2].run_cli(&["member", "list"]);
     let own = text(&own);
     let line = own.lines().find(|line| line.contains(" c "));
@@ -148,7 +119,7 @@ async fn remove_third(cluster: &TestCluster) -> String {
 }
 
 /// Asserts that the certificate is listed as revoked and cannot be unrevoked.
-fn assert_permanently_revoked(cluster: &TestCluster, serial: &str, id: &str) {
+fn assert_permanently_revoked(cluster: &Cluster, serial: &str, id: &str) {
     let list = cluster.members[1].run_ok(&["cert", "list"]);
     let line = list.lines().find(|line| line.starts_with(serial));
     let line = line.unwrap_or_else(|| panic!("{list}"));
@@ -164,7 +135,7 @@ fn assert_permanently_revoked(cluster: &TestCluster, serial: &str, id: &str) {
 }
 
 /// A root rotation waits for certificates that may still be used, but not for this one.
-async fn rotate_root_ignoring(cluster: &TestCluster, serial: &str) {
+async fn rotate_root_ignoring(cluster: &Cluster, serial: &str) {
     cluster.members[0].run_ok(&["ca", "rotate", "--grace", "1h"]);
     // Wait until the members have renewed their own certificates.
     let output =
@@ -189,34 +160,36 @@ async fn add_user(rpc: &Rpc) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn removal_revokes_admin_certificate() {
     let dir = TestDir::new("evicted");
-    let mut cluster = TestCluster::start(&dir, &[]).await;
-    assert!(cluster.members[0].server.terminate().success());
-
-    let (member, console, metrics) = start_with_console_and_metrics(&cluster.options[0]);
-    cluster.members[0] = member;
+    let mut cluster = Cluster::with_ca(&dir, 3, &[]);
+    let [console, metrics] = free_ports().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+    cluster.members[0].set_flags([
+        format!("--listen-console-url=https://{console}"),
+        format!("--listen-metrics-urls=https://{metrics}"),
+    ]);
+    cluster.members[0].restart();
     let copy = copy_admin_files(&cluster.members[2], &dir.path().join("stolen"));
     let serial = Serial::from_certificate(&certificates(&copy.cert)[0]).expect("a certificate");
     let serial = serial.to_string();
-    cluster.wait_until_listed(&serial).await;
+    wait_until_listed(&cluster, &serial);
 
-    let valid = Files::admin(&cluster.members[1]);
-    let root = valid.connect(address(&cluster.members[1])).await;
+    let valid = cluster.members[1].admin_files();
+    let root = valid.connect(cluster.members[1].address()).await;
     let root = root.expect("accepted");
     root.call(put("k", "before")).await.expect("served");
     add_user(&root).await;
 
     let mut open = Vec::new();
     for member in &cluster.members[..2] {
-        let rpc = copy.connect(address(member)).await.expect("accepted");
+        let rpc = copy.connect(member.address()).await.expect("accepted");
         rpc.call(get("k")).await.expect("served");
         open.push((watch(&rpc).await, rpc));
     }
 
     for (at, request_line) in [(console, SIGN_IN), (metrics, METRICS)] {
         assert!(
-            is_served(at, &copy, request_line).await,
+            is_served(at, &copy, request_line),
             "{request_line}: {:?}",
-            status(at, &copy, request_line).await
+            status(at, &copy, request_line)
         );
     }
 
@@ -231,12 +204,12 @@ async fn removal_revokes_admin_certificate() {
     }
 
     for member in &cluster.members[..2] {
-        wait_until_rejected(address(member), &copy).await;
+        wait_until_rejected(member.address(), &copy).await;
     }
 
     for (at, request_line) in [(console, SIGN_IN), (metrics, METRICS)] {
         until_async(async || {
-            if is_served(at, &copy, request_line).await {
+            if is_served(at, &copy, request_line) {
                 Err(request_line)
             } else {
                 Ok(())
@@ -244,7 +217,7 @@ async fn removal_revokes_admin_certificate() {
         })
         .await;
         assert!(
-            is_served(at, &valid, request_line).await,
+            is_served(at, &valid, request_line),
             "another member's certificate: {request_line}"
         );
     }
@@ -262,15 +235,11 @@ async fn removal_revokes_admin_certificate() {
         .expect("others are served");
 
     let part = "issued by a member that has been removed";
-    cluster.members[0]
-        .server
-        .wait_log(|line| line.contains(part));
+    cluster.members[0].wait_log(|line| line.contains(part));
 
     // Rejected handshakes are logged too.
     let part = "rejected connection on client endpoint";
-    cluster.members[1]
-        .server
-        .wait_log(|line| line.contains(part));
+    cluster.members[1].wait_log(|line| line.contains(part));
 
     assert_permanently_revoked(&cluster, &serial, &id);
     rotate_root_ignoring(&cluster, &serial).await;
@@ -282,10 +251,10 @@ async fn removal_revokes_admin_certificate() {
 #[ignore = "slow tier"]
 async fn copied_admin_certificate_survives_rotation_while_used() {
     let dir = TestDir::new("copied-admin");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let copy = copy_admin_files(&member, &dir.path().join("laptop"));
-    let own = Files::admin(&member);
-    let at = address(&member);
+    let own = member.admin_files();
+    let at = member.address();
 
     // The idle timeout is a tenth of the grace period: ten seconds.
     member.run_ok(&["ca", "rotate", "--grace", "100s"]);

@@ -7,12 +7,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::tls::{Files, PresentedCertificates};
 use tokio::time::timeout;
 
 use super::load::Load;
-use super::test_cluster::TestCluster;
-use super::tls_client::{Files, address};
 use crate::number_from_env;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -31,11 +32,11 @@ async fn renewal_under_load_fails_no_request() {
         "--console-cert-ttl",
         &lifetime,
     ];
-    let cluster = TestCluster::start(&dir, &flags).await;
+    let cluster = Cluster::with_ca(&dir, 3, &flags);
 
     let out = dir.path().join("client");
-    let files = Files::issue(&cluster.members[0], &out, "app", &[]);
-    let addresses: Vec<_> = cluster.members.iter().map(address).collect();
+    let files = cluster.members[0].issue(&out, "app", &[]);
+    let addresses: Vec<_> = cluster.members.iter().map(Member::address).collect();
     let before = term(&files, &cluster).await;
     let load = Load::start(&addresses, &files, 2);
     let mut renewals = 0u64;
@@ -55,22 +56,14 @@ async fn renewal_under_load_fails_no_request() {
     let (tally, seen) = load.stop().await;
     let failed = tally.failed.lock().expect("not poisoned").clone();
 
-    let presented: Vec<usize> = seen
-        .iter()
-        .map(super::tls_client::PresentedSerials::count)
-        .collect();
+    let presented: Vec<usize> = seen.iter().map(PresentedCertificates::count).collect();
     println!(
         "renewal: {total_s} s with a lifetime of {lifetime_s} s: {} requests, {} failed; certificates presented per member: \
          {presented:?}; {renewals} client renewals; {elections} elections",
         tally.done.load(Ordering::Relaxed),
         failed.len()
     );
-    assert!(
-        failed.is_empty(),
-        "{}\n{}",
-        failed.join("\n"),
-        cluster.logs()
-    );
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
 
     // Each member must have presented at least one certificate per lifetime.
     let expected = (total_s / lifetime_s).max(2);
@@ -82,8 +75,8 @@ async fn renewal_under_load_fails_no_request() {
     }
 }
 
-async fn term(files: &Files, cluster: &TestCluster) -> u64 {
-    let rpc = files.connect(address(&cluster.members[0])).await;
+async fn term(files: &Files, cluster: &Cluster) -> u64 {
+    let rpc = files.connect(cluster.members[0].address()).await;
     let rpc = rpc.expect("the TLS handshake succeeds");
     let status = rpc.call(pb::StatusRequest {}).await;
     status.expect("the member serves").raft_term

@@ -11,15 +11,16 @@ use std::time::{Duration, Instant};
 
 use kvorum_pki::Serial;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Duplex, Rpc};
+use kvorum_tests::tls::{Files, PresentedCertificates, certificates};
 use kvorum_tests::until::{WAIT_TIMEOUT, until, until_async};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tokio::task::JoinHandle;
 
-use super::test_cluster::TestCluster;
-use super::tls_client::{Files, PresentedSerials, address, certificates};
 use crate::support::compare::{get, put};
 
 /// The last revision that a watch received, and the time at which it ended.
@@ -102,7 +103,7 @@ impl Http {
 
 /// TLS configuration with the same certificate for HTTP/1, with session resumption.
 fn http_config(files: &Files) -> Arc<ClientConfig> {
-    let config = files.load_config(&PresentedSerials::default());
+    let config = files.load_config(&PresentedCertificates::default());
     let mut config = ClientConfig::clone(&config);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Arc::new(config)
@@ -159,7 +160,7 @@ struct OpenConnections {
 }
 
 async fn open_everything(
-    cluster: &TestCluster,
+    cluster: &Cluster,
     files: &Files,
     config: &Arc<ClientConfig>,
 ) -> OpenConnections {
@@ -170,9 +171,9 @@ async fn open_everything(
     };
 
     for member in &cluster.members {
-        let rpc = files.connect(address(member)).await.expect("accepted");
+        let rpc = files.connect(member.address()).await.expect("accepted");
         open.watches.push(watch(&rpc).await);
-        let at = address(member);
+        let at = member.address();
         for idles in [false, true] {
             let mut http = Http::open(at, config).expect("accepted");
             let head = http.read().expect("served");
@@ -196,13 +197,13 @@ fn latest(instants: impl Iterator<Item = Instant>, since: Instant) -> f64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn revocation_closes_all_connections() {
     let dir = TestDir::new("revocation");
-    let cluster = TestCluster::start(&dir, &[]).await;
+    let cluster = Cluster::with_ca(&dir, 3, &[]);
     let out = dir.path().join("clients");
-    let app = Files::issue(&cluster.members[0], &out, "app", &[]);
-    let other = Files::issue(&cluster.members[0], &out, "other", &[]);
-    let admin = Files::admin(&cluster.members[0]);
+    let app = cluster.members[0].issue(&out, "app", &[]);
+    let other = cluster.members[0].issue(&out, "other", &[]);
+    let admin = cluster.members[0].admin_files();
     let root = admin
-        .connect(address(&cluster.members[0]))
+        .connect(cluster.members[0].address())
         .await
         .expect("accepted");
     root.call(put("k", "before")).await.expect("served");
@@ -210,7 +211,7 @@ async fn revocation_closes_all_connections() {
     let config = http_config(&app);
     let other_config = http_config(&other);
     let open = open_everything(&cluster, &app, &config).await;
-    let mut unaffected = Http::open(address(&cluster.members[1]), &other_config).expect("accepted");
+    let mut unaffected = Http::open(cluster.members[1].address(), &other_config).expect("accepted");
     unaffected.read().expect("served");
 
     cluster.members[0].run_ok(&["cert", "revoke", "--user", "app"]);
@@ -220,7 +221,7 @@ async fn revocation_closes_all_connections() {
 
     let mut fresh = Vec::new();
     for member in &cluster.members {
-        fresh.push(wait_until_rejected(address(member), &app).await);
+        fresh.push(wait_until_rejected(member.address(), &app).await);
     }
 
     let mut watched = Vec::new();
@@ -240,7 +241,7 @@ async fn revocation_closes_all_connections() {
 
     // Resuming an earlier TLS session must fail.
     for member in &cluster.members {
-        let again = Http::open(address(member), &config).and_then(|mut http| http.read());
+        let again = Http::open(member.address(), &config).and_then(|mut http| http.read());
         again.expect_err("session resumption is rejected");
     }
 
@@ -264,34 +265,34 @@ async fn revocation_closes_all_connections() {
     unaffected.read().expect("other users are unaffected");
     let output = cluster.members[2].run_ok(&["cert", "unrevoke", "--user", "app"]);
     assert!(output.contains("accepted again"), "{output}");
-    until(|| Http::open(address(&cluster.members[0]), &config).and_then(|mut http| http.read()));
+    until(|| Http::open(cluster.members[0].address(), &config).and_then(|mut http| http.read()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revoking_serial_spares_other_certificates() {
     let dir = TestDir::new("revoke-serial");
-    let member = super::MemberFlags::new(&dir, "a").start();
-    let stolen = Files::issue(&member, &dir.path().join("1"), "app", &[]);
-    let valid = Files::issue(&member, &dir.path().join("2"), "app", &[]);
+    let member = Member::with_ca(&dir, "a").started();
+    let stolen = member.issue(&dir.path().join("1"), "app", &[]);
+    let valid = member.issue(&dir.path().join("2"), "app", &[]);
     let serial = Serial::from_certificate(&certificates(&stolen.cert)[0]).expect("a certificate");
-    let rpc = stolen.connect(address(&member)).await.expect("accepted");
+    let rpc = stolen.connect(member.address()).await.expect("accepted");
     let watched = watch(&rpc).await;
     member.run_ok(&["cert", "revoke", &serial.to_string()]);
 
     let revoked = Instant::now();
     let ended = tokio::time::timeout(WAIT_TIMEOUT, watched).await;
     let ended = ended.expect("the watch ends").expect("no panic").ended;
-    wait_until_rejected(address(&member), &stolen).await;
+    wait_until_rejected(member.address(), &stolen).await;
     println!(
         "revoked by its serial: the watch ended after {:.3} s",
         ended.saturating_duration_since(revoked).as_secs_f64()
     );
-    let rpc = valid.connect(address(&member)).await.expect("accepted");
+    let rpc = valid.connect(member.address()).await.expect("accepted");
     rpc.call(get("k")).await.expect("served");
 }
 
 /// Returns the serial of the last member's certificate, once the cluster lists it.
-fn listed_member_serial(cluster: &TestCluster) -> String {
+fn listed_member_serial(cluster: &Cluster) -> String {
     until(|| {
         let chain = certificates(&cluster.members[2].pki("node.pem"));
         let serial = Serial::from_certificate(&chain[0])
@@ -306,11 +307,11 @@ fn listed_member_serial(cluster: &TestCluster) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revoked_member_is_isolated() {
     let dir = TestDir::new("revoke-member");
-    let cluster = TestCluster::start(&dir, &[]).await;
+    let cluster = Cluster::with_ca(&dir, 3, &[]);
     let serial = listed_member_serial(&cluster);
-    let admins: Vec<Files> = cluster.members.iter().map(Files::admin).collect();
+    let admins: Vec<Files> = cluster.members.iter().map(Member::admin_files).collect();
     let isolated = admins[2]
-        .connect(address(&cluster.members[2]))
+        .connect(cluster.members[2].address())
         .await
         .expect("accepted");
     isolated.call(put("k", "1")).await.expect("served");
@@ -333,7 +334,7 @@ async fn revoked_member_is_isolated() {
     );
 
     let rpc = admins[0]
-        .connect(address(&cluster.members[0]))
+        .connect(cluster.members[0].address())
         .await
         .expect("accepted");
 

@@ -8,20 +8,21 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::text;
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::tls::{Files, certificates};
 use kvorum_tests::until::{until_async, within_async};
 
 use super::load::Load;
-use super::test_cluster::TestCluster;
-use super::text;
-use super::tls_client::{Files, address};
 use crate::number_from_env;
 
 /// Much longer than a rotation takes.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns the rotation stage that `kvorum ca status` shows; 0 for none.
-fn stage(cluster: &TestCluster, running: usize) -> u32 {
+fn stage(cluster: &Cluster, running: usize) -> u32 {
     let output = text(&cluster.members[running].run_cli(&["ca", "status"]));
     let step = output.split("rotation, step ").nth(1);
     let digit = step.and_then(|step| step.chars().next());
@@ -35,7 +36,7 @@ fn stage(cluster: &TestCluster, running: usize) -> u32 {
 }
 
 struct RotationTest {
-    cluster: TestCluster,
+    cluster: Cluster,
     load: Load,
     files: Files,
     out: String,
@@ -48,7 +49,7 @@ impl RotationTest {
     async fn leader(&self) -> usize {
         until_async(async || {
             for (index, member) in self.cluster.members.iter().enumerate() {
-                let Ok(rpc) = self.files.connect(address(member)).await else {
+                let Ok(rpc) = self.files.connect(member.address()).await else {
                     continue;
                 };
                 let Ok(status) = rpc.call(pb::StatusRequest {}).await else {
@@ -71,13 +72,13 @@ impl RotationTest {
         let victim = (leader + self.next) % 3;
         self.next += 1;
         let is_leader = victim == leader;
-        let at = address(&self.cluster.members[victim]);
+        let at = self.cluster.members[victim].address();
         self.load.failures.mark_down(at);
         if is_leader {
             self.load.failures.leader_killed();
         }
 
-        self.cluster.members[victim].server.kill();
+        self.cluster.members[victim].kill();
         // Let the other members serve some requests without it.
         let done = || self.load.tally.done.load(Ordering::Relaxed);
         let before = done();
@@ -86,7 +87,7 @@ impl RotationTest {
             (done >= before + 50).then_some(()).ok_or(done)
         })
         .await;
-        self.cluster.members[victim] = self.cluster.options[victim].start();
+        self.cluster.restart(victim);
         self.load.failures.mark_up(at);
 
         let role = if is_leader {
@@ -123,8 +124,7 @@ impl RotationTest {
             Err(now)
         });
         if let Err(last) = rotated.await {
-            let logs = self.cluster.logs();
-            panic!("stage {last} after {seen:?}, renewed: {renewed}\n{logs}");
+            panic!("stage {last} after {seen:?}, renewed: {renewed}");
         }
 
         assert!(
@@ -139,10 +139,10 @@ impl RotationTest {
 async fn rotation_survives_kills_under_load() {
     let rotations = number_from_env("KVORUM_TEST_ROTATIONS", 1);
     let dir = TestDir::new("rotation");
-    let cluster = TestCluster::start(&dir, &[]).await;
+    let cluster = Cluster::with_ca(&dir, 3, &[]);
     let out = dir.path().join("client");
-    let files = Files::issue(&cluster.members[0], &out, "app", &[]);
-    let addresses: Vec<_> = cluster.members.iter().map(address).collect();
+    let files = cluster.members[0].issue(&out, "app", &[]);
+    let addresses: Vec<_> = cluster.members.iter().map(Member::address).collect();
     let mut test = RotationTest {
         load: Load::start(&addresses, &files, 2),
         out: out.to_string_lossy().into_owned(),
@@ -152,7 +152,7 @@ async fn rotation_survives_kills_under_load() {
         next: 0,
     };
 
-    let before = super::tls_client::certificates(&test.files.roots);
+    let before = certificates(&test.files.roots);
     let started = Instant::now();
     for _ in 0..rotations {
         test.rotate().await;
@@ -177,16 +177,11 @@ async fn rotation_survives_kills_under_load() {
         tally.retried_elsewhere.load(Ordering::Relaxed),
         tally.retried_later.load(Ordering::Relaxed),
     );
-    assert!(
-        failed.is_empty(),
-        "{}\n{}",
-        failed.join("\n"),
-        cluster.logs()
-    );
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
 
     // The member rewrites the file shortly after the cluster has dropped the old root.
     let roots = until_async(async || {
-        let roots = super::tls_client::certificates(&cluster.members[0].pki("ca.pem"));
+        let roots = certificates(&cluster.members[0].pki("ca.pem"));
         (roots.len() == 1)
             .then_some(roots)
             .ok_or("the old root is still trusted")

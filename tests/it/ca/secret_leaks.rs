@@ -6,12 +6,12 @@ use std::path::Path;
 use std::process::Output;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::{run_cli, text};
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use tonic::metadata::MetadataMap;
 
-use super::tls_client::{Files, address};
-use super::{Member, MemberFlags, join, run_cli, text};
 use crate::auth::with_token;
 use crate::support::compare::put;
 
@@ -85,14 +85,8 @@ impl Outputs {
     }
 }
 
-fn enable_debug_log(options: &mut MemberFlags, extra_flags: &[&str]) {
-    let flags = ["--log-level", "debug", "--bcrypt-cost", "4"];
-    options.extra_flags.extend(
-        flags
-            .iter()
-            .chain(extra_flags)
-            .map(|flag| (*flag).to_owned()),
-    );
+fn with_debug_log(dir: &TestDir, name: &str) -> Member {
+    Member::with_ca(dir, name).flags(["--log-level=debug", "--bcrypt-cost=4"])
 }
 
 /// Returns the secret part of an auth token: a JWT's signature, or a simple token without its index.
@@ -181,8 +175,8 @@ async fn use_passwords(rpc: &Rpc, canaries: &mut LeakCheck, outputs: &mut Output
 }
 
 /// Collects the responses of all HTTP endpoints, including paths that do not exist.
-async fn use_pages(member: &Member, outputs: &mut Outputs) {
-    let files = Files::admin(member);
+fn use_pages(member: &Member, outputs: &mut Outputs) {
+    let files = member.admin_files();
     for path in [
         "/metrics",
         "/health",
@@ -194,9 +188,9 @@ async fn use_pages(member: &Member, outputs: &mut Outputs) {
         "/debug/requests",
         "/nothing",
     ] {
-        let response = super::tls_client::http_get(address(member), &files, path).await;
-        assert!(response.starts_with("HTTP/1.1 "), "{path}: {response}");
-        outputs.add(path, response);
+        let response = files.request(member.address(), &format!("GET {path}"), &[], "");
+        let response = response.unwrap_or_else(|error| panic!("{path}: {error}"));
+        outputs.add(path, response.head + &response.text);
     }
 }
 
@@ -204,7 +198,7 @@ async fn use_pages(member: &Member, outputs: &mut Outputs) {
 fn use_tools(
     member: &Member,
     dir: &TestDir,
-    second: &MemberFlags,
+    second: &Member,
     canaries: &mut LeakCheck,
     outputs: &mut Outputs,
 ) {
@@ -216,15 +210,12 @@ fn use_tools(
     let reversed: String = secret.chars().rev().collect();
     let typo = token.replacen(&secret, &reversed, 1);
     canaries.add("a mistyped secret", reversed);
-    outputs.add_output(
-        "a mistyped token",
-        &join(&typo, &MemberFlags::new(dir, "c")),
-    );
+    outputs.add_output("a mistyped token", &Member::with_ca(dir, "c").join(&typo));
 
-    let joined = join(&token, second);
+    let joined = second.join(&token);
     assert!(joined.status.success(), "{}", text(&joined));
     outputs.add_output("a join", &joined);
-    outputs.add_output("a used token", &join(&token, &MemberFlags::new(dir, "c")));
+    outputs.add_output("a used token", &Member::with_ca(dir, "c").join(&token));
 
     let out = dir.path().join("client");
     let out_text = out.to_string_lossy().into_owned();
@@ -255,7 +246,7 @@ fn use_process(member: &Member, canaries: &mut LeakCheck, outputs: &mut Outputs)
     let seal = fs::read_to_string(member.pki("seal.key")).expect("valid UTF-8");
     let lines = seal.lines().filter(|line| line.len() >= 32);
     lines.for_each(|line| canaries.add("a seal key", line));
-    let proc = format!("/proc/{}", member.server.pid());
+    let proc = format!("/proc/{}", member.process().pid());
     outputs.add(
         "the command line",
         fs::read(format!("{proc}/cmdline")).expect("the process is running"),
@@ -302,33 +293,26 @@ async fn assert_no_leaks(jwt: bool) {
         Vec::new()
     };
 
-    let mut first_options = MemberFlags::new(&dir, "a");
-    enable_debug_log(&mut first_options, &extra_flags);
-    let mut first = first_options.start();
-    let mut second_options = MemberFlags::new(&dir, "b");
-    enable_debug_log(&mut second_options, &extra_flags);
-    use_tools(&first, &dir, &second_options, &mut canaries, &mut outputs);
+    let mut first = with_debug_log(&dir, "a").flags(&extra_flags).started();
+    let mut second = with_debug_log(&dir, "b").flags(&extra_flags);
+    use_tools(&first, &dir, &second, &mut canaries, &mut outputs);
 
-    let mut second = second_options.start();
-    let admin = Files::admin(&first).connect(address(&first)).await;
+    second.start();
+    let admin = first.admin_files().connect(first.address()).await;
     use_passwords(&admin.expect("accepted"), &mut canaries, &mut outputs).await;
     if jwt {
         canaries.add("the JWT key", String::from_utf8_lossy(JWT_SECRET));
     }
 
-    use_pages(&first, &mut outputs).await;
+    use_pages(&first, &mut outputs);
     for member in [&first, &second] {
         use_process(member, &mut canaries, &mut outputs);
     }
 
     for member in [&mut first, &mut second] {
-        assert!(
-            member.server.terminate().success(),
-            "{}",
-            member.server.log()
-        );
+        member.stop();
 
-        let log = member.server.log();
+        let log = member.log();
         assert!(
             log.contains(r#""level":"debug""#),
             "debug logging is off: {log}"

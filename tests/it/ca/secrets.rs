@@ -3,12 +3,12 @@
 use std::fs;
 use std::io::Read as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use kvorum_tests::process::{TestDir, kvorum_bin};
+use kvorum_tests::cli::{text, token_of};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::until::{POLL_INTERVAL, WAIT_TIMEOUT, within};
-
-use super::{Member, MemberFlags, join, text, token_of};
 
 /// Returns the secrets to search for: the lines of all private keys, the seal key, and the secret of a token.
 fn canaries(member: &Member, token: &str) -> Vec<String> {
@@ -59,20 +59,20 @@ fn contains(text: &[u8], word: &str) -> bool {
 #[test]
 fn secrets_absent_from_logs_store_and_output() {
     let dir = TestDir::new("canaries");
-    let mut first = MemberFlags::new(&dir, "a").start();
+    let mut first = Member::with_ca(&dir, "a").started();
     let line = first.run_ok(&["token", "create"]);
     let token = token_of(&line).to_owned();
-    let options = MemberFlags::new(&dir, "b");
-    let joined = join(&token, &options);
+    let mut second = Member::with_ca(&dir, "b");
+    let joined = second.join(&token);
     assert!(joined.status.success(), "{}", text(&joined));
 
-    let mut second = options.start();
-    let used = join(&token, &MemberFlags::new(&dir, "c"));
+    second.start();
+    let used = Member::with_ca(&dir, "c").join(&token);
     assert!(!used.status.success(), "{}", text(&used));
 
     let mut outputs = vec![
-        ("log of a".to_owned(), first.server.log().into_bytes()),
-        ("log of b".to_owned(), second.server.log().into_bytes()),
+        ("log of a".to_owned(), first.log().into_bytes()),
+        ("log of b".to_owned(), second.log().into_bytes()),
         ("join".to_owned(), text(&joined).into_bytes()),
         ("a used token".to_owned(), text(&used).into_bytes()),
         (
@@ -87,7 +87,7 @@ fn secrets_absent_from_logs_store_and_output() {
 
     // Stop the members first, because they create and delete files while running.
     for member in [&mut first, &mut second] {
-        assert!(member.server.terminate().success());
+        member.stop();
     }
 
     let canaries = canaries(&first, &token);
@@ -118,17 +118,13 @@ fn secrets_absent_from_logs_store_and_output() {
 #[test]
 fn join_hides_token_from_process_table() {
     let dir = TestDir::new("hidden-token");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let token = token_of(&member.run_ok(&["token", "create"])).to_owned();
     let secret = token.split('.').nth(2).expect("kv1.ID.SECRET.…").to_owned();
 
     // With the member stopped, the join keeps retrying and can be inspected.
     drop(member);
-    let mut command = Command::new(kvorum_bin());
-    command
-        .arg("join")
-        .arg(&token)
-        .args(MemberFlags::new(&dir, "b").settings());
+    let mut command = Member::with_ca(&dir, "b").cli_with_settings(&["join", &token]);
 
     let mut child = command
         .stdout(Stdio::null())

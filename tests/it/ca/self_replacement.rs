@@ -5,16 +5,17 @@ use std::fs;
 use std::time::Instant;
 
 use kvorum_pki::Serial;
+use kvorum_tests::cli::text;
+use kvorum_tests::cluster::Cluster;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::tls::{Files, certificates};
 use kvorum_tests::until::until_async;
 
-use super::test_cluster::TestCluster;
-use super::text;
-use super::tls_client::{Files, address, certificates};
+use super::wait_until_listed;
 use crate::support::compare::{get, put};
 
 /// Returns a member's line in `kvorum member list`.
-fn line_of(cluster: &TestCluster, name: &str) -> String {
+fn line_of(cluster: &Cluster, name: &str) -> String {
     let list = text(&cluster.members[0].run_cli(&["member", "list"]));
     let found = list
         .lines()
@@ -25,15 +26,15 @@ fn line_of(cluster: &TestCluster, name: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rebuilt_member_gets_new_certificates() {
     let dir = TestDir::new("healed-tls");
-    let mut cluster = TestCluster::start(&dir, &[]).await;
-    let admin = Files::admin(&cluster.members[0]);
-    let root = admin.connect(address(&cluster.members[0])).await;
+    let mut cluster = Cluster::with_ca(&dir, 3, &[]);
+    let admin = cluster.members[0].admin_files();
+    let root = admin.connect(cluster.members[0].address()).await;
     let root = root.expect("accepted");
     root.call(put("k", "before")).await.expect("served");
 
     let before = line_of(&cluster, "c");
     let id = before.split(' ').next().expect("a member ID").to_owned();
-    let own = Files::admin(&cluster.members[2]);
+    let own = cluster.members[2].admin_files();
     let old_admin = own.state();
     let copy = Files {
         cert: dir.path().join("old.crt"),
@@ -44,14 +45,14 @@ async fn rebuilt_member_gets_new_certificates() {
     fs::copy(&own.key, &copy.key).expect("copied");
 
     let serial = Serial::from_certificate(&certificates(&copy.cert)[0]).expect("a certificate");
-    cluster.wait_until_listed(&serial.to_string()).await;
-    assert!(cluster.members[2].server.terminate().success());
+    wait_until_listed(&cluster, &serial.to_string());
+    cluster.members[2].stop();
 
     // Write the marker that a member leaves when it detects corrupt state.
-    let data_dir = &cluster.options[2].data_dir;
+    let data_dir = &cluster.members[2].data_dir;
     fs::write(data_dir.join("rebuild"), "5eed5eed5eed5eed 0 0\na test\n").expect("written");
     let started = Instant::now();
-    cluster.members[2] = cluster.options[2].start();
+    cluster.restart(2);
     until_async(async || {
         let now = line_of(&cluster, "c");
         let is_new = !now.is_empty() && !now.starts_with(&id);
@@ -67,12 +68,12 @@ async fn rebuilt_member_gets_new_certificates() {
 
     // The admin certificate of the old member ID is rejected, and the new one is accepted.
     until_async(async || {
-        let new = own.connect(address(&cluster.members[0])).await;
+        let new = own.connect(cluster.members[0].address()).await;
         let new = match new {
             Ok(rpc) => rpc.call(put("k", "after")).await.is_ok(),
             Err(_) => false,
         };
-        let old = match copy.connect(address(&cluster.members[0])).await {
+        let old = match copy.connect(cluster.members[0].address()).await {
             Ok(rpc) => rpc.call(get("k")).await.is_ok(),
             Err(_) => false,
         };
@@ -83,7 +84,7 @@ async fn rebuilt_member_gets_new_certificates() {
     })
     .await;
 
-    let local = own.connect(address(&cluster.members[2])).await;
+    let local = own.connect(cluster.members[2].address()).await;
     let found = local.expect("accepted").call(get("k")).await;
     assert_eq!(found.expect("served").kvs[0].value, "after");
 }

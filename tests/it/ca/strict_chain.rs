@@ -3,21 +3,17 @@
 
 use std::process::{Command, Stdio};
 
+use kvorum_tests::cli::text;
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
-
-use super::{Member, MemberFlags, text};
 
 /// Verifies the member's chain with OpenSSL and returns its output. Only the roots that the member provides are
 /// trusted.
 fn verify_chain(openssl: &std::path::Path, member: &Member, roots: &std::path::Path) -> String {
     let output = Command::new(openssl)
-        .args([
-            "s_client",
-            "-connect",
-            &format!("127.0.0.1:{}", member.server.port()),
-        ])
+        .args(["s_client", "-connect", &member.address().to_string()])
         .args(["-verify_return_error", "-brief", "-CAfile"])
         .arg(roots)
         .arg("-cert")
@@ -37,7 +33,7 @@ async fn openssl_verifies_chain_after_rotation() {
     };
 
     let dir = TestDir::new("strict-chain");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     let roots = dir.path().join("roots.pem");
     for _ in 0..2 {
         let before = member.run_ok(&["ca", "export"]);

@@ -8,13 +8,14 @@ use std::{
 };
 
 use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
-use kvorum_tests::process::{ServerOptions, TestDir, kvorum_bin};
+use kvorum_tests::cli::{run_cli, text};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::rng::Rng;
-use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::program_or_skip;
 
 use super::load::{Load, LoadOptions};
-use super::members::Cluster;
 use super::{lock_cluster, seed};
 use crate::snapshot::content::range_all;
 
@@ -210,10 +211,7 @@ fn assert_decrypts_with_age(dir: &TestDir, target: &Path) {
 
 /// Restores a revision, starts a member from it, and returns its keys.
 async fn restore(dir: &TestDir, target: &Path, revision: i64) -> Vec<KeyValue> {
-    let options = ServerOptions {
-        data_dir: dir.path().join(format!("restored-{revision}")),
-        ..ServerOptions::new(dir)
-    };
+    let mut member = Member::plain(dir).in_dir(dir.path().join(format!("restored-{revision}")));
     let restored = Command::new(kvorum_bin())
         .args(["restore", "--name", "default", "--bump-revision", "0"])
         .arg("--from")
@@ -221,24 +219,22 @@ async fn restore(dir: &TestDir, target: &Path, revision: i64) -> Vec<KeyValue> {
         .arg("--private-key")
         .arg(key_file(dir))
         .args(["--to-revision", &revision.to_string(), "--data-dir"])
-        .arg(&options.data_dir)
+        .arg(&member.data_dir)
         .output()
         .expect("starts");
 
     let errors = String::from_utf8_lossy(&restored.stderr);
     assert!(restored.status.success(), "revision {revision}: {errors}");
     assert!(String::from_utf8_lossy(&restored.stdout).contains("no cluster settings"));
-    let member = options.start();
-    let rpc = Rpc::connect(&member.url())
-        .await
-        .expect("the server is ready");
+    member.start();
+    let rpc = member.rpc().await;
 
     // Read at the restored revision, because leases may have expired since.
     let (_, pairs) = range_all(&rpc, revision).await;
-    drop(member);
+    member.kill();
 
     // A long run would otherwise fill the disk.
-    fs::remove_dir_all(&options.data_dir).expect("exists");
+    fs::remove_dir_all(&member.data_dir).expect("exists");
     pairs
 }
 
@@ -249,9 +245,7 @@ async fn status_shows_backups_without_quorum() {
     let flag = format!("--backup-target={}", target.path().display());
     let mut cluster = Cluster::start_with("no-quorum-backups", 3, &[&flag]);
     let leader = cluster.wait_for_stable_leader().await;
-    cluster
-        .server(leader)
-        .wait_log(|line| line.contains("saved and verified backup snapshot"));
+    cluster.members[leader].wait_log(|line| line.contains("saved and verified backup snapshot"));
     cluster.wait_converged().await;
 
     let survivor = (leader + 1) % 3;
@@ -261,7 +255,7 @@ async fn status_shows_backups_without_quorum() {
 
     let data_dir = cluster.members[survivor].data_dir.clone();
     kvorum_tests::until::until(|| {
-        let status = crate::ca::text(&crate::ca::run_cli(&data_dir, &["status"]));
+        let status = text(&run_cli(&data_dir, &["status"]));
         assert!(!status.contains("not verified yet"), "{status}");
         let is_shown = status.contains("last verified 2") && status.contains("no leader");
         is_shown.then_some(()).ok_or(status)

@@ -7,15 +7,15 @@ use std::{
 };
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cluster::{Cluster, server_kind};
+use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::MemberIndex;
 use kvorum_tests::rng::Rng;
 use kvorum_tests::skip::skip;
 use kvorum_tests::until::{WAIT_TIMEOUT, within_async};
 
 use super::load::{Load, LoadOptions};
-use super::members::Cluster;
 use super::{history_check, lock_cluster, seed};
-use crate::support::compare::ServerKind;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bit_flips_are_detected_and_repaired() {
@@ -23,7 +23,7 @@ async fn bit_flips_are_detected_and_repaired() {
     let flips = crate::number_from_env("KVORUM_TEST_CLUSTER_FLIPS", 40);
     let mut random = seed();
     let mut cluster = Cluster::start("flips", 3);
-    if cluster.server_kind == ServerKind::Etcd {
+    if server_kind() == ServerKind::Etcd {
         skip("bit flips on etcd", "etcd does not repair them");
         return;
     }
@@ -65,7 +65,7 @@ async fn bit_flips_are_detected_and_repaired() {
 async fn heals_after_lost_replacement_response() {
     let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("lost-id", 3);
-    if cluster.server_kind == ServerKind::Etcd {
+    if server_kind() == ServerKind::Etcd {
         skip("self-replacement on etcd", "etcd does not replace itself");
         return;
     }
@@ -107,7 +107,7 @@ async fn wait_healed(cluster: &mut Cluster, index: MemberIndex) -> usize {
 
 /// Restarts a member that has exited, as systemd does.
 fn supervise(cluster: &mut Cluster, index: MemberIndex) -> usize {
-    if !cluster.server(index).has_exited() {
+    if !cluster.members[index].process().has_exited() {
         return 0;
     }
     cluster.kill(index);

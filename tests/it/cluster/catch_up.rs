@@ -4,13 +4,14 @@
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cluster::{Cluster, server_kind};
+use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::LinkFaults;
 use kvorum_tests::rpc::Rpc;
 
 use super::load::{Load, LoadOptions};
-use super::members::Cluster;
 use super::{history_check, lock_cluster, seed};
-use crate::support::compare::{ServerKind, op, put, txn};
+use crate::support::compare::{op, put, txn};
 
 /// Puts in one transaction.
 const BATCH: u64 = 100;
@@ -19,7 +20,7 @@ const BATCH: u64 = 100;
 async fn lagging_member_catches_up_under_load() {
     let _guard = lock_cluster().await;
     let mib = crate::number_from_env("KVORUM_TEST_CLUSTER_BEHIND_MIB", 96);
-    let flags: &[&str] = match super::members::server_kind() {
+    let flags: &[&str] = match server_kind() {
         ServerKind::Etcd => &["--snapshot-count=100", "--snapshot-catchup-entries=50"],
         ServerKind::Kvorum => &[],
     };
@@ -49,7 +50,7 @@ async fn lagging_member_catches_up_under_load() {
 
     let pause = load.longest_gap(started, load.clock().nanos());
     println!("longest write gap during catch-up: {pause:?}");
-    if cluster.server_kind == ServerKind::Kvorum && mib < 256 {
+    if server_kind() == ServerKind::Kvorum && mib < 256 {
         assert_eq!(
             snapshots_sent(&cluster),
             0,
@@ -82,8 +83,11 @@ fn snapshots_sent(cluster: &Cluster) -> u64 {
         let rest = line.strip_prefix("etcd_network_snapshot_send_success{")?;
         rest.rsplit_once(' ')?.1.trim().parse::<u64>().ok()
     };
-    let sent = |index| {
-        let page = cluster.page(index, "/metrics").unwrap_or_default();
+    let sent = |index: usize| {
+        let page = cluster.members[index]
+            .page("/metrics")
+            .map(|page| page.text)
+            .unwrap_or_default();
         page.lines().filter_map(count).sum::<u64>()
     };
     cluster.running().into_iter().map(sent).sum()
@@ -144,7 +148,7 @@ async fn distant_member_needs_one_snapshot() {
     let caught_up = kvorum_tests::until::within_async(Duration::from_secs(200), is_close).await;
     println!(
         "{:?}: {caught_up:?} after {:?} and {} snapshots",
-        cluster.server_kind,
+        server_kind(),
         started.elapsed(),
         snapshots_sent(&cluster)
     );
@@ -184,7 +188,7 @@ async fn restart_and_join_with_many_keys() {
     let (index, _) = cluster.add_member(leader, true).await;
     let started = Instant::now();
     cluster.spawn(index);
-    cluster.wait_up(index).await;
+    cluster.status(index).await;
     caught_up(&cluster, index).await;
     println!(
         "{keys} keys: a new member has all of them after {:?}",

@@ -1,17 +1,25 @@
 //! Self-test of the checkers: they must detect an incorrect cluster.
 
-use super::{
-    history_check,
-    load::{Load, LoadOptions},
-    lock_cluster,
-    members::Cluster,
-    seed,
-};
+use kvorum_tests::cluster::Cluster;
+
+use super::load::{Load, LoadOptions};
+use super::{history_check, lock_cluster, seed};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn detects_split_brain() {
     let _guard = lock_cluster().await;
-    let cluster = Cluster::start_independent("apart", 3);
+
+    // Three single-member clusters.
+    let mut cluster = Cluster::proxied("apart", 3);
+    for member in &mut cluster.members {
+        member.set_flags([format!(
+            "--initial-cluster={}={}",
+            member.name(),
+            member.peer_url()
+        )]);
+    }
+    let cluster = cluster.started();
+
     let load = Load::start(cluster.urls(), LoadOptions::standard(seed().next()));
     load.progress(100).await;
 

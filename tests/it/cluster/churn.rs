@@ -10,11 +10,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kvorum_tests::cluster::Cluster;
 use kvorum_tests::until::within_async;
 use tokio::{task::JoinHandle, time::sleep};
 
 use super::latency::LatencyStats;
-use super::members::Cluster;
 use super::{history_check, lock_cluster};
 use crate::support::compare::put;
 

@@ -2,15 +2,17 @@
 
 use std::process::Command;
 
-use super::{lock_cluster, members::Cluster};
+use kvorum_tests::cluster::Cluster;
+
+use super::lock_cluster;
 use crate::client_libraries;
 
 /// Returns a follower's address and the addresses of all members.
 async fn endpoints(cluster: &Cluster) -> (String, String) {
     let leader = cluster.wait_for_stable_leader().await;
-    let follower = cluster.server((leader + 1) % 3).address();
+    let follower = cluster.members[(leader + 1) % 3].address().to_string();
     let all: Vec<String> = (0..3)
-        .map(|index| cluster.server(index).address())
+        .map(|index| cluster.members[index].address().to_string())
         .collect();
     (follower, all.join(","))
 }

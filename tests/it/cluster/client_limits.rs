@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use h2::client::SendRequest;
 use http::{Method, Request};
 use kvorum_proto::{etcdserverpb as pb, v3lockpb as lock};
-use kvorum_tests::process::{Server, ServerOptions, TestDir};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Duplex, Rpc};
 use kvorum_tests::until::{WAIT_TIMEOUT, until_async};
 use prost::bytes::Bytes;
@@ -13,11 +15,10 @@ use tokio::{net::TcpSocket, sync::mpsc, task::JoinSet, time::timeout};
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::lock_cluster;
-use super::members::Cluster;
 
 /// Connects from 127.0.0.2, which counts as another client.
-async fn connect_other_client(server: &Server) -> Rpc {
-    let to = server.address().parse().expect("an address");
+async fn connect_other_client(server: &Member) -> Rpc {
+    let to = server.address();
     Rpc::connect_from(SocketAddr::from(([127, 0, 0, 2], 0)), to)
         .await
         .expect("the server is listening")
@@ -39,13 +40,13 @@ fn is_limit_error(rejected: &Status, setting: &str) -> bool {
 struct Http(SendRequest<Bytes>);
 
 impl Http {
-    async fn connect(server: &Server, from: [u8; 4]) -> Self {
+    async fn connect(server: &Member, from: [u8; 4]) -> Self {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket
             .bind(SocketAddr::from((from, 0)))
             .expect("an address of loopback");
 
-        let to = server.address().parse().expect("an address");
+        let to = server.address();
         let stream = socket.connect(to).await.expect("the server is listening");
         let (sender, connection) = h2::client::Builder::new()
             // This test expects hundreds of tiny responses.
@@ -92,12 +93,10 @@ async fn queues_then_rejects_excess_calls() {
     // Without a quorum, linearizable reads block until they time out.
     cluster.kill(1);
     cluster.kill(2);
-    let server = cluster.server(0);
+    let server = &cluster.members[0];
     let (results_tx, mut results_rx) = mpsc::unbounded_channel();
     let mut calls = JoinSet::new();
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+    let rpc = server.rpc().await;
     for _ in 0..142 {
         let rpc = rpc.clone();
         let results_tx = results_tx.clone();
@@ -134,7 +133,7 @@ async fn queues_then_rejects_excess_calls() {
 }
 
 /// Checks that the same limits apply to gateway clients.
-async fn check_gateway_limits(server: &Server) {
+async fn check_gateway_limits(server: &Member) {
     let (results_tx, mut results_rx) = mpsc::unbounded_channel();
     let mut calls = JoinSet::new();
     let flooder = std::sync::Arc::new(Http::connect(server, [127, 0, 0, 3]).await);
@@ -190,13 +189,8 @@ async fn unlock(rpc: &Rpc, held: lock::LockResponse) {
 async fn blocked_locks_do_not_prevent_unlock() {
     let dir = TestDir::new("crowd-locks");
     let flags = ["--max-client-requests=1", "--max-client-streams=8"];
-    let options = flags
-        .iter()
-        .fold(ServerOptions::new(&dir), |o, flag| o.flag(*flag));
-    let server = options.start();
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+    let server = Member::plain(&dir).flags(flags).started();
+    let rpc = server.rpc().await;
     let quiet = connect_other_client(&server).await;
     let held = lock(&rpc).await.expect("free");
     let mut waiting = JoinSet::new();
@@ -236,12 +230,8 @@ async fn blocked_locks_do_not_prevent_unlock() {
 #[tokio::test]
 async fn limits_streams_per_client() {
     let dir = TestDir::new("crowd-streams");
-    let server = ServerOptions::new(&dir)
-        .flag("--max-client-streams=8")
-        .start();
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+    let server = Member::plain(&dir).flag("--max-client-streams=8").started();
+    let rpc = server.rpc().await;
     let quiet = connect_other_client(&server).await;
     let watch = async |rpc: &Rpc| -> Result<Duplex<pb::WatchRequest>, Status> {
         let mut stream = rpc.open::<pb::WatchRequest>();
@@ -295,7 +285,7 @@ async fn limits_streams_per_client() {
 #[tokio::test]
 async fn metrics_flood_affects_only_flooder() {
     let dir = TestDir::new("crowd-pages");
-    let server = ServerOptions::new(&dir).start();
+    let server = Member::plain(&dir).started();
     let flooder = std::sync::Arc::new(Http::connect(&server, [127, 0, 0, 1]).await);
     let quiet = Http::connect(&server, [127, 0, 0, 2]).await;
     let mut requests = JoinSet::new();

@@ -2,14 +2,11 @@
 
 use std::time::Duration;
 
-use super::{
-    history_check,
-    latency::LatencyStats,
-    load::{Load, LoadOptions},
-    lock_cluster,
-    members::Cluster,
-    seed,
-};
+use kvorum_tests::cluster::Cluster;
+
+use super::latency::LatencyStats;
+use super::load::{Load, LoadOptions};
+use super::{history_check, lock_cluster, seed};
 
 /// Maximum outage. A healthy cluster is far below it; the output shows the measured times.
 const OUTAGE_MAX: Duration = Duration::from_secs(20);

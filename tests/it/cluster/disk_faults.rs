@@ -1,14 +1,14 @@
 //! Disk errors and stalls on one member. The cluster must keep serving.
 
+use kvorum_tests::cluster::{Cluster, server_kind};
+use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::MemberIndex;
 use kvorum_tests::skip::skip;
 
 use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
-use super::members::Cluster;
 use super::strace::{self, StraceGuard};
 use super::{history_check, lock_cluster, seed};
-use crate::support::compare::ServerKind;
 
 /// Last log message of a member whose disk has failed.
 const DISK_FAILURE_LOG: &str = "disk failure; stopping";
@@ -44,19 +44,19 @@ async fn failed_sync_stops_only_that_member() {
 
         // Odd counts are injected into a running member, even counts from startup.
         if count % 2 == 1 {
-            let pid = cluster.server(victim).server_pid();
+            let pid = cluster.members[victim].process().server_pid();
             let Some(attached) = StraceGuard::attach(pid, &fault) else {
                 skip("strace", "it cannot attach to a process here");
                 break;
             };
-            exits.record(cluster.server_kind, cluster.wait_exit(victim));
+            exits.record(server_kind(), cluster.wait_exit(victim));
             drop(attached);
         } else {
             cluster.stop(victim);
             cluster.members[victim].wrapper =
                 strace::wrapper(&fault).expect("the tool is installed");
             cluster.spawn(victim);
-            exits.record(cluster.server_kind, cluster.wait_exit(victim));
+            exits.record(server_kind(), cluster.wait_exit(victim));
             cluster.members[victim].wrapper.clear();
         }
 
@@ -112,7 +112,7 @@ async fn stalled_leader_is_replaced_and_recovers() {
     for _ in 0..crate::number_from_env("KVORUM_TEST_CLUSTER_FREEZES", 2) {
         let leader = cluster.wait_for_stable_leader().await;
         load.progress(50).await;
-        let pid = cluster.server(leader).server_pid();
+        let pid = cluster.members[leader].process().server_pid();
         let stalled_at = load.clock().nanos();
         let Some(attached) = StraceGuard::attach(pid, "delay_enter=30s") else {
             skip("strace", "it cannot attach to a process here");
@@ -122,17 +122,17 @@ async fn stalled_leader_is_replaced_and_recovers() {
         cluster.leader_other_than(leader).await;
         load.progress(100).await;
         outages.add(load.longest_gap(stalled_at, load.clock().nanos()));
-        if cluster.server_kind == ServerKind::Kvorum {
+        if server_kind() == ServerKind::Kvorum {
             check_readyz_reports_disk(&cluster, leader).await;
         }
 
         drop(attached);
         cluster.wait_for_stable_leader().await;
-        if cluster.server_kind == ServerKind::Kvorum {
+        if server_kind() == ServerKind::Kvorum {
             cluster
                 .until("the member is ready after the stall", async || {
-                    let page = cluster.page(leader, "/readyz")?;
-                    page.starts_with("HTTP/1.1 200").then_some(())
+                    let page = cluster.members[leader].page("/readyz")?;
+                    (page.status == 200).then_some(())
                 })
                 .await;
         }
@@ -150,8 +150,8 @@ async fn check_readyz_reports_disk(cluster: &Cluster, index: MemberIndex) {
         .until(
             "/readyz of the stalled member reports the disk",
             async || {
-                let page = cluster.page(index, "/readyz")?;
-                (!page.starts_with("HTTP/1.1 200") && page.contains("disk")).then_some(page)
+                let page = cluster.members[index].page("/readyz")?;
+                (page.status != 200 && page.text.contains("disk")).then_some(page.text)
             },
         )
         .await;

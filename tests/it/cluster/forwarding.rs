@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cluster::{Cluster, call};
 use kvorum_tests::proxy::MemberIndex;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::WAIT_TIMEOUT;
@@ -10,7 +11,6 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use super::load::{Load, LoadOptions};
-use super::members::{self, Cluster};
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{assert_rejected, get, put};
 
@@ -29,8 +29,8 @@ async fn move_leader_transfers_leadership() {
         let target_id = cluster.status(transferee).await.id;
         let move_leader = |target_id| pb::MoveLeaderRequest { target_id };
         let transfer = async |index: MemberIndex, target_id| {
-            let url = cluster.members[index].client_url();
-            members::call(&url, move_leader(target_id), WAIT_TIMEOUT).await
+            let url = cluster.members[index].url();
+            call(&url, move_leader(target_id), WAIT_TIMEOUT).await
         };
         assert_rejected(
             transfer(transferee, target_id).await,

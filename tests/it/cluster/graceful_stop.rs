@@ -5,12 +5,13 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
+use kvorum_tests::cluster::{Cluster, server_kind};
+use kvorum_tests::member::ServerKind;
+
 use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
-use super::members::Cluster;
 use super::{history_check, lock_cluster, seed};
 use crate::client_libraries;
-use crate::support::compare::ServerKind;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopping_leader_transfers_leadership() {
@@ -123,7 +124,7 @@ async fn rolling_restart_fails_no_go_client_call() {
     // etcd loses proposals in flight to a stopping leader, so its clients time out.
     let none_failed = last.ends_with(" 0 failed");
     assert!(
-        none_failed || cluster.server_kind == ServerKind::Etcd,
+        none_failed || server_kind() == ServerKind::Etcd,
         "{printed}"
     );
 }

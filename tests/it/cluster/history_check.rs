@@ -8,14 +8,15 @@ use kvorum_oracle::{
     watch_guarantees,
 };
 use kvorum_proto::{etcdserverpb as pb, mvccpb::Event};
+use kvorum_tests::cluster::{Cluster, call, server_kind};
+use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::MemberIndex;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::{WAIT_TIMEOUT, within_async};
 use tokio::time::timeout;
 
 use super::load::History;
-use super::members::{self, Cluster};
-use crate::support::compare::{ServerKind, range};
+use crate::support::compare::range;
 
 /// Maximum number of steps of the linearizability search per key.
 const STEPS_MAX: usize = 2_000_000;
@@ -62,7 +63,7 @@ pub(crate) async fn check(cluster: &Cluster, history: &History) -> Result<CheckS
     check_hashes_equal(cluster).await?;
     match check_lease_lifetimes(history, &log) {
         // In etcd, a deposed leader may still renew leases until it notices.
-        Err(early) if cluster.server_kind == ServerKind::Etcd => println!("etcd: {early}"),
+        Err(early) if server_kind() == ServerKind::Etcd => println!("etcd: {early}"),
         outcome => outcome?,
     }
 
@@ -222,8 +223,8 @@ async fn hashes(cluster: &Cluster) -> Result<Vec<(MemberIndex, u32, i64)>, Strin
     let mut hashes = Vec::new();
     for index in voters {
         let request = pb::HashKvRequest { revision: at };
-        let url = cluster.members[index].client_url();
-        let response = members::call(&url, request, HASH_TIMEOUT)
+        let url = cluster.members[index].url();
+        let response = call(&url, request, HASH_TIMEOUT)
             .await
             .map_err(|status| status.to_string())?;
         hashes.push((index, response.hash, response.compact_revision));

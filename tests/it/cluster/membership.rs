@@ -3,6 +3,8 @@
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cluster::{Cluster, call, server_kind};
+use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::MemberIndex;
 use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Rpc;
@@ -10,9 +12,8 @@ use kvorum_tests::until::until_async;
 use tonic::Code;
 
 use super::load::{Load, LoadOptions};
-use super::members::{self, Cluster};
 use super::{history_check, lock_cluster, seed};
-use crate::support::compare::{ServerKind, get, put};
+use crate::support::compare::{get, put};
 
 /// Both kvorum and etcd log this word when a member learns of its removal.
 const REMOVED: &str = "removed";
@@ -27,7 +28,7 @@ async fn grows_and_shrinks_under_load() {
 
     for _ in 0..cycles {
         // With this flag, new kvorum learners request their own promotion.
-        if cluster.server_kind == ServerKind::Kvorum {
+        if server_kind() == ServerKind::Kvorum {
             cluster.flags = vec!["--auto-promote=true".to_owned()];
         }
         grow(&mut cluster, &load, 5).await;
@@ -48,9 +49,9 @@ async fn grow(cluster: &mut Cluster, load: &Load, count: usize) {
         let leader = cluster.wait_for_stable_leader().await;
         let (index, id) = cluster.add_member(leader, true).await;
         cluster.spawn(index);
-        cluster.wait_up(index).await;
+        cluster.status(index).await;
         wait_for_promotion(cluster, leader, id).await;
-        cluster.wait_ready(index);
+        cluster.members[index].wait_ready();
         load.set_urls(cluster.running_urls());
         load.progress(20).await;
     }
@@ -101,8 +102,8 @@ async fn remove(cluster: &Cluster, through: MemberIndex, id: u64) {
     cluster
         .until("the member is removed", async || {
             let request = pb::MemberRemoveRequest { id };
-            let url = cluster.members[through].client_url();
-            match members::call(&url, request, Duration::from_secs(10)).await {
+            let url = cluster.members[through].url();
+            match call(&url, request, Duration::from_secs(10)).await {
                 Ok(_) => Some(()),
                 Err(status) if status.code() == Code::NotFound => Some(()),
                 Err(_) => None,
@@ -128,7 +129,7 @@ async fn rejects_wiped_data_dir_with_advice() {
     let (status, log) = cluster.wait_exit(wiped);
     assert!(!status.success(), "{log}");
     println!("a wiped member exits with {status}: {}", last_line(&log));
-    if cluster.server_kind == ServerKind::Kvorum {
+    if server_kind() == ServerKind::Kvorum {
         let has_advice = log.contains("member remove") || log.contains("replace");
         assert!(has_advice, "no recovery command in the log:\n{log}");
     }
@@ -148,10 +149,11 @@ fn last_line(log: &str) -> &str {
 #[tokio::test]
 async fn early_requests_wait_for_first_leader() {
     let _guard = lock_cluster().await;
-    let cluster = Cluster::spawn_with("early-clients", 3, &[]);
+    let mut cluster = Cluster::proxied("early-clients", 3);
+    (0..3).for_each(|index| cluster.spawn(index));
     let started = Instant::now();
     for index in 0..3 {
-        let url = cluster.members[index].client_url();
+        let url = cluster.members[index].url();
         let rpc = until_async(async || Rpc::connect(&url).await).await;
         let response = until_async(async || match rpc.call(put("early", "value")).await {
             // On a host that stalls for seconds, the request may legitimately time out.
@@ -168,7 +170,7 @@ async fn early_requests_wait_for_first_leader() {
 async fn readds_removed_member_immediately() {
     let _guard = lock_cluster().await;
     let cluster = Cluster::start("again", 1);
-    if cluster.server_kind == ServerKind::Etcd {
+    if server_kind() == ServerKind::Etcd {
         return;
     }
 
@@ -212,9 +214,7 @@ async fn rejects_wiped_member_that_starts_first() {
 
     std::fs::remove_dir_all(&cluster.members[emptied].data_dir).expect("the directory is removed");
     cluster.spawn(emptied);
-    cluster
-        .server(emptied)
-        .wait_log(|line| line.contains("bootstrapped this member"));
+    cluster.members[emptied].wait_log(|line| line.contains("bootstrapped this member"));
     cluster.spawn(stale);
 
     let (status, log) = cluster.wait_exit(emptied);
@@ -225,7 +225,7 @@ async fn rejects_wiped_member_that_starts_first() {
     );
 
     cluster.restart(healthy);
-    cluster.wait_ready(stale);
+    cluster.members[stale].wait_ready();
     let found = cluster
         .rpc(stale)
         .await

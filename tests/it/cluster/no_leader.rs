@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cluster::{Cluster, server_kind};
+use kvorum_tests::member::ServerKind;
 use tonic::Code;
 
 use super::graceful_stop::BackgroundClient;
 use super::lock_cluster;
-use super::members::Cluster;
 use crate::client_libraries::go_client;
-use crate::support::compare::{ServerKind, put};
+use crate::support::compare::put;
 
 /// Runs the client for longer than a request timeout, and returns its summary. `on_writing` runs once it is writing.
 async fn run_client(
@@ -34,7 +35,7 @@ async fn run_client(
         .last()
         .unwrap_or_default()
         .to_owned();
-    println!("{:?}: {summary}", cluster.server_kind);
+    println!("{:?}: {summary}", server_kind());
     summary
 }
 
@@ -51,10 +52,11 @@ async fn clients_avoid_member_restarted_in_isolation() {
 
     let summary = run_client(&cluster, &program, || {}).await;
     assert!(summary.ends_with(" 0 failed"), "{summary}");
-    if cluster.server_kind == ServerKind::Kvorum {
-        let metrics = cluster
-            .page(isolated, "/metrics")
-            .expect("metrics are served");
+    if server_kind() == ServerKind::Kvorum {
+        let metrics = cluster.members[isolated]
+            .page("/metrics")
+            .expect("metrics are served")
+            .text;
         assert!(metrics.contains("etcd_server_has_leader 0"));
         let calls = metrics
             .lines()
@@ -64,9 +66,9 @@ async fn clients_avoid_member_restarted_in_isolation() {
             "the client has used the member"
         );
         assert!(
-            cluster
-                .page(isolated, "/livez")
-                .is_some_and(|page| page.contains(" 200 "))
+            cluster.members[isolated]
+                .page("/livez")
+                .is_some_and(|page| page.status == 200)
         );
 
         let rpc = cluster.rpc(isolated).await;
@@ -78,7 +80,7 @@ async fn clients_avoid_member_restarted_in_isolation() {
     }
 
     cluster.net.heal();
-    cluster.wait_ready(isolated);
+    cluster.members[isolated].wait_ready();
     cluster
         .rpc(isolated)
         .await

@@ -10,12 +10,12 @@ use std::{
 };
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cluster::Cluster;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
 
 use super::latency::LatencyStats;
 use super::lock_cluster;
-use super::members::Cluster;
 use crate::number_from_env;
 
 /// Connections of the flooding client.
@@ -113,12 +113,8 @@ async fn flood_does_not_starve_other_clients() {
     let cluster = Cluster::start("flood", 3);
     let leader = cluster.wait_for_stable_leader().await;
     let before = cluster.status(leader).await;
-    let url = cluster.server(leader).url();
-    let to: SocketAddr = cluster
-        .server(leader)
-        .address()
-        .parse()
-        .expect("an address");
+    let url = cluster.members[leader].url();
+    let to = cluster.members[leader].address();
 
     let from = SocketAddr::from(([127, 0, 0, 2], 0));
     let quiet = Rpc::connect_from(from, to)

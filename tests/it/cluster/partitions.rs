@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use kvorum_tests::process::Server;
+use kvorum_tests::cluster::{Cluster, call};
+use kvorum_tests::member::Member;
 use kvorum_tests::proxy::LinkFaults;
 use kvorum_tests::rng::Rng;
 use tokio::time::sleep;
 
 use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
-use super::members::{self, Cluster};
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{get, put};
 
@@ -28,8 +28,8 @@ async fn isolated_leader_serves_no_linearizable_read() {
     let new = cluster.leader_other_than(old).await;
     let new_leader = cluster.rpc(new).await;
     new_leader.call(put("k", "after")).await.expect("put");
-    let url = cluster.members[old].client_url();
-    let response = members::call(&url, get("k"), Duration::from_secs(12)).await;
+    let url = cluster.members[old].url();
+    let response = call(&url, get("k"), Duration::from_secs(12)).await;
     let status = response.expect_err("the old leader cannot confirm its leadership");
     println!("a read on the isolated leader: {status}");
 
@@ -82,8 +82,8 @@ struct LeaderChanges {
 }
 
 fn leader_changes(cluster: &Cluster) -> LeaderChanges {
-    let servers = cluster.members.iter().filter_map(|m| m.server.as_ref());
-    let logs: Vec<String> = servers.map(Server::log).collect();
+    let running = cluster.members.iter().filter(|member| member.is_running());
+    let logs: Vec<String> = running.map(Member::log).collect();
     let lines = logs.iter().flat_map(|log| log.lines());
     let changes = lines.filter(|line| line.contains("leader changed"));
     let (disk_stalls, others): (Vec<_>, Vec<_>) =

@@ -3,13 +3,14 @@
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
-use kvorum_tests::process::{ServerOptions, TestDir, free_ports};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, free_ports};
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
 use rustls::pki_types::CertificateDer;
 use serde_json::json;
 
-use super::certificate_files::{address, options};
+use super::certificate_files::{address, member_with_files};
 use super::https::{Files, Https, certificates, presented_certificate};
 use super::{PASSWORD, setup_code};
 
@@ -100,20 +101,19 @@ impl Pebble {
     }
 }
 
-fn public_options(
+fn public_member(
     dir: &TestDir,
     local: &Files,
     port: u16,
     directory_url: &str,
     ca: &Files,
-) -> ServerOptions {
-    let mut options = options(dir, local)
+) -> Member {
+    member_with_files(dir, local)
         .flag(format!("--console-acme-names={NAME}"))
         .flag(format!("--console-acme-directory={directory_url}"))
         .flag(format!("--console-acme-ca-file={}", ca.ca.display()))
-        .flag("--console-acme-email=ops@kvorum.test");
-    options.console_url = format!("https://127.0.0.1:{port}");
-    options
+        .flag("--console-acme-email=ops@kvorum.test")
+        .flag(format!("--listen-console-url=https://127.0.0.1:{port}"))
 }
 
 fn wait_for_public(address: &str, local: &CertificateDer<'_>) -> CertificateDer<'static> {
@@ -132,8 +132,8 @@ fn serves_public_certificate_for_its_name_only() {
     };
 
     let local = Files::new(&dir, "own", &["localhost", "127.0.0.1"]);
-    let options = public_options(&dir, &local, port, &pebble.directory_url, &pebble.files);
-    let server = options.start();
+    let mut server =
+        public_member(&dir, &local, port, &pebble.directory_url, &pebble.files).started();
     let local_leaf = certificates(&local.cert).remove(0);
     let console = address(&server);
     let public = wait_for_public(&console, &local_leaf);
@@ -183,16 +183,16 @@ fn serves_public_certificate_for_its_name_only() {
     );
 
     // After a restart without the CA, the stored certificate is served.
-    drop(server);
+    server.kill();
     drop(pebble);
-    let restarted = options.start();
+    server.start();
     assert_eq!(
-        presented_certificate(&address(&restarted), NAME).expect("the server responds"),
+        presented_certificate(&address(&server), NAME).expect("the server responds"),
         public
     );
 
-    let report = options
-        .command("doctor")
+    let report = server
+        .cli_with_settings(&["doctor"])
         .output()
         .expect("the command runs");
     let report = String::from_utf8_lossy(&report.stdout);
@@ -227,7 +227,7 @@ fn starts_with_unreachable_acme_ca() {
     let [port, closed_port] = free_ports();
     let local = Files::new(&dir, "own", &["localhost"]);
     let directory_url = format!("https://127.0.0.1:{closed_port}/dir");
-    let server = public_options(&dir, &local, port, &directory_url, &local).start();
+    let server = public_member(&dir, &local, port, &directory_url, &local).started();
     let local_leaf = certificates(&local.cert).remove(0);
     assert_eq!(
         presented_certificate(&address(&server), NAME).expect("the server responds"),

@@ -3,13 +3,14 @@
 use std::fs;
 use std::process::{Command, Output};
 
+use kvorum_tests::cli::text;
+use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use super::cluster::{Member, start};
+use super::cluster::{sign_up, start};
 use super::{Browser, is_stored};
-use crate::ca::{MemberFlags, text};
 
 const OVERVIEW: &str = "/admin/v1/backups/overview";
 
@@ -95,7 +96,7 @@ fn restores_deleted_prefix_after_compaction() {
     let dir = TestDir::new("console-backups");
     let members = start(&dir, ["", "", ""]);
     let member = &members[1];
-    let mut browser = member.sign_up();
+    let mut browser = sign_up(member);
     let key_file = set_up(&dir, member, &mut browser);
 
     let keys = ["app/a", "app/b", "app/c", "app/secret"];
@@ -166,7 +167,7 @@ fn restores_deleted_prefix_after_compaction() {
     );
     for member in &members {
         assert!(!is_stored(&member.data_dir, "AGE-SECRET-KEY"));
-        assert!(!member.server.log().contains("AGE-SECRET-KEY"));
+        assert!(!member.log().contains("AGE-SECRET-KEY"));
     }
 
     cli_ok(member, &["config", "unset", "backup-target"]);
@@ -179,7 +180,7 @@ fn restores_deleted_prefix_after_compaction() {
 #[test]
 fn stored_secret_key_is_not_used_with_another_endpoint() {
     let dir = TestDir::new("backup-endpoint");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     member.wait_for_ca();
 
     let file = dir.path().join("secret");

@@ -1,81 +1,53 @@
 //! Administrators who sign in with a client certificate, and the effect of its revocation.
 
 use std::io::{Read as _, Write as _};
-use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
+use super::certificate_files::address;
 use super::https::{Https, Stream, certificates, presented_certificate};
 use super::{PASSWORD, setup_code};
 
 const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A member with its own cluster CA.
-struct Member {
-    server: Server,
-    data_dir: PathBuf,
-    console: String,
-}
-
 fn start(dir: &TestDir) -> Member {
-    let [client, peer, console] = free_ports();
-    let url = |port: u16| format!("https://127.0.0.1:{port}");
-    let data_dir = dir.path().join("member");
-    let mut command = Command::new(kvorum_bin());
-    command
-        .args(["serve", "--log-format", "json", "--name", "one"])
-        .arg("--data-dir")
-        .arg(&data_dir)
-        .args(["--console-login", "required"])
-        .args(["--listen-client-urls", &url(client)])
-        .args(["--listen-peer-urls", &url(peer)])
-        .args(["--listen-console-url", &url(console)])
-        .args(["--listen-metrics-urls", "none"]);
-
-    let server = Server::spawn_on(command, "kvorum", client);
-    assert!(server.wait_ready_or_exit(), "{}", server.log());
-    Member {
-        server,
-        data_dir,
-        console: format!("127.0.0.1:{console}"),
-    }
+    let flags = [
+        "--console-login=required",
+        "--listen-console-url=https://127.0.0.1:0",
+    ];
+    Member::with_ca(dir, "one").flags(flags).started()
 }
 
-impl Member {
-    fn pki(&self, name: &str) -> PathBuf {
-        self.data_dir.join("pki").join(name)
-    }
+/// Returns a browser, with the admin certificate if `certified`.
+fn browser(member: &Member, certified: bool) -> Https {
+    let cert = member.pki("admin.crt");
+    let key = member.pki("admin.key");
+    let identity = certified.then_some((&*cert, &*key));
+    Https::new(&address(member), &member.pki("ca.pem"), identity)
+}
 
-    /// Returns a browser, with the admin certificate if `certified`.
-    fn browser(&self, certified: bool) -> Https {
-        let cert = self.pki("admin.crt");
-        let key = self.pki("admin.key");
-        let identity = certified.then_some((&*cert, &*key));
-        Https::new(&self.console, &self.pki("ca.pem"), identity)
-    }
+/// Opens a session's event stream.
+fn follow(https: &Https, session: &str) -> Stream {
+    let mut stream = https
+        .connect("localhost")
+        .expect("the certificate is accepted");
+    let port = https.address.rsplit(':').next().expect("a port");
+    let request = format!(
+        "GET /admin/v1/overview/stream HTTP/1.1\r\nhost: localhost:{port}\r\ncookie: {session}\r\n\r\n"
+    );
+    stream
+        .write_all(request.as_bytes())
+        .expect("the connection is open");
 
-    /// Opens a session's event stream.
-    fn follow(&self, https: &Https, session: &str) -> Stream {
-        let mut stream = https
-            .connect("localhost")
-            .expect("the certificate is accepted");
-        let port = self.console.rsplit(':').next().expect("a port");
-        let request = format!(
-            "GET /admin/v1/overview/stream HTTP/1.1\r\nhost: localhost:{port}\r\ncookie: {session}\r\n\r\n"
-        );
-        stream
-            .write_all(request.as_bytes())
-            .expect("the connection is open");
-
-        let mut buffer = [0; 4096];
-        let count = stream.read(&mut buffer).expect("the stream starts");
-        assert!(buffer[..count].starts_with(b"HTTP/1.1 200"));
-        stream
-    }
+    let mut buffer = [0; 4096];
+    let count = stream.read(&mut buffer).expect("the stream starts");
+    assert!(buffer[..count].starts_with(b"HTTP/1.1 200"));
+    stream
 }
 
 /// Waits for the server to close a stream that sends a sample every second.
@@ -122,9 +94,9 @@ fn authority(https: &Https, cookie: &str) -> Value {
 fn admin_certificate_logs_in_until_revoked() {
     let dir = TestDir::new("console-certificate");
     let member = start(&dir);
-    let plain = member.browser(false);
-    let certified = member.browser(true);
-    let setup = json!({"code": setup_code(&member.server), "password": PASSWORD});
+    let plain = browser(&member, false);
+    let certified = browser(&member, true);
+    let setup = json!({"code": setup_code(&member), "password": PASSWORD});
     let cookie = session(&post(&plain, "/admin/v1/setup", "", &setup));
 
     // Certificate login requires the admin certificate.
@@ -150,7 +122,7 @@ fn admin_certificate_logs_in_until_revoked() {
     // The session is invalid on a connection without the certificate.
     assert_eq!(reads(&plain).expect("the server responds"), 401);
 
-    let mut stream = member.follow(&certified, &root);
+    let mut stream = follow(&certified, &root);
 
     let ca = authority(&plain, &cookie);
     let rows = ca["certificates"].as_array().expect("rows");
@@ -197,7 +169,7 @@ fn wait_for_new_root(member: &Member, cookie: &str, ca: &Value) {
     let mut forced = false;
     until(|| {
         // Skip verification, because the root changes while polling.
-        let browser = super::https::insecure_client(&member.console);
+        let browser = super::https::insecure_client(&address(&member));
         let now = authority(&browser, cookie);
         if now["rotation"].is_null() && now["roots"] != ca["roots"] {
             return Ok(());
@@ -219,8 +191,8 @@ fn wait_for_new_root(member: &Member, cookie: &str, ca: &Value) {
 fn creates_tokens_and_rotates_root() {
     let dir = TestDir::new("console-authority");
     let member = start(&dir);
-    let plain = member.browser(false);
-    let setup = json!({"code": setup_code(&member.server), "password": PASSWORD});
+    let plain = browser(&member, false);
+    let setup = json!({"code": setup_code(&member), "password": PASSWORD});
     let cookie = session(&post(&plain, "/admin/v1/setup", "", &setup));
     let created = post(
         &plain,
@@ -250,7 +222,8 @@ fn creates_tokens_and_rotates_root() {
         again.body
     );
 
-    let before = presented_certificate(&member.console, "localhost").expect("the server responds");
+    let before =
+        presented_certificate(&address(&member), "localhost").expect("the server responds");
     assert_eq!(before, certificates(&member.pki("console.pem")).remove(0));
     let wrong = post(
         &plain,
@@ -267,16 +240,14 @@ fn creates_tokens_and_rotates_root() {
     );
 
     wait_for_new_root(&member, &cookie, &ca);
-    let after = presented_certificate(&member.console, "localhost").expect("the server responds");
+    let after = presented_certificate(&address(&member), "localhost").expect("the server responds");
     assert_ne!(
         after, before,
         "the console has a certificate of the new root"
     );
 
     // A browser that trusts the new root can connect.
-    let read = member
-        .browser(false)
-        .send("GET", "/admin/v1/session", "localhost", &cookie, "");
+    let read = browser(&member, false).send("GET", "/admin/v1/session", "localhost", &cookie, "");
     assert_eq!(read.expect("the server responds").status, 200);
 }
 
@@ -285,8 +256,8 @@ fn creates_tokens_and_rotates_root() {
 fn console_tokens_enroll_clients() {
     let dir = TestDir::new("console-users");
     let member = start(&dir);
-    let plain = member.browser(false);
-    let setup = json!({"code": setup_code(&member.server), "password": PASSWORD});
+    let plain = browser(&member, false);
+    let setup = json!({"code": setup_code(&member), "password": PASSWORD});
     let cookie = session(&post(&plain, "/admin/v1/setup", "", &setup));
     let path = "/admin/v1/ca/tokens";
     for (role, user, kind) in [("client", "app", "client"), ("admin", "eve", "admin")] {
@@ -316,7 +287,7 @@ fn console_tokens_enroll_clients() {
 
     let files = ["eve.crt", "eve.key"].map(|name| dir.path().join("eve").join(name));
     let eve = (&*files[0], &*files[1]);
-    let browser = Https::new(&member.console, &member.pki("ca.pem"), Some(eve));
+    let browser = Https::new(&address(&member), &member.pki("ca.pem"), Some(eve));
 
     // The certificate's subject must be an existing user.
     let path = "/admin/v1/login/certificate";

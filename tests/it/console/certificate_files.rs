@@ -1,26 +1,24 @@
 //! Console with an `https://` URL and a certificate from files.
 
-use kvorum_tests::process::{Server, ServerOptions, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use serde_json::json;
 
 use super::https::{Files, Https};
 use super::{PASSWORD, setup_code};
 
-/// Options for a member whose console uses these certificate files.
-pub(super) fn options(dir: &TestDir, files: &Files) -> ServerOptions {
-    let mut options = ServerOptions::new(dir)
+/// Configures a member whose console uses these certificate files.
+pub(super) fn member_with_files(dir: &TestDir, files: &Files) -> Member {
+    Member::plain(dir)
         .flag("--console-login=required")
         .flag(format!("--cert-file={}", files.cert.display()))
-        .flag(format!("--key-file={}", files.key.display()));
-    options.console_url = "https://127.0.0.1:0".to_owned();
-    options
+        .flag(format!("--key-file={}", files.key.display()))
+        .flag("--listen-console-url=https://127.0.0.1:0")
 }
 
 /// Returns the address of a member's console.
-pub(super) fn address(server: &Server) -> String {
-    let url = server.ready["console_url"]
-        .as_str()
-        .expect("the console is enabled");
+pub(super) fn address(server: &Member) -> String {
+    let url = server.console_url();
     url.strip_prefix("https://")
         .expect("an HTTPS URL")
         .to_owned()
@@ -34,7 +32,7 @@ fn accepts_only_hosts_in_certificate() {
         "own",
         &["localhost", "node1.example", "*.wild.example"],
     );
-    let server = options(&dir, &files).start();
+    let server = member_with_files(&dir, &files).started();
     let https = Https::new(&address(&server), &files.ca, None);
     let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     let setup = setup.to_string();
@@ -89,7 +87,7 @@ fn accepts_only_hosts_in_certificate() {
 fn tls_console_redirects_plaintext() {
     let dir = TestDir::new("console-plain");
     let files = Files::new(&dir, "own", &["localhost"]);
-    let server = options(&dir, &files).start();
+    let server = member_with_files(&dir, &files).started();
     let host = address(&server);
     let mut browser = super::Browser {
         host: host.clone(),
@@ -113,7 +111,7 @@ fn tls_console_redirects_plaintext() {
 fn reloads_renewed_certificate() {
     let dir = TestDir::new("console-reload");
     let [files, renewed] = ["own", "renewed"].map(|name| Files::new(&dir, name, &["localhost"]));
-    let server = options(&dir, &files).start();
+    let server = member_with_files(&dir, &files).started();
     let trusts_renewed = Https::new(&address(&server), &renewed.ca, None);
     assert!(trusts_renewed.connect("localhost").is_err());
 

@@ -1,147 +1,73 @@
 //! Console of a cluster: all members share users and sessions.
 
-use std::path::PathBuf;
-use std::process::Command;
-
-use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use super::{Browser, PASSWORD, admin_socket_request, code_of};
+use super::{Browser, PASSWORD, admin_socket_request, code_of, member_with_login};
 use crate::support::compare::{delete, get, put};
-
-pub(super) struct Member {
-    pub(super) server: Server,
-    pub(super) data_dir: PathBuf,
-    console: String,
-}
 
 /// Starts three members, each with one optional extra flag.
 pub(super) fn start(dir: &TestDir, flags: [&str; 3]) -> Vec<Member> {
-    let ports = [(); 3].map(|()| free_ports::<3>());
-    let named = ports.iter().enumerate();
-    let initial: Vec<String> = named
-        .map(|(index, [_, peer, _])| format!("m{index}=http://127.0.0.1:{peer}"))
-        .collect();
-    let initial = initial.join(",");
-    let members = ports.iter().enumerate();
-    let members = members.map(|(index, [client, peer, console])| {
-        let url = |port: &u16| format!("http://127.0.0.1:{port}");
-        let data_dir = dir.path().join(format!("m{index}"));
-        let mut command = Command::new(kvorum_bin());
-        command
-            .args([
-                "serve",
-                "--log-format",
-                "json",
-                "--console-login",
-                "required",
-            ])
-            .args([
-                "--name",
-                &format!("m{index}"),
-                "--initial-cluster",
-                &initial,
-            ])
-            .arg("--data-dir")
-            .arg(&data_dir)
-            .args([
-                "--listen-client-urls",
-                &url(client),
-                "--client-allow-plaintext",
-                "true",
-            ])
-            .args([
-                "--listen-peer-urls",
-                &url(peer),
-                "--peer-allow-plaintext",
-                "true",
-            ])
-            .args([
-                "--listen-console-url",
-                &url(console),
-                "--console-allow-plaintext",
-                "true",
-            ])
-            .args(["--listen-metrics-urls", "none"])
-            .args(Some(flags[index]).filter(|flag| !flag.is_empty()));
-
-        Member {
-            server: Server::spawn_on(command, "kvorum", *client),
-            data_dir,
-            console: format!("127.0.0.1:{console}"),
-        }
-    });
-
-    let members: Vec<Member> = members.collect();
-    for member in &members {
-        assert!(
-            member.server.wait_ready_or_exit(),
-            "{}",
-            member.server.log()
-        );
-    }
-
-    members
+    let members = flags.map(|flag| member_with_login(dir).flags(flag.split_whitespace()));
+    Cluster::fixed(members).started().members
 }
 
-impl Member {
-    fn browser(&self, cookie: &str) -> Browser {
-        Browser {
-            host: self.console.clone(),
-            cookie: cookie.to_owned(),
-        }
+fn resume(member: &Member, cookie: &str) -> Browser {
+    Browser {
+        cookie: cookie.to_owned(),
+        ..Browser::new(member)
     }
+}
 
-    /// Sets the password of root.
-    pub(super) fn sign_up(&self) -> Browser {
-        let code = until(|| {
-            let response = admin_socket_request(&self.data_dir, &json!({"do": "login_link"}));
-            response["link"]["url"]
-                .as_str()
-                .map(code_of)
-                .ok_or(response)
-        });
-        let mut browser = self.browser("");
-        let setup = json!({"code": code, "password": PASSWORD});
-        assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
-        browser
-    }
+/// Sets the password of root.
+pub(super) fn sign_up(member: &Member) -> Browser {
+    let code = until(|| {
+        let response = admin_socket_request(&member.data_dir, &json!({"do": "login_link"}));
+        response["link"]["url"]
+            .as_str()
+            .map(code_of)
+            .ok_or(response)
+    });
+    let mut browser = Browser::new(member);
+    let setup = json!({"code": code, "password": PASSWORD});
+    assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
+    browser
+}
 
-    /// Waits until a request with this cookie returns `status`.
-    fn wait_for_status(&self, cookie: &str, status: u16) {
-        until(|| {
-            let actual = self.browser(cookie).get("/admin/v1/overview").status;
-            (actual == status).then_some(()).ok_or(actual)
-        });
-    }
+/// Waits until a request with this cookie returns `status`.
+fn wait_for_status(member: &Member, cookie: &str, status: u16) {
+    until(|| {
+        let actual = resume(member, cookie).get("/admin/v1/overview").status;
+        (actual == status).then_some(()).ok_or(actual)
+    });
 }
 
 #[test]
 fn session_survives_member_crash() {
     let dir = TestDir::new("console-several");
     let mut members = start(&dir, [""; 3]);
-    let browser = members[0].sign_up();
+    let browser = sign_up(&members[0]);
     let cookie = browser.cookie.clone();
     for member in &members {
-        member.wait_for_status(&cookie, 200);
+        wait_for_status(member, &cookie, 200);
     }
 
-    members[0].server.kill();
+    members[0].kill();
     for member in &members[1..] {
-        member.wait_for_status(&cookie, 200);
+        wait_for_status(member, &cookie, 200);
     }
 
     // Logging out on one member ends the session on all.
     until(|| {
-        let response = members[1]
-            .browser(&cookie)
-            .post("/admin/v1/logout", &json!({}));
+        let response = resume(&members[1], &cookie).post("/admin/v1/logout", &json!({}));
         (response.status == 200).then_some(()).ok_or(response.body)
     });
     for member in &members[1..] {
-        member.wait_for_status(&cookie, 401);
+        wait_for_status(member, &cookie, 401);
     }
 }
 
@@ -149,8 +75,8 @@ fn session_survives_member_crash() {
 async fn survivors_keep_the_requests_and_errors_of_a_dead_member() {
     let dir = TestDir::new("console-dead-history");
     let mut members = start(&dir, [""; 3]);
-    let cookie = members[0].sign_up().cookie;
-    let url = members[2].server.url();
+    let cookie = sign_up(&members[0]).cookie;
+    let url = members[2].url();
     let rpc = Rpc::connect(&url).await.expect("the member is listening");
     rpc.call(put("a", "1")).await.expect("written");
     rpc.call(delete("a")).await.expect("deleted");
@@ -184,8 +110,7 @@ async fn survivors_keep_the_requests_and_errors_of_a_dead_member() {
     };
     let wait_history = |member: &Member, is_complete: &dyn Fn(&Value) -> bool| {
         until(|| {
-            let history = member
-                .browser(&cookie)
+            let history = resume(member, &cookie)
                 .get("/admin/v1/metrics/history?span_s=300")
                 .body;
             if is_complete(&history) {
@@ -206,7 +131,7 @@ async fn survivors_keep_the_requests_and_errors_of_a_dead_member() {
         total(history, "/requests/range") > 0
     });
     wait_history(&members[2], &|history| count(history) >= count(&alive) + 2);
-    members[2].server.kill();
+    members[2].kill();
 
     for survivor in &members[..2] {
         let history = wait_history(survivor, &|history| {
@@ -238,14 +163,14 @@ async fn survivors_keep_the_requests_and_errors_of_a_dead_member() {
 fn follower_transfers_leadership_and_removes_member() {
     let dir = TestDir::new("console-members");
     let members = start(&dir, [""; 3]);
-    let cookie = members[0].sign_up().cookie;
+    let cookie = sign_up(&members[0]).cookie;
     members
         .iter()
-        .for_each(|member| member.wait_for_status(&cookie, 200));
+        .for_each(|member| wait_for_status(member, &cookie, 200));
 
     let (ids, leader) = until(|| {
         // The overview may be a second old, from before the election.
-        let overview = members[0].browser(&cookie).get("/admin/v1/overview").body;
+        let overview = resume(&members[0], &cookie).get("/admin/v1/overview").body;
         let ids = [0, 1, 2].map(|index| overview["members"][index]["id"].clone());
         let is_leader = |id: &Value| *id == overview["raft"]["leader_id"];
         let leader = ids.iter().position(is_leader);
@@ -253,7 +178,7 @@ fn follower_transfers_leadership_and_removes_member() {
     });
     let own = (leader + 1) % 3;
     let other = (leader + 2) % 3;
-    let mut browser = members[own].browser(&cookie);
+    let mut browser = resume(&members[own], &cookie);
 
     let moved = browser.post(
         "/admin/v1/members/transfer-leadership",
@@ -290,7 +215,7 @@ fn follower_transfers_leadership_and_removes_member() {
 fn shows_settings_and_logs_of_all_members() {
     let dir = TestDir::new("console-settings");
     let members = start(&dir, ["", "--max-txn-ops=7", ""]);
-    let mut browser = members[0].sign_up();
+    let mut browser = sign_up(&members[0]);
     let settings = until(|| {
         let settings = browser.get("/admin/v1/settings").body;
         if (0..3).all(|index| settings[index]["report"].is_array()) {
@@ -343,15 +268,10 @@ fn shows_settings_and_logs_of_all_members() {
 fn commands_print_logs_and_audit_log() {
     let dir = TestDir::new("console-log-commands");
     let members = start(&dir, ["", "", ""]);
-    members[0].sign_up();
+    sign_up(&members[0]);
     let prints = |args: &[&str], expected: &[&str], line_count: usize| {
         until(|| {
-            let mut command = Command::new(kvorum_bin());
-            command
-                .args(args)
-                .arg("--data-dir")
-                .arg(&members[1].data_dir);
-            let output = command.output().expect("the binary starts");
+            let output = members[1].run_cli(args);
 
             let text = String::from_utf8_lossy(&output.stdout);
             let is_expected = expected.iter().all(|part| text.contains(part))

@@ -2,12 +2,12 @@
 
 use std::os::unix::fs::FileExt as _;
 
-use kvorum_tests::process::{Server, TestDir};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use super::{Browser, PASSWORD, options, setup_code};
+use super::{Browser, PASSWORD, member_with_login, setup_code};
 use crate::support::compare::put;
 
 /// Returns the member's recorded points once one of them matches.
@@ -26,7 +26,7 @@ fn terms(browser: &mut Browser) -> Vec<Value> {
     changes.map(|change| change["term"].clone()).collect()
 }
 
-fn reopen(server: &Server, before: &Browser) -> Browser {
+fn reopen(server: &Member, before: &Browser) -> Browser {
     Browser {
         cookie: before.cookie.clone(),
         ..Browser::new(server)
@@ -36,16 +36,14 @@ fn reopen(server: &Server, before: &Browser) -> Browser {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_survives_restart_and_tolerates_corruption() {
     let dir = TestDir::new("console-history");
-    let mut server = options(&dir).start();
+    let mut server = member_with_login(&dir).started();
     let mut browser = Browser::new(&server);
     let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 
     // A revision has a timestamp only if the previous revision was sampled.
     wait_points(&mut browser, |point| point["revision"] == 1);
-    let writer = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+    let writer = server.rpc().await;
     writer.call(put("a", "1")).await.expect("written");
 
     let is_busy = |point: &Value| point["puts_per_s"].as_f64() > Some(0.0);
@@ -57,8 +55,8 @@ async fn history_survives_restart_and_tolerates_corruption() {
     let first = terms(&mut browser);
     assert_eq!(first.len(), 1);
 
-    assert!(server.terminate().success());
-    let mut server = options(&dir).start();
+    server.stop();
+    let mut server = member_with_login(&dir).started();
     let mut browser = reopen(&server, &browser);
     let same_time = |point: &Value| point["unix_s"] == busy["unix_s"];
     wait_points(&mut browser, same_time);
@@ -66,13 +64,13 @@ async fn history_survives_restart_and_tolerates_corruption() {
     let second = terms(&mut browser);
     assert_eq!(second[1..], first[..], "the election before the restart");
 
-    assert!(server.terminate().success());
+    server.stop();
     let path = dir.path().join("member/metrics-history");
     let file = std::fs::File::options().write(true).open(path);
     let file = file.expect("the history file exists");
     file.write_all_at(b"?", 3).expect("the file is writable");
 
-    let server = options(&dir).start();
+    let server = member_with_login(&dir).started();
     server.wait_log(|line| line.contains("metrics history is corrupt; resetting it"));
     let mut browser = reopen(&server, &browser);
     assert_eq!(terms(&mut browser).len(), 1);

@@ -1,17 +1,15 @@
 //! Key pages with authentication enabled: only signed-in administrators have access.
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{Server, ServerOptions, TestDir};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use serde_json::json;
 
-use super::{Browser, PASSWORD, options, setup_code};
+use super::{Browser, PASSWORD, member_with_login, setup_code};
 
 /// Writes two versions of a key and enables authentication.
-async fn with_authentication(server: &Server) {
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+async fn with_authentication(server: &Member) {
+    let rpc = server.rpc().await;
     for value in ["first", "second"] {
         let put = pb::PutRequest {
             key: "secret/a".into(),
@@ -29,10 +27,8 @@ async fn with_authentication(server: &Server) {
     rpc.call(get).await.expect_err("anonymous reads are denied");
 }
 
-async fn add_root(server: &Server) {
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+async fn add_root(server: &Member) {
+    let rpc = server.rpc().await;
     let root = || "root".to_owned();
     let add = pb::AuthUserAddRequest {
         name: root(),
@@ -62,7 +58,7 @@ const PAGES: [&str; 5] = [
 #[tokio::test]
 async fn admin_reads_keys_with_auth_enabled() {
     let dir = TestDir::new("console-keys");
-    let server = options(&dir).start();
+    let server = member_with_login(&dir).started();
     let mut browser = Browser::new(&server);
     let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
@@ -90,7 +86,7 @@ async fn admin_reads_keys_with_auth_enabled() {
 #[tokio::test]
 async fn console_without_login_hides_keys_with_auth_enabled() {
     let dir = TestDir::new("console-nobody");
-    let server = ServerOptions::new(&dir).flag("--console-login=off").start();
+    let server = Member::plain(&dir).flag("--console-login=off").started();
     let mut browser = Browser::new(&server);
     assert_eq!(browser.get(PAGES[0]).status, 200);
 

@@ -4,14 +4,15 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kvorum_proto::{etcdserverpb as pb, v3lockpb as lock};
-use kvorum_tests::process::{Server, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 
-use super::{Browser, PASSWORD, options, setup_code};
+use super::{Browser, PASSWORD, member_with_login, setup_code};
 
 /// Much longer than a response takes on the slowest host.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,9 +21,9 @@ const WAITER: i64 = 0x2b;
 const TTL_S: i64 = 600;
 
 /// Connects from the given source address and grants a lease.
-async fn client(server: &Server, from: &str, lease: i64) -> Rpc {
+async fn client(server: &Member, from: &str, lease: i64) -> Rpc {
     let from: SocketAddr = from.parse().expect("an address");
-    let to = server.address().parse().expect("an address");
+    let to = server.address();
     let rpc = Rpc::connect_from(from, to)
         .await
         .expect("the server is listening");
@@ -72,7 +73,7 @@ async fn wait_for_queue(browser: &mut Browser) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revoking_lease_passes_lock_to_waiter() {
     let dir = TestDir::new("console-leases");
-    let server = options(&dir).start();
+    let server = member_with_login(&dir).started();
     let mut browser = Browser::new(&server);
     let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);

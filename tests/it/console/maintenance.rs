@@ -4,11 +4,10 @@ use std::fs;
 
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
-use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
 use serde_json::{Value, json};
 
-use super::{Browser, PASSWORD, Response, options, setup_code};
+use super::{Browser, PASSWORD, Response, member_with_login, setup_code};
 use crate::snapshot::run_tool;
 use crate::support::compare::put;
 
@@ -36,16 +35,14 @@ async fn wait_alarms(browser: &mut Browser, count: usize) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn compaction_recovers_full_store() {
     let dir = TestDir::new("console-full");
-    let server = options(&dir)
+    let server = member_with_login(&dir)
         .flag("--quota-backend-bytes=200KiB")
         .flag("--auto-compaction-retention=0")
-        .start();
+        .started();
     let mut browser = Browser::new(&server);
     sign_up(&mut browser, setup_code(&server));
 
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+    let rpc = server.rpc().await;
     let value = "x".repeat(1000);
     while rpc.call(put("k", &value)).await.is_ok() {}
 
@@ -77,13 +74,11 @@ async fn compaction_recovers_full_store() {
 #[tokio::test]
 async fn snapshot_check_detects_bit_flip() {
     let dir = TestDir::new("console-snapshot");
-    let server = options(&dir).start();
+    let server = member_with_login(&dir).started();
     let mut browser = Browser::new(&server);
     sign_up(&mut browser, setup_code(&server));
 
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+    let rpc = server.rpc().await;
     for number in 0..3000 {
         let key = format!("key/{number}");
         rpc.call(put(&key, &"v".repeat(500)))

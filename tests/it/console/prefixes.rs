@@ -4,7 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kvorum_tests::process::TestDir;
 use serde_json::{Value, json};
 
-use super::{Browser, PASSWORD, options, setup_code};
+use super::{Browser, PASSWORD, member_with_login, setup_code};
 
 /// Waits for the latest bulk operation to finish.
 fn finished(browser: &mut Browser) -> Value {
@@ -22,7 +22,7 @@ fn finished(browser: &mut Browser) -> Value {
 fn restores_deleted_prefix() {
     for (flag, keys) in [("--max-txn-ops=128", 1500), ("--max-txn-ops=7", 120)] {
         let dir = TestDir::new("console-prefixes");
-        let server = options(&dir).flag(flag).start();
+        let server = member_with_login(&dir).flag(flag).started();
         let mut browser = Browser::new(&server);
         let setup = json!({"code": setup_code(&server), "password": PASSWORD});
         assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
@@ -59,7 +59,7 @@ fn restores_deleted_prefix() {
 
         // The deletion can still be undone after another bulk operation and a restart.
         drop(server);
-        let server = options(&dir).flag(flag).start();
+        let server = member_with_login(&dir).flag(flag).started();
         let mut browser = Browser::new(&server);
         let login = json!({"user": "root", "password": PASSWORD});
         assert_eq!(browser.post("/admin/v1/login", &login).status, 200);

@@ -8,11 +8,12 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{Server, ServerOptions, TestDir};
-use kvorum_tests::rpc::{Duplex, Rpc};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::rpc::Duplex;
 use serde_json::{Map, Value, json};
 
-use super::{Browser, PASSWORD, options, setup_code};
+use super::{Browser, PASSWORD, member_with_login, setup_code};
 use crate::support::compare::put;
 
 const CALLS: u32 = 1000;
@@ -223,16 +224,16 @@ fn users(hidden: &str) -> Vec<Value> {
 }
 
 /// One of the two members.
-struct Member {
-    server: Server,
+struct SeededConsole {
+    server: Member,
     root: Browser,
     _watch: Duplex<pb::WatchRequest>,
 }
 
-impl Member {
+impl SeededConsole {
     /// Starts a member with a key, a value, a lock, a watch, a comparison and a user that have the hidden name.
     async fn start(dir: &TestDir, hidden: &str) -> Self {
-        let server = options(dir).start();
+        let server = member_with_login(dir).started();
         let mut root = Browser::new(&server);
         let setup = json!({"code": setup_code(&server), "password": PASSWORD});
         assert_eq!(root.post("/admin/v1/setup", &setup).status, 200);
@@ -242,9 +243,7 @@ impl Member {
             assert_eq!(response.status, 200, "{change}: {}", response.body);
         }
 
-        let rpc = Rpc::connect(&server.url())
-            .await
-            .expect("the server is listening");
+        let rpc = server.rpc().await;
         let id = i64::from_str_radix(LEASE, 16).expect("a number");
         let lease = pb::LeaseGrantRequest { ttl: 99_999, id };
         rpc.call(lease).await.expect("granted");
@@ -327,11 +326,11 @@ fn find_difference(
 async fn random_calls_respect_roles() {
     let dirs = HIDDEN.map(|_| TestDir::new("console-random"));
     let mut members = [
-        Member::start(&dirs[0], HIDDEN[0]).await,
-        Member::start(&dirs[1], HIDDEN[1]).await,
+        SeededConsole::start(&dirs[0], HIDDEN[0]).await,
+        SeededConsole::start(&dirs[1], HIDDEN[1]).await,
     ];
     let document = members[0].root.get("/admin/v1/openapi.json").body;
-    let before = members.each_mut().map(Member::state);
+    let before = members.each_mut().map(SeededConsole::state);
     let mut rng = Rng(0x9E37_79B9_7F4A_7C15);
 
     // The last one may write the hidden keys, but not read them.
@@ -339,7 +338,7 @@ async fn random_calls_respect_roles() {
         let mut browsers = members.each_ref().map(|member| member.sign_in(user));
         let found = find_difference(&document, &mut browsers, &mut rng, user == "writer");
         assert_eq!(found, None, "data leaked to {user:?}");
-        let after = members.each_mut().map(Member::state);
+        let after = members.each_mut().map(SeededConsole::state);
         assert!(
             user == "writer" || after == before,
             "{user:?} changed protected state: {before:#?} {after:#?}"
@@ -362,10 +361,9 @@ async fn random_calls_respect_roles() {
     }
 
     drop(members);
-    let open = dirs.each_ref().map(|dir| {
-        let options = ServerOptions::new(dir);
-        options.flag("--console-login=off").start()
-    });
+    let open = dirs
+        .each_ref()
+        .map(|dir| Member::plain(dir).flag("--console-login=off").started());
     let mut browsers = open.each_ref().map(Browser::new);
     let found = find_difference(&document, &mut browsers, &mut rng, false);
     assert_eq!(found, None, "data leaked without a login");

@@ -6,7 +6,7 @@ use std::process::Command;
 use kvorum_tests::process::TestDir;
 use serde_json::json;
 
-use super::{Browser, PASSWORD, add_bob, options, setup_code};
+use super::{Browser, PASSWORD, add_bob, member_with_login, setup_code};
 use crate::client_libraries::{clients, python_with};
 
 #[test]
@@ -17,7 +17,7 @@ fn api_matches_openapi_document() {
     };
 
     let dir = TestDir::new("console-schemathesis");
-    let server = options(&dir).start();
+    let server = member_with_login(&dir).started();
     let anonymous = Browser::new(&server);
     let mut root = Browser::new(&server);
     let mut bob = Browser::new(&server);

@@ -2,12 +2,13 @@
 
 use std::fs;
 
+use kvorum_tests::cli::{run_cli, text, token_of};
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
 use super::{admin_socket_request, is_stored};
-use crate::ca::{Member, MemberFlags, join, run_cli, text, token_of};
 
 const SECRET: &str = "canary-8f3a";
 
@@ -24,8 +25,7 @@ fn quota(member: &Member) -> Option<u64> {
 #[test]
 fn settings_reach_new_members_and_survive_recovery() {
     let dir = TestDir::new("cluster-settings");
-    let a_flags = MemberFlags::new(&dir, "a");
-    let mut a = a_flags.start();
+    let mut a = Member::with_ca(&dir, "a").started();
     a.wait_for_ca();
 
     let file = dir.path().join("secret.json");
@@ -44,8 +44,7 @@ fn settings_reach_new_members_and_survive_recovery() {
         "--from-file",
         &from_file,
     ]);
-    a.server
-        .wait_log(|line| line.contains("changed log level") && line.contains("DEBUG"));
+    a.wait_log(|line| line.contains("changed log level") && line.contains("DEBUG"));
     assert_eq!(quota(&a), Some(64 << 20));
     assert!(
         !a.run_cli(&["config", "get", "notification-secrets"])
@@ -54,14 +53,11 @@ fn settings_reach_new_members_and_survive_recovery() {
     );
 
     // The new member inherits the log level, keeps its own quota, and can unseal the secret.
-    let mut b_flags = MemberFlags::new(&dir, "b");
-    b_flags
-        .extra_flags
-        .push("--quota-backend-bytes=32MiB".to_owned());
-    let joined = join(token_of(&a.run_ok(&["token", "create"])), &b_flags);
+    let mut b = Member::with_ca(&dir, "b").flag("--quota-backend-bytes=32MiB");
+    let joined = b.join(token_of(&a.run_ok(&["token", "create"])));
     assert!(joined.status.success(), "{}", text(&joined));
-    let mut b = b_flags.start();
-    b.server.wait_log(|line| line.contains("changed log level"));
+    b.start();
+    b.wait_log(|line| line.contains("changed log level"));
     until(|| {
         let list = a.run_ok(&["member", "list"]);
         let voters = list.lines().filter(|line| line.ends_with("voter"));
@@ -87,9 +83,9 @@ fn settings_reach_new_members_and_survive_recovery() {
         );
     }
 
-    b.server.kill();
-    a.server.kill();
-    for output in [listed.to_string(), a.server.log(), b.server.log()] {
+    b.kill();
+    a.kill();
+    for output in [listed.to_string(), a.log(), b.log()] {
         assert!(!output.contains(SECRET), "{output}");
     }
     assert!(!is_stored(&a.data_dir, SECRET));
@@ -103,7 +99,7 @@ fn settings_reach_new_members_and_survive_recovery() {
         &["recover", "--force-single", "--sole-survivor"],
     );
     assert!(recovered.status.success(), "{}", text(&recovered));
-    let a = a_flags.start();
+    a.start();
     assert_eq!(quota(&a), Some(128 << 20));
     assert!(a.run_ok(&["config", "list"]).contains("(secret)"));
 

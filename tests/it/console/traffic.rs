@@ -7,18 +7,18 @@ use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::rpc::Rpc;
 use serde_json::json;
 
-use super::{Browser, PASSWORD, options, setup_code};
+use super::{Browser, PASSWORD, member_with_login, setup_code};
 use crate::support::compare::put;
 
 #[tokio::test]
 async fn lists_client_with_large_ranges_first() {
     let dir = TestDir::new("console-traffic");
-    let server = options(&dir).start();
+    let server = member_with_login(&dir).started();
     let mut browser = Browser::new(&server);
     let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 
-    let to = server.address().parse().expect("an address");
+    let to = server.address();
     let connect = async |from: &str| {
         let connected = Rpc::connect_from(from.parse().expect("an address"), to).await;
         connected.expect("the server is listening")
@@ -53,7 +53,7 @@ async fn lists_client_with_large_ranges_first() {
 
     let mut top = Command::new(kvorum_bin());
     top.args(["top", "--clients", "-n1", "--data-dir"])
-        .arg(options(&dir).data_dir);
+        .arg(&server.data_dir);
     let output = top.output().expect("kvorum starts");
     let text = String::from_utf8_lossy(&output.stdout);
     let first_row = text.lines().nth(1).unwrap_or_default();

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 use tonic::metadata::MetadataMap;
 
-use super::{Browser, PASSWORD, options, setup_code};
+use super::{Browser, PASSWORD, member_with_login, setup_code};
 use crate::auth::with_token;
 use crate::support::compare::{get, put};
 
@@ -40,7 +40,7 @@ async fn access_of(rpc: &Rpc, token: &MetadataMap, key: &str) -> [bool; 2] {
 #[tokio::test]
 async fn granted_permissions_match_client_access() {
     let dir = TestDir::new("console-users");
-    let server = options(&dir).start();
+    let server = member_with_login(&dir).started();
     let mut browser = Browser::new(&server);
     let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
@@ -54,9 +54,7 @@ async fn granted_permissions_match_client_access() {
         apply_change(&mut browser, &change);
     }
 
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+    let rpc = server.rpc().await;
     let login = pb::AuthenticateRequest {
         name: "web".to_owned(),
         password: PASSWORD.to_owned(),

@@ -4,13 +4,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{Server, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Duplex, Rpc};
 use kvorum_tests::until::until_async;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::{Browser, PASSWORD, options, setup_code};
+use super::{Browser, PASSWORD, member_with_login, setup_code};
 use crate::support::compare::put;
 
 /// Enough data to fill the buffers of a client that does not read.
@@ -20,9 +21,9 @@ const VALUE_BYTES: usize = 64 << 10;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Watches `app/` from the given source address, so that it counts as a separate client.
-async fn watch(server: &Server, from: &str) -> Duplex<pb::WatchRequest> {
+async fn watch(server: &Member, from: &str) -> Duplex<pb::WatchRequest> {
     let from: SocketAddr = from.parse().expect("an address");
-    let to = server.address().parse().expect("an address");
+    let to = server.address();
     let rpc = Rpc::connect_from(from, to)
         .await
         .expect("the server is listening");
@@ -60,16 +61,14 @@ async fn wait_until_late(browser: &mut Browser) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_slow_watcher_first_and_cancels_it() {
     let dir = TestDir::new("console-watches");
-    let server = options(&dir).start();
+    let server = member_with_login(&dir).started();
     let mut browser = Browser::new(&server);
     let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 
     let mut reader = watch(&server, "127.0.0.2:0").await;
     let mut stalled = watch(&server, "127.0.0.3:0").await;
-    let writer = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+    let writer = server.rpc().await;
     let value = "x".repeat(VALUE_BYTES);
     for number in 0..PUTS {
         let written = writer.call(put(&format!("app/{number}"), &value)).await;

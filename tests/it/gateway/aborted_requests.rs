@@ -6,12 +6,16 @@ use std::{
     thread,
 };
 
-use super::{TestServer, curl::Curl, streams::wait_for_watchers};
+use kvorum_tests::member::Member;
+
+use super::curl::Curl;
+use super::streams::wait_for_watchers;
 use crate::limits::memory_usage::status_bytes;
+use crate::support::compare::{start_both, start_kvorum};
 
 /// Sends a request with the given Content-Length and only part of its body.
-fn start_request(target: &TestServer, path: &str, content_length: usize, body: &str) -> TcpStream {
-    let mut socket = TcpStream::connect(target.server.address()).expect("listening");
+fn start_request(target: &Member, path: &str, content_length: usize, body: &str) -> TcpStream {
+    let mut socket = TcpStream::connect(target.address()).expect("listening");
     let head = format!(
         "POST {path} HTTP/1.1\r\nHost: a\r\nContent-Length: {content_length}\r\n\r\n{body}"
     );
@@ -23,7 +27,7 @@ fn start_request(target: &TestServer, path: &str, content_length: usize, body: &
 
 #[test]
 fn truncated_body_is_not_an_empty_message() {
-    for target in TestServer::both("gateway-broken", &[]) {
+    for target in start_both("gateway-broken", &[]) {
         for body in ["", "{"] {
             let mut socket = start_request(&target, "/v3/lease/grant", 30, body);
             socket.shutdown(Shutdown::Write).expect("open");
@@ -34,15 +38,15 @@ fn truncated_body_is_not_an_empty_message() {
             assert!(
                 response.is_empty() || response.starts_with("HTTP/1.1 400 "),
                 "{:?} {body:?}: {response}",
-                target.server_kind
+                target.kind
             );
         }
 
-        let leases = target.post("/v3/lease/leases", "{}").body;
+        let leases = Curl::post(&target, "/v3/lease/leases", "{}").body;
         assert!(
             !leases.contains("\"leases\""),
             "{:?}: {leases}",
-            target.server_kind
+            target.kind
         );
     }
 }
@@ -50,7 +54,7 @@ fn truncated_body_is_not_an_empty_message() {
 #[test]
 fn disconnect_during_body_cancels_watch() {
     // kvorum only, because etcd does not respond before the body is complete.
-    let target = TestServer::kvorum("gateway-died", &[]);
+    let target = start_kvorum("gateway-died", &[]);
     let create = r#"{"create_request":{"key":"Zm9v"}}"#;
     let mut callers = Vec::new();
     for _ in 0..5 {
@@ -71,20 +75,20 @@ fn large_responses_are_queued() {
     const CALLERS: usize = 12;
     const MIB: u64 = 1 << 20;
 
-    let target = TestServer::kvorum("gateway-large", &["--large-request-memory=4MiB"]);
+    let target = start_kvorum("gateway-large", &["--large-request-memory=4MiB"]);
     let value = "A".repeat(1_000_000);
     for number in 0..24 {
         let put = format!(r#"{{"key":"a2{number:02}","value":"{value}"}}"#);
-        let response = Curl::post_large(&target.server, "/v3/kv/put", put.as_bytes());
+        let response = Curl::post_large(&target, "/v3/kv/put", put.as_bytes());
         assert_eq!(response.status, 200, "{}", response.body);
     }
 
-    let before = status_bytes(target.server.pid(), "VmHWM");
+    let before = status_bytes(target.process().pid(), "VmHWM");
     let lengths: Vec<usize> = thread::scope(|scope| {
         // On a slow host the last requests time out in the queue, so retry as clients do.
         let list = || loop {
             let all = r#"{"key":"AA==","range_end":"AA=="}"#;
-            let response = Curl::post(&target.server, "/v3/kv/range", all);
+            let response = Curl::post(&target, "/v3/kv/range", all);
             if response.status != 503
                 || !response.body.contains("too many concurrent large requests")
             {
@@ -102,7 +106,7 @@ fn large_responses_are_queued() {
         "{lengths:?}"
     );
 
-    let growth = status_bytes(target.server.pid(), "VmHWM") - before;
+    let growth = status_bytes(target.process().pid(), "VmHWM") - before;
     // Each response takes 18 MB as protobuf and 24 MB as JSON, so all at once would exceed 500 MB.
     println!("{CALLERS} large responses used {} MiB", growth / MIB);
     assert!(

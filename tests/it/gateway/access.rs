@@ -1,8 +1,9 @@
 //! Allowed origins and hosts, and a disabled gateway.
 
-use super::TestServer;
+use kvorum_tests::member::ServerKind;
+
 use super::curl::Curl;
-use crate::support::compare::ServerKind;
+use crate::support::compare::start_both;
 
 const RANGE: &str = "/v3/kv/range";
 const BODY: &[&str] = &["--data-binary", r#"{"key":"Zm9v"}"#];
@@ -14,18 +15,18 @@ fn with_header(header: &str) -> Vec<&str> {
 
 #[test]
 fn cors_allows_all_or_listed_origins() {
-    for target in TestServer::both("gateway-cors", &[]) {
+    for target in start_both("gateway-cors", &[]) {
         for path in [RANGE, "/health", "/version"] {
-            let response = Curl::request(&target.server, path, &[]);
+            let response = Curl::request(&target, path, &[]);
             assert_eq!(response.header(ALLOW_ORIGIN), Some("*"), "{path}");
         }
     }
-    for target in TestServer::both(
+    for target in start_both(
         "gateway-cors-named",
         &["--cors=https://a.example:8443,https://b.example:8443"],
     ) {
         let response = Curl::request(
-            &target.server,
+            &target,
             RANGE,
             &with_header("Origin: https://b.example:8443"),
         );
@@ -36,7 +37,7 @@ fn cors_allows_all_or_listed_origins() {
         assert_eq!(response.status, 200);
 
         for header in ["Origin: https://evil.example", "X: y"] {
-            let response = Curl::request(&target.server, RANGE, &with_header(header));
+            let response = Curl::request(&target, RANGE, &with_header(header));
             assert_eq!(
                 (response.status, response.header(ALLOW_ORIGIN)),
                 (200, None),
@@ -48,8 +49,8 @@ fn cors_allows_all_or_listed_origins() {
 
 #[test]
 fn responds_to_cors_preflight() {
-    for target in TestServer::both("gateway-options", &[]) {
-        let response = Curl::request(&target.server, RANGE, &["-X", "OPTIONS"]);
+    for target in start_both("gateway-options", &[]) {
+        let response = Curl::request(&target, RANGE, &["-X", "OPTIONS"]);
         assert_eq!((response.status, response.body.as_str()), (200, ""));
         assert_eq!(
             response.headers,
@@ -64,15 +65,15 @@ fn responds_to_cors_preflight() {
 
 #[test]
 fn rejects_host_outside_whitelist() {
-    for target in TestServer::both("gateway-hosts", &["--host-whitelist=127.0.0.1,localhost"]) {
-        assert_eq!(Curl::request(&target.server, RANGE, BODY).status, 200);
+    for target in start_both("gateway-hosts", &["--host-whitelist=127.0.0.1,localhost"]) {
+        assert_eq!(Curl::request(&target, RANGE, BODY).status, 200);
         assert_eq!(
-            Curl::request(&target.server, RANGE, &with_header("Host: localhost:1")).status,
+            Curl::request(&target, RANGE, &with_header("Host: localhost:1")).status,
             200
         );
 
         for path in [RANGE, "/health"] {
-            let response = Curl::request(&target.server, path, &with_header("Host: evil.example"));
+            let response = Curl::request(&target, path, &with_header("Host: evil.example"));
             assert_eq!(response.status, 421, "{response:?}");
             let ours = response
                 .body
@@ -88,7 +89,7 @@ fn rejects_host_outside_whitelist() {
                  This requirement has been added to help prevent \"DNS Rebinding\" attacks \
                  (CVE-2018-5702).\n\n",
                 "{:?}",
-                target.server_kind
+                target.kind
             );
         }
     }
@@ -96,21 +97,18 @@ fn rejects_host_outside_whitelist() {
 
 #[test]
 fn disabled_gateway_returns_404() {
-    for target in TestServer::both("gateway-off", &["--enable-grpc-gateway=false"]) {
+    for target in start_both("gateway-off", &["--enable-grpc-gateway=false"]) {
         for path in [RANGE, "/v3/watch", "/v3", "/v3beta/kv/range"] {
-            let response = target.post(path, "{}");
+            let response = Curl::post(&target, path, "{}");
             assert_eq!(
                 (response.status, response.body.as_str()),
                 (404, "404 page not found\n"),
                 "{:?} {path}",
-                target.server_kind
+                target.kind
             );
         }
 
-        assert_eq!(Curl::get(&target.server, "/health").status, 200);
-        assert!(matches!(
-            target.server_kind,
-            ServerKind::Kvorum | ServerKind::Etcd
-        ));
+        assert_eq!(Curl::get(&target, "/health").status, 200);
+        assert!(matches!(target.kind, ServerKind::Kvorum | ServerKind::Etcd));
     }
 }

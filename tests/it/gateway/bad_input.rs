@@ -1,27 +1,28 @@
 //! Invalid requests to the gateway: the error texts must be those of etcd 3.6.
 
-use super::TestServer;
+use kvorum_tests::member::ServerKind;
+
 use super::curl::Curl;
-use crate::support::compare::ServerKind;
+use crate::support::compare::{start_both, start_kvorum};
 
 const RANGE: &str = "/v3/kv/range";
 
 /// Asserts that both servers reject each body with the given status and response.
 fn assert_errors(name: &str, path: &str, cases: &[(&str, u16, &str)]) {
-    for target in TestServer::both(name, &[]) {
+    for target in start_both(name, &[]) {
         for (body, status, text) in cases {
-            let response = Curl::post_large(&target.server, path, body.as_bytes());
+            let response = Curl::post_large(&target, path, body.as_bytes());
             // Go's protojson randomly uses regular and non-breaking spaces.
             let normalized = response.body.replace('\u{a0}', " ").replace(", \"", ",\"");
             assert_eq!(
                 (response.status, normalized.as_str()),
                 (*status, *text),
                 "{:?} {body}",
-                target.server_kind
+                target.kind
             );
         }
 
-        let alive = target.post("/v3/kv/put", r#"{"key":"YQ==","value":"YQ=="}"#);
+        let alive = Curl::post(&target, "/v3/kv/put", r#"{"key":"YQ==","value":"YQ=="}"#);
         assert_eq!(alive.status, 200, "{alive:?}");
     }
 }
@@ -119,12 +120,16 @@ fn rejects_out_of_range_numbers() {
 
 #[test]
 fn preserves_64_bit_integer_precision() {
-    for target in TestServer::both("gateway-big-numbers", &[]) {
+    for target in start_both("gateway-big-numbers", &[]) {
         for (sent, id) in [
             ("9007199254740993", "9007199254740993"),
             ("\"9223372036854775807\"", "9223372036854775807"),
         ] {
-            let response = target.post("/v3/lease/grant", &format!(r#"{{"ID":{sent},"TTL":60}}"#));
+            let response = Curl::post(
+                &target,
+                "/v3/lease/grant",
+                &format!(r#"{{"ID":{sent},"TTL":60}}"#),
+            );
             let body = response.body.replace(", \"", ",\"");
             assert!(body.contains(&format!(r#""ID":"{id}""#)), "{response:?}");
         }
@@ -145,12 +150,12 @@ fn rejects_excessive_nesting() {
     );
 
     // Nested transactions are limited by prost's recursion limit. etcd allows 10,000 levels.
-    let target = TestServer::kvorum("gateway-nested", &[]);
+    let target = start_kvorum("gateway-nested", &[]);
     let nested = |levels: usize| {
         let open = r#"{"success":[{"request_txn":"#.repeat(levels);
         format!("{open}{{}}{}", "}]}".repeat(levels))
     };
-    let response = target.post("/v3/kv/txn", &nested(65));
+    let response = Curl::post(&target, "/v3/kv/txn", &nested(65));
     assert_eq!(
         (response.status, response.body.as_str()),
         (
@@ -162,7 +167,7 @@ fn rejects_excessive_nesting() {
 
 #[test]
 fn ignores_content_type() {
-    for target in TestServer::both("gateway-content-type", &[]) {
+    for target in start_both("gateway-content-type", &[]) {
         for kind in [
             "text/plain",
             "application/xml",
@@ -171,7 +176,7 @@ fn ignores_content_type() {
         ] {
             let kind = format!("Content-Type: {kind}");
             let options = ["-H", &kind, "--data-binary", r#"{"key":"Zm9v"}"#];
-            let response = Curl::request(&target.server, RANGE, &options);
+            let response = Curl::request(&target, RANGE, &options);
             assert_eq!(response.status, 200, "{kind} {response:?}");
             assert_eq!(response.header("content-type"), Some("application/json"));
         }
@@ -185,9 +190,9 @@ fn unknown_path_returns_404() {
         "/v3/kv/steal",
         &[("{}", 404, r#"{"code":5,"message":"Not Found"}"#)],
     );
-    for target in TestServer::both("gateway-no-paths", &[]) {
+    for target in start_both("gateway-no-paths", &[]) {
         for path in ["/v2/keys", "/v3alpha/kv/range", "/"] {
-            let response = target.post(path, "{}");
+            let response = Curl::post(&target, path, "{}");
             assert_eq!(
                 (response.status, response.body.as_str()),
                 (404, "404 page not found\n"),
@@ -195,7 +200,7 @@ fn unknown_path_returns_404() {
             );
         }
 
-        let response = target.post("/v3", "{}");
+        let response = Curl::post(&target, "/v3", "{}");
         assert_eq!(
             (response.status, response.header("location")),
             (307, Some("/v3/"))
@@ -205,9 +210,9 @@ fn unknown_path_returns_404() {
 
 #[test]
 fn wrong_method_returns_501() {
-    for target in TestServer::both("gateway-methods", &[]) {
+    for target in start_both("gateway-methods", &[]) {
         for method in ["GET", "PUT", "DELETE", "PATCH"] {
-            let response = Curl::request(&target.server, RANGE, &["-X", method]);
+            let response = Curl::request(&target, RANGE, &["-X", method]);
             let body = response.body.replace(", \"", ",\"");
             assert_eq!(
                 (response.status, body.as_str()),
@@ -216,17 +221,17 @@ fn wrong_method_returns_501() {
             );
         }
 
-        let response = Curl::request(&target.server, RANGE, &["-I"]);
+        let response = Curl::request(&target, RANGE, &["-I"]);
         assert_eq!((response.status, response.body.as_str()), (501, ""));
     }
 }
 
 #[test]
 fn ignores_range_and_encoding_headers() {
-    for target in TestServer::both("gateway-tricks", &[]) {
-        target.post("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#);
+    for target in start_both("gateway-tricks", &[]) {
+        Curl::post(&target, "/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#);
         let body = ["--data-binary", r#"{"key":"Zm9v"}"#];
-        let plain = Curl::request(&target.server, RANGE, &body);
+        let plain = Curl::request(&target, RANGE, &body);
         assert!(plain.body.contains(r#""value":"YmFy""#), "{plain:?}");
 
         for header in [
@@ -236,15 +241,11 @@ fn ignores_range_and_encoding_headers() {
             "Content-Encoding: gzip",
         ] {
             let options = [&["-H", header], &body[..]].concat();
-            assert_eq!(
-                Curl::request(&target.server, RANGE, &options),
-                plain,
-                "{header}"
-            );
+            assert_eq!(Curl::request(&target, RANGE, &options), plain, "{header}");
         }
 
         // A body that really is compressed is invalid JSON.
-        let response = Curl::post_large(&target.server, RANGE, b"\x1f\x8b\x08\0\0\0\0\0\0\x03\xab");
+        let response = Curl::post_large(&target, RANGE, b"\x1f\x8b\x08\0\0\0\0\0\0\x03\xab");
         assert_eq!(response.status, 400, "{response:?}");
         assert!(
             response.body.contains("looking for beginning of value"),
@@ -255,20 +256,17 @@ fn ignores_range_and_encoding_headers() {
 
 #[test]
 fn rejects_invalid_grpc_timeout() {
-    for target in TestServer::both("gateway-timeout", &[]) {
+    for target in start_both("gateway-timeout", &[]) {
         let options = ["-H", "Grpc-Timeout: soon", "--data-binary", "{}"];
-        let response = Curl::request(&target.server, RANGE, &options);
+        let response = Curl::request(&target, RANGE, &options);
         let body = response.body.replace(", \"", ",\"");
         let text = r#"{"code":3,"message":"invalid grpc-timeout: soon"}"#;
         assert_eq!(
             (response.status, body.as_str()),
             (400, text),
             "{:?}",
-            target.server_kind
+            target.kind
         );
-        assert!(matches!(
-            target.server_kind,
-            ServerKind::Kvorum | ServerKind::Etcd
-        ));
+        assert!(matches!(target.kind, ServerKind::Kvorum | ServerKind::Etcd));
     }
 }

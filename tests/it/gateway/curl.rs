@@ -5,7 +5,7 @@ use std::{
     process::{Child, ChildStdout, Command, Stdio},
 };
 
-use kvorum_tests::process::Server;
+use kvorum_tests::member::Member;
 
 /// Much longer than any request takes, so reaching it indicates a hang.
 const TIMEOUT_S: &str = "30";
@@ -32,16 +32,16 @@ impl Response {
 pub(super) struct Curl;
 
 impl Curl {
-    pub(super) fn post(server: &Server, path: &str, body: &str) -> Response {
+    pub(super) fn post(server: &Member, path: &str, body: &str) -> Response {
         Self::request(server, path, &["--data-binary", body])
     }
 
-    pub(super) fn get(server: &Server, path: &str) -> Response {
+    pub(super) fn get(server: &Member, path: &str) -> Response {
         Self::request(server, path, &[])
     }
 
     /// Sends a request with additional curl options.
-    pub(super) fn request(server: &Server, path: &str, options: &[&str]) -> Response {
+    pub(super) fn request(server: &Member, path: &str, options: &[&str]) -> Response {
         let output = command(server, path)
             .args(options)
             .output()
@@ -50,7 +50,7 @@ impl Curl {
     }
 
     /// Posts a body that is too large for a command-line argument.
-    pub(super) fn post_large(server: &Server, path: &str, body: &[u8]) -> Response {
+    pub(super) fn post_large(server: &Member, path: &str, body: &[u8]) -> Response {
         let mut child = command(server, path)
             .args(["--data-binary", "@-"])
             .stdin(Stdio::piped())
@@ -67,11 +67,11 @@ impl Curl {
     }
 
     /// Opens a stream with `body` as the complete request.
-    pub(super) fn stream(server: &Server, path: &str, body: &str) -> Stream {
+    pub(super) fn stream(server: &Member, path: &str, body: &str) -> Stream {
         Self::stream_with(server, path, &["--data-binary", body])
     }
 
-    pub(super) fn stream_with(server: &Server, path: &str, options: &[&str]) -> Stream {
+    pub(super) fn stream_with(server: &Member, path: &str, options: &[&str]) -> Stream {
         let mut child = command(server, path)
             .arg("-N")
             .args(options)
@@ -83,7 +83,7 @@ impl Curl {
     }
 }
 
-fn command(server: &Server, path: &str) -> Command {
+fn command(server: &Member, path: &str) -> Command {
     let mut command = Command::new("curl");
     command
         .args(["-s", "-i", "--max-time", TIMEOUT_S])

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{
-    TestServer,
-    curl::{Curl, Response},
-};
+use kvorum_tests::member::Member;
+
+use super::curl::{Curl, Response};
+use crate::support::compare::{start_kvorum, start_reference};
 
 /// Number of paths of the gateway in etcd 3.6.
 const PATHS: usize = 51;
@@ -178,11 +178,11 @@ fn normalize(text: &str) -> String {
     chunks.join("\"ID\":\"")
 }
 
-fn run_step(target: &TestServer, step: &Step) -> Response {
+fn run_step(target: &Member, step: &Step) -> Response {
     let mut response = match step.lines {
-        None => Curl::post(&target.server, step.path, step.body),
+        None => Curl::post(&target, step.path, step.body),
         Some(lines) => {
-            let mut stream = Curl::stream(&target.server, step.path, step.body);
+            let mut stream = Curl::stream(&target, step.path, step.body);
             let mut response = stream.head();
             for _ in 0..lines {
                 response.body += &stream.line().unwrap_or_default();
@@ -203,11 +203,11 @@ fn run_step(target: &TestServer, step: &Step) -> Response {
 
 #[test]
 fn responses_match_etcd() {
-    let Some(etcd) = TestServer::etcd("gateway-script", &[]) else {
+    let Some(etcd) = start_reference("gateway-script", &[]) else {
         return;
     };
 
-    let kvorum = TestServer::kvorum("gateway-script", &[]);
+    let kvorum = start_kvorum("gateway-script", &[]);
 
     let mut differences = Vec::new();
     for step in SCRIPT {

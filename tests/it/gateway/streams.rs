@@ -1,16 +1,16 @@
 //! Streams through the gateway: immediate events, messages before an error, and clients that disconnect.
 
+use kvorum_tests::member::{Member, ServerKind};
 use kvorum_tests::until::until;
 
-use super::TestServer;
 use super::curl::{Curl, Stream};
-use crate::support::compare::ServerKind;
+use crate::support::compare::{start_both, start_kvorum};
 
 const WATCH: &str = "/v3/watch";
 const CREATE: &str = r#"{"create_request":{"key":"Zm9v"}}"#;
 
-fn watch(target: &TestServer) -> Stream {
-    let mut stream = Curl::stream(&target.server, WATCH, CREATE);
+fn watch(target: &Member) -> Stream {
+    let mut stream = Curl::stream(&target, WATCH, CREATE);
     let head = stream.head();
     assert_eq!(head.status, 200);
     let created = stream.line().expect("a response");
@@ -19,8 +19,9 @@ fn watch(target: &TestServer) -> Stream {
     stream
 }
 
-fn put(target: &TestServer, value: &str) {
-    let response = target.post(
+fn put(target: &Member, value: &str) {
+    let response = Curl::post(
+        &target,
         "/v3/kv/put",
         &format!(r#"{{"key":"Zm9v","value":"{value}"}}"#),
     );
@@ -29,7 +30,7 @@ fn put(target: &TestServer, value: &str) {
 
 #[test]
 fn watch_outlives_request_body() {
-    for target in TestServer::both("gateway-watch", &[]) {
+    for target in start_both("gateway-watch", &[]) {
         let mut stream = watch(&target);
         for value in ["YmFy", "YmF6"] {
             put(&target, value);
@@ -41,8 +42,8 @@ fn watch_outlives_request_body() {
 
 #[test]
 fn stream_uses_chunked_json() {
-    for target in TestServer::both("gateway-head", &[]) {
-        let mut stream = Curl::stream(&target.server, WATCH, CREATE);
+    for target in start_both("gateway-head", &[]) {
+        let mut stream = Curl::stream(&target, WATCH, CREATE);
         assert_eq!(
             stream.head().headers,
             [
@@ -59,9 +60,9 @@ fn stream_uses_chunked_json() {
 
 #[test]
 fn truncated_message_keeps_stream_open() {
-    for target in TestServer::both("gateway-broken-watch", &[]) {
+    for target in start_both("gateway-broken-watch", &[]) {
         let body = format!("{CREATE}{{\"progress_request\":");
-        let mut stream = Curl::stream(&target.server, WATCH, &body);
+        let mut stream = Curl::stream(&target, WATCH, &body);
         stream.head();
         assert!(
             stream
@@ -82,9 +83,9 @@ fn truncated_message_keeps_stream_open() {
 
 #[test]
 fn failed_stream_ends_with_error() {
-    let mut target = TestServer::kvorum("gateway-stopped", &[]);
+    let mut target = start_kvorum("gateway-stopped", &[]);
     let mut stream = watch(&target);
-    assert!(target.server.terminate().success());
+    target.stop();
     let rest = stream.rest();
     let last = rest.last().expect("a last line");
     assert!(
@@ -94,14 +95,14 @@ fn failed_stream_ends_with_error() {
 }
 
 /// The value of a gauge without labels.
-fn gauge(target: &TestServer, name: &str) -> Option<f64> {
-    let metrics = Curl::get(&target.server, "/metrics").body;
+fn gauge(target: &Member, name: &str) -> Option<f64> {
+    let metrics = Curl::get(&target, "/metrics").body;
     metrics
         .lines()
         .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
 }
 
-pub(super) fn wait_for_watchers(target: &TestServer, expected: f64) {
+pub(super) fn wait_for_watchers(target: &Member, expected: f64) {
     until(|| {
         let watchers = gauge(target, "etcd_debugging_mvcc_watcher_total");
         (watchers == Some(expected)).then_some(()).ok_or(watchers)
@@ -110,7 +111,7 @@ pub(super) fn wait_for_watchers(target: &TestServer, expected: f64) {
 
 #[test]
 fn disconnect_cancels_watch() {
-    for target in TestServer::both("gateway-gone", &[]) {
+    for target in start_both("gateway-gone", &[]) {
         let streams: Vec<Stream> = (0..5).map(|_| watch(&target)).collect();
         wait_for_watchers(&target, 5.0);
         drop(streams);
@@ -121,10 +122,10 @@ fn disconnect_cancels_watch() {
 
 #[test]
 fn keep_alive_responds_to_each_message() {
-    for target in TestServer::both("gateway-keepalive", &[]) {
-        target.post("/v3/lease/grant", r#"{"ID":"7","TTL":"1000"}"#);
+    for target in start_both("gateway-keepalive", &[]) {
+        Curl::post(&target, "/v3/lease/grant", r#"{"ID":"7","TTL":"1000"}"#);
         let body = r#"{"ID":"7"}{"ID":7}{"ID":"8"}"#;
-        let mut stream = Curl::stream(&target.server, "/v3/lease/keepalive", body);
+        let mut stream = Curl::stream(&target, "/v3/lease/keepalive", body);
         stream.head();
 
         let lines = stream.rest();
@@ -141,16 +142,16 @@ fn keep_alive_responds_to_each_message() {
 
 #[test]
 fn works_over_http2() {
-    let target = TestServer::kvorum("gateway-http2", &[]);
+    let target = start_kvorum("gateway-http2", &[]);
     let http2 = ["--http2-prior-knowledge", "--data-binary"];
     let put = [&http2[..], &[r#"{"key":"Zm9v","value":"YmFy"}"#]].concat();
-    let response = Curl::request(&target.server, "/v3/kv/put", &put);
+    let response = Curl::request(&target, "/v3/kv/put", &put);
     assert_eq!(response.status, 200, "{response:?}");
     assert!(response.body.contains(r#""revision":"2""#), "{response:?}");
 
     let create = r#"{"create_request":{"key":"Zm9v","start_revision":2}}"#;
     let watch = [&http2[..], &[create]].concat();
-    let mut stream = Curl::stream_with(&target.server, WATCH, &watch);
+    let mut stream = Curl::stream_with(&target, WATCH, &watch);
     assert_eq!(stream.head().status, 200);
     assert!(
         stream
@@ -167,19 +168,23 @@ fn works_over_http2() {
 
     drop(stream);
     wait_for_watchers(&target, 0.0);
-    assert_eq!(target.server_kind, ServerKind::Kvorum);
+    assert_eq!(target.kind, ServerKind::Kvorum);
 }
 
 #[test]
 fn large_range_is_complete() {
-    for target in TestServer::both("gateway-large", &[]) {
+    for target in start_both("gateway-large", &[]) {
         let value = "QUJD".repeat(100_000);
         for number in 0..10 {
             let body = format!(r#"{{"key":"Zm9v{number}Zm9","value":"{value}"}}"#);
-            let response = Curl::post_large(&target.server, "/v3/kv/put", body.as_bytes());
+            let response = Curl::post_large(&target, "/v3/kv/put", body.as_bytes());
             assert_eq!(response.status, 200, "{response:?}");
         }
-        let response = target.post("/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#);
+        let response = Curl::post(
+            &target,
+            "/v3/kv/range",
+            r#"{"key":"AA==","range_end":"AA=="}"#,
+        );
         assert_eq!(response.body.matches(&value).count(), 10);
         assert!(response.body.ends_with(r#""count":"10"}"#));
     }

@@ -5,14 +5,17 @@ use std::{
     net::TcpStream,
 };
 
-use super::TestServer;
+use kvorum_tests::member::Member;
+
+use super::curl::Curl;
+use crate::support::compare::{start_both, start_kvorum};
 
 /// An established WebSocket.
 struct Socket(TcpStream);
 
 /// Sends an upgrade request and returns the socket and the response headers.
-fn upgrade(target: &TestServer, path: &str, headers: &str) -> (TcpStream, String) {
-    let mut socket = TcpStream::connect(target.server.address()).expect("listening");
+fn upgrade(target: &Member, path: &str, headers: &str) -> (TcpStream, String) {
+    let mut socket = TcpStream::connect(target.address()).expect("listening");
     socket
         .set_read_timeout(Some(std::time::Duration::from_secs(30)))
         .expect("a socket");
@@ -40,7 +43,7 @@ const KEY: &str = "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZ
 const ACCEPT: &str = "sec-websocket-accept: s3pplmbitxaq9kygzzhzrbk+xoo=\r\n";
 
 impl Socket {
-    fn open(target: &TestServer, path: &str) -> Self {
+    fn open(target: &Member, path: &str) -> Self {
         let (socket, head) = upgrade(target, path, KEY);
         assert!(head.starts_with("http/1.1 101 "), "{head}");
         assert!(head.contains(ACCEPT), "{head}");
@@ -76,14 +79,14 @@ impl Socket {
 
 #[test]
 fn watch_is_bidirectional() {
-    for target in TestServer::both("gateway-websocket", &[]) {
+    for target in start_both("gateway-websocket", &[]) {
         let mut socket = Socket::open(&target, "/v3/watch");
         socket.send(1, r#"{"create_request":{"key":"Zm9v"}}"#);
         let created = socket.receive().expect("a response");
         assert!(created.starts_with(r#"{"result":{"header":"#), "{created}");
         assert!(created.ends_with(r#""created":true}}"#), "{created}");
 
-        target.post("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#);
+        Curl::post(&target, "/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#);
         assert!(
             socket
                 .receive()
@@ -103,7 +106,7 @@ fn watch_is_bidirectional() {
 /// As in etcd 3.6. The gateway of 3.7 waits for the end of the request body, which a websocket cannot signal.
 #[test]
 fn unary_call_closes_socket_after_response() {
-    let target = TestServer::kvorum("gateway-websocket-unary", &[]);
+    let target = start_kvorum("gateway-websocket-unary", &[]);
     let mut socket = Socket::open(&target, "/v3/kv/put");
     socket.send(1, r#"{"key":"Zm9v","value":"YmFy"}"#);
     let response = socket.receive().expect("a response");
@@ -117,7 +120,7 @@ fn unary_call_closes_socket_after_response() {
 
 #[test]
 fn closing_socket_cancels_watch() {
-    let target = TestServer::kvorum("gateway-websocket-gone", &[]);
+    let target = start_kvorum("gateway-websocket-gone", &[]);
     let mut socket = Socket::open(&target, "/v3/watch");
     socket.send(1, r#"{"create_request":{"key":"Zm9v"}}"#);
     socket.receive().expect("a response");
@@ -135,7 +138,7 @@ fn closing_socket_cancels_watch() {
 
 #[test]
 fn acknowledges_bearer_subprotocol() {
-    for target in TestServer::both("gateway-websocket-token", &[]) {
+    for target in start_both("gateway-websocket-token", &[]) {
         let headers = format!("{KEY}Sec-WebSocket-Protocol: Bearer, some-token\r\n");
         let (_socket, head) = upgrade(&target, "/v3/watch", &headers);
         assert!(head.starts_with("http/1.1 101 "), "{head}");
@@ -148,7 +151,7 @@ fn acknowledges_bearer_subprotocol() {
 
 #[test]
 fn rejects_incomplete_handshake() {
-    for target in TestServer::both("gateway-websocket-refused", &[]) {
+    for target in start_both("gateway-websocket-refused", &[]) {
         for headers in [
             "Sec-WebSocket-Version: 13\r\n",
             "Sec-WebSocket-Key: eA==\r\n",

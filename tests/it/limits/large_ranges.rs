@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{Server, ServerOptions, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
 use prost::Message;
@@ -55,20 +56,12 @@ impl Message for KvCount {
     }
 }
 
-fn start(dir: &TestDir, mib: u64) -> Server {
-    let mut options = ServerOptions::new(dir);
+fn start(dir: &TestDir, mib: u64) -> Member {
     // glibc reserves 64 MiB of address space for each thread that calls its allocator. The packaged binary has no
     // glibc.
     let limit = format!("--as={}", mib << 20);
     let wrapper = ["env", "MALLOC_ARENA_MAX=1", "prlimit", &limit];
-    options.wrapper = wrapper.map(str::to_owned).into();
-    options.start()
-}
-
-async fn connect(server: &Server) -> Rpc {
-    Rpc::connect(&server.url())
-        .await
-        .expect("the server accepts connections")
+    Member::plain(dir).under(wrapper).started()
 }
 
 async fn fill(rpc: &Rpc, keys: usize) {
@@ -133,10 +126,10 @@ async fn concurrent_full_ranges_use_bounded_memory() {
     let mib = number_from_env("KVORUM_TEST_LIST_MIB", 256);
     let dir = TestDir::new("lists");
     let server = start(&dir, mib);
-    let rpc = connect(&server).await;
+    let rpc = server.rpc().await;
     fill(&rpc, keys).await;
 
-    let before = status_bytes(server.pid(), "VmRSS");
+    let before = status_bytes(server.process().pid(), "VmRSS");
     let stop = Arc::new(AtomicBool::new(false));
     let small_requests = tokio::spawn(small_requests(rpc.clone(), stop.clone()));
     let rejected = AtomicUsize::new(0);
@@ -149,10 +142,7 @@ async fn concurrent_full_ranges_use_bounded_memory() {
         if number % 8 == 7 {
             request.sort_order = pb::range_request::SortOrder::Descend.into();
         }
-        lists.push(tokio::spawn(list_with_retries(
-            connect(&server).await,
-            request,
-        )));
+        lists.push(tokio::spawn(list_with_retries(server.rpc().await, request)));
     }
 
     for listed in lists {
@@ -164,13 +154,13 @@ async fn concurrent_full_ranges_use_bounded_memory() {
     let elapsed = started.elapsed();
     stop.store(true, Ordering::Relaxed);
     let latencies = small_requests.await.expect("others are served");
-    let peak = status_bytes(server.pid(), "VmHWM");
+    let peak = status_bytes(server.process().pid(), "VmHWM");
     println!(
         "lists: {clients} clients, {keys} keys each, in {elapsed:.1?}, {rejected:?} rejections; resident {} MiB before, \
          peak {} MiB, address space {} MiB; other client: {} put and get pairs, p50 {:?}, p99 {:?}",
         before >> 20,
         peak >> 20,
-        status_bytes(server.pid(), "VmPeak") >> 20,
+        status_bytes(server.process().pid(), "VmPeak") >> 20,
         latencies.len(),
         latencies[latencies.len() / 2],
         latencies[latencies.len() * 99 / 100],
@@ -184,9 +174,9 @@ async fn releases_memory_after_large_responses() {
     const MARGIN: u64 = 24 << 20;
 
     let dir = TestDir::new("lists-return");
-    let server = ServerOptions::new(&dir).start();
-    fill(&connect(&server).await, KEYS).await;
-    let resident = || status_bytes(server.pid(), "RssAnon");
+    let server = Member::plain(&dir).started();
+    fill(&server.rpc().await, KEYS).await;
+    let resident = || status_bytes(server.process().pid(), "RssAnon");
     let before = resident();
 
     // How many responses overlap depends on scheduling, so repeat the burst until memory has grown.
@@ -194,7 +184,7 @@ async fn releases_memory_after_large_responses() {
         let mut lists = JoinSet::new();
         for _ in 0..16 {
             lists.spawn(list_with_retries(
-                connect(&server).await,
+                server.rpc().await,
                 range("list/", "list0"),
             ));
         }

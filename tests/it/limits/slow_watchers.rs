@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Duplex, Rpc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -224,9 +225,15 @@ async fn run(url: &str, seconds: u64, stalled_count: usize, pid: u32) -> (RunSta
 async fn stalled_watchers_lose_no_events_and_delay_no_others() {
     let seconds = number_from_env("KVORUM_TEST_SLOW_SECONDS", 4);
     let dir = TestDir::new("slow-watchers");
-    let server = ServerOptions::new(&dir).start();
+    let server = Member::plain(&dir).started();
     for stalled_count in [0, STALLED] {
-        let (stats, catching_up) = run(&server.url(), seconds, stalled_count, server.pid()).await;
+        let (stats, catching_up) = run(
+            &server.url(),
+            seconds,
+            stalled_count,
+            server.process().pid(),
+        )
+        .await;
         println!(
             "slow watchers: {READERS} reading, {stalled_count} stalled: {:.0} puts/s, {} events, delay p50 {:?} p99 {:?}; \
              stalled streams caught up in {catching_up:.1?}; peak resident {} MiB",
@@ -234,10 +241,10 @@ async fn stalled_watchers_lose_no_events_and_delay_no_others() {
             stats.events,
             stats.p50,
             stats.p99,
-            status_bytes(server.pid(), "VmHWM") >> 20,
+            status_bytes(server.process().pid(), "VmHWM") >> 20,
         );
     }
 
-    let peak = status_bytes(server.pid(), "VmHWM");
+    let peak = status_bytes(server.process().pid(), "VmHWM");
     assert!(peak < 512 << 20, "peak resident memory: {peak} bytes");
 }

@@ -3,8 +3,8 @@
 use h2::client::Builder;
 use http::Request;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{Server, ServerOptions, TestDir};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until_async;
 use prost::Message as _;
 use prost::bytes::{BufMut as _, Bytes, BytesMut};
@@ -23,7 +23,7 @@ const GROWTH_MAX: u64 = 100 << 20;
 const READS: usize = 50;
 
 /// Sends the calls and never reads from the socket, for as long as the returned value lives.
-async fn call_and_never_read(server: &Server, method: &str) -> impl Sized + use<> {
+async fn call_and_never_read(server: &Member, method: &str) -> impl Sized + use<> {
     let socket = TcpStream::connect(server.address())
         .await
         .expect("the server is listening");
@@ -69,21 +69,20 @@ async fn unread_responses_use_bounded_memory() {
 
 async fn flood(method: &str, kind: &str) {
     let dir = TestDir::new(method);
-    let options = ServerOptions::new(&dir).flag("--large-request-memory=32MiB");
-    let server = options.start();
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+    let server = Member::plain(&dir)
+        .flag("--large-request-memory=32MiB")
+        .started();
+    let rpc = server.rpc().await;
     let stored = rpc.call(put(KEY, &"v".repeat(VALUE_BYTES))).await;
     stored.expect("stored");
 
-    let before = status_bytes(server.pid(), "VmRSS");
+    let before = status_bytes(server.process().pid(), "VmRSS");
     let unread = call_and_never_read(&server, method).await;
     let started_series = format!(
         "grpc_server_started_total{{grpc_method=\"{method}\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"{kind}\"}} {CALLS}"
     );
     until_async(async || {
-        let metrics = fetch(&server.address(), "/metrics");
+        let metrics = fetch(server.address(), "/metrics");
         metrics
             .contains(&started_series)
             .then_some(())
@@ -95,7 +94,7 @@ async fn flood(method: &str, kind: &str) {
         assert_eq!(read.kvs.len(), 1);
     }
 
-    let growth = status_bytes(server.pid(), "VmHWM") - before;
+    let growth = status_bytes(server.process().pid(), "VmHWM") - before;
     println!("{method}: resident memory grew by {} MiB", growth >> 20);
     assert!(growth < GROWTH_MAX);
     drop(unread);
@@ -106,12 +105,10 @@ async fn unread_keep_alive_holds_no_call_permit() {
     const RENEWALS: usize = 50_000;
 
     let dir = TestDir::new("unread-renewals");
-    let server = ServerOptions::new(&dir)
+    let server = Member::plain(&dir)
         .flag("--max-client-requests=4")
-        .start();
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is listening");
+        .started();
+    let rpc = server.rpc().await;
     let granted = rpc.call(pb::LeaseGrantRequest { ttl: 600, id: 1 }).await;
     granted.expect("granted");
 
@@ -141,7 +138,7 @@ async fn unread_keep_alive_holds_no_call_permit() {
     // The stream has stalled once it has stopped renewing.
     let mut before = String::new();
     until_async(async || {
-        let metrics = fetch(&server.address(), "/metrics");
+        let metrics = fetch(server.address(), "/metrics");
         let mut lines = metrics.lines();
         let renewed = lines.find(|line| line.starts_with("etcd_debugging_lease_renewed_total "));
         let renewed = renewed.expect("exported").to_owned();

@@ -1,5 +1,6 @@
 //! Parser for the output of `/metrics`.
 
+use std::net::SocketAddr;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{Read, Write},
@@ -7,14 +8,14 @@ use std::{
 };
 
 /// Sends a GET request, asserts status 200, and returns the body.
-pub(crate) fn fetch(address: &str, path: &str) -> String {
+pub(crate) fn fetch(address: SocketAddr, path: &str) -> String {
     let (status, body) = http_get(address, path);
     assert_eq!(status, "200", "{path}: {body}");
     body
 }
 
 /// Sends a GET request and returns the status and body.
-pub(super) fn http_get(address: &str, path: &str) -> (String, String) {
+pub(super) fn http_get(address: SocketAddr, path: &str) -> (String, String) {
     let mut socket = TcpStream::connect(address).expect("the server accepts connections");
     // HTTP/1.0 avoids chunked encoding.
     write!(socket, "GET {path} HTTP/1.0\r\nhost: {address}\r\n\r\n").expect("open");
@@ -65,7 +66,7 @@ pub(super) struct Scrape {
 }
 
 impl Scrape {
-    pub(super) fn fetch(address: &str) -> Self {
+    pub(super) fn fetch(address: SocketAddr) -> Self {
         let text = fetch(address, "/metrics");
         let mut scrape = Self::default();
         for line in text.lines() {

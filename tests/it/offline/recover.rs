@@ -7,10 +7,11 @@ use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{Command, EntryBatch, command::Op};
 use kvorum_storage::{Disk, RaftLog, RaftLogOptions, RealDisk};
-use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use prost::Message;
 
-use super::{connect, path, run_failing, run_ok};
+use super::{path, run_failing, run_ok};
 use crate::snapshot::content::range_all;
 use crate::support::compare::{get, put};
 
@@ -18,8 +19,8 @@ const CLUSTER: &str = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.
 
 /// Creates the data directories of a new three-member cluster.
 async fn restore_three_members(dir: &TestDir) -> Vec<PathBuf> {
-    let member = ServerOptions::new(dir).start();
-    let rpc = connect(&member).await;
+    let member = Member::plain(dir).started();
+    let rpc = member.rpc().await;
     rpc.call(put("first", "1")).await.expect("put");
     let file = dir.path().join("saved.db");
     run_ok(&[
@@ -27,7 +28,7 @@ async fn restore_three_members(dir: &TestDir) -> Vec<PathBuf> {
         "save",
         path(&file),
         "--endpoints",
-        &member.address(),
+        &member.address().to_string(),
     ]);
 
     let names = [("a", "1"), ("b", "2"), ("c", "3")];
@@ -145,12 +146,8 @@ async fn force_single_requires_most_recent_log() {
     let line = run_ok(&["recover", "inspect", "--data-dir", path(&data[1])]);
     assert!(line.contains("applied=20"), "{line}");
 
-    let options = ServerOptions {
-        data_dir: data[1].clone(),
-        ..ServerOptions::new(&dir)
-    };
-    let mut member = options.start();
-    let rpc = connect(&member).await;
+    let mut member = Member::plain(&dir).in_dir(data[1].clone()).started();
+    let rpc = member.rpc().await;
     let (revision, pairs) = range_all(&rpc, 0).await;
     assert_eq!(pairs.len(), 20);
     assert_eq!(revision, 21 + 1_000_000_000);
@@ -163,23 +160,22 @@ async fn force_single_requires_most_recent_log() {
 
     let written = rpc.call(put("after", "1")).await.expect("put");
     assert_eq!(written.header.expect("header").revision, revision + 1);
-    assert!(member.terminate().success());
+    member.stop();
 
     let output = run_failing(&force_single_args(&data[1], &["--sole-survivor"]));
     assert!(output.contains("only voter"), "{output}");
-    let member = options.start();
-    let rpc = connect(&member).await;
+    member.start();
+    let rpc = member.rpc().await;
     assert_eq!(rpc.call(get("after")).await.expect("range").count, 1);
 }
 
 #[tokio::test]
 async fn rejects_running_member_and_missing_data_dir() {
     let dir = TestDir::new("recover-refused");
-    let options = ServerOptions::new(&dir);
-    let member = options.start();
-    let output = run_failing(&["recover", "inspect", "--data-dir", path(&options.data_dir)]);
+    let member = Member::plain(&dir).started();
+    let output = run_failing(&["recover", "inspect", "--data-dir", path(&member.data_dir)]);
     assert!(
-        output.contains(&format!("pid {}", member.pid())),
+        output.contains(&format!("pid {}", member.process().pid())),
         "{output}"
     );
 

@@ -1,25 +1,18 @@
 //! Snapshots of kvorum and etcd, restored in kvorum: keys, history, leases, hashes.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{Server, ServerOptions, TestDir, start_etcd};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
 use tonic::Code;
 
-use super::{connect, path, run_failing, run_ok};
+use super::{path, run_failing, run_ok};
 use crate::snapshot::content::{hash_kv, leases, range_all, write_many, write_mixed};
 use crate::support::compare::{assert_rejected, get, put};
-
-/// Returns options with a custom data directory.
-fn member_in(dir: &TestDir, data_dir: &Path) -> ServerOptions {
-    ServerOptions {
-        data_dir: data_dir.to_path_buf(),
-        ..ServerOptions::new(dir)
-    }
-}
 
 async fn ids(rpc: &Rpc) -> (u64, u64) {
     let status = rpc.call(pb::StatusRequest {}).await.expect("status");
@@ -28,8 +21,8 @@ async fn ids(rpc: &Rpc) -> (u64, u64) {
 }
 
 /// Saves a snapshot of `server`, restores and starts it, and compares the content.
-async fn assert_round_trip(dir: &TestDir, server: &Server) {
-    let saved = connect(server).await;
+async fn assert_round_trip(dir: &TestDir, server: &Member) {
+    let saved = server.rpc().await;
     write_mixed(&saved).await;
     write_many(&saved, 3000, 50).await;
     let file = dir.path().join("saved.db");
@@ -52,9 +45,8 @@ async fn assert_round_trip(dir: &TestDir, server: &Server) {
     ]);
     assert!(printed.contains("to the new cluster"), "{printed}");
 
-    let mut options = member_in(dir, &data);
-    let mut member = options.start();
-    let restored = connect(&member).await;
+    let mut member = Member::plain(dir).in_dir(&data).started();
+    let restored = member.rpc().await;
     let before = range_all(&saved, 0).await;
     let after = range_all(&restored, 0).await;
     assert!(before == after, "the pairs or their revisions differ");
@@ -78,10 +70,9 @@ async fn assert_round_trip(dir: &TestDir, server: &Server) {
     // The restored data survives a crash.
     let restored_ids = ids(&restored).await;
     member.kill();
-    options.client_port = 0;
 
-    let member = options.start();
-    let restored = connect(&member).await;
+    member.start();
+    let restored = member.rpc().await;
     assert_eq!(ids(&restored).await, restored_ids);
     assert_eq!(range_all(&restored, before.0).await.1, before.1);
 
@@ -92,7 +83,7 @@ async fn assert_round_trip(dir: &TestDir, server: &Server) {
 #[tokio::test]
 async fn restores_kvorum_snapshot() {
     let dir = TestDir::new("restore-own");
-    let member = ServerOptions::new(&dir).start();
+    let member = Member::plain(&dir).started();
     assert_round_trip(&dir, &member).await;
 }
 
@@ -102,14 +93,16 @@ async fn restores_etcd_snapshot() {
         return;
     };
     let dir = TestDir::new("restore-etcd");
-    let server = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
+    let server = Member::etcd(&etcd, &dir)
+        .flag("--unsafe-no-fsync")
+        .started();
     assert_round_trip(&dir, &server).await;
 }
 
 /// Saves a small snapshot and returns its path.
 async fn saved(dir: &TestDir) -> PathBuf {
-    let member = ServerOptions::new(dir).start();
-    let rpc = connect(&member).await;
+    let member = Member::plain(dir).started();
+    let rpc = member.rpc().await;
     write_mixed(&rpc).await;
     let file = dir.path().join("saved.db");
     run_ok(&[
@@ -117,7 +110,7 @@ async fn saved(dir: &TestDir) -> PathBuf {
         "save",
         path(&file),
         "--endpoints",
-        &member.address(),
+        &member.address().to_string(),
     ]);
     file
 }
@@ -257,8 +250,8 @@ async fn bump_revision_compacts_old_revisions() {
         .parse()
         .expect("a number");
 
-    let member = member_in(&dir, &data).start();
-    let rpc = connect(&member).await;
+    let member = Member::plain(&dir).in_dir(&data).started();
+    let rpc = member.rpc().await;
     let (revision, pairs) = range_all(&rpc, 0).await;
     assert_eq!((revision, pairs.len()), (saved + 1_000_000, 271));
 

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kvorum_proto::{authpb, etcdserverpb as pb};
-use kvorum_tests::process::{Server, ServerOptions, TestDir, start_etcd};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
-use super::{connect, path, run_ok};
+use super::{path, run_ok};
 use crate::auth::{add_user, enable_auth, log_in, with_token};
 use crate::support::compare::{assert_rejected, get, put};
 
@@ -31,7 +32,7 @@ async fn save(rpc: &Rpc, metadata: MetadataMap, file: &Path) {
     std::fs::write(file, bytes).expect("the test directory is writable");
 }
 
-async fn start_restored(dir: &TestDir, file: &Path) -> (Server, PathBuf) {
+async fn start_restored(dir: &TestDir, file: &Path) -> Member {
     let data_dir = dir.path().join("restored");
     run_ok(&[
         "snapshot",
@@ -41,11 +42,7 @@ async fn start_restored(dir: &TestDir, file: &Path) -> (Server, PathBuf) {
         path(&data_dir),
     ]);
 
-    let options = ServerOptions {
-        data_dir: data_dir.clone(),
-        ..ServerOptions::new(dir)
-    };
-    (options.start(), data_dir)
+    Member::plain(dir).in_dir(data_dir).started()
 }
 
 fn assert_denied<T: std::fmt::Debug>(response: Result<T, Status>) {
@@ -83,8 +80,8 @@ async fn dump_auth(rpc: &Rpc, root: &MetadataMap) -> Vec<String> {
 }
 
 /// Creates users of every kind and some keys. Returns root's token, the auth dump, and the path of a snapshot.
-async fn with_users(dir: &TestDir, server: &Server) -> (MetadataMap, Vec<String>, PathBuf) {
-    let rpc = connect(server).await;
+async fn with_users(dir: &TestDir, server: &Member) -> (MetadataMap, Vec<String>, PathBuf) {
+    let rpc = server.rpc().await;
     enable_auth(&rpc).await;
     let root = with_token(&log_in(&rpc, "root").await);
     let cn_only = pb::AuthUserAddRequest {
@@ -108,11 +105,11 @@ async fn with_users(dir: &TestDir, server: &Server) -> (MetadataMap, Vec<String>
 }
 
 /// Restores a snapshot and checks that the same users have access, with the same permissions.
-async fn assert_access_is_restored(dir: &TestDir, server: &Server) {
+async fn assert_access_is_restored(dir: &TestDir, server: &Member) {
     let (root, before, file) = with_users(dir, server).await;
-    let (mut member, data_dir) = start_restored(dir, &file).await;
+    let mut member = start_restored(dir, &file).await;
     for run in 0..2 {
-        let rpc = connect(&member).await;
+        let rpc = member.rpc().await;
         assert_rejected(
             rpc.call(get("k1")).await,
             Code::InvalidArgument,
@@ -159,15 +156,11 @@ async fn assert_access_is_restored(dir: &TestDir, server: &Server) {
         if run == 0 {
             // The restored data survives a crash.
             member.kill();
-            member = ServerOptions {
-                data_dir: data_dir.clone(),
-                ..ServerOptions::new(dir)
-            }
-            .start();
+            member.start();
         }
     }
 
-    let rpc = connect(&member).await;
+    let rpc = member.rpc().await;
     let root = with_token(&log_in(&rpc, "root").await);
     rpc.with(&root, pb::AuthDisableRequest {})
         .await
@@ -178,7 +171,7 @@ async fn assert_access_is_restored(dir: &TestDir, server: &Server) {
 #[tokio::test]
 async fn restores_users_from_kvorum_snapshot() {
     let dir = TestDir::new("restore-users");
-    let member = ServerOptions::new(&dir).start();
+    let member = Member::plain(&dir).started();
     assert_access_is_restored(&dir, &member).await;
 }
 
@@ -188,7 +181,9 @@ async fn restores_users_from_etcd_snapshot() {
         return;
     };
     let dir = TestDir::new("restore-users-etcd");
-    let server = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
+    let server = Member::etcd(&etcd, &dir)
+        .flag("--unsafe-no-fsync")
+        .started();
     assert_access_is_restored(&dir, &server).await;
 }
 
@@ -199,8 +194,8 @@ async fn etcd_restores_users_from_kvorum_snapshot() {
     };
 
     let dir = TestDir::new("restore-users-into-etcd");
-    let member = ServerOptions::new(&dir).start();
-    let rpc = connect(&member).await;
+    let member = Member::plain(&dir).started();
+    let rpc = member.rpc().await;
     enable_auth(&rpc).await;
 
     let root = with_token(&log_in(&rpc, "root").await);
@@ -223,8 +218,10 @@ async fn etcd_restores_users_from_kvorum_snapshot() {
         String::from_utf8_lossy(&restored.stderr)
     );
 
-    let server = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
-    let rpc = connect(&server).await;
+    let server = Member::etcd(&etcd, &dir)
+        .flag("--unsafe-no-fsync")
+        .started();
+    let rpc = server.rpc().await;
     let user = with_token(&log_in(&rpc, "user").await);
     let found = rpc
         .with(&user, get("k1"))

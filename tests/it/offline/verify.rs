@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 
-use super::{connect, path, run_cli, run_failing, run_ok};
+use super::{path, run_cli, run_failing, run_ok};
 use crate::snapshot::content::{write_many, write_mixed};
 
 /// Exit code for a locked or missing data directory.
@@ -25,20 +26,22 @@ fn largest(dir: &Path, suffix: &str) -> std::path::PathBuf {
 #[tokio::test]
 async fn detects_corruption_without_writing() {
     let dir = TestDir::new("verify");
-    let options = ServerOptions::new(&dir);
-    let mut member = options.start();
-    let rpc = connect(&member).await;
+    let mut member = Member::plain(&dir).started();
+    let rpc = member.rpc().await;
     write_mixed(&rpc).await;
     write_many(&rpc, 2000, 100).await;
 
-    let (code, output) = run_cli(&["verify", "--data-dir", path(&options.data_dir)]);
+    let (code, output) = run_cli(&["verify", "--data-dir", path(&member.data_dir)]);
     assert_eq!(code, BAD_DATA_DIR, "{output}");
-    assert!(output.contains(&member.pid().to_string()), "{output}");
-    assert!(member.terminate().success());
+    assert!(
+        output.contains(&member.process().pid().to_string()),
+        "{output}"
+    );
+    member.stop();
 
-    let output = run_ok(&["verify", "--data-dir", path(&options.data_dir)]);
+    let output = run_ok(&["verify", "--data-dir", path(&member.data_dir)]);
     assert!(output.contains("no corruption found"), "{output}");
-    let state = largest(&options.data_dir, ".redb");
+    let state = largest(&member.data_dir, ".redb");
     let intact = fs::read(&state).expect("the state");
 
     // Corrupt a page with keys, which is covered by a checksum.
@@ -47,7 +50,7 @@ async fn detects_corruption_without_writing() {
     bytes[at.expect("the keys are in the file") + 2] ^= 1;
     fs::write(&state, &bytes).expect("the state");
 
-    let output = run_failing(&["verify", "--data-dir", path(&options.data_dir)]);
+    let output = run_failing(&["verify", "--data-dir", path(&member.data_dir)]);
     assert!(
         output.contains("CORRUPT") && output.contains("state.redb"),
         "{output}"
@@ -58,7 +61,7 @@ async fn detects_corruption_without_writing() {
     );
 
     fs::write(&state, &intact).expect("the state");
-    run_ok(&["verify", "--data-dir", path(&options.data_dir)]);
+    run_ok(&["verify", "--data-dir", path(&member.data_dir)]);
 
     let (code, output) = run_cli(&["verify", "--data-dir", path(&dir.path().join("nowhere"))]);
     assert_eq!(code, BAD_DATA_DIR, "{output}");

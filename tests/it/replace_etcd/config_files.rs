@@ -4,7 +4,7 @@ use std::fs::create_dir_all;
 use std::path::Path;
 use std::process::Command;
 
-use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin, write_private};
+use kvorum_tests::process::{Process, TestDir, free_ports, kvorum_bin, write_private};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair,
 };
@@ -125,7 +125,7 @@ fn starts_with_installer_configs() {
         }
 
         let program = link_as_etcd(&dir);
-        let server = Server::spawn_on(command(&program, &text, dir.path()), "etcd", port(2379));
+        let server = Process::spawn(command(&program, &text, dir.path()), "etcd");
         assert!(server.wait_ready_or_exit(), "{text}{}", server.log());
 
         let log = server.log();
@@ -135,7 +135,7 @@ fn starts_with_installer_configs() {
         assert!(!log.lines().any(is_ignored), "{text}{log}");
 
         for (original, path) in installation.probes {
-            fetch(&format!("127.0.0.1:{}", port(*original)), path);
+            fetch(([127, 0, 0, 1], port(*original)).into(), path);
         }
 
         let file = |name: &str| keys.join(name).display().to_string();
@@ -149,7 +149,7 @@ fn starts_with_installer_configs() {
         } else {
             ("http", &[][..])
         };
-        let url = format!("{scheme}://{}", server.address());
+        let url = format!("{scheme}://127.0.0.1:{}", port(2379));
         let ctl = |args: &[&str]| run(&[&["ctl", "--endpoints", &url], flags, args].concat());
         ctl(&["endpoint", "health"]);
         ctl(&["put", "greeting", "hello"]);

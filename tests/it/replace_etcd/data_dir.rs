@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use kvorum_tests::process::{Server, ServerOptions, TestDir, free_port, start_etcd};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{Process, TestDir, free_port};
 use kvorum_tests::reference;
-use kvorum_tests::rpc::Rpc;
 
 use super::{content, link_as_etcd, run};
 use crate::snapshot::content::write_mixed;
@@ -15,10 +15,8 @@ use crate::support::compare::{get, put};
 
 /// Starts a server, puts `k` unless the value is empty, and stops it. Returns the value of `k`.
 async fn run_once(program: &Path, dir: &TestDir, value: &str) -> String {
-    let mut server = start_etcd(program, dir, &[]);
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is ready");
+    let mut server = Member::etcd(program, dir).started();
+    let rpc = server.rpc().await;
     if !value.is_empty() {
         rpc.call(put("k", value)).await.expect("put");
     }
@@ -39,7 +37,7 @@ fn fail_to_start(program: &Path, data: &Path) -> String {
     command.args(["--listen-peer-urls", &url(), "--listen-client-urls", &url()]);
     command.args(["--advertise-client-urls", &url()]);
 
-    let mut server = Server::spawn_on(command, "etcd", 0);
+    let mut server = Process::spawn(command, "etcd");
     assert!(!server.wait_exit().success(), "{}", server.log());
     server.log()
 }
@@ -53,13 +51,16 @@ async fn etcd_rejects_data_dir_until_converted() {
     let dir = TestDir::new("both-ways");
     let kvorum = link_as_etcd(&dir);
     let data = dir.path().join("etcd");
-    let mut old = start_etcd(&etcd, &dir, &[]);
-    write_mixed(&Rpc::connect(&old.url()).await.expect("the server is ready")).await;
+    let mut old = Member::etcd(&etcd, &dir).started();
+    write_mixed(&old.rpc().await).await;
 
     let original = content(&old).await;
     old.terminate();
 
-    assert_eq!(content(&start_etcd(&kvorum, &dir, &[])).await, original);
+    assert_eq!(
+        content(&Member::etcd(&kvorum, &dir).started()).await,
+        original
+    );
     run_once(&kvorum, &dir, "by kvorum").await;
     fail_to_start(&etcd, &data);
     let mut status = Command::new(etcdutl);
@@ -68,12 +69,12 @@ async fn etcd_rejects_data_dir_until_converted() {
         .arg(data.join("member/snap/db"));
     assert!(!status.output().expect("the binary starts").status.success());
 
-    let current = content(&start_etcd(&kvorum, &dir, &[])).await;
+    let current = content(&Member::etcd(&kvorum, &dir).started()).await;
 
     for _ in 0..2 {
         run(&["convert-to-etcd", "--data-dir", &data.to_string_lossy()]);
     }
-    assert_eq!(content(&start_etcd(&etcd, &dir, &[])).await, current);
+    assert_eq!(content(&Member::etcd(&etcd, &dir).started()).await, current);
 
     run_once(&etcd, &dir, "by etcd").await;
     assert_eq!(run_once(&kvorum, &dir, "").await, "by etcd");
@@ -122,7 +123,7 @@ async fn rejects_mix_of_restored_and_old_files() {
         let dir = TestDir::new("mixed-restore");
         let kvorum = link_as_etcd(&dir);
         let path = |name: &str| dir.path().join(name).display().to_string();
-        let server = start_etcd(&kvorum, &dir, &[]);
+        let server = Member::etcd(&kvorum, &dir).started();
         run(&[
             "ctl",
             "--endpoints",
@@ -197,11 +198,8 @@ async fn migrates_native_layout_after_etcd_started_in_it() {
     let dir = TestDir::new("flat");
     let kvorum = link_as_etcd(&dir);
     let data = dir.path().join("etcd");
-    let mut options = ServerOptions::new(&dir);
-    options.data_dir.clone_from(&data);
-
-    let mut own = options.start();
-    let rpc = Rpc::connect(&own.url()).await.expect("the server is ready");
+    let mut own = Member::plain(&dir).in_dir(&data).started();
+    let rpc = own.rpc().await;
     rpc.call(put("k", "own")).await.expect("put");
     own.terminate();
     fs::write(data.join("name"), "of an installer").expect("writes");

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use kvorum_tests::process::{Server, TestDir, free_ports};
+use kvorum_tests::process::{Process, TestDir, free_ports};
 use kvorum_tests::reference;
 
 use super::{flags, link_as_etcd};
@@ -46,7 +46,7 @@ fn start(program: &Path, flag: &str) -> Result<(), String> {
         ])
         .args(["--listen-peer-urls", &peer, flag]);
 
-    let server = Server::spawn_on(command, "etcd", 0);
+    let server = Process::spawn(command, "etcd");
     server
         .wait_ready_or_exit()
         .then_some(())

@@ -1,8 +1,8 @@
 //! Limits that ordinary clients must not notice.
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{TestDir, start_etcd};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use tokio::task::JoinSet;
 use tonic::Code;
 
@@ -12,20 +12,18 @@ use crate::support::compare::put;
 #[tokio::test(flavor = "multi_thread")]
 async fn serves_20k_concurrent_puts() {
     let dir = TestDir::new("burst");
-    let server = start_etcd(&link_as_etcd(&dir), &dir, &[]);
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is ready");
+    let server = Member::etcd(&link_as_etcd(&dir), &dir).started();
+    let rpc = server.rpc().await;
 
     // The calls pile up in the socket and in the client.
-    server.signal("STOP");
+    server.process().signal("STOP");
     let mut calls = JoinSet::new();
     for number in 0..20_000 {
         let rpc = rpc.clone();
         calls.spawn(async move { rpc.call(put(&number.to_string(), "value")).await.err() });
     }
 
-    server.signal("CONT");
+    server.process().signal("CONT");
 
     let errors: Vec<_> = calls.join_all().await.into_iter().flatten().collect();
     assert!(
@@ -39,10 +37,10 @@ async fn serves_20k_concurrent_puts() {
 #[tokio::test]
 async fn wrong_password_does_not_throttle_correct_one() {
     let dir = TestDir::new("old-password");
-    let server = start_etcd(&link_as_etcd(&dir), &dir, &["--bcrypt-cost=4"]);
-    let rpc = Rpc::connect(&server.url())
-        .await
-        .expect("the server is ready");
+    let server = Member::etcd(&link_as_etcd(&dir), &dir)
+        .flag("--bcrypt-cost=4")
+        .started();
+    let rpc = server.rpc().await;
     let name = "root".to_owned();
     let password = "right".to_owned();
     let user = pb::AuthUserAddRequest {

@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::process::Command;
 
-use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin, start_etcd};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::reference;
-use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
 
 use super::{content, link_as_etcd, run};
@@ -13,42 +14,31 @@ use crate::snapshot::run_tool;
 use crate::support::compare::{get, put};
 
 /// Starts a new three-member cluster.
-fn start_three(etcd: &Path, dir: &TestDir) -> [Server; 3] {
+fn start_three(etcd: &Path, dir: &TestDir) -> Vec<Member> {
     start_three_with(etcd, dir, |_, _| {})
 }
 
 /// Calls `prepare` before a member starts, with its number and the flags that etcd and etcdutl have in common.
-fn start_three_with(etcd: &Path, dir: &TestDir, prepare: impl Fn(usize, &[&str])) -> [Server; 3] {
-    let ports: [u16; 6] = free_ports();
-    let url = |port: usize| format!("http://127.0.0.1:{}", ports[port]);
-    let cluster = [0, 1, 2].map(|n| format!("m{n}={}", url(n + 3))).join(",");
-    let members = [0, 1, 2].map(|n| {
-        let name = format!("m{n}");
-        let client = url(n);
-        let peer = url(n + 3);
-        let data_dir = dir.path().join(&name).display().to_string();
-        let identity = [
-            ["--name", &name],
-            ["--data-dir", &data_dir],
-            ["--initial-cluster", &cluster],
-            ["--initial-advertise-peer-urls", &peer],
-        ];
-        prepare(n, identity.as_flattened());
+fn start_three_with(etcd: &Path, dir: &TestDir, prepare: impl Fn(usize, &[&str])) -> Vec<Member> {
+    let member = |_| Member::etcd(etcd, dir).flag("--unsafe-no-fsync");
+    let cluster = Cluster::fixed((0..3).map(member));
 
-        let mut command = Command::new(etcd);
-        command
-            .args(identity.as_flattened())
-            .args(["--listen-client-urls", &client])
-            .args(["--advertise-client-urls", &client])
-            .args(["--listen-peer-urls", &peer])
-            .arg("--unsafe-no-fsync");
-        Server::spawn_on(command, "etcd", ports[n])
-    });
-    for member in &members {
-        assert!(member.wait_ready_or_exit(), "{}", member.log());
+    let common = [
+        "--name=",
+        "--data-dir=",
+        "--initial-cluster=",
+        "--initial-advertise-peer-urls=",
+    ];
+    for (number, member) in cluster.members.iter().enumerate() {
+        let settings = member.settings();
+        let flags = settings
+            .iter()
+            .map(String::as_str)
+            .filter(|flag| common.iter().any(|name| flag.starts_with(name)));
+        prepare(number, &flags.collect::<Vec<_>>());
     }
 
-    members
+    cluster.started().members
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,10 +49,8 @@ async fn shadow_copies_to_all_etcd_members() {
 
     let first = TestDir::new("copy-of-one");
     let second = TestDir::new("copy-in-three");
-    let source = start_etcd(&link_as_etcd(&first), &first, &[]);
-    let rpc = Rpc::connect(&source.url())
-        .await
-        .expect("the server is ready");
+    let source = Member::etcd(&link_as_etcd(&first), &first).started();
+    let rpc = source.rpc().await;
     for number in 0..1000 {
         let changed = put(&format!("key{}", number % 100), &number.to_string());
         rpc.call(changed).await.expect("put");
@@ -89,11 +77,9 @@ async fn shadow_copies_to_all_etcd_members() {
 }
 
 /// Starts a kvorum, puts these values, and saves a snapshot. Returns the member and the snapshot's path.
-async fn start_with_snapshot(dir: &TestDir, values: [&str; 2]) -> (Server, String) {
-    let member = start_etcd(&link_as_etcd(dir), dir, &[]);
-    let rpc = Rpc::connect(&member.url())
-        .await
-        .expect("the server is ready");
+async fn start_with_snapshot(dir: &TestDir, values: [&str; 2]) -> (Member, String) {
+    let member = Member::etcd(&link_as_etcd(dir), dir).started();
+    let rpc = member.rpc().await;
     for value in values {
         rpc.call(put("x", value)).await.expect("put");
     }
@@ -143,13 +129,11 @@ async fn rejects_cut_over_with_diverged_or_down_target_member() {
         );
     });
 
-    let rpc = Rpc::connect(&source.url())
-        .await
-        .expect("the server is ready");
+    let rpc = source.rpc().await;
     let marker = second.path().join("moved");
     let command = format!("touch {}", marker.display());
     let errors = failing_cut_over(&source.url(), &members[0].url(), &command);
-    let mentions = |member: &Server| errors.contains(&format!("({}) of the target", member.url()));
+    let mentions = |member: &Member| errors.contains(&format!("({}) of the target", member.url()));
     assert!(mentions(&members[1]) || mentions(&members[2]), "{errors}");
     assert!(errors.contains("differ at revision 3"), "{errors}");
 
@@ -158,9 +142,7 @@ async fn rejects_cut_over_with_diverged_or_down_target_member() {
         .expect("the source accepts writes");
 
     members[2].kill();
-    let survivor = Rpc::connect(&members[0].url())
-        .await
-        .expect("the server is ready");
+    let survivor = members[0].rpc().await;
 
     // Retry, because the killed member may have been the leader.
     until_async(async || survivor.call(get("x")).await).await;
@@ -183,17 +165,21 @@ async fn rolls_back_cut_over_after_source_member_crash() {
     let first = TestDir::new("undo-three");
     let second = TestDir::new("undo-one");
     let members = start_three(&etcd, &first);
-    let target = start_etcd(&link_as_etcd(&second), &second, &[]);
+    let target = Member::etcd(&link_as_etcd(&second), &second).started();
     let undone = second.path().join("undone");
 
     // The command kills a source member, then terminates its parent `shadow` process.
     let command = format!(
         "trap 'touch {}; exit 1' TERM; kill -KILL {}; kill -TERM $PPID; while :; do :; done",
         undone.display(),
-        members[0].pid()
+        members[0].process().pid()
     );
 
-    let source = members.each_ref().map(Server::url).join(",");
+    let source = members
+        .iter()
+        .map(Member::url)
+        .collect::<Vec<_>>()
+        .join(",");
     let errors = failing_cut_over(&source, &target.url(), &command);
     assert!(
         errors.contains("cutover failed: the source accepts writes again"),
@@ -201,9 +187,7 @@ async fn rolls_back_cut_over_after_source_member_crash() {
     );
     assert!(undone.exists(), "{errors}");
 
-    let rpc = Rpc::connect(&members[1].url())
-        .await
-        .expect("the server is ready");
+    let rpc = members[1].rpc().await;
     rpc.call(put("x", "1")).await.expect("put");
 }
 

@@ -5,18 +5,13 @@ use std::path::Path;
 
 use kvorum_etcd_files::bbolt::SnapshotItem;
 use kvorum_proto::mvccpb::KeyValue;
-use kvorum_tests::process::{Server, ServerOptions, TestDir, start_etcd};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
 
 use super::content::{hash_kv, leases, put_bytes, range_all, write_many, write_mixed};
 use super::{etcdctl, read, run_tool, save};
-
-async fn connect(server: &Server) -> Rpc {
-    Rpc::connect(&server.url())
-        .await
-        .expect("a ready server accepts connections")
-}
 
 /// Saves a snapshot and restores it with etcd's tools. An etcd that starts from it must have all of kvorum's data.
 async fn assert_etcd_restores(name: &str, fill: impl AsyncFn(&Rpc)) {
@@ -29,8 +24,8 @@ async fn assert_etcd_restores(name: &str, fill: impl AsyncFn(&Rpc)) {
     };
 
     let dir = TestDir::new(name);
-    let member = ServerOptions::new(&dir).start();
-    let kvorum = connect(&member).await;
+    let member = Member::plain(&dir).started();
+    let kvorum = member.rpc().await;
     fill(&kvorum).await;
 
     let file = dir.path().join("saved.db");
@@ -40,7 +35,7 @@ async fn assert_etcd_restores(name: &str, fill: impl AsyncFn(&Rpc)) {
         &etcdctl_bin,
         &[
             "--endpoints",
-            &member.address(),
+            &member.address().to_string(),
             "snapshot",
             "save",
             &path(&file),
@@ -59,8 +54,10 @@ async fn assert_etcd_restores(name: &str, fill: impl AsyncFn(&Rpc)) {
         ],
     );
 
-    let restored = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
-    let etcd = connect(&restored).await;
+    let restored = Member::etcd(&etcd, &dir)
+        .flag("--unsafe-no-fsync")
+        .started();
+    let etcd = restored.rpc().await;
 
     let ours = range_all(&kvorum, 0).await;
     assert!(
@@ -157,8 +154,10 @@ async fn etcd_snapshot_matches_served_data() {
     };
 
     let dir = TestDir::new("read-etcd");
-    let server = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
-    let rpc = connect(&server).await;
+    let server = Member::etcd(&etcd, &dir)
+        .flag("--unsafe-no-fsync")
+        .started();
+    let rpc = server.rpc().await;
     write_mixed(&rpc).await;
     write_many(&rpc, 3000, 50).await;
 
@@ -166,7 +165,13 @@ async fn etcd_snapshot_matches_served_data() {
     let path = path.to_str().expect("UTF-8");
     etcdctl(
         &etcdctl_bin,
-        &["--endpoints", &server.address(), "snapshot", "save", path],
+        &[
+            "--endpoints",
+            &server.address().to_string(),
+            "snapshot",
+            "save",
+            path,
+        ],
     );
 
     let (summary, items) = read(&std::fs::read(path).expect("the snapshot can be read"));
@@ -194,8 +199,8 @@ async fn etcd_snapshot_matches_served_data() {
 #[tokio::test]
 async fn kvorum_snapshot_matches_served_data() {
     let dir = TestDir::new("read-own");
-    let member = ServerOptions::new(&dir).start();
-    let rpc = connect(&member).await;
+    let member = Member::plain(&dir).started();
+    let rpc = member.rpc().await;
     write_mixed(&rpc).await;
 
     let (summary, items) = read(&save(&rpc).await.expect("a snapshot"));

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_etcd_files::bbolt::SnapshotItem;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use tonic::Code;
 
@@ -28,8 +29,8 @@ fn pair_in(items: &[SnapshotItem]) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshot_is_consistent_and_up_to_date() {
     let dir = TestDir::new("snapshot-moment");
-    let member = ServerOptions::new(&dir).start();
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let member = Member::plain(&dir).started();
+    let rpc = member.rpc().await;
     write_many(&rpc, 5000, 500).await;
 
     let done = Arc::new(AtomicBool::new(false));
@@ -78,16 +79,15 @@ async fn snapshot_is_consistent_and_up_to_date() {
 #[tokio::test]
 async fn canceled_downloads_release_resources() {
     let dir = TestDir::new("snapshot-cancel");
-    let options = ServerOptions::new(&dir);
-    let member = options.start();
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let member = Member::plain(&dir).started();
+    let rpc = member.rpc().await;
 
     // More than the flow-control windows hold, so that the snapshot blocks until the client reads.
     write_many(&rpc, 20_000, 1000).await;
 
     // Exceed the concurrency limit, so that each download must release its slot.
     for _ in 0..12 {
-        let other = Rpc::connect(&member.url()).await.expect("connects");
+        let other = member.rpc().await;
         let mut stream = other.open::<pb::SnapshotRequest>();
         stream.send(pb::SnapshotRequest {}).await;
         let first = loop {
@@ -104,7 +104,7 @@ async fn canceled_downloads_release_resources() {
         assert!(first.remaining_bytes > 10 << 20);
     }
 
-    let names: Vec<_> = std::fs::read_dir(&options.data_dir)
+    let names: Vec<_> = std::fs::read_dir(&member.data_dir)
         .expect("the data directory can be listed")
         .map(|entry| entry.expect("an entry").file_name())
         .collect();
@@ -126,8 +126,8 @@ async fn canceled_downloads_release_resources() {
 #[tokio::test]
 async fn limits_concurrent_snapshots() {
     let dir = TestDir::new("snapshot-many");
-    let member = ServerOptions::new(&dir).start();
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let member = Member::plain(&dir).started();
+    let rpc = member.rpc().await;
     write_many(&rpc, 20_000, 1000).await;
 
     let mut waiting = Vec::new();
@@ -138,7 +138,7 @@ async fn limits_concurrent_snapshots() {
         waiting.push((client, stream));
     };
     for _ in 0..3 {
-        start_download(Rpc::connect(&member.url()).await.expect("connects")).await;
+        start_download(member.rpc().await).await;
     }
 
     // The per-client limit leaves one slot for other clients.
@@ -150,7 +150,7 @@ async fn limits_concurrent_snapshots() {
         per_client_limit,
     );
     let other_client = || async {
-        let to = member.address().parse().expect("an address");
+        let to = member.address();
         let from = SocketAddr::from(([127, 0, 0, 2], 0));
         Rpc::connect_from(from, to).await.expect("connects")
     };
@@ -167,12 +167,12 @@ async fn limits_concurrent_snapshots() {
 #[tokio::test]
 async fn removes_stale_spool_file_at_startup() {
     let dir = TestDir::new("snapshot-left");
-    let options = ServerOptions::new(&dir);
-    options.start().kill();
-    let left = options.data_dir.join("snapshot-7.spool");
+    let mut member = Member::plain(&dir).started();
+    member.kill();
+    let left = member.data_dir.join("snapshot-7.spool");
     std::fs::write(&left, "half").expect("the data directory is writable");
-    let member = options.start();
+    member.start();
     assert!(!left.exists());
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let rpc = member.rpc().await;
     read(&save(&rpc).await.expect("a snapshot"));
 }

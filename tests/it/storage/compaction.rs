@@ -1,8 +1,8 @@
 //! Automatic compaction of the history.
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{ServerOptions, TestDir};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until_async;
 
 use crate::support::compare::{get, put};
@@ -12,10 +12,10 @@ const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted"
 #[tokio::test]
 async fn periodic_compaction_keeps_recent_history() {
     let dir = TestDir::new("auto-compaction");
-    let member = ServerOptions::new(&dir)
+    let member = Member::plain(&dir)
         .flag("--auto-compaction-retention=2s")
-        .start();
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+        .started();
+    let rpc = member.rpc().await;
     let old = rpc.call(put("k", "old")).await.expect("put").header;
     let old = old.expect("header").revision;
     let mut latest = old;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{ServerOptions, TestDir};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 
 use crate::number_from_env;
 use crate::support::compare::{op, put, txn};
@@ -17,16 +17,16 @@ const BAD_DATA_DIR: i32 = 3;
 const DISK_FAILED: i32 = 1;
 
 /// Creates a data directory with a state file of a few hundred pages.
-async fn fill(options: &ServerOptions) {
-    let mut member = options.start();
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+async fn fill(member: &mut Member) {
+    member.start();
+    let rpc = member.rpc().await;
     for round in 0..20 {
         let puts = (0..100).map(|n| op(put(&format!("k/{n:03}"), &"v".repeat(n * 3 + round))));
         rpc.call(txn(puts.collect())).await.expect("txn");
     }
     let grant = pb::LeaseGrantRequest { id: 7, ttl: 9999 };
     rpc.call(grant).await.expect("grant");
-    assert!(member.terminate().success(), "{}", member.log());
+    member.stop();
 }
 
 /// Xorshift.
@@ -77,20 +77,25 @@ async fn corruption_never_causes_raw_panic() {
     let starts = number_from_env("KVORUM_TEST_CORRUPT_STARTS", 60);
     let mut rng = number_from_env("KVORUM_TEST_CORRUPT_SEED", 0x5eed).max(1);
     let dir = TestDir::new("damaged-state");
-    let mut options = ServerOptions::new(&dir);
-    fill(&options).await;
+    let mut member = Member::plain(&dir);
+    fill(&mut member).await;
 
-    let intact = options.data_dir.clone();
-    options.data_dir = dir.path().join("damaged");
+    let intact = member.data_dir.clone();
+    member.data_dir = dir.path().join("damaged");
     let mut rejected = 0;
     for number in 0..starts {
-        copy(&intact, &options.data_dir);
-        let file = options.data_dir.join("state.redb");
+        copy(&intact, &member.data_dir);
+        let file = member.data_dir.join("state.redb");
         let mut bytes = fs::read(&file).expect("the state file");
         corrupt(&mut bytes, &mut rng);
         fs::write(&file, &bytes).expect("the state file");
 
-        let (status, log) = options.start_and_stop();
+        let status = if member.try_start() {
+            member.terminate()
+        } else {
+            member.wait_exit()
+        };
+        let log = member.log();
         assert!(!log.contains("panic"), "start {number}: {log}");
         let has_advice = log.contains("state.redb") && log.contains("restore this member");
         match status.code() {

@@ -12,9 +12,9 @@ mod history;
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{Server, ServerOptions, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rng::Rng;
-use kvorum_tests::rpc::Rpc;
 
 use crate::support::compare::{op, put, txn};
 use history::AckHistory;
@@ -28,9 +28,9 @@ async fn kills_lose_no_writes_and_reuse_no_revisions() {
     let seed = crate::number_from_env("KVORUM_TEST_KILL_SEED", 1);
     let mut random = Rng::new(seed);
     let dir = TestDir::new("kill-nine");
-    let options = ServerOptions::new(&dir).flag("--quota-backend-bytes=8589934592");
+    let mut server = Member::plain(&dir).flag("--quota-backend-bytes=8589934592");
     let mut history = AckHistory::default();
-    let mut server = options.start();
+    server.start();
     fill(&server, &mut history).await;
 
     let mut recoveries = Vec::new();
@@ -38,17 +38,17 @@ async fn kills_lose_no_writes_and_reuse_no_revisions() {
         let delay = Duration::from_micros(5_000 + random.below(400_000));
         let outcome = client::load_until_killed(&mut server, cycle, seed, delay, &history).await;
         let started = Instant::now();
-        server = options.start();
+        server.start();
         recoveries.push(started.elapsed());
 
-        let rpc = connect(&server).await;
+        let rpc = server.rpc().await;
         history
             .check(&rpc, outcome)
             .await
             .unwrap_or_else(|error| panic!("seed {seed}, cycle {cycle}: {error}"));
     }
 
-    let rpc = connect(&server).await;
+    let rpc = server.rpc().await;
     history
         .check_from_the_start(&rpc)
         .await
@@ -74,15 +74,9 @@ fn report(cycles: u64, history: &AckHistory, mut recoveries: Vec<Duration>) {
     );
 }
 
-async fn connect(server: &Server) -> Rpc {
-    Rpc::connect(&server.url())
-        .await
-        .expect("a ready server accepts connections")
-}
-
 /// Puts the keys that every later start has to recover.
-async fn fill(server: &Server, history: &mut AckHistory) {
-    let rpc = connect(server).await;
+async fn fill(server: &Member, history: &mut AckHistory) {
+    let rpc = server.rpc().await;
     let keys: Vec<String> = (0..INITIAL_KEYS)
         .map(|number| format!("first/{number:06}"))
         .collect();

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{ServerOptions, TestDir};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::within_async;
 
@@ -67,9 +68,10 @@ async fn fill_and_compact(rpc: &Rpc, total_mib: u64) {
 async fn state_file_shrinks_after_compaction() {
     let total_mib = number_from_env("KVORUM_TEST_SMALLER_MIB", 300);
     let dir = TestDir::new("smaller-file");
-    let options = ServerOptions::new(&dir).flag("--quota-backend-bytes=8589934592");
-    let mut member = options.start();
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let mut member = Member::plain(&dir)
+        .flag("--quota-backend-bytes=8589934592")
+        .started();
+    let rpc = member.rpc().await;
     fill_and_compact(&rpc, total_mib).await;
 
     let file = state_file(dir.path());
@@ -97,8 +99,8 @@ async fn state_file_shrinks_after_compaction() {
 
     // Kill instead of stopping, so that only durable data counts.
     member.kill();
-    let member = options.start();
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    member.start();
+    let rpc = member.rpc().await;
     let found = rpc.call(get("counter")).await.expect("get").kvs;
     assert_eq!(found[0].value, (written - 1).to_string().into_bytes());
 
@@ -114,22 +116,23 @@ async fn state_file_shrinks_after_compaction() {
 async fn defrag_survives_kills() {
     let kills = number_from_env("KVORUM_TEST_SMALLER_KILLS", 4);
     let dir = TestDir::new("smaller-killed");
-    let options = ServerOptions::new(&dir).flag("--quota-backend-bytes=8589934592");
-    let mut member = options.start();
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let mut member = Member::plain(&dir)
+        .flag("--quota-backend-bytes=8589934592")
+        .started();
+    let rpc = member.rpc().await;
     fill_and_compact(&rpc, 120).await;
 
     for kill in 0..kills {
         member.wait_log(|log| log.contains("defragmenting the state file"));
         // Vary the time of the kill.
         tokio::time::sleep(Duration::from_millis(40 * (kill + 1))).await;
-        let rpc = Rpc::connect(&member.url()).await.expect("connects");
+        let rpc = member.rpc().await;
         let text = kill.to_string();
         rpc.call(put("kill", &text)).await.expect("put");
         member.kill();
-        member = options.start();
+        member.start();
 
-        let rpc = Rpc::connect(&member.url()).await.expect("connects");
+        let rpc = member.rpc().await;
         let found = rpc.call(get("kill")).await.expect("get").kvs;
         assert_eq!(found[0].value, text.into_bytes());
 
@@ -149,5 +152,5 @@ async fn defrag_survives_kills() {
         }
     }
 
-    assert!(member.terminate().success(), "{}", member.log());
+    member.stop();
 }

@@ -7,8 +7,8 @@ mod strace;
 
 use std::fs;
 
-use kvorum_tests::process::{ServerOptions, TestDir};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::skip::program_or_skip;
 
 use crate::support::compare::put;
@@ -28,7 +28,7 @@ async fn syncs_before_responding() {
 
     let dir = TestDir::new("sync-trace");
     let trace = dir.path().join("trace");
-    let mut options = ServerOptions::new(&dir);
+    let mut server = Member::plain(&dir);
     let args = [
         "-f",
         "-yy",
@@ -41,16 +41,14 @@ async fn syncs_before_responding() {
         CALLS,
         "-o",
     ];
-    options.wrapper.push(program.display().to_string());
-    options.wrapper.extend(args.map(str::to_owned));
-    options.wrapper.push(trace.display().to_string());
+    server.wrapper.push(program.display().to_string());
+    server.wrapper.extend(args.map(str::to_owned));
+    server.wrapper.push(trace.display().to_string());
 
-    let mut server = options.start();
+    server.start();
     let mut clients = Vec::new();
     for client in 0..CLIENTS {
-        let rpc = Rpc::connect(&server.url())
-            .await
-            .expect("the server accepts connections");
+        let rpc = server.rpc().await;
         clients.push(tokio::spawn(async move {
             for number in 0..PUTS {
                 rpc.call(put(&name(client, number), "v"))
@@ -70,7 +68,7 @@ async fn syncs_before_responding() {
     let names: Vec<String> = (0..CLIENTS)
         .flat_map(|client| (0..PUTS).map(move |number| name(client, number)))
         .collect();
-    let data_dir = options.data_dir.display().to_string();
+    let data_dir = server.data_dir.display().to_string();
     match order::check(&calls, &data_dir, &names) {
         Ok(()) => println!(
             "{} replies, each after its sync; {} calls",

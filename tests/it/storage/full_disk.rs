@@ -8,7 +8,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{Server, ServerOptions, TestDir, kvorum_bin};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::skip;
 use kvorum_tests::until::until_async;
@@ -22,7 +23,7 @@ const VALUE_BYTES: usize = 20_000;
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// Starts a member on a small tmpfs in its own mount namespace. Also returns the mount's path from outside.
-fn start_on_small_disk(dir: &TestDir, size: &str) -> Option<(Server, PathBuf)> {
+fn start_on_small_disk(dir: &TestDir, size: &str) -> Option<(Member, PathBuf)> {
     let probe = Command::new("unshare").args(["-rm", "true"]).status();
     if !probe.is_ok_and(|status| status.success()) {
         skip("mount namespaces", "this user cannot mount a file system");
@@ -37,13 +38,15 @@ fn start_on_small_disk(dir: &TestDir, size: &str) -> Option<(Server, PathBuf)> {
     );
     let args = ["unshare", "-rm", "sh", "-c", &script, "sh"];
 
-    let options = ServerOptions {
-        data_dir: mount.join("member"),
-        wrapper: args.map(str::to_owned).into(),
-        ..ServerOptions::new(dir)
-    };
-    let member = options.start();
-    let outside = PathBuf::from(format!("/proc/{}/root{}", member.pid(), mount.display()));
+    let member = Member::plain(dir)
+        .in_dir(mount.join("member"))
+        .under(args)
+        .started();
+    let outside = PathBuf::from(format!(
+        "/proc/{}/root{}",
+        member.process().pid(),
+        mount.display()
+    ));
     Some((member, outside))
 }
 
@@ -98,7 +101,7 @@ async fn recovers_from_full_disk_without_restart() {
         return;
     };
 
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let rpc = member.rpc().await;
     for number in 0..100 {
         rpc.call(put(&format!("k/{number:06}"), &value()))
             .await
@@ -191,7 +194,7 @@ async fn deleting_keys_frees_full_disk() {
     let Some((member, _disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
         return;
     };
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let rpc = member.rpc().await;
     for round in 0..2 {
         let written = fill_and_empty(&rpc).await;
         assert!(written > 50, "round {round}: {written} values");
@@ -206,7 +209,7 @@ async fn tiny_disk_can_be_refilled() {
         return;
     };
 
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let rpc = member.rpc().await;
     for _ in 0..4 {
         for number in 0..10 {
             let request = large_put(&format!("k/first/{number}"));
@@ -224,7 +227,7 @@ async fn survives_disk_filling_during_flush() {
         return;
     };
 
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let rpc = member.rpc().await;
     let state = disk.join("member/state.redb");
     let blocks = || state.metadata().expect("the state file").blocks();
 
@@ -269,7 +272,7 @@ async fn defragments_to_free_full_disk() {
         return;
     };
 
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let rpc = member.rpc().await;
     for number in 0..100 {
         let request = large_put(&format!("k/first/{number}"));
         rpc.call(request).await.expect("there is free space");
@@ -324,7 +327,7 @@ async fn delayed_compaction_survives_crash() {
         return;
     };
 
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let rpc = member.rpc().await;
     for key in ["a", "b"] {
         rpc.call(put(key, "v")).await.expect("there is free space");
     }
@@ -350,15 +353,15 @@ async fn delayed_compaction_survives_crash() {
     compacted.expect("compactions continue");
 
     // The tmpfs disappears with the member, so restart from a copy.
-    member.signal("STOP");
-    let options = ServerOptions::new(&dir);
+    member.process().signal("STOP");
+    let mut restarted = Member::plain(&dir);
     let mut copy = Command::new("cp");
     copy.arg("-aT")
-        .args([&disk.join("member"), &options.data_dir]);
+        .args([&disk.join("member"), &restarted.data_dir]);
     assert!(copy.status().expect("cp runs").success());
 
-    let restarted = options.start();
-    let rpc = Rpc::connect(&restarted.url()).await.expect("connects");
+    restarted.start();
+    let rpc = restarted.rpc().await;
     let found = rpc.call(get("a")).await.expect("range");
     assert_eq!(found.header.expect("header").revision, 5);
 }

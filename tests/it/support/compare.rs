@@ -1,16 +1,29 @@
 //! Runs the same check against kvorum and etcd, and builds common requests.
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{ServerOptions, TestDir, start_etcd};
+use kvorum_tests::member::{Member, ServerKind};
+use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
 use tonic::{Code, Status};
 
-/// Server under test.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ServerKind {
-    Kvorum,
-    Etcd,
+/// Starts a kvorum in a directory of its own.
+pub(crate) fn start_kvorum(name: &str, flags: &[&str]) -> Member {
+    Member::plain(&TestDir::new(name)).flags(flags).started()
+}
+
+/// Starts an etcd in a directory of its own. Returns `None`, after reporting a skip, if it is not built.
+pub(crate) fn start_reference(name: &str, flags: &[&str]) -> Option<Member> {
+    let etcd = Member::etcd(&reference::etcd()?, &TestDir::new(name));
+    Some(etcd.flag("--unsafe-no-fsync").flags(flags).started())
+}
+
+/// Starts a kvorum and an etcd, with flags that both support.
+pub(crate) fn start_both(name: &str, flags: &[&str]) -> Vec<Member> {
+    let etcd = start_reference(name, flags);
+    std::iter::once(start_kvorum(name, flags))
+        .chain(etcd)
+        .collect()
 }
 
 /// Runs `check` against a fresh kvorum and a fresh etcd.
@@ -24,28 +37,15 @@ pub(crate) async fn on_both_with(
     name: &str,
     check: impl AsyncFn(&Rpc, ServerKind),
 ) {
-    let dir = TestDir::new(name);
-    let options = flags
-        .iter()
-        .fold(ServerOptions::new(&dir), |options, flag| {
-            options.flag(*flag)
-        });
-    let member = options.start();
-    let rpc = Rpc::connect(&member.url())
-        .await
-        .expect("kvorum accepts connections");
+    let member = start_kvorum(name, flags);
+    let rpc = member.rpc().await;
     check(&rpc, ServerKind::Kvorum).await;
     assert_serving(&rpc).await;
     drop(member);
 
-    let Some(etcd) = reference::etcd() else {
-        return;
-    };
-    let etcd = start_etcd(&etcd, &dir, &[&["--unsafe-no-fsync"], flags].concat());
-    let rpc = Rpc::connect(&etcd.url())
-        .await
-        .expect("etcd accepts connections");
-    check(&rpc, ServerKind::Etcd).await;
+    if let Some(etcd) = start_reference(name, flags) {
+        check(&etcd.rpc().await, ServerKind::Etcd).await;
+    }
 }
 
 /// Asserts that the server still serves writes and reads.

@@ -3,24 +3,26 @@
 use std::fs;
 use std::process::Command;
 
+use kvorum_tests::cli::{succeeded, text};
 use kvorum_tests::network::address;
+use kvorum_tests::until::until;
 
-use super::site::{APP, CLIENT, MEMBERS, Site, succeeded};
-use crate::ca::text;
+use super::site::{APP, CLIENT, MEMBERS, Site};
 
 /// Waits until member list, certificates and `pki/endpoints` of all members have these addresses.
 #[track_caller]
 fn wait_settled(site: &Site, addresses: [&str; 3]) {
     for (host, address) in MEMBERS.into_iter().zip(addresses) {
-        site.until(|| site.put(APP, address));
+        until(|| site.put(APP, address));
         let row = format!("m{host} started https://{address}:2380 https://{address}:2379 ");
         site.wait_output(1, &["member", "list"], |list| {
             crate::support::single_spaced(list).contains(&row)
         });
         for other in MEMBERS {
-            site.until(|| {
+            until(|| {
                 let endpoints =
-                    fs::read_to_string(site.data_dir(other).join("pki/endpoints")).expect("exists");
+                    fs::read_to_string(site.member(other).data_dir.join("pki/endpoints"))
+                        .expect("exists");
                 endpoints
                     .contains(&format!("//{address}:"))
                     .then_some(())
@@ -51,7 +53,7 @@ fn member_follows_address_change() {
     site.power_off(&[1, 3]);
     site.network.set_address(3, "10.77.0.13");
     site.start(&[3]);
-    site.until(|| site.put(APP, "10.77.0.13"));
+    until(|| site.put(APP, "10.77.0.13"));
     site.start(&[1]);
     wait_settled(&site, ["10.77.0.1", "10.77.0.2", "10.77.0.13"]);
 
@@ -108,15 +110,12 @@ fn relocate_recovers_cluster_in_new_subnet() {
     site.wait_output(2, &["status"], |status| status.starts_with("No quorum"));
 
     let relocate = |m3: &str| {
-        succeeded(&site.kvorum(
-            2,
-            &[
-                "member",
-                "relocate",
-                &format!("m1={first}"),
-                &format!("m3={m3}"),
-            ],
-        ))
+        succeeded(&site.member(2).run_cli(&[
+            "member",
+            "relocate",
+            &format!("m1={first}"),
+            &format!("m3={m3}"),
+        ]))
     };
     let error = relocate("10.88.0.99").expect_err("the address is wrong");
     assert!(error.contains("failed to reach member m3"), "{error}");
@@ -148,7 +147,7 @@ fn cloned_member_does_not_displace_original() {
     site.power_off(&[3]);
     let copied = Command::new("cp")
         .arg("-a")
-        .args([site.data_dir(3), site.data_dir(CLIENT)])
+        .args([&site.member(3).data_dir, &site.member(CLIENT).data_dir])
         .output();
     succeeded(&copied.expect("starts")).expect("copies");
     site.start(&[3]);
@@ -159,7 +158,7 @@ fn cloned_member_does_not_displace_original() {
     site.start(&[CLIENT]);
 
     for host in [1, 2] {
-        site.servers[&host].wait_log(|line| {
+        site.member(host).wait_log(|line| {
             line.contains("another process is connected") && line.contains("10.77.0.4")
         });
     }
@@ -182,8 +181,8 @@ fn members_serve_ipv4_and_ipv6() {
         Some(["auto", "10.77.0.2,fd77::2"][host - 1].to_owned())
     });
 
-    site.until(|| site.put(APP, "10.77.0.2"));
-    site.until(|| site.put(APP, "[fd77::2]"));
+    until(|| site.put(APP, "10.77.0.2"));
+    until(|| site.put(APP, "[fd77::2]"));
     let mut over_ipv6 = site.put_command(APP, "10.77.0.1");
     let put = over_ipv6
         .args(["--connect-to", "::[fd77::1]:"])

@@ -3,35 +3,33 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use kvorum_tests::cli::succeeded;
+use kvorum_tests::member::Member;
 use kvorum_tests::network::address;
-use kvorum_tests::process::{Server, ServerOptions, TestDir, repo_path};
+use kvorum_tests::process::{Process, TestDir, repo_path};
 use kvorum_tests::skip::program_or_skip;
+use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use super::site::{CLIENT, MEMBERS, Site, succeeded};
+use super::site::{CLIENT, MEMBERS, Site};
 use crate::ca::known_ca::DAY_S;
 
 const RULES: &str = "packaging/alerts.yaml";
 
-fn start_prometheus(site: &Site) -> Server {
+fn start_prometheus(site: &Site) -> Process {
     let config = json!({
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
         "rule_files": [repo_path(RULES)],
         "scrape_configs": [{"job_name": "kvorum", "file_sd_configs": [{"files": ["targets.json"]}]}],
     });
     fs::write(site.path("prometheus.yml"), config.to_string()).expect("writes");
-    let mut command = site.network.on(CLIENT, "prometheus");
+    let mut command = site.network.host(CLIENT).command("prometheus");
     command.current_dir(site.path(""));
-    Server::spawn_on(command, "prometheus", 9090)
+    Process::spawn(command, "prometheus")
 }
 
-fn set_targets(site: &Site, others: &[Server]) {
-    let url = |server: &Server| {
-        server.ready["metrics_urls"][0]
-            .as_str()
-            .expect("a URL")
-            .replace("http://", "")
-    };
+fn set_targets(site: &Site, others: &[Member]) {
+    let url = |member: &Member| member.metrics_url().replace("http://", "");
 
     let members = MEMBERS.map(|host| format!("{}:2381", address(host)));
     let all = members.into_iter().chain(others.iter().map(url));
@@ -41,7 +39,7 @@ fn set_targets(site: &Site, others: &[Server]) {
 
 /// Returns the values of a label in the result of a query.
 fn query(site: &Site, expression: &str, label: &str) -> Result<BTreeSet<String>, String> {
-    let mut curl = site.network.on(CLIENT, "curl");
+    let mut curl = site.network.host(CLIENT).command("curl");
     curl.args([
         "-sSf",
         "--noproxy",
@@ -67,15 +65,14 @@ fn query(site: &Site, expression: &str, label: &str) -> Result<BTreeSet<String>,
 }
 
 /// Starts a single member on the Prometheus host, wrapped in a shell script.
-fn start_broken(site: &Site, dir: &TestDir, script: &str, flags: &[String]) -> Server {
-    let mut options = ServerOptions::new(dir);
-    options.console_url = "https://127.0.0.1:0".to_owned();
-    options.flags = flags.to_vec();
-    options.wrapper = site.network.prefix(CLIENT);
-    options
-        .wrapper
-        .extend(["sh", "-c", script, &dir.path().to_string_lossy()].map(str::to_owned));
-    options.start()
+fn start_broken(site: &Site, dir: &TestDir, script: &str, flags: &[String]) -> Member {
+    let mut wrapper = site.network.host(CLIENT).prefix;
+    wrapper.extend(["sh", "-c", script, &dir.path().to_string_lossy()].map(str::to_owned));
+    Member::plain(dir)
+        .under(wrapper)
+        .flag("--listen-console-url=https://127.0.0.1:0")
+        .flags(flags)
+        .started()
 }
 
 #[test]
@@ -87,7 +84,7 @@ fn rules_fire_only_on_faults() {
     };
 
     fs::create_dir(site.path("backups")).expect("creates");
-    site.flags = vec![
+    site.cluster.flags = vec![
         "--listen-metrics-urls=http://0.0.0.0:2381".to_owned(),
         "--client-allow-plaintext=true".to_owned(),
         "--quota-backend-bytes=120000".to_owned(),
@@ -95,12 +92,13 @@ fn rules_fire_only_on_faults() {
     ];
     site.create_cluster(3, |_| Some("auto".into()));
     site.wait_serving(&MEMBERS);
-    site.servers[&1].wait_log(|line| line.contains("saved and verified backup snapshot"));
+    site.member(1)
+        .wait_log(|line| line.contains("saved and verified backup snapshot"));
     set_targets(&site, &[]);
 
     let _prometheus = start_prometheus(&site);
 
-    site.until(|| {
+    until(|| {
         let scraped = query(
             &site,
             "count_over_time(etcd_server_has_leader[1m]) > 4",
@@ -117,8 +115,9 @@ fn rules_fire_only_on_faults() {
 
     site.issue("short", &["--ttl=1d"]);
     site.put("short", &address(1)).expect("valid");
-    site.run_ok(1, &["put", "large", &"x".repeat(80_000)]);
-    let list = site.run_ok(1, &["ctl", "member", "list"]);
+    site.member(1)
+        .run_ok(&["put", "large", &"x".repeat(80_000)]);
+    let list = site.member(1).run_ok(&["ctl", "member", "list"]);
     let ids = list.lines().filter_map(|line| line.split(',').next());
     for id in ids.cycle().take(7) {
         site.eventually(
@@ -134,7 +133,7 @@ fn rules_fire_only_on_faults() {
 
     site.set_clocks(&[3], DAY_S);
     let wait_for = |site: &Site, expected: &BTreeSet<String>| {
-        site.until(|| {
+        until(|| {
             let seen = query(site, "last_over_time(ALERTS[10m])", "alertname")?;
             let missing: Vec<_> = expected.difference(&seen).collect();
             missing
@@ -146,7 +145,7 @@ fn rules_fire_only_on_faults() {
     wait_for(&site, &["KvorumWrongClock".to_owned()].into());
 
     site.power_off(&MEMBERS);
-    let backup_target = site.flags.pop().expect("the last flag");
+    let backup_target = site.cluster.flags.pop().expect("the last flag");
     site.start(&[1]);
     let dirs = ["alerts-full", "alerts-slow", "alerts-old"].map(TestDir::new);
     let small_disk = r#"mount -t tmpfs -o size=30m none "$0" && exec "$@""#;
@@ -171,7 +170,7 @@ fn rules_fire_only_on_faults() {
     let all = rules
         .lines()
         .filter_map(|line| line.trim().strip_prefix("- alert: "));
-    let mut put = site.network.on(CLIENT, "curl");
+    let mut put = site.network.host(CLIENT).command("curl");
     put.args([
         "-s",
         "--noproxy",
@@ -182,7 +181,7 @@ fn rules_fire_only_on_faults() {
     ]);
 
     // The rule sees only the writes between two scrapes, and Prometheus discovers the new targets some time later.
-    site.until(|| {
+    until(|| {
         succeeded(&put.output().expect("starts")).expect("slow writes");
         let active = query(&site, r#"ALERTS{alertname="KvorumSlowDisk"}"#, "alertname")?;
         (!active.is_empty())

@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use kvorum_tests::cli::text;
+use kvorum_tests::until::until;
+
 use super::site::Site;
-use crate::ca::text;
 
 /// Overwrites everything but the first bytes of a file, and returns its new content.
 fn corrupt(path: &Path, intact_bytes: usize) -> Vec<u8> {
@@ -15,25 +17,20 @@ fn corrupt(path: &Path, intact_bytes: usize) -> Vec<u8> {
 }
 
 fn stop_after_backup(site: &mut Site) {
-    let member = site.servers.get_mut(&1).expect("running");
-    member.wait_log(|line| line.contains("saved and verified backup snapshot"));
-    let source = site.data_dir(1).join("backup/source");
-    site.until(|| {
+    site.member(1)
+        .wait_log(|line| line.contains("saved and verified backup snapshot"));
+    let source = site.member(1).data_dir.join("backup/source");
+    until(|| {
         let dir = fs::read_to_string(&source).map_err(|error| error.to_string())?;
-        let identity = fs::read_to_string(site.data_dir(1).join("member.json")).expect("exists");
+        let identity =
+            fs::read_to_string(site.member(1).data_dir.join("member.json")).expect("exists");
         identity
             .contains(dir[..16].trim_start_matches('0'))
             .then_some(())
             .ok_or(dir)
     });
 
-    assert!(
-        site.servers
-            .get_mut(&1)
-            .expect("running")
-            .terminate()
-            .success()
-    );
+    site.member_mut(1).stop();
 }
 
 #[test]
@@ -43,11 +40,11 @@ fn missing_state_store_fails_startup() {
     };
 
     site.power_off(&[1]);
-    fs::remove_file(site.data_dir(1).join("state.redb")).expect("exists");
+    fs::remove_file(site.member(1).data_dir.join("state.redb")).expect("exists");
 
     site.start(&[1]);
 
-    let exit = site.servers.get_mut(&1).expect("started").wait_exit();
+    let exit = site.member_mut(1).wait_exit();
     assert_eq!(exit.code(), Some(3));
 }
 
@@ -58,15 +55,16 @@ fn restores_backup_only_if_enabled() {
     };
 
     let target = site.path("backups");
-    let data_dir = site.data_dir(1);
+    let data_dir = site.member(1).data_dir.clone();
     fs::create_dir(&target).expect("creates");
-    site.flags = vec![format!("--backup-target={}", target.display())];
-    site.flags.push("--auto-restore=true".to_owned());
+    site.cluster.flags = vec![format!("--backup-target={}", target.display())];
+    site.cluster.flags.push("--auto-restore=true".to_owned());
     site.create_cluster(1, |_| Some("auto".into()));
-    site.flags.pop();
+    site.cluster.flags.pop();
 
-    site.run_ok(1, &["config", "set", "cluster-name=harbor"]);
-    site.until(|| {
+    site.member(1)
+        .run_ok(&["config", "set", "cluster-name=harbor"]);
+    until(|| {
         let copy = fs::read_to_string(data_dir.join("backup/settings")).unwrap_or_default();
         copy.lines()
             .nth(1)
@@ -76,17 +74,14 @@ fn restores_backup_only_if_enabled() {
 
     let exit_code = |site: &mut Site, flags| {
         site.start_with(1, flags);
-        site.servers
-            .get_mut(&1)
-            .expect("started")
-            .wait_exit()
-            .code()
+        site.member_mut(1).wait_exit().code()
     };
 
     for (round, (file, intact_bytes)) in
         (1..).zip([("state.redb", 4096), ("state.redb", 0), ("member.json", 20)])
     {
-        site.run_ok(1, &["put", "k", &format!("round {round}")]);
+        site.member(1)
+            .run_ok(&["put", "k", &format!("round {round}")]);
         stop_after_backup(&mut site);
         let corrupted = corrupt(&data_dir.join(file), intact_bytes);
         assert_eq!(exit_code(&mut site, &[]), Some(3), "off by default");
@@ -105,7 +100,7 @@ fn restores_backup_only_if_enabled() {
         );
 
         site.wait_serving(&[1]);
-        let found = site.run_ok(1, &["get", "k", "--write-out=json"]);
+        let found = site.member(1).run_ok(&["get", "k", "--write-out=json"]);
         let found: serde_json::Value = serde_json::from_str(&found).expect("JSON");
         assert!(
             found["header"]["revision"].as_i64() > Some(round * 1_000_000_000),
@@ -123,8 +118,8 @@ fn restores_backup_only_if_enabled() {
         });
         fs::remove_file(data_dir.join("restore-report")).expect("exists");
 
-        site.until(|| {
-            let status = text(&site.kvorum(1, &["status"]));
+        until(|| {
+            let status = text(&site.member(1).run_cli(&["status"]));
             (!status.contains("Restored")).then_some(()).ok_or(status)
         });
     }

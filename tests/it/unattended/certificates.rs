@@ -4,12 +4,13 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
 use kvorum_pki::{CertificateChain, CertificateSubject, Validity};
+use kvorum_tests::cli::{succeeded, text};
 use kvorum_tests::network::address;
 use kvorum_tests::process::write_private;
+use kvorum_tests::until::until;
 
-use super::site::{CLIENT, Site, succeeded};
+use super::site::{CLIENT, Site};
 use crate::ca::known_ca::{DAY_S, KnownCa, now};
-use crate::ca::text;
 
 #[test]
 fn renews_expired_certificates_unless_revoked() {
@@ -20,31 +21,34 @@ fn renews_expired_certificates_unless_revoked() {
     site.issue("owned", &["--managed", "--owner=65534"]);
     site.issue("revoked", &[]);
     site.issue("guest", &["--no-renewal"]);
-    site.run_ok(1, &["cert", "revoke", "--user=revoked"]);
+    site.member(1).run_ok(&["cert", "revoke", "--user=revoked"]);
 
     // Only the client port is reachable.
     site.network
         .configure(CLIENT, "rule add dport 2380 prohibit");
-    let line = site.run_ok(1, &["token", "create", "--role=client", "--name=remote"]);
+    let line = site
+        .member(1)
+        .run_ok(&["token", "create", "--role=client", "--name=remote"]);
     let token = line
         .split_whitespace()
         .find(|word| word.starts_with("kv1."))
         .expect("a token");
     let out_dir = |site: &Site, user| format!("--out-dir={}", site.path(user).display());
-    site.run_ok(
-        CLIENT,
-        &[
-            "cert",
-            "client",
-            "remote",
-            "--token",
-            token,
-            &out_dir(&site, "remote"),
-        ],
-    );
+    site.member(CLIENT).run_ok(&[
+        "cert",
+        "client",
+        "remote",
+        "--token",
+        token,
+        &out_dir(&site, "remote"),
+    ]);
 
     let renew = |site: &Site, user| {
-        succeeded(&site.kvorum(CLIENT, &["cert", "renew", &out_dir(site, user)]))
+        succeeded(
+            &site
+                .member(CLIENT)
+                .run_cli(&["cert", "renew", &out_dir(site, user)]),
+        )
     };
     assert!(
         renew(&site, "remote")
@@ -56,7 +60,7 @@ fn renews_expired_certificates_unless_revoked() {
     site.set_clocks(&[1, CLIENT], 400 * DAY_S);
     site.start(&[1]);
 
-    site.until(|| site.put("owned", &address(1)));
+    until(|| site.put("owned", &address(1)));
     let key = site.path("owned/owned.key").metadata().expect("exists");
     assert_eq!((key.uid(), key.mode() & 0o777), (65_534, 0o600));
 
@@ -88,9 +92,12 @@ fn revocation_covers_replaced_certificate() {
         fs::copy(site.path("own").join(from), site.path("copy").join(to)).expect("copies");
     }
 
-    site.run_ok(1, &["cert", "renew", "own", &out_dir("own")]);
+    site.member(1)
+        .run_ok(&["cert", "renew", "own", &out_dir("own")]);
     let endpoints = format!("--endpoints=https://{}:2379", address(1));
-    let renewal = site.kvorum(CLIENT, &["cert", "renew", &out_dir("copy"), &endpoints]);
+    let renewal = site
+        .member(CLIENT)
+        .run_cli(&["cert", "renew", &out_dir("copy"), &endpoints]);
     assert!(succeeded(&renewal).is_err_and(|error| error.contains("replaced")));
 
     site.put("copy", &address(1))
@@ -98,7 +105,8 @@ fn revocation_covers_replaced_certificate() {
 
     let current = fs::read(site.path("own/own.crt")).expect("exists");
     let serial = CertificateChain::from_pem(&current).expect("valid").serial;
-    site.run_ok(1, &["cert", "revoke", &serial.to_string()]);
+    site.member(1)
+        .run_ok(&["cert", "revoke", &serial.to_string()]);
     site.put("copy", &address(1)).expect_err("revoked");
 }
 
@@ -113,9 +121,9 @@ fn status_reports_expiring_certificates_in_use() {
 
     site.set_clocks(&[1, CLIENT], 85 * DAY_S);
 
-    site.until(|| {
+    until(|| {
         site.put("used", &address(1))?;
-        let status = text(&site.kvorum(1, &["status"]));
+        let status = text(&site.member(1).run_cli(&["status"]));
         let is_reported = status.contains("Certificate expires") && status.contains("used");
         assert!(!status.contains("unused"), "{status}");
         is_reported.then_some(()).ok_or(status)
@@ -128,23 +136,26 @@ fn local_commands_work_without_quorum() {
         return;
     };
 
-    site.run_ok(1, &["put", "k", "value"]);
+    site.member(1).run_ok(&["put", "k", "value"]);
     site.power_off(&[2]);
     site.wait_output(1, &["status"], |status| status.starts_with("No quorum"));
 
     assert!(
-        site.run_ok(1, &["get", "k", "--consistency=s"])
+        site.member(1)
+            .run_ok(&["get", "k", "--consistency=s"])
             .contains("value")
     );
-    assert!(site.run_ok(1, &["member", "list"]).contains("m2"));
-    assert!(site.run_ok(1, &["cert", "list"]).contains("app"));
-    assert!(site.run_ok(1, &["ca", "status"]).contains("trust domain"));
-
-    site.run_ok(1, &["token", "list"]);
-    site.run_ok(
-        1,
-        &["snapshot", "save", &site.path("saved.db").to_string_lossy()],
+    assert!(site.member(1).run_ok(&["member", "list"]).contains("m2"));
+    assert!(site.member(1).run_ok(&["cert", "list"]).contains("app"));
+    assert!(
+        site.member(1)
+            .run_ok(&["ca", "status"])
+            .contains("trust domain")
     );
+
+    site.member(1).run_ok(&["token", "list"]);
+    site.member(1)
+        .run_ok(&["snapshot", "save", &site.path("saved.db").to_string_lossy()]);
 }
 
 #[test]
@@ -160,7 +171,7 @@ fn expired_server_certificate_fails_only_readiness() {
     let server = ca.sign(&subject, Validity::from_now(now(), DAY_S));
     fs::write(site.path("server.crt"), server.chain.to_pem()).expect("writes");
     write_private(&site.path("server.key"), server.key.to_pem().as_bytes());
-    site.flags = [("cert", "crt"), ("key", "key")]
+    site.cluster.flags = [("cert", "crt"), ("key", "key")]
         .map(|(flag, extension)| {
             format!(
                 "--{flag}-file={}",
@@ -177,10 +188,10 @@ fn expired_server_certificate_fails_only_readiness() {
     site.wait_output(1, &["status"], |status| {
         status.contains("Invalid server certificate")
     });
-    site.run_ok(1, &["put", "k", "value"]);
-    assert!(site.run_ok(1, &["get", "k"]).contains("value"));
+    site.member(1).run_ok(&["put", "k", "value"]);
+    assert!(site.member(1).run_ok(&["get", "k"]).contains("value"));
 
-    let mut probe = site.on(1, "curl");
+    let mut probe = site.member(1).host.command("curl");
     let probe = probe.args([
         "-s",
         "--noproxy",

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kvorum_tests::network::address;
+use kvorum_tests::until::until;
 
 use super::site::{APP, CLIENT, MEMBERS, Site};
 use crate::ca::known_ca::{DAY_S, now};
@@ -27,8 +28,8 @@ fn serves_after_long_downtime() {
     };
 
     site.issue("thief", &["--ttl=3000d"]);
-    site.until(|| site.put("thief", &address(1)));
-    site.run_ok(1, &["cert", "revoke", "--user=thief"]);
+    until(|| site.put("thief", &address(1)));
+    site.member(1).run_ok(&["cert", "revoke", "--user=thief"]);
 
     for days in [70, 470] {
         site.power_off(&MEMBERS);
@@ -48,7 +49,7 @@ fn removed_member_stays_rejected_after_downtime() {
         return;
     };
 
-    let list = site.run_ok(1, &["member", "list"]);
+    let list = site.member(1).run_ok(&["member", "list"]);
     let id = list
         .lines()
         .find(|line| line.contains("m3"))
@@ -61,11 +62,11 @@ fn removed_member_stays_rejected_after_downtime() {
     site.start(&[1, 2]);
     site.wait_serving(&[1, 2]);
 
-    let admin_certificate = site.data_dir(3).join("pki/admin.crt");
+    let admin_certificate = site.member(3).data_dir.join("pki/admin.crt");
     let revoked = std::fs::read(&admin_certificate).expect("exists");
     site.start(&[3]);
 
-    let removed = site.servers.get_mut(&3).expect("started");
+    let removed = site.member_mut(3);
     assert_eq!(removed.wait_exit().code(), Some(6), "{}", removed.log());
     assert_eq!(std::fs::read(&admin_certificate).ok(), Some(revoked));
 }
@@ -89,12 +90,12 @@ fn start_in_future_keeps_access_and_backups() {
 
     let target = site.path("backups");
     fs::create_dir(&target).expect("creates");
-    site.flags = vec![format!("--backup-target={}", target.display())];
+    site.cluster.flags = vec![format!("--backup-target={}", target.display())];
     site.create_cluster(1, |_| Some("auto".into()));
     site.issue("held", &[]);
 
-    let wait_verified = |site: &Site, count| {
-        site.until(|| {
+    let wait_verified = |count| {
+        until(|| {
             let files = files_below(&target);
             let verified = files
                 .iter()
@@ -104,29 +105,18 @@ fn start_in_future_keeps_access_and_backups() {
                 .ok_or(format!("{files:?}"))
         });
     };
-    wait_verified(&site, 1);
+    wait_verified(1);
 
     for (days, snapshots) in [(70, 2), (400, 3)] {
-        assert!(
-            site.servers
-                .get_mut(&1)
-                .expect("running")
-                .terminate()
-                .success()
-        );
+        site.member_mut(1).stop();
 
         let before = files_below(&target);
         site.set_clocks(&[1], days * DAY_S);
         site.start(&[1]);
-        site.servers[&1].wait_log(|line| line.contains("renewed a managed client certificate"));
-        wait_verified(&site, snapshots);
-        assert!(
-            site.servers
-                .get_mut(&1)
-                .expect("running")
-                .terminate()
-                .success()
-        );
+        site.member(1)
+            .wait_log(|line| line.contains("renewed a managed client certificate"));
+        wait_verified(snapshots);
+        site.member_mut(1).stop();
 
         site.set_clocks(&[1], 0);
         site.start(&[1]);
@@ -134,7 +124,7 @@ fn start_in_future_keeps_access_and_backups() {
         site.wait_serving(&[1]);
         site.put("held", &address(1))
             .expect("an existing certificate works");
-        site.run_ok(1, &["token", "create"]);
+        site.member(1).run_ok(&["token", "create"]);
         assert!(before.is_subset(&files_below(&target)), "{before:?}");
     }
 }
@@ -145,7 +135,7 @@ fn recovers_from_leader_clock_one_year_ahead() {
         return;
     };
 
-    let status = site.run_ok(1, &["status"]).to_lowercase();
+    let status = site.member(1).run_ok(&["status"]).to_lowercase();
     let is_leader = |host: &usize| {
         status
             .lines()

@@ -2,15 +2,13 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
-use std::process::Command;
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
-use kvorum_tests::process::kvorum_bin;
+use kvorum_tests::cli::succeeded;
+use kvorum_tests::cluster::Cluster;
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use serde_json::Value;
-
-use crate::cluster::members::Cluster;
 
 /// With this election timeout, a lost quorum is reported after 3 s.
 const FLAGS: [&str; 2] = ["--heartbeat-interval=50ms", "--election-timeout=300ms"];
@@ -42,18 +40,7 @@ fn receiver() -> (String, Receiver<Value>) {
 
 /// Runs `kvorum notify` on a member. Returns its output or its error.
 fn notify(cluster: &Cluster, member: usize, args: &[&str]) -> Result<String, String> {
-    let mut command = Command::new(kvorum_bin());
-    command.arg("notify").args(args);
-    command
-        .arg("--data-dir")
-        .arg(&cluster.members[member].data_dir);
-    let output = command.output().expect("kvorum starts");
-
-    if output.status.success() {
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-    } else {
-        Err(String::from_utf8_lossy(&output.stderr).into_owned())
-    }
+    succeeded(&cluster.members[member].run_cli(&[&["notify"], args].concat()))
 }
 
 /// Waits until a member's output of `kvorum notify COMMAND` contains `text` this many times.

@@ -1,16 +1,17 @@
 //! Members with default settings on hosts that each have their own addresses and their own wall clock.
 
-use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::Command;
 
+use kvorum_tests::cli::{Host, succeeded, token_of};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
 use kvorum_tests::network::{Network, address};
-use kvorum_tests::process::{Server, TestDir, kvorum_bin};
+use kvorum_tests::process::TestDir;
 use kvorum_tests::skip::program_or_skip;
-use kvorum_tests::until::{POLL_INTERVAL, WAIT_TIMEOUT, within};
-
-use crate::ca::{text, token_of};
+use kvorum_tests::until::until;
 
 /// Hosts of a cluster of three.
 pub(super) const MEMBERS: [usize; 3] = [1, 2, 3];
@@ -19,24 +20,54 @@ pub(super) const CLIENT: usize = 4;
 /// User of the managed certificate that host 1 keeps.
 pub(super) const APP: &str = "app";
 
+/// The hosts of a test. Each has a member, which may never be started.
 pub(super) struct Site {
-    /// Running members by host. Declared first, so that they are killed before their files are removed.
-    pub(super) servers: BTreeMap<usize, Server>,
+    /// Declared first, so that the members are killed before their network is removed.
+    pub(super) cluster: Cluster,
     pub(super) network: Network,
-    /// Flags of every start.
-    pub(super) flags: Vec<String>,
     dir: TestDir,
+}
+
+/// Gives a host the wall clock and the names of the site in `dir`.
+fn with_clock_and_names(mut host: Host, number: usize, dir: &Path) -> Host {
+    // `ip netns exec` has created a mount namespace.
+    let script = r#"mount --bind "$0" /etc/hosts && exec env "$@""#;
+    let hosts = dir.join("hosts").display().to_string();
+    let clock = format!("FAKETIME_TIMESTAMP_FILE={}/clock{number}", dir.display());
+    let words = [
+        "sh",
+        "-c",
+        script,
+        &hosts,
+        "LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1",
+        &clock,
+        "FAKETIME_CACHE_DURATION=1",
+        "FAKETIME_DONT_FAKE_MONOTONIC=1",
+    ];
+    host.prefix.extend(words.map(str::to_owned));
+    host
 }
 
 impl Site {
     /// Returns `None`, after reporting a skip, if this host lacks a tool or a privilege.
     pub(super) fn new(name: &str) -> Option<Self> {
         program_or_skip("faketime").and(program_or_skip("curl"))?;
+        let network = Network::new()?;
+        let dir = TestDir::new(name);
+
+        let members = (1..=CLIENT).map(|number| {
+            let host = with_clock_and_names(network.host(number), number, dir.path());
+            let mut member = Member::on_host(&dir, &format!("m{number}"), host);
+            // A member must remember both from its first start.
+            member.unset_flag("--name");
+            member.unset_flag("--advertise");
+            member
+        });
+
         let site = Self {
-            servers: BTreeMap::new(),
-            network: Network::new()?,
-            flags: Vec::new(),
-            dir: TestDir::new(name),
+            cluster: Cluster::new(members),
+            network,
+            dir,
         };
         site.set_clocks(&[1, 2, 3, CLIENT], 0);
         site.set_names(&[]);
@@ -62,7 +93,8 @@ impl Site {
             let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
             if host > 1 {
                 let line = self.eventually(1, &["token", "create"]);
-                self.run_ok(host, &[&["join", token_of(&line)], &flags[..]].concat());
+                self.member(host)
+                    .run_ok(&[&["join", token_of(&line)], &flags[..]].concat());
             }
 
             self.start_with(host, &flags);
@@ -77,8 +109,12 @@ impl Site {
         self.dir.path().join(name)
     }
 
-    pub(super) fn data_dir(&self, host: usize) -> PathBuf {
-        self.path(&format!("data{host}"))
+    pub(super) fn member(&self, host: usize) -> &Member {
+        &self.cluster.members[host - 1]
+    }
+
+    pub(super) fn member_mut(&mut self, host: usize) -> &mut Member {
+        &mut self.cluster.members[host - 1]
     }
 
     /// Sets the wall clocks of hosts to the real time plus an offset. Running programs follow within two seconds.
@@ -98,41 +134,10 @@ impl Site {
         fs::write(self.path("hosts"), lines.collect::<String>()).expect("writes");
     }
 
-    /// Returns a command that runs on a host, with its clock and the names of this site.
-    pub(super) fn on(&self, host: usize, program: &str) -> Command {
-        // `ip netns exec` has created a mount namespace.
-        let script = r#"mount --bind "$0" /etc/hosts && exec env 'LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1' "$@""#;
-        let mut command = self.network.on(host, "sh");
-        command
-            .args(["-c", script])
-            .arg(self.path("hosts"))
-            .arg(program)
-            .env(
-                "FAKETIME_TIMESTAMP_FILE",
-                self.path(&format!("clock{host}")),
-            )
-            .envs([
-                ("FAKETIME_CACHE_DURATION", "1"),
-                ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-            ]);
-        command
-    }
-
-    fn command(&self, host: usize, args: &[&str]) -> Command {
-        let mut command = self.on(host, &kvorum_bin().to_string_lossy());
-        command
-            .args(args)
-            .arg("--data-dir")
-            .arg(self.data_dir(host));
-        command
-    }
-
     /// Starts the member of a host, and does not wait for it.
     pub(super) fn start_with(&mut self, host: usize, flags: &[&str]) {
-        let mut command = self.command(host, &["serve", "--log-format=json"]);
-        command.args(&self.flags).args(flags);
-        self.servers
-            .insert(host, Server::spawn_on(command, "kvorum", 2379));
+        let common = self.cluster.flags.iter().map(String::as_str);
+        self.cluster.members[host - 1].spawn_with(common.chain(flags.iter().copied()));
     }
 
     pub(super) fn start(&mut self, hosts: &[usize]) {
@@ -142,24 +147,13 @@ impl Site {
     /// Kills members, as a power cut does.
     pub(super) fn power_off(&mut self, hosts: &[usize]) {
         for host in hosts {
-            self.servers.remove(host).expect("running").kill();
+            self.member_mut(*host).kill();
         }
-    }
-
-    /// Runs a `kvorum` command on a host.
-    pub(super) fn kvorum(&self, host: usize, args: &[&str]) -> Output {
-        self.command(host, args).output().expect("starts")
-    }
-
-    /// Runs a `kvorum` command that must succeed, and returns its standard output.
-    pub(super) fn run_ok(&self, host: usize, args: &[&str]) -> String {
-        succeeded(&self.kvorum(host, args))
-            .unwrap_or_else(|error| panic!("{args:?}: {error}\n{}", self.logs()))
     }
 
     /// Repeats a `kvorum` command until it succeeds.
     pub(super) fn eventually(&self, host: usize, args: &[&str]) -> String {
-        self.until(|| succeeded(&self.kvorum(host, args)))
+        until(|| succeeded(&self.member(host).run_cli(args)))
     }
 
     /// Repeats a `kvorum` command until its output is as expected.
@@ -169,19 +163,7 @@ impl Site {
         args: &[&str],
         is_expected: impl Fn(&str) -> bool,
     ) {
-        self.until(|| {
-            let output = text(&self.kvorum(host, args));
-            is_expected(&output).then_some(()).ok_or(output)
-        });
-    }
-
-    /// Waits for a condition. A failure shows the logs of all members.
-    #[track_caller]
-    pub(super) fn until<T>(&self, check: impl FnMut() -> Result<T, String>) -> T {
-        match within(WAIT_TIMEOUT, POLL_INTERVAL * 5, check) {
-            Ok(value) => value,
-            Err(error) => panic!("{error}\n{}", self.logs()),
-        }
+        self.cluster.wait_output(host - 1, args, is_expected);
     }
 
     /// Issues a client certificate on host 1, into a directory with the name of its user.
@@ -192,7 +174,7 @@ impl Site {
 
     /// Returns a request to the JSON gateway that puts a key. OpenSSL verifies the server by the client's clock.
     pub(super) fn put_command(&self, user: &str, server: &str) -> Command {
-        let mut curl = self.on(CLIENT, "curl");
+        let mut curl = self.member(CLIENT).host.command("curl");
         curl.current_dir(self.path(user))
             .args([
                 "-sS",
@@ -226,28 +208,7 @@ impl Site {
     #[track_caller]
     pub(super) fn wait_serving(&self, hosts: &[usize]) {
         for host in hosts {
-            self.until(|| self.put(APP, &address(*host)));
+            until(|| self.put(APP, &address(*host)));
         }
-    }
-
-    fn logs(&self) -> String {
-        let tail = |(host, server): (&usize, &Server)| {
-            let log = server.log();
-            let lines: Vec<&str> = log.lines().collect();
-            format!(
-                "--- host {host}\n{}\n",
-                lines[lines.len().saturating_sub(20)..].join("\n")
-            )
-        };
-        self.servers.iter().map(tail).collect()
-    }
-}
-
-/// Returns the standard output of a command, or all of its output if it has failed.
-pub(super) fn succeeded(output: &Output) -> Result<String, String> {
-    if output.status.success() {
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-    } else {
-        Err(text(output))
     }
 }

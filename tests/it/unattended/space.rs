@@ -1,8 +1,8 @@
 //! The default settings keep the store below its quota.
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::{ServerOptions, TestDir};
-use kvorum_tests::rpc::Rpc;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until_async;
 use tonic::Code;
 
@@ -12,15 +12,15 @@ const QUOTA_BYTES: usize = 2 << 20;
 const VALUE_BYTES: usize = 8 << 10;
 const WRITERS: usize = 8;
 
-fn options(dir: &TestDir) -> ServerOptions {
-    ServerOptions::new(dir).flag(format!("--quota-backend-bytes={QUOTA_BYTES}"))
+fn member_with_quota(dir: &TestDir) -> Member {
+    Member::plain(dir).flag(format!("--quota-backend-bytes={QUOTA_BYTES}"))
 }
 
 #[tokio::test]
 async fn overwrites_never_exhaust_quota() {
     let dir = TestDir::new("overwrites");
-    let member = options(&dir).start();
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let member = member_with_quota(&dir).started();
+    let rpc = member.rpc().await;
 
     let mut writers = tokio::task::JoinSet::new();
     for writer in 0..WRITERS {
@@ -54,8 +54,8 @@ async fn overwrites_never_exhaust_quota() {
 #[tokio::test]
 async fn deleting_keys_clears_alarm() {
     let dir = TestDir::new("nospace");
-    let member = options(&dir).start();
-    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let member = member_with_quota(&dir).started();
+    let rpc = member.rpc().await;
     let value = "x".repeat(VALUE_BYTES);
     let mut keys = 0;
     let rejection = loop {

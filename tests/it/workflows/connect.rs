@@ -5,11 +5,11 @@ use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
 use std::process::{Command, Output};
 
+use kvorum_tests::cli::text;
+use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::reference;
 use kvorum_tests::skip::skip;
-
-use crate::ca::{Member, MemberFlags, text};
 
 /// Runs `kvorum connect` with `dir` as the output directory.
 fn connect(member: &Member, dir: &Path, args: &str) -> Output {
@@ -49,7 +49,7 @@ fn example_works_and_is_limited_to_prefix() {
         (&["--client-cert-auth=false"], "shop.password"),
     ] {
         let dir = TestDir::new("connect");
-        let member = MemberFlags::new(&dir, "a").start_with(flags);
+        let member = Member::with_ca(&dir, "a").flags(flags).started();
         member.wait_for_ca();
         let files = dir.path().join("shop");
 
@@ -74,7 +74,7 @@ fn example_works_and_is_limited_to_prefix() {
         assert_ne!(read_secret(), old_secret);
 
         let secret_line = old_secret.lines().find(|line| !line.starts_with('-'));
-        assert!(!member.server.log().contains(secret_line.expect("a secret")));
+        assert!(!member.log().contains(secret_line.expect("a secret")));
 
         // The local CLI still works with authentication on.
         member.run_ok(&["connect", "shop", "--delete"]);
@@ -92,7 +92,7 @@ fn sudo_user_owns_keys_only_in_own_directory() {
     }
 
     let dir = TestDir::new("connect-sudo");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     member.wait_for_ca();
 
     for (parent, owner) in [("home", NOBODY), ("etc", 0)] {
@@ -119,7 +119,7 @@ fn sudo_user_owns_keys_only_in_own_directory() {
 #[test]
 fn rejected_request_changes_nothing() {
     let dir = TestDir::new("connect-rejected");
-    let member = MemberFlags::new(&dir, "a").start();
+    let member = Member::with_ca(&dir, "a").started();
     member.wait_for_ca();
     member.run_ok(&["ctl", "user", "add", "ada", "--no-password"]);
     member.run_ok(&[

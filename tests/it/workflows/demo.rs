@@ -6,18 +6,17 @@ use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 
 use kvorum_pki::local_socket;
-use kvorum_tests::process::{Server, TestDir, kvorum_bin};
+use kvorum_tests::cli::{run_cli, text};
+use kvorum_tests::process::{Process, TestDir, kvorum_bin};
 use kvorum_tests::until::until;
 
-use crate::ca::{run_cli, text};
-
 /// Starts the demo with a variable that would break a member. Returns it with the members' data directories.
-fn start(dir: &TestDir) -> (Server, [PathBuf; 3]) {
+fn start(dir: &TestDir) -> (Process, [PathBuf; 3]) {
     let mut command = Command::new("env");
     command.env("TMPDIR", dir.path());
     command.arg("KVORUM_CONFIG=/nonexistent");
     command.arg(kvorum_bin()).arg("demo");
-    let demo = Server::spawn_on(command, "kvorum demo", 0);
+    let demo = Process::spawn(command, "kvorum demo");
     demo.wait_log(|line| line.contains("Press Ctrl-C"));
 
     let mut entries = fs::read_dir(dir.path()).expect("the directory exists");
@@ -30,8 +29,8 @@ fn start(dir: &TestDir) -> (Server, [PathBuf; 3]) {
     )
 }
 
-/// Signals only the demo process. `Server::kill` and `Server::signal` would target its children.
-fn stop(demo: &mut Server, signal: &str) -> ExitStatus {
+/// Signals only the demo process. `Process::kill` and `Process::signal` would target its children.
+fn stop(demo: &mut Process, signal: &str) -> ExitStatus {
     let sent = Command::new("kill")
         .args([signal, &demo.pid().to_string()])
         .status();

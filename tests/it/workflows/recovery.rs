@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use kvorum_tests::cli::{text, token_of};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
-
-use crate::ca::test_cluster::TestCluster;
-use crate::ca::{Member, join, text, token_of};
 
 /// Kills the member that the printed commands start in the background, whose PID is in this file.
 struct Background(PathBuf);
@@ -48,21 +48,18 @@ fn script(plan: &str, title: &str, pid_file: &Path) -> String {
     script
 }
 
-async fn follow_plan(title: &str) {
+fn follow_plan(title: &str) {
     let dir = TestDir::new("recovery-plan");
     let backups = dir.path().join("my backups");
     std::fs::create_dir(&backups).expect("a directory");
     let flags = ["--backup-target", backups.to_str().expect("UTF-8")];
-    let TestCluster {
-        options,
-        mut members,
-    } = TestCluster::start(&dir, &flags).await;
+    let mut members = Cluster::with_ca(&dir, 3, &flags).members;
 
     members[0].run_ok(&["put", "greeting", "hello"]);
     plan_with(&members[0], "Nothing needs recovery");
     plan_with(&members[0], "Backup: Revision 2,");
-    members[1].server.kill();
-    members[2].server.kill();
+    members[1].kill();
+    members[2].kill();
 
     let survivor = &mut members[0];
     let plan = plan_with(survivor, "== Restore");
@@ -78,7 +75,7 @@ async fn follow_plan(title: &str) {
     let script = script(&plan, title, &background.0);
     let output = std::thread::scope(|scope| {
         // The script waits until the process is gone, which requires its parent to reap it.
-        scope.spawn(|| survivor.server.wait_exit());
+        scope.spawn(|| survivor.wait_exit());
         let output = Command::new("timeout")
             .args(["60", "sh", "-ec", &script])
             .output();
@@ -92,23 +89,24 @@ async fn follow_plan(title: &str) {
     let line = printed
         .lines()
         .find(|line| line.starts_with("kvorum join "));
-    std::fs::rename(&options[1].data_dir, dir.path().join("b.old")).expect("a directory");
-    let joined = join(token_of(line.expect("a join command")), &options[1]);
+    std::fs::rename(&members[1].data_dir, dir.path().join("b.old")).expect("a directory");
+    let joined = members[1].join(token_of(line.expect("a join command")));
     assert!(joined.status.success(), "{}", text(&joined));
-    let rejoined = options[1].start();
+    let rejoined = &mut members[1];
+    rejoined.start();
     plan_with(
-        &rejoined,
+        rejoined,
         "The cluster has a leader, with 2 of 2 voters online",
     );
     assert!(rejoined.run_ok(&["get", "greeting"]).contains("hello"));
 }
 
-#[tokio::test]
-async fn printed_commands_recover_from_survivor() {
-    follow_plan("Recover from a").await;
+#[test]
+fn printed_commands_recover_from_survivor() {
+    follow_plan("Recover from a");
 }
 
-#[tokio::test]
-async fn printed_commands_restore_backup() {
-    follow_plan("Restore the newest backup").await;
+#[test]
+fn printed_commands_restore_backup() {
+    follow_plan("Restore the newest backup");
 }

@@ -6,11 +6,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use kvorum_tests::process::{TestDir, kvorum_bin, start_etcd};
+use kvorum_tests::cli::{run_cli, text};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::until::until;
 
-use crate::ca::{run_cli, text};
-use crate::cluster::members::Cluster;
 use crate::support::compare::{put, range};
 
 const RESTARTED: &str = "restarting to run the installed binary";
@@ -114,7 +115,7 @@ async fn restarts_one_member_at_a_time_without_losing_writes() {
     );
     assert!(!keys.is_empty());
     for index in 0..3 {
-        let server = cluster.server(index);
+        let server = cluster.members[index].process();
         assert!(!server.has_exited(), "the PID stays the same");
         assert_eq!(
             server.log().matches(RESTARTED).count(),
@@ -215,7 +216,9 @@ fn restart_does_not_repeat_force_new_cluster() {
     fs::create_dir(dir.path().join("bin")).expect("create");
     install(&kvorum_bin(), &binary);
     // The flag has nothing to do on the first start.
-    let server = start_etcd(&binary, &dir, &["--force-new-cluster"]);
+    let server = Member::etcd(&binary, &dir)
+        .flag("--force-new-cluster")
+        .started();
 
     install(&kvorum_bin(), &binary);
     let data_dir = dir.path().join("etcd");

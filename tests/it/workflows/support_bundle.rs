@@ -4,19 +4,19 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use kvorum_tests::process::{TestDir, free_port, kvorum_bin};
-
-use crate::ca::{MemberFlags, text, token_of};
+use kvorum_tests::cli::{text, token_of};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, free_port};
 
 #[test]
 fn bundle_contains_no_keys_values_or_secrets() {
     let dir = TestDir::new("bundle");
-    let mut flags = MemberFlags::new(&dir, "a");
-    flags.extra_flags = vec![
-        "--initial-cluster-token=canary-token".to_owned(),
-        "--log-level=debug".to_owned(),
+    let flags = [
+        "--initial-cluster-token=canary-token",
+        "--log-level=debug",
+        "--listen-console-url=https://127.0.0.1:0",
     ];
-    let member = flags.start_listening(&[("--listen-console-url", free_port())]);
+    let member = Member::with_ca(&dir, "a").flags(flags).started();
     member.wait_for_ca();
 
     member.run_ok(&["put", "/canary-key", "canary-value"]);
@@ -32,15 +32,13 @@ fn bundle_contains_no_keys_values_or_secrets() {
     // The backup target is a setting, part of the status, a finding and a log field.
     let target = dir.path().join("a-backups/canary-target");
     member.run_ok(&["config", "set", "backup-target", &target.to_string_lossy()]);
-    member
-        .server
-        .wait_log(|line| line.contains("canary-target"));
+    member.wait_log(|line| line.contains("canary-target"));
 
     let path = dir.path().join("support.tar.gz");
     let doctor = || {
-        let mut command = Command::new(kvorum_bin());
-        command.args(["doctor", "--bundle"]).arg(&path);
-        text(&command.args(flags.settings()).output().expect("starts"))
+        let mut command =
+            member.cli_with_settings(&["doctor", "--bundle", &path.to_string_lossy()]);
+        text(&command.output().expect("starts"))
     };
     let report = doctor();
     assert!(report.contains("SKIP 1.1.7 "), "{report}");

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::process::Server;
+use kvorum_tests::member::Member;
 use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Rpc;
 
+use super::CLIENTS;
 use super::history::AckHistory;
-use super::{CLIENTS, connect};
 use crate::support::compare::{delete, op, put, txn};
 
 /// One key's new value, `None` for a delete.
@@ -30,7 +30,7 @@ pub(super) struct Outcome {
 
 /// Runs the clients, kills the server after `delay`, and returns the clients' results.
 pub(super) async fn load_until_killed(
-    server: &mut Server,
+    server: &mut Member,
     cycle: u64,
     seed: u64,
     delay: Duration,
@@ -38,7 +38,7 @@ pub(super) async fn load_until_killed(
 ) -> Outcome {
     let mut clients = Vec::new();
     for number in 0..CLIENTS {
-        let rpc = connect(server).await;
+        let rpc = server.rpc().await;
         let random = Rng::new(seed).split(cycle * 1000 + number as u64 + 1);
         let existing = history.existing_keys(number);
         clients.push(tokio::spawn(write_until_killed(

@@ -2,51 +2,50 @@
 //! present.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::{fs, io};
 
-use kvorum_pki::Serial;
-use kvorum_tests::rpc::Rpc;
-use kvorum_tests::until::until;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{
+    ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    StreamOwned,
+};
 
-use super::Member;
+use crate::http::{self, Response};
+use crate::rpc::Rpc;
+use crate::until::{WAIT_TIMEOUT, until};
 
-/// Serial numbers of all certificates that a server has presented.
+/// All certificates that a server has presented.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PresentedSerials(Arc<Mutex<BTreeSet<String>>>);
+pub struct PresentedCertificates(Arc<Mutex<BTreeSet<Vec<u8>>>>);
 
-impl PresentedSerials {
+impl PresentedCertificates {
     fn record(&self, leaf: &CertificateDer<'_>) {
-        let serial = Serial::from_certificate(leaf)
-            .expect("a certificate")
-            .to_string();
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        seen.insert(serial);
+        seen.insert(leaf.to_vec());
     }
 
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 }
 
 /// Paths of a client's certificate, its key and its trusted roots.
 #[derive(Clone, Debug)]
-pub(crate) struct Files {
-    pub(crate) cert: PathBuf,
-    pub(crate) key: PathBuf,
-    pub(crate) roots: PathBuf,
+pub struct Files {
+    pub cert: PathBuf,
+    pub key: PathBuf,
+    pub roots: PathBuf,
 }
 
 impl Files {
     /// Files created by `kvorum cert client USER --out-dir DIR`.
-    pub(crate) fn in_dir(dir: &Path, user: &str) -> Self {
+    pub fn in_dir(dir: &Path, user: &str) -> Self {
         Self {
             cert: dir.join(format!("{user}.crt")),
             key: dir.join(format!("{user}.key")),
@@ -54,34 +53,27 @@ impl Files {
         }
     }
 
-    /// Issues a client certificate with the CLI.
-    pub(crate) fn issue(member: &Member, dir: &Path, user: &str, extra_args: &[&str]) -> Self {
-        let out = dir.to_string_lossy();
-        let args = ["cert", "client", user, "--out-dir", &*out];
-        member.run_ok(&[&args[..], extra_args].concat());
-        Self::in_dir(dir, user)
-    }
-
-    /// A member's local admin certificate.
-    pub(crate) fn admin(member: &Member) -> Self {
-        Self {
-            cert: member.pki("admin.crt"),
-            key: member.pki("admin.key"),
-            roots: member.pki("ca.pem"),
-        }
+    /// Returns the flags with which `kvorum` and etcdctl use these files.
+    pub fn flags(&self) -> [String; 3] {
+        let flags = [
+            ("cacert", &self.roots),
+            ("cert", &self.cert),
+            ("key", &self.key),
+        ];
+        flags.map(|(flag, path)| format!("--{flag}={}", path.display()))
     }
 
     /// Returns the certificate file's content, to detect renewals.
-    pub(crate) fn state(&self) -> Vec<u8> {
+    pub fn state(&self) -> Vec<u8> {
         fs::read(&self.cert).unwrap_or_default()
     }
 
     /// Loads the files, retrying if a concurrent renewal made key and certificate mismatch.
-    pub(crate) fn load_config(&self, seen: &PresentedSerials) -> Arc<ClientConfig> {
+    pub fn load_config(&self, seen: &PresentedCertificates) -> Arc<ClientConfig> {
         until(|| self.config(seen))
     }
 
-    fn config(&self, seen: &PresentedSerials) -> Result<Arc<ClientConfig>, rustls::Error> {
+    fn config(&self, seen: &PresentedCertificates) -> Result<Arc<ClientConfig>, rustls::Error> {
         let mut roots = RootCertStore::empty();
         for root in certificates(&self.roots) {
             roots.add(root).expect("a root");
@@ -105,30 +97,41 @@ impl Files {
         Ok(Arc::new(config))
     }
 
-    pub(crate) async fn connect(
+    /// Sends an HTTP request, such as `GET /metrics`, on a new connection; see [`http::request`].
+    pub fn request(
         &self,
         address: SocketAddr,
-    ) -> Result<Rpc, tonic::transport::Error> {
-        let config = self.load_config(&PresentedSerials::default());
+        method_and_path: &str,
+        headers: &[&str],
+        body: &str,
+    ) -> io::Result<Response> {
+        let mut config = ClientConfig::clone(&self.load_config(&PresentedCertificates::default()));
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let tls = ClientConnection::new(Arc::new(config), ServerName::from(address.ip()));
+
+        let socket = TcpStream::connect(address)?;
+        socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
+        let stream = StreamOwned::new(tls.map_err(io::Error::other)?, socket);
+        http::request(stream, method_and_path, headers, body)
+    }
+
+    /// Opens a gRPC connection.
+    pub async fn connect(&self, address: SocketAddr) -> Result<Rpc, tonic::transport::Error> {
+        let config = self.load_config(&PresentedCertificates::default());
         Rpc::connect_tls(address, config).await
     }
 }
 
-pub(crate) fn certificates(path: &Path) -> Vec<CertificateDer<'static>> {
+pub fn certificates(path: &Path) -> Vec<CertificateDer<'static>> {
     let read = CertificateDer::pem_file_iter(path).expect("a file");
     read.map(|c| c.expect("a certificate")).collect()
-}
-
-/// Returns the client address of a member.
-pub(crate) fn address(member: &Member) -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], member.server.port()))
 }
 
 /// Performs standard verification and records the server's certificate.
 #[derive(Debug)]
 struct RecordingVerifier {
     inner: Arc<WebPkiServerVerifier>,
-    seen: PresentedSerials,
+    seen: PresentedCertificates,
 }
 
 impl ServerCertVerifier for RecordingVerifier {
@@ -168,26 +171,4 @@ impl ServerCertVerifier for RecordingVerifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.inner.supported_verify_schemes()
     }
-}
-
-/// Sends an HTTP/1.1 GET request and returns the raw response.
-pub(crate) async fn http_get(at: SocketAddr, files: &Files, path: &str) -> String {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-    let config = files.load_config(&PresentedSerials::default());
-    let mut config = ClientConfig::clone(&config);
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-    let socket = tokio::net::TcpStream::connect(at)
-        .await
-        .expect("the server is listening");
-    let name = ServerName::from(at.ip());
-    let mut stream = connector.connect(name, socket).await.expect("accepted");
-    let request = format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.expect("sent");
-
-    let mut response = Vec::new();
-    // Treat a close without a TLS close_notify as end of stream.
-    let _ended = stream.read_to_end(&mut response).await;
-    String::from_utf8_lossy(&response).into_owned()
 }

@@ -48,8 +48,8 @@ pub(crate) struct ClientCredentials {
     pub(crate) serial: Vec<u8>,
 }
 
-/// A single-member cluster that stops when dropped.
-pub(crate) struct Cluster {
+/// A single member inside the test process, so that tests can reach its handle. It stops when dropped.
+pub(crate) struct InProcessMember {
     pub(crate) address: SocketAddr,
     /// Addresses of the HTTP and metrics listeners.
     pub(crate) other_addresses: [SocketAddr; 2],
@@ -60,7 +60,7 @@ pub(crate) struct Cluster {
     member: Option<Member>,
 }
 
-impl Cluster {
+impl InProcessMember {
     /// Starts a member that also accepts clients without a certificate.
     pub(crate) async fn start() -> Self {
         let mut name = [0; 8];
@@ -245,7 +245,7 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl Drop for InProcessMember {
     fn drop(&mut self) {
         if let Some(server) = self.server.take() {
             server.stop();
