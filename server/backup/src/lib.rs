@@ -41,8 +41,8 @@ pub use offline::{
 };
 pub use restore::{
     InitialCluster, RESTORING, RestoreError, RestoreOptions, RestoredCluster, RestoredMember,
-    SnapshotCopy, auto_restore, check_empty, parse_initial_cluster, reject_development_build,
-    restore, restore_backup,
+    SnapshotCopy, auto_restore, check_empty, is_own_entry, parse_initial_cluster,
+    reject_development_build, restore, restore_backup,
 };
 pub use service::{BackupConfig, BackupService, Backups, CheckError, HostConfig, InvalidSetting};
 pub use target::{

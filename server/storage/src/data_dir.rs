@@ -51,9 +51,9 @@ const DIR_MODE: u32 = 0o700;
 /// How long to wait for the lock before concluding that a running process holds it.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Names that may exist before `member.json` does: files left by a crash, the keys of a member that has not started
-/// yet, and entries created by file systems.
-const LEFTOVERS: [&str; 16] = [
+/// Entries that may exist before `member.json` does: files left by a crash, and the keys of a member that has not
+/// started yet.
+const LEFTOVERS: [&str; 14] = [
     "admin.sock",
     ARBITER,
     "client.sock",
@@ -68,9 +68,30 @@ const LEFTOVERS: [&str; 16] = [
     "rebuild.new",
     RESTORING,
     "state.redb.new",
-    "lost+found",
-    ".snapshot",
 ];
+/// All other entries that kvorum creates, in this crate or another.
+const MEMBER_ENTRIES: [&str; 12] = [
+    "acme",
+    "backup",
+    "converted-at",
+    IDENTITY,
+    LOCK,
+    LOG,
+    "not-started",
+    "rejected",
+    "restore-report",
+    "restored-as",
+    STORE,
+    "taken-over-at",
+];
+/// Entries that file systems create at the root of a volume.
+const FILE_SYSTEM_ENTRIES: [&str; 2] = ["lost+found", ".snapshot"];
+
+/// Returns `true` if kvorum creates an entry with this name in a data directory. Others may belong to an installer.
+#[must_use]
+pub fn is_own_entry(name: &str) -> bool {
+    MEMBER_ENTRIES.contains(&name) || is_leftover(name)
+}
 
 fn is_leftover(name: &str) -> bool {
     LEFTOVERS.contains(&name)
@@ -353,7 +374,7 @@ fn reject_unknown_files(path: &Path) -> Result<(), DataDirError> {
         let known = [LOCK, LOG, IDENTITY, STORE].contains(&name.as_ref());
         if known {
             check_file_type(path, &name)?;
-        } else if !has_identity && !is_leftover(&name) {
+        } else if !has_identity && !is_leftover(&name) && !FILE_SYSTEM_ENTRIES.contains(&&*name) {
             return Err(DataDirError::UnknownFiles {
                 path: path.to_path_buf(),
                 found: format!("files that do not belong to kvorum, such as {name:?}"),

@@ -203,6 +203,9 @@ async fn migrates_native_layout_after_etcd_started_in_it() {
     rpc.call(put("k", "own")).await.expect("put");
     own.terminate();
     fs::write(data.join("name"), "of an installer").expect("writes");
+    for name in ["notifications.json", "clock.new", "snapshot-7.spool"] {
+        fs::write(data.join(name), "").expect("writes");
+    }
 
     assert_eq!(run_once(&etcd, &dir, "").await, "");
     assert_eq!(run_once(&kvorum, &dir, "").await, "own");

@@ -10,7 +10,7 @@ mod point_in_time;
 mod snapshot;
 mod snapshot_copy;
 
-pub use kvorum_storage::data_dir::{RESTORING, reject_development_build};
+pub use kvorum_storage::data_dir::{RESTORING, is_own_entry, reject_development_build};
 
 pub use initial_cluster::{InitialCluster, parse_initial_cluster};
 pub use point_in_time::{RestoreError, RestoredCluster, restore_backup};

@@ -1,10 +1,11 @@
 //! Moves a member that `kvorum serve` created in `DATA` itself into etcd's layout, for `kvorum etcd` or a conversion.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use kvorum_backup::{StoppedEtcd, snapshot_status};
+use kvorum_backup::{StoppedEtcd, is_own_entry, snapshot_status};
 use kvorum_pki::secret_files::DOMAIN;
 
 use super::files::{self, failed};
@@ -13,24 +14,7 @@ use crate::data_dir::files::{MEMBER, PKI, check_restored};
 
 /// Staging directory of a migration.
 const MIGRATING: &str = "kvorum.moving";
-/// kvorum's entries in a data directory, besides the identity and the keys. Others may belong to an installer.
-const OWN_ENTRIES: [&str; 15] = [
-    "state.redb",
-    "log",
-    "acme",
-    "admin.sock",
-    "backup",
-    "client.sock",
-    "clock",
-    "corrupt",
-    "metrics-history",
-    "rebuild",
-    "rejected",
-    "restore-report",
-    "restored",
-    "restoring",
-    "lock",
-];
+const LOCK: &str = "lock";
 
 impl EtcdDir {
     pub(super) fn migrate_native_layout(&self) -> Result<()> {
@@ -79,12 +63,16 @@ impl EtcdDir {
     }
 
     fn move_own_entries(&self, staging: &Path) -> Result<()> {
-        // Move the identity first, so that `kvorum serve` cannot start on a partial set of files.
-        for name in [MEMBER].into_iter().chain(OWN_ENTRIES) {
-            let path = self.root.join(name);
-            if path.symlink_metadata().is_ok() {
-                files::move_into(&path, staging)?;
-            }
+        let mut entries = files::list(&self.root)?;
+        entries.retain(|path| {
+            let name = path.file_name().and_then(OsStr::to_str);
+            name.is_some_and(|name| name != PKI && is_own_entry(name))
+        });
+
+        // Move the identity first and the lock last, so that `kvorum serve` cannot start on a partial set of files.
+        entries.sort_by_key(|path| (!path.ends_with(MEMBER), path.ends_with(LOCK)));
+        for path in entries {
+            files::move_into(&path, staging)?;
         }
 
         // Leave a symlink behind, because local clients may be configured with the CA certificate's path.
@@ -101,7 +89,7 @@ impl EtcdDir {
 
 /// Acquires the data directory lock, which a running member holds.
 fn lock(dir: &Path) -> Result<File> {
-    let path = dir.join("lock");
+    let path = dir.join(LOCK);
     let file = File::options().create(true).append(true).open(&path);
     let file = file.map_err(failed("open", &path))?;
     match file.try_lock() {
