@@ -198,7 +198,7 @@ fn assert_decrypts_with_age(dir: &TestDir, target: &Path) {
     };
 
     let mut files = files(target).into_iter();
-    let file = files.find(|path| path.to_string_lossy().ends_with(".log.age"));
+    let file = files.find(|path| path.to_string_lossy().ends_with(".delta.age"));
     let opened = Command::new(age)
         .arg("--decrypt")
         .arg("-i")

@@ -52,7 +52,7 @@ pub enum BackupFile {
     Snapshot(Snapshot),
     /// `snapshot-REVISION-TIME.verified`: marks a snapshot that was read back and matched the store's hash.
     Verified(Snapshot),
-    /// `changes-FIRST-LAST-TIME.log`
+    /// `changes-FIRST-LAST-TIME.delta`
     Changes(Changes),
     /// `access-INDEX-REVISION-TIME.state`
     Access(Access),
@@ -97,11 +97,18 @@ impl BackupFile {
         (file.to_string() == name).then_some(file)
     }
 
-    /// Returns `true` for the name of a verification marker or access control file of a development build.
+    /// Returns `true` for the name of a file that only a development build writes. Its snapshots have today's names,
+    /// because they have etcd's format and restore like any other.
     pub(crate) fn is_development_name(name: &str) -> bool {
-        let current = name.replace(".proven", ".verified");
-        let current = current.replace(".rows", ".state");
-        current != name && Self::parse(&current).is_some()
+        const EXTENSIONS: [(&str, &str); 3] = [
+            (".proven", ".verified"),
+            (".log", ".delta"),
+            (".rows", ".state"),
+        ];
+
+        EXTENSIONS.iter().any(|(old, current)| {
+            name.contains(old) && Self::parse(&name.replace(old, current)).is_some()
+        })
     }
 
     #[must_use]
@@ -123,7 +130,7 @@ impl Display for BackupFile {
                 let time = format_timestamp(file.unix_ms);
                 write!(
                     f,
-                    "{CHANGES}-{:019}-{:019}-{time}.log",
+                    "{CHANGES}-{:019}-{:019}-{time}.delta",
                     file.first, file.last
                 )
             }

@@ -429,7 +429,7 @@ fn assert_requires_key(temp_dir: &TempDir) {
 
 /// Checks that the error names the corrupt file and that nothing is left behind.
 fn assert_rejects_corruption(temp_dir: &TempDir, key: &PrivateKey) {
-    for part in [".log", ".db"] {
+    for part in [".delta", ".db"] {
         let file = temp_dir.file(part);
         let content = fs::read(&file).expect("exists");
         for corrupt in [
