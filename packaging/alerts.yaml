@@ -36,7 +36,7 @@ groups:
           summary: "Frequent leader changes"
           action: Look for a slow disk or network. "kvorum status" and the console show the reasons.
       - alert: KvorumOldBackup
-        expr: time() - max(kvorum_backup_last_proven_timestamp_seconds{job="kvorum"}) > 180000
+        expr: time() - max(kvorum_backup_last_verified_timestamp_seconds{job="kvorum"}) > 180000
         labels: {severity: warning}
         annotations:
           summary: "No backup has been verified for two days"

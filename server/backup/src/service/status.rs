@@ -75,7 +75,7 @@ impl BackupStatus {
         let registry = handle.registry();
         let verified = gauge(
             registry,
-            "kvorum_backup_last_proven_timestamp_seconds",
+            "kvorum_backup_last_verified_timestamp_seconds",
             "Unix time of the last verified backup snapshot; 0 on members that do not save backups.",
         );
 
