@@ -108,6 +108,30 @@ fn rejects_data_dir_with_corrupt_identity() {
 fn rejects_backups_without_changes() {
     let dir = unpack("development-backup");
     assert_rejected(&dir, "restore --from backup --data-dir new");
+
+    // The change logs alone identify the folder.
+    let is_marker = |path: &PathBuf| {
+        path.extension()
+            .is_some_and(|extension| extension == "proven" || extension == "rows")
+    };
+    for path in tree(dir.path()).into_keys().filter(is_marker) {
+        fs::remove_file(path).expect("remove");
+    }
+    assert_rejected(&dir, "restore --from backup --data-dir new");
+}
+
+#[test]
+fn rejects_backup_target_without_changes() {
+    let dir = unpack("development-target");
+    let target = dir.path().join("backup");
+    let before = tree(&target);
+
+    let member = Member::plain(&dir)
+        .flag(format!("--backup-target={}", target.display()))
+        .started();
+    member.wait_log(|log| log.contains("by a development build") && log.contains("snapshot save"));
+
+    assert!(tree(&target) == before, "the target has changed");
 }
 
 #[tokio::test]

@@ -358,8 +358,13 @@ impl BackupTask {
         let config = self.config.target_config();
         let is_known = self.is_folder_known;
         let opening = async {
+            let open = move || BackupTarget::open_with(&config);
+            let target = tokio::task::spawn_blocking(open).await??;
+            if !is_known {
+                target.reject_development_build(&name).await?;
+            }
+
             let open = move || {
-                let target = BackupTarget::open_with(&config)?;
                 let folder = if is_known {
                     target.cluster(&name)
                 } else {

@@ -57,7 +57,7 @@ pub enum TargetError {
         "{0} was written by a development build of kvorum, and this version cannot read it; nothing was changed\n\
          To keep the data, restore it with that build, start the member, and run that build's `kvorum snapshot save \
          FILE --data-dir DIR`. Then create a new cluster with this version: `kvorum snapshot restore FILE --data-dir \
-         NEW_DIR`"
+         NEW_DIR`. Move the folder away before a cluster of this version saves backups there"
     )]
     DevelopmentBuild(String),
     /// The directory does not exist or is not accessible.
@@ -294,6 +294,23 @@ impl BackupTarget {
             }
         }
         Ok(catalog)
+    }
+
+    /// Rejects a target with the backups of a development build, unless the cluster `name` already has a folder in it.
+    /// What cannot be listed is skipped, as it may belong to other clusters.
+    pub(crate) async fn reject_development_build(&self, name: &str) -> Result<(), TargetError> {
+        let clusters = self.clusters().await.unwrap_or_default();
+        if clusters.iter().any(|cluster| cluster == name) {
+            return Ok(());
+        }
+
+        let folders = clusters.iter().map(|name| self.cluster(name));
+        for folder in std::iter::once(self.clone()).chain(folders) {
+            if let Err(error @ TargetError::DevelopmentBuild(_)) = folder.list().await {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// Writes a small file.
