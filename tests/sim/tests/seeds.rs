@@ -70,6 +70,16 @@ fn no_violations_with_arbiter() {
     }
 }
 
+/// Only the test level makes this possible, because a release supports a single level.
+#[test]
+fn upgrades_raise_the_level_and_stop_outdated_builds() {
+    let found = (1..=20).any(|seed| {
+        let stats = run(params(seed, 1_000, Profile::Upgrades), false).stats;
+        stats.level_increases > 0 && stats.unsupported > 0
+    });
+    assert!(found);
+}
+
 /// Runs the binary, because it survives a seed in which redb panics twice.
 #[test]
 #[ignore = "slow tier"]
