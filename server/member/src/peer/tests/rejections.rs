@@ -57,7 +57,7 @@ fn rejects_invalid_handshakes() {
         (|h| h.to = 3, Some(Reason::WrongMember)),
         (|h| h.from = 9, Some(Reason::Removed)),
         (|h| h.from = 2, Some(Reason::Self_)),
-        (|h| h.protocol_min = 4, Some(Reason::Protocol)),
+        (|h| h.protocol_min = u32::MAX, Some(Reason::Protocol)),
         (|h| *h = HandshakeRequest::default(), Some(Reason::Protocol)),
         (|h| h.from = 0, Some(Reason::Malformed)),
     ];
