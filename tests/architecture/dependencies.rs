@@ -18,6 +18,7 @@ struct Rule {
 }
 
 const SERVER: &[&str] = &[
+    "kvorum-settings",
     "kvorum-admin-api",
     "kvorum-proto",
     "kvorum-core",
@@ -54,6 +55,13 @@ const RULES: &[Rule] = &[
         workspace: &[],
         // utoipa is optional, and only the server enables it.
         only: Some(&["base64", "serde", "utoipa"]),
+        deny_direct: &[],
+        deny_transitive: &[],
+    },
+    Rule {
+        krate: "kvorum-settings",
+        workspace: &[],
+        only: Some(&[]),
         deny_direct: &[],
         deny_transitive: &[],
     },
@@ -135,6 +143,7 @@ const RULES: &[Rule] = &[
             "kvorum-pki",
             "kvorum-proto",
             "kvorum-storage",
+            "kvorum-settings",
         ],
         only: None,
         deny_direct: &["raft", "redb"],
@@ -164,6 +173,7 @@ const RULES: &[Rule] = &[
             "kvorum-proto",
             "kvorum-etcd-files",
             "kvorum-storage",
+            "kvorum-settings",
         ],
         only: None,
         deny_direct: &["axum"],
@@ -186,6 +196,7 @@ const RULES: &[Rule] = &[
             "kvorum-notify",
             "kvorum-pki",
             "kvorum-proto",
+            "kvorum-settings",
         ],
         only: None,
         deny_direct: &["axum", "http", "hyper", "raft", "redb"],
@@ -201,6 +212,7 @@ const RULES: &[Rule] = &[
             "kvorum-member",
             "kvorum-pki",
             "kvorum-proto",
+            "kvorum-settings",
         ],
         only: None,
         deny_direct: &["raft", "redb"],
@@ -229,7 +241,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-ui",
-        workspace: &["kvorum-admin-api"],
+        workspace: &["kvorum-admin-api", "kvorum-settings"],
         only: None,
         deny_direct: &[],
         deny_transitive: &["redb", "raft"],

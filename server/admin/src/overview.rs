@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use kvorum_admin_api::health::HealthCheck;
-use kvorum_admin_api::settings::CLUSTER_NAME;
 use kvorum_admin_api::{
     Alarm, MemberIdentity, MemberRole, MemberStatus, MetricsSample, Overview, RaftStatus,
     StoreStatus,
 };
 use kvorum_member::MemberHandle;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_settings::CLUSTER_NAME;
 use tokio::sync::watch;
 
 use crate::time::unix_ms;

@@ -1,10 +1,11 @@
 //! Lists the cluster settings, and changes them after all reachable members have checked them.
 
-use kvorum_admin_api::settings::{self as catalog, ClusterConfig, SettingChanges};
+use kvorum_admin_api::settings::{ClusterConfig, SettingChanges};
 use kvorum_admin_api::{ErrorCode, MemberResponse};
 use kvorum_member::console_changes::ConsoleRequestError;
 use kvorum_member::settings::{ChangeAuthor, PreparedUpdate, SettingsError};
 use kvorum_proto::AuditOperation;
+use kvorum_settings as catalog;
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
@@ -63,7 +64,7 @@ pub async fn update(
         // The state machine audits a successful change.
         let result = attempt(&admin, &author, &changes).await;
         if result.is_err() {
-            let names = changes.0.keys().filter_map(|name| catalog::find(name));
+            let names = changes.0.keys().filter_map(|name| catalog::cluster_setting(name));
             let names: Vec<_> = names.map(|definition| definition.name).collect();
             let attempt = AuditRecord {
                 operation: AuditOperation::SettingChanged,

@@ -6,8 +6,9 @@ use axum::response::Response;
 use kvorum_admin::settings;
 use kvorum_admin_api::Overview;
 use kvorum_admin_api::health::DismissAdviceRequest;
-use kvorum_admin_api::settings::{DISMISSED_ADVICE, SettingChanges};
+use kvorum_admin_api::settings::SettingChanges;
 use kvorum_member::MemberHandle;
+use kvorum_settings::DISMISSED_ADVICE;
 
 use crate::error::ApiError;
 use crate::login::Caller;

@@ -3,7 +3,8 @@
 use axum::extract::State;
 use axum::response::Response;
 use kvorum_admin::settings;
-use kvorum_admin_api::settings::{UpdateConfigRequest, VALUE_BYTES_MAX};
+use kvorum_admin_api::settings::UpdateConfigRequest;
+use kvorum_settings::VALUE_BYTES_MAX;
 
 use crate::error::ApiError;
 use crate::state::{Acting, ConsoleStateExt};

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::{Shell, generate};
+use kvorum_settings::host_settings;
 
 use kvorum_v3rpc::SERVER_VERSION;
 
 use crate::cli_flags::{HELP_ALL, SettingFlags, show_all};
 use crate::commands;
-use crate::config::OPTIONS;
 
 const AFTER_HELP: &str = "\
 Each setting can also be specified as an environment variable (KVORUM_DATA_DIR) or in the
@@ -96,9 +96,7 @@ fn try_parse(args: impl Iterator<Item = OsString>) -> Result<CliCommand, clap::E
 fn join_bool_values(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let is_bool_flag = |arg: &OsString| {
         let name = arg.to_str().and_then(|arg| arg.strip_prefix("--"));
-        OPTIONS
-            .iter()
-            .any(|option| option.is_bool() && Some(option.name) == name)
+        host_settings().any(|option| option.is_bool() && Some(option.name) == name)
     };
 
     let mut joined: Vec<OsString> = Vec::new();

@@ -1,8 +1,9 @@
 //! Command-line flags generated from the table of settings.
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use kvorum_settings::{CONFIG, SettingDefinition, host_settings};
 
-use crate::config::{CONFIG, ConfigOption, Flags, OPTIONS};
+use crate::config::Flags;
 
 /// Flag that prints the help with all settings instead of only the common ones.
 pub(crate) const HELP_ALL: &str = "help-all";
@@ -53,11 +54,11 @@ pub(crate) fn show_all(command: Command) -> Command {
         .mut_subcommands(show_all)
 }
 
-fn options() -> impl Iterator<Item = &'static ConfigOption> {
-    [&CONFIG].into_iter().chain(OPTIONS)
+fn options() -> impl Iterator<Item = &'static SettingDefinition> {
+    [&CONFIG].into_iter().chain(host_settings())
 }
 
-fn to_arg(option: &ConfigOption) -> Arg {
+fn to_arg(option: &SettingDefinition) -> Arg {
     let help = match option.default.or(option.default_description) {
         Some(default) => format!("{} [default: {default}]", option.help),
         None => option.help.to_owned(),
@@ -66,7 +67,7 @@ fn to_arg(option: &ConfigOption) -> Arg {
         .long(option.name)
         .value_name(option.value_name)
         .help(help)
-        .help_heading(option.section)
+        .help_heading(option.topic.title())
         .hide_short_help(!option.is_common)
         .hide_long_help(!option.is_common);
 

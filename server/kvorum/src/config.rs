@@ -1,7 +1,7 @@
 //! Configuration: merges flags, environment variables and the configuration file, and validates the result.
 //!
-//! Start reading at [`options`], which defines every setting. [`sources`] merges the raw values and [`settings`] parses
-//! them into a [`Config`]. [`etcd`] translates etcd's configuration.
+//! [`kvorum_settings`] defines every setting. Start reading at [`sources`], which merges the raw values; [`settings`]
+//! parses them into a [`Config`]. [`etcd`] translates etcd's configuration.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -19,7 +19,6 @@ mod error;
 pub(crate) mod etcd;
 mod http_access;
 mod logging;
-mod options;
 mod parser;
 mod peers;
 mod reloaded;
@@ -35,9 +34,7 @@ mod user_dir;
 
 pub(crate) use certificates::tls::{TlsFilePaths, check_leaf, names_in};
 pub(crate) use error::{ConfigError, InvalidValue};
-pub(crate) use options::{
-    ADVERTISE, CONFIG, ConfigOption, DATA_DIR, DATA_DIR_DEFAULT, NAME, OPTIONS,
-};
+pub(crate) use kvorum_settings::{ADVERTISE, DATA_DIR, DATA_DIR_DEFAULT, NAME};
 pub(crate) use saved_address::{
     SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, SingleAddress, saved_interface,
 };
@@ -78,14 +75,14 @@ fn read_selecting(
 ) -> Result<Config, Vec<ConfigError>> {
     let environment: Vec<_> = environment.collect();
     let mut merged = sources::merge(flags, environment.iter().cloned())?;
-    if let Some(given) = merged.get_mut(options::DATA_DIR) {
+    if let Some(given) = merged.get_mut(DATA_DIR) {
         given.value = member_data_dir(Path::new(&given.value))
             .display()
             .to_string();
     } else if let Some(dir) = user_dir::find(&environment, selection) {
         let value = dir.display().to_string();
         let source = ConfigSource::UserDefault;
-        merged.insert(options::DATA_DIR, RawValue { value, source });
+        merged.insert(DATA_DIR, RawValue { value, source });
     }
 
     let mut problems = certificates::key_file_mode::find_problems(&merged);

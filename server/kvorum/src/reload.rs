@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use kvorum_admin_api::SettingReport;
-use kvorum_admin_api::settings::{self as catalog, LOG_LEVEL};
 use kvorum_member::SettingsHandle;
 use kvorum_member::ca::CertificateManager;
 use kvorum_pki::{CertificateChain, ReloadableTls, Validity};
+use kvorum_settings::{self as catalog, LOG_LEVEL};
 use kvorum_v3rpc::ListenerTls;
 use sd_notify::NotifyState;
 use tokio::sync::watch;
@@ -99,7 +99,8 @@ impl<'a> LiveSettings<'a> {
 
         let mut reports = self.current.effective();
         for report in &mut reports {
-            let definition = catalog::find(&report.name).filter(|definition| !definition.is_secret);
+            let definition =
+                catalog::cluster_setting(&report.name).filter(|definition| !definition.is_secret);
             if let Some(value) = definition.and_then(|definition| view.inherited(definition.name)) {
                 report.value = Some(value);
                 report.source = "cluster setting".to_owned();

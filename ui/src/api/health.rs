@@ -2,7 +2,8 @@
 
 use kvorum_admin_api::Empty;
 use kvorum_admin_api::health::{CheckName, DismissAdviceRequest};
-use kvorum_admin_api::settings::{QUOTA_BACKEND_BYTES, SettingChanges, UpdateConfigRequest};
+use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
+use kvorum_settings::QUOTA_BACKEND_BYTES;
 
 use super::{ApiError, post};
 

@@ -9,7 +9,7 @@ mod url;
 use std::sync::Arc;
 
 use kvorum_admin_api::backups::BackupOverview;
-use kvorum_admin_api::settings::BACKUP_TARGET;
+use kvorum_settings::BACKUP_TARGET;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 

@@ -4,11 +4,11 @@ mod progress;
 
 use std::sync::Arc;
 
-use kvorum_admin_api::settings::BACKUP_TARGET;
 use kvorum_admin_api::upgrade::{
     BinaryState, RollingUpgrade, UpgradeError, UpgradeMember, UpgradeOutcome, UpgradePlan,
 };
 use kvorum_admin_api::{MemberRole, format};
+use kvorum_settings::BACKUP_TARGET;
 use leptos::prelude::*;
 
 use self::progress::{Phase, Progress};

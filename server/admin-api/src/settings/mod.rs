@@ -1,10 +1,8 @@
-//! Replicated cluster settings, and the effective settings of each member. Start reading at [`CATALOG`].
+//! Replicated cluster settings, and the effective settings of each member.
 
-mod catalog;
 mod config;
 mod report;
 
-pub use catalog::*;
 pub use config::{
     ClusterConfig, ClusterSetting, LocalSetting, MemberConfig, SettingChanges, SettingFailure,
     UpdateConfigRequest,

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use kvorum_admin_api::health::CheckSeverity::{Critical, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
-use kvorum_admin_api::settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
 use kvorum_admin_api::{
     CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, format,
 };
 use kvorum_member::{MemberHandle, NoticeKind};
+use kvorum_settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::error_rate::error_rate;

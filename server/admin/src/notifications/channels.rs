@@ -5,9 +5,10 @@ use kvorum_admin_api::notifications::{
     ChannelStatus, Delivery, DeliveryState, Notification, NotificationChannel,
     NotificationsResponse, SaveChannelRequest,
 };
-use kvorum_admin_api::settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS, SettingChanges};
+use kvorum_admin_api::settings::SettingChanges;
 use kvorum_notify::{ChannelError, Channels, deliver};
 use kvorum_proto::AuditOperation;
+use kvorum_settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS};
 
 use super::context;
 use crate::audit::{Actor, AuditRecord, run_to_completion};

@@ -1,8 +1,8 @@
 //! What a delivery needs from the member: channels, the cluster's name and an ID.
 
-use kvorum_admin_api::settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS};
 use kvorum_member::settings::SettingsView;
 use kvorum_notify::{ChannelError, Channels, Origin};
+use kvorum_settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS};
 
 use crate::context::Admin;
 use crate::time::unix_ms;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_admin_api::health::HealthCheck;
-use kvorum_admin_api::settings::{NOTIFICATION_CHANNELS, SettingTopic};
 use kvorum_member::settings::SettingsError;
 use kvorum_notify::{Attempt, Channels, Ledger, Observation, Outcome, Role, deliver};
+use kvorum_settings::{NOTIFICATION_CHANNELS, SettingTopic};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, timeout};

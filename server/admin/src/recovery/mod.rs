@@ -10,7 +10,7 @@ mod steps;
 mod tests;
 
 use kvorum_admin_api::recovery::RecoveryPlan;
-use kvorum_admin_api::settings::BACKUP_TARGET;
+use kvorum_settings::BACKUP_TARGET;
 
 use crate::context::Admin;
 use crate::queries::MemberQuery;

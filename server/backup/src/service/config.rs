@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::settings::BACKUP_TARGET;
 use kvorum_member::settings::SettingsView;
+use kvorum_settings::BACKUP_TARGET;
 
 use crate::format::PublicKey;
 use crate::target::{AllowedPaths, S3Config, TargetConfig};

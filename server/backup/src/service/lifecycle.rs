@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_admin_api::settings::{BACKUP_TARGET, SettingTopic};
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::SettingsHandle;
+use kvorum_settings::{BACKUP_TARGET, SettingTopic};
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use tracing::{error, info, warn};

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::settings::{
-    BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ACCESS_KEY,
-    BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TARGET,
-};
 use kvorum_core::MemberId;
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::{SettingsView, values};
+use kvorum_settings::{
+    BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ACCESS_KEY,
+    BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TARGET,
+};
 use url::Url;
 
 use super::config::{BackupConfig, HostConfig};

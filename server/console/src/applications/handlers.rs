@@ -10,7 +10,6 @@ use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_S, CreateApplicationRequest,
     DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
 };
-use kvorum_admin_api::settings::{BACKUP_TARGET, NOTIFICATION_CHANNELS};
 use kvorum_admin_api::{Empty, ErrorCode, GrantedAccess};
 use kvorum_member::ConnectionInfo;
 use kvorum_pki::is_terminal_control;
@@ -18,6 +17,7 @@ use kvorum_proto::AuditOperation;
 use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::kvorumpb::CertificateKind;
 use kvorum_proto::prefix_range_end;
+use kvorum_settings::{BACKUP_TARGET, NOTIFICATION_CHANNELS};
 
 use super::accounts::{self, Accounts};
 use super::credentials::{generate_password, issue_certificate};

@@ -16,11 +16,12 @@ use kvorum_admin::queries::{MemberQuery, QueriedMember};
 use kvorum_admin_api::backups::{
     BackupOverview, BackupSetting, BackupTestRequest, BackupTestResult,
 };
-use kvorum_admin_api::settings::{self as catalog, CATALOG, SettingChanges, SettingTopic};
+use kvorum_admin_api::settings::SettingChanges;
 use kvorum_admin_api::{Empty, ErrorCode};
 use kvorum_backup::BackupFile;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
+use kvorum_settings::{self as catalog, SettingTopic, cluster_settings};
 use serde::Deserialize;
 
 use super::source::{BackupSource, not_running};
@@ -38,7 +39,7 @@ const TEST_BYTES_MAX: usize = 64 * 1024;
 /// Returns the settings and the state of the backups.
 pub(crate) async fn overview(State(console): ConsoleStateExt) -> Response {
     let view = console.member.settings().view();
-    let definitions = CATALOG.iter();
+    let definitions = cluster_settings();
     let definitions = definitions.filter(|definition| definition.topic == SettingTopic::Backups);
     let settings = definitions.filter_map(|definition| {
         let value = view.get_or_default(definition.name)?;

@@ -4,11 +4,11 @@
 //! Masking prevents accidental and unnoticed disclosure in the console. It is not access control: a user who may read
 //! a key can also read it through the etcd API.
 
-use kvorum_admin_api::settings::MASKED_PREFIXES;
 use kvorum_admin_api::{ErrorCode, KeyMask};
 use kvorum_member::{ConnectionInfo, MemberHandle};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
+use kvorum_settings::MASKED_PREFIXES;
 
 use crate::error::ApiError;
 use crate::login::{Caller, Gate};

@@ -1,10 +1,11 @@
 //! Cluster settings: validation, checks on other members, and their effect on quota and compaction.
 
 use axum::http::StatusCode;
-use kvorum_admin_api::settings::{ClusterConfig, SettingTopic};
+use kvorum_admin_api::settings::ClusterConfig;
 use kvorum_admin_api::{ErrorCode, Overview};
 use kvorum_member::{AuthInfo, Error};
 use kvorum_proto::etcdserverpb::PutRequest;
+use kvorum_settings::SettingTopic;
 use serde_json::json;
 
 use super::harness::{DegradedCluster, TestConsole, TestMember, member_options, wait_until};
@@ -59,7 +60,7 @@ async fn rejects_invalid_changes_as_a_whole() {
 async fn any_reachable_member_can_reject_a_change() {
     let cluster = DegradedCluster::start().await;
     let on_c = cluster.c.handle.settings();
-    on_c.add_check(SettingTopic::General, |view| async move {
+    on_c.add_check(SettingTopic::Cluster, |view| async move {
         match view.get("cluster-name").as_deref() {
             Some("bad") => Err("not here".to_owned()),
             _ => Ok(()),

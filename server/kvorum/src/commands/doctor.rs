@@ -14,11 +14,11 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
+use kvorum_settings::CONFIG;
 
 use super::{print, read_settings, service};
 use crate::cli_flags::SettingFlags;
 use crate::commands::output::time;
-use crate::config::CONFIG;
 use crate::data_dir::files::MEMBER;
 use crate::exit::ProcessExit;
 use cis::CheckInput;

@@ -60,7 +60,7 @@ fn help() -> String {
 fn description(flag: &EtcdFlag) -> String {
     match flag.effect {
         Effect::Is(name) if name == flag.name => {
-            let option = crate::config::OPTIONS.iter().find(|key| key.name == name);
+            let option = kvorum_settings::host_setting(name);
             option.map_or_else(String::new, |option| format!("{}.", option.help))
         }
         Effect::Is(name) => format!("Sets {name}."),

@@ -12,9 +12,10 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_backup::check_empty;
 use kvorum_console::admin_socket::{self, StatusReport};
 use kvorum_pki::shell_quote;
+use kvorum_settings::{CONFIG, SettingDefinition, host_settings};
 
 use crate::commands::output::progress::Progress;
-use crate::config::{self, CONFIG, Config, DATA_DIR, Flags};
+use crate::config::{self, Config, DATA_DIR, Flags};
 use crate::host::file_owner::{ids, user};
 use crate::listeners;
 use crate::startup::own_address;
@@ -45,7 +46,7 @@ pub(super) fn is_installed() -> bool {
 
 /// Returns `true` if the flags and environment refer to the service's member rather than a separately configured one.
 pub(super) fn is_targeted_by(flags: &Flags) -> bool {
-    let is_in_env = |option: &config::ConfigOption| std::env::var_os(option.variable()).is_some();
+    let is_in_env = |option: &SettingDefinition| std::env::var_os(option.variable()).is_some();
     let differs = |name, default| {
         flags
             .iter()
@@ -55,7 +56,7 @@ pub(super) fn is_targeted_by(flags: &Flags) -> bool {
     !differs(CONFIG.name, CONFIG_FILE)
         && !differs(DATA_DIR, config::DATA_DIR_DEFAULT)
         && !is_in_env(&CONFIG)
-        && !config::OPTIONS.iter().any(is_in_env)
+        && !host_settings().any(is_in_env)
 }
 
 /// Reads the settings that the service will run with. Only the address and name are saved for its later starts, so

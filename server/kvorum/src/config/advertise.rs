@@ -5,8 +5,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use kvorum_settings as catalog;
+
 use super::error::InvalidValue;
-use super::options;
 use super::parser::{ConfigParser, split};
 use super::url::{self, ListenUrl, Scheme};
 
@@ -28,10 +29,10 @@ pub(super) struct AdvertiseAddress {
 impl AdvertiseAddress {
     /// Parses the setting; `None` if it is unset.
     pub(super) fn read(parser: &mut ConfigParser) -> Option<Self> {
-        if !parser.is_set(options::ADVERTISE) {
+        if !parser.is_set(catalog::ADVERTISE) {
             return None;
         }
-        parser.read(options::ADVERTISE, parse)
+        parser.read(catalog::ADVERTISE, parse)
     }
 
     /// Returns the client listeners: at these addresses and on loopback.

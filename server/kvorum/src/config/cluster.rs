@@ -1,13 +1,10 @@
 //! Bootstrap and membership settings.
 
 use kvorum_member::{ClusterState, InitialMember};
+use kvorum_settings as catalog;
 
 use super::error::InvalidValue;
-use super::options;
 use super::parser::{ConfigParser, split};
-
-/// Maximum of `max-learners`.
-const LEARNERS_MAX: u64 = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClusterSettings {
@@ -32,36 +29,35 @@ impl ClusterSettings {
 }
 
 pub(super) fn read(parser: &mut ConfigParser) -> Option<ClusterSettings> {
-    let token = parser.name(options::INITIAL_CLUSTER_TOKEN);
+    let token = parser.name(catalog::INITIAL_CLUSTER_TOKEN);
     let parse_url = parser.advertised_url();
-    let initial = if parser.is_set(options::INITIAL_CLUSTER) {
-        parser.read(options::INITIAL_CLUSTER, |text| {
+    let initial = if parser.is_set(catalog::INITIAL_CLUSTER) {
+        parser.read(catalog::INITIAL_CLUSTER, |text| {
             initial_cluster(text, parse_url)
         })
     } else {
         Some(Vec::new())
     };
 
-    let state = parser.read(options::INITIAL_CLUSTER_STATE, |text| match text {
-        "new" => Ok(ClusterState::New),
-        "existing" => Ok(ClusterState::Existing),
-        _ => Err("use new or existing".into()),
-    });
-    let strict = parser.flag(options::STRICT_RECONFIG_CHECK);
-    let learners = parser.count(options::MAX_LEARNERS, 1, LEARNERS_MAX);
-    let auto_promote = parser.flag(options::AUTO_PROMOTE);
+    let state = parser.choice(catalog::INITIAL_CLUSTER_STATE);
+    let strict = parser.flag(catalog::STRICT_RECONFIG_CHECK);
+    let learners = parser.count(catalog::MAX_LEARNERS);
+    let auto_promote = parser.flag(catalog::AUTO_PROMOTE);
     let initial = initial?;
-    let state = state?;
+    let state = match state? {
+        "existing" => ClusterState::Existing,
+        _ => ClusterState::New,
+    };
     if state == ClusterState::Existing && initial.is_empty() {
         parser.add_error(
-            options::INITIAL_CLUSTER_STATE,
+            catalog::INITIAL_CLUSTER_STATE,
             "a joining member needs its peers' addresses; add --initial-cluster with all members, including this one",
         );
     }
 
     if state == ClusterState::New && initial.iter().any(|member| member.name.is_empty()) {
         parser.add_error(
-            options::INITIAL_CLUSTER,
+            catalog::INITIAL_CLUSTER,
             "missing member name; expected NAME=https://HOST:2380",
         );
     }

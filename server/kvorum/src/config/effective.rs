@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use kvorum_admin_api::SettingReport;
-use kvorum_admin_api::settings::{self as catalog, LocalSetting};
+use kvorum_admin_api::settings::LocalSetting;
+use kvorum_settings::{self as catalog, SettingDefinition, SettingKind, host_settings};
 
-use super::options::{self, ConfigOption, OPTIONS};
 use super::settings::Config;
 use super::sources::ConfigSource;
 use super::units;
@@ -17,7 +17,7 @@ impl Config {
     /// Returns the effective value of every setting. No secrets are included: keys are configured as files, and only
     /// the paths are returned.
     pub(crate) fn effective(&self) -> Vec<SettingReport> {
-        OPTIONS.iter().map(|option| self.report(option)).collect()
+        host_settings().map(|option| self.report(option)).collect()
     }
 
     /// Returns the cluster settings that a flag, a variable or the configuration file overrides on this member.
@@ -28,7 +28,7 @@ impl Config {
                 given.source,
                 ConfigSource::Default | ConfigSource::EtcdDefault
             );
-            if !is_default && catalog::find(name).is_some() {
+            if !is_default && catalog::cluster_setting(name).is_some() {
                 let setting = LocalSetting {
                     value: given.value.clone(),
                     source: given.source.to_string(),
@@ -39,11 +39,11 @@ impl Config {
 
         // The mode determines the unit of the retention, so both must come from the same place.
         let pair = [
-            options::AUTO_COMPACTION_MODE,
-            options::AUTO_COMPACTION_RETENTION,
+            catalog::AUTO_COMPACTION_MODE,
+            catalog::AUTO_COMPACTION_RETENTION,
         ];
         if let Some(first) = pair.iter().find_map(|name| local.get(*name)).cloned() {
-            for option in pair.into_iter().filter_map(options::find) {
+            for option in pair.into_iter().filter_map(catalog::host_setting) {
                 local
                     .entry(option.name.to_owned())
                     .or_insert_with(|| LocalSetting {
@@ -64,7 +64,7 @@ impl Config {
                 ConfigSource::Flag(_) | ConfigSource::Variable(_) | ConfigSource::UserDefault => {
                     (*name, given.value.clone())
                 }
-                ConfigSource::File(path, _) => (options::CONFIG.name, path.display().to_string()),
+                ConfigSource::File(path, _) => (catalog::CONFIG.name, path.display().to_string()),
                 _ => continue,
             };
             if !flags.contains(&flag) {
@@ -83,7 +83,7 @@ impl Config {
         flags
     }
 
-    fn report(&self, option: &ConfigOption) -> SettingReport {
+    fn report(&self, option: &SettingDefinition) -> SettingReport {
         let given = self.given.get(option.name);
         let given = given.filter(|given| given.source != ConfigSource::Default);
         let default = option.default.map(|text| normalize(option, text));
@@ -113,20 +113,20 @@ impl Config {
     fn derived(&self, name: &str) -> Option<String> {
         let clients = self.listen.clients.iter().copied();
         let value = match name {
-            options::NAME => self.name.clone(),
-            options::CLUSTER_NAME => self.cluster.token.clone(),
-            options::LISTEN_CLIENT_URLS => list(clients.flat_map(ClientAddress::urls)),
-            options::ADVERTISE_CLIENT_URLS => list(&self.advertise_client_urls),
-            options::LISTEN_PEER_URLS => list(&self.listen.peers),
-            options::INITIAL_ADVERTISE_PEER_URLS => list(&self.peers.advertise),
-            options::CLIENT_CERT_AUTH => self.trust.client_cert_auth.to_string(),
-            options::IO_THREADS => self.io_threads.to_string(),
-            options::LOG_LEVEL => self.logging.level.as_str().to_ascii_lowercase(),
-            options::LOG_FORMAT => match self.logging.format {
+            catalog::NAME => self.name.clone(),
+            catalog::CLUSTER_NAME => self.cluster.token.clone(),
+            catalog::LISTEN_CLIENT_URLS => list(clients.flat_map(ClientAddress::urls)),
+            catalog::ADVERTISE_CLIENT_URLS => list(&self.advertise_client_urls),
+            catalog::LISTEN_PEER_URLS => list(&self.listen.peers),
+            catalog::INITIAL_ADVERTISE_PEER_URLS => list(&self.peers.advertise),
+            catalog::CLIENT_CERT_AUTH => self.trust.client_cert_auth.to_string(),
+            catalog::IO_THREADS => self.io_threads.to_string(),
+            catalog::LOG_LEVEL => self.logging.level.as_str().to_ascii_lowercase(),
+            catalog::LOG_FORMAT => match self.logging.format {
                 LogFormat::Json => "json".to_owned(),
                 LogFormat::Text => "text".to_owned(),
             },
-            options::WELCOME => self.logging.welcome.to_string(),
+            catalog::WELCOME => self.logging.welcome.to_string(),
             _ => return None,
         };
         (!value.is_empty()).then_some(value)
@@ -139,8 +139,8 @@ fn list(items: impl IntoIterator<Item: Display>) -> String {
 }
 
 /// Normalizes a value for display and comparison: sizes use their largest unit, and URL credentials are redacted.
-fn normalize(option: &ConfigOption, value: &str) -> String {
-    if option.value_name == "BYTES"
+fn normalize(option: &SettingDefinition, value: &str) -> String {
+    if matches!(option.kind, SettingKind::Bytes(..))
         && let Ok(bytes) = units::bytes(value)
     {
         return units::show_bytes(bytes);

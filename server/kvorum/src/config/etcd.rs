@@ -17,8 +17,9 @@ pub(crate) use command_line::{EtcdCommand, EtcdFlags, etcd_args, parse};
 pub(crate) use flags::{Effect, EtcdFlag, FLAGS};
 
 use self::flags::ValueFormat;
+use kvorum_settings as catalog;
+
 use super::error::{ConfigError, InvalidValue, quote_value};
-use super::options;
 use super::parser::EtcdRules;
 use super::settings::{Config, EtcdSettings};
 use super::sources::{Collected, ConfigSource, MergedConfig, RawValue};
@@ -75,7 +76,7 @@ pub(crate) fn read(
 
     if let (Some(urls), Some(given)) = (
         etcd_only.get("listen-client-http-urls"),
-        merged.get_mut(options::LISTEN_CLIENT_URLS),
+        merged.get_mut(catalog::LISTEN_CLIENT_URLS),
     ) {
         given.value = format!("{},{urls}", given.value);
     }
@@ -98,7 +99,7 @@ pub(crate) fn read(
     // Without this flag, etcd still requires client certificates if a CA is configured, but does not map their common
     // names to users.
     let certificate_users = merged
-        .get(options::CLIENT_CERT_AUTH)
+        .get(catalog::CLIENT_CERT_AUTH)
         .is_some_and(|given| given.value == "true");
 
     let mut config = complete(merged, rules, &dir)?;
@@ -122,8 +123,8 @@ fn complete(
 ) -> Result<Config, Vec<ConfigError>> {
     match super::complete(merged.clone(), Some(rules)) {
         Err(_) if dir.has_member() => {
-            merged.remove(options::INITIAL_CLUSTER);
-            merged.remove(options::INITIAL_CLUSTER_STATE);
+            merged.remove(catalog::INITIAL_CLUSTER);
+            merged.remove(catalog::INITIAL_CLUSTER_STATE);
             super::complete(merged, Some(rules))
         }
         completed => completed,
@@ -137,7 +138,7 @@ fn use_etcd_layout(
     warnings: &mut Vec<String>,
 ) -> EtcdDir {
     let root = merged
-        .get(options::DATA_DIR)
+        .get(catalog::DATA_DIR)
         .map(|given| given.value.clone());
     let wal_dir = etcd_only.get("wal-dir");
     let dir = EtcdDir::new(
@@ -145,7 +146,7 @@ fn use_etcd_layout(
         wal_dir.map(PathBuf::from),
     );
 
-    if let Some(given) = merged.get_mut(options::DATA_DIR) {
+    if let Some(given) = merged.get_mut(catalog::DATA_DIR) {
         given.value = dir.data_dir().display().to_string();
     }
     warnings.extend(wal_dir.map(|_| {
@@ -156,10 +157,10 @@ fn use_etcd_layout(
 }
 
 fn convert_retention(merged: &mut MergedConfig) -> Result<(), Vec<ConfigError>> {
-    let mode = merged.get(options::AUTO_COMPACTION_MODE);
+    let mode = merged.get(catalog::AUTO_COMPACTION_MODE);
     let is_periodic = mode.is_none_or(|mode| mode.value != "revision");
 
-    let key = options::AUTO_COMPACTION_RETENTION;
+    let key = catalog::AUTO_COMPACTION_RETENTION;
     if let Some(given) = merged.get_mut(key).filter(|given| given.value != "auto") {
         let converted = values::retention(&given.value, is_periodic);
         given.value = converted.map_err(|reason| {
@@ -200,10 +201,10 @@ fn choose_certificates(
             .is_some_and(|urls: &RawValue| urls.value.contains("https://"))
     };
     let is_only_metrics =
-        is_secure(options::LISTEN_METRICS_URLS) && !is_secure(options::LISTEN_CLIENT_URLS);
+        is_secure(catalog::LISTEN_METRICS_URLS) && !is_secure(catalog::LISTEN_CLIENT_URLS);
     if is_only_metrics
         && !tls::CLIENTS.has_files(merged)
-        && !merged.contains_key(options::ADVERTISE)
+        && !merged.contains_key(catalog::ADVERTISE)
     {
         let text =
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url";
@@ -215,7 +216,7 @@ fn choose_certificates(
         let value = "false".to_owned();
         let source = ConfigSource::EtcdDefault;
         merged
-            .entry(options::CLIENT_CERT_AUTH)
+            .entry(catalog::CLIENT_CERT_AUTH)
             .or_insert(RawValue { value, source });
     }
 
@@ -224,8 +225,8 @@ fn choose_certificates(
 
 /// Warns, as etcd does, about plaintext client URLs when a certificate is configured.
 fn plain_urls(merged: &MergedConfig) -> Option<String> {
-    merged.get(options::CERT_FILE)?;
-    let urls = &merged.get(options::LISTEN_CLIENT_URLS)?.value;
+    merged.get(catalog::CERT_FILE)?;
+    let urls = &merged.get(catalog::LISTEN_CLIENT_URLS)?.value;
     let plain = urls
         .split(',')
         .find(|url| url.trim().starts_with("http:"))?;
@@ -260,7 +261,7 @@ impl Translation {
             let value = format!("http://{address}");
             let source = ConfigSource::Flag("distributed-tracing-address");
             self.collected
-                .add(options::TRACING_ENDPOINT, RawValue { value, source });
+                .add(catalog::TRACING_ENDPOINT, RawValue { value, source });
         }
     }
 
@@ -322,19 +323,19 @@ impl Translation {
         };
         let value = match flag.effect {
             Effect::Is(
-                options::ADVERTISE_CLIENT_URLS
-                | options::INITIAL_ADVERTISE_PEER_URLS
-                | options::INITIAL_CLUSTER,
+                catalog::ADVERTISE_CLIENT_URLS
+                | catalog::INITIAL_ADVERTISE_PEER_URLS
+                | catalog::INITIAL_CLUSTER,
             ) => self.with_localhost(flag, value, &source),
             _ => value,
         };
 
         match flag.effect {
             // etcd has a flag and an address for what is one setting in kvorum.
-            Effect::Is(options::TRACING_ENDPOINT) if flag.format == ValueFormat::Bool => {
+            Effect::Is(catalog::TRACING_ENDPOINT) if flag.format == ValueFormat::Bool => {
                 self.sends_traces = value == "true";
             }
-            Effect::Is(options::TRACING_ENDPOINT) => self.collector = value,
+            Effect::Is(catalog::TRACING_ENDPOINT) => self.collector = value,
             Effect::Is(name) => self.collected.add(name, RawValue { value, source }),
             Effect::Own(_) => drop(self.etcd_only.insert(flag.name, value)),
             _ if value == flag.default => {}
@@ -374,33 +375,33 @@ impl Translation {
 fn add_defaults(collected: &mut Collected) {
     let is_set = |collected: &Collected, name| collected.get(name).is_some();
     let mut defaults = vec![
-        (options::NAME, "default".to_owned()),
-        (options::CLIENT_ALLOW_PLAINTEXT, "true".to_owned()),
-        (options::PEER_ALLOW_PLAINTEXT, "true".to_owned()),
-        (options::LISTEN_METRICS_URLS, "none".to_owned()),
-        (options::LISTEN_CONSOLE_URL, "none".to_owned()),
-        (options::WELCOME, "false".to_owned()),
-        (options::AUTO_COMPACTION_RETENTION, "0".to_owned()),
+        (catalog::NAME, "default".to_owned()),
+        (catalog::CLIENT_ALLOW_PLAINTEXT, "true".to_owned()),
+        (catalog::PEER_ALLOW_PLAINTEXT, "true".to_owned()),
+        (catalog::LISTEN_METRICS_URLS, "none".to_owned()),
+        (catalog::LISTEN_CONSOLE_URL, "none".to_owned()),
+        (catalog::WELCOME, "false".to_owned()),
+        (catalog::AUTO_COMPACTION_RETENTION, "0".to_owned()),
     ];
 
-    let name = collected.get(options::NAME).unwrap_or("default");
-    defaults.push((options::DATA_DIR, format!("{name}.etcd")));
-    if !is_set(collected, options::ADVERTISE) {
+    let name = collected.get(catalog::NAME).unwrap_or("default");
+    defaults.push((catalog::DATA_DIR, format!("{name}.etcd")));
+    if !is_set(collected, catalog::ADVERTISE) {
         let peers = [
-            options::LISTEN_PEER_URLS,
-            options::INITIAL_ADVERTISE_PEER_URLS,
+            catalog::LISTEN_PEER_URLS,
+            catalog::INITIAL_ADVERTISE_PEER_URLS,
         ];
         defaults.extend(peers.map(|name| (name, "http://localhost:2380".to_owned())));
 
-        if !is_set(collected, options::LISTEN_CLIENT_URLS) {
-            let clients = [options::LISTEN_CLIENT_URLS, options::ADVERTISE_CLIENT_URLS];
+        if !is_set(collected, catalog::LISTEN_CLIENT_URLS) {
+            let clients = [catalog::LISTEN_CLIENT_URLS, catalog::ADVERTISE_CLIENT_URLS];
             defaults.extend(clients.map(|name| (name, "http://localhost:2379".to_owned())));
         } else if collected
-            .get(options::LISTEN_CLIENT_URLS)
+            .get(catalog::LISTEN_CLIENT_URLS)
             .is_some_and(|urls| urls.contains("//0.0.0.0:") || urls.contains("//[::]:"))
         {
             defaults.push((
-                options::ADVERTISE_CLIENT_URLS,
+                catalog::ADVERTISE_CLIENT_URLS,
                 "http://localhost:2379".to_owned(),
             ));
         }

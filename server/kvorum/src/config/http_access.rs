@@ -1,24 +1,24 @@
 //! HTTP access to the client listeners: allowed hosts and origins, and the JSON gateway.
 
+use kvorum_settings as catalog;
 use kvorum_v3rpc::Access;
 
 use super::error::InvalidValue;
-use super::options;
 use super::parser::{ConfigParser, split};
 
 /// Matches any host or origin.
 const ANY: &str = "*";
 
 pub(super) fn read(parser: &mut ConfigParser) -> Option<Access> {
-    let gateway = parser.flag(options::ENABLE_GRPC_GATEWAY);
-    let origins = parser.read(options::CORS, |text| split(text).map(origin).collect());
-    let hosts = parser.read(options::HOST_WHITELIST, |text| {
+    let gateway = parser.flag(catalog::ENABLE_GRPC_GATEWAY);
+    let origins = parser.read(catalog::CORS, |text| split(text).map(origin).collect());
+    let hosts = parser.read(catalog::HOST_WHITELIST, |text| {
         Ok(split(text).map(str::to_owned).collect::<Vec<_>>())
     });
 
     // An invalid name matches no request.
     if let Some(reason) = hosts.iter().flatten().find_map(|name| host(name).err()) {
-        parser.tolerate(options::HOST_WHITELIST, &reason.to_string());
+        parser.tolerate(catalog::HOST_WHITELIST, &reason.to_string());
     }
 
     Some(Access {

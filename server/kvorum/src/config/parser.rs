@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kvorum_proto::parse_duration;
+use kvorum_settings::{SettingDefinition, SettingKind, host_setting};
 
 use super::error::{ConfigError, InvalidValue};
-use super::options;
 use super::sources::{ConfigSource, MergedConfig, RawValue};
 use super::units;
 use super::url::{self, ListenUrl, UnixUrl};
@@ -162,8 +162,20 @@ impl ConfigParser {
         })
     }
 
-    /// Parses an integer within bounds.
-    pub(crate) fn count(&mut self, key: &'static str, min: u64, max: u64) -> Option<u64> {
+    /// Checks a value exactly as the cluster setting of the same name is checked.
+    pub(crate) fn validated(&mut self, key: &'static str) -> Option<String> {
+        self.read(key, |text| {
+            units::validate(definition(key), text)?;
+            Ok(text.to_owned())
+        })
+    }
+
+    /// Parses an integer within the bounds of its setting.
+    pub(crate) fn count(&mut self, key: &'static str) -> Option<u64> {
+        let SettingKind::Integer(min, max) = definition(key).kind else {
+            unreachable!("{key} is not an integer");
+        };
+
         let is_etcd = self.etcd.is_some();
         let value = self.read(key, |text| {
             let value: Option<u64> = text.parse().ok();
@@ -174,21 +186,38 @@ impl ConfigParser {
         self.within(key, value, (min, max), |value| value.to_string())
     }
 
-    /// Parses a size within bounds.
-    pub(crate) fn bytes(&mut self, key: &'static str, min: u64, max: u64) -> Option<u64> {
+    /// Parses a size within the bounds of its setting.
+    pub(crate) fn bytes(&mut self, key: &'static str) -> Option<u64> {
+        let SettingKind::Bytes(min, max) = definition(key).kind else {
+            unreachable!("{key} is not a size");
+        };
+
         let value = self.read(key, units::bytes)?;
         self.within(key, value, (min, max), units::show_bytes)
     }
 
-    /// Parses a duration within bounds.
-    pub(crate) fn duration(
-        &mut self,
-        key: &'static str,
-        min: Duration,
-        max: Duration,
-    ) -> Option<Duration> {
-        let value = self.read(key, |text| Ok(parse_duration(text)?))?;
-        self.within(key, value, (min, max), units::show_duration)
+    /// Parses a duration within the bounds of its setting.
+    pub(crate) fn duration(&mut self, key: &'static str) -> Option<Duration> {
+        match definition(key).kind {
+            SettingKind::Duration(min, max) => {
+                let value = self.read(key, |text| Ok(parse_duration(text)?))?;
+                self.within(key, value, (min, max), units::show_duration)
+            }
+            SettingKind::LongDuration(min, max) => {
+                let value = self.read(key, units::days)?;
+                self.within(key, value, (min, max), units::show_days)
+            }
+            _ => unreachable!("{key} is not a duration"),
+        }
+    }
+
+    /// Parses one of the words that its setting allows.
+    pub(crate) fn choice(&mut self, key: &'static str) -> Option<&'static str> {
+        let SettingKind::Choice(words) = definition(key).kind else {
+            unreachable!("{key} is not a choice");
+        };
+
+        self.read(key, |text| units::choice(text, words))
     }
 
     /// Returns the names in an optional list.
@@ -256,13 +285,17 @@ impl ConfigParser {
 
     fn given(&self, key: &'static str) -> Option<RawValue> {
         self.merged.get(key).cloned().or_else(|| {
-            let default = options::find(key)?.default?;
+            let default = definition(key).default?;
             Some(RawValue {
                 value: default.to_owned(),
                 source: ConfigSource::Default,
             })
         })
     }
+}
+
+fn definition(key: &str) -> &'static SettingDefinition {
+    host_setting(key).unwrap_or_else(|| unreachable!("{key} is not a host setting"))
 }
 
 fn tcp_urls(text: &str) -> Result<Vec<ListenUrl>, InvalidValue> {

@@ -2,10 +2,10 @@
 
 use kvorum_member::peer::PeerTls;
 use kvorum_pki::tls::TlsPolicy;
+use kvorum_settings as catalog;
 
 use super::advertise::AdvertiseAddress;
 use super::cluster::ClusterSettings;
-use super::options;
 use super::parser::ConfigParser;
 use super::url::{ListenUrl, Scheme};
 use crate::config::certificates::tls;
@@ -32,16 +32,16 @@ pub(super) fn read(
     cluster: Option<&ClusterSettings>,
     advertised: Option<&AdvertiseAddress>,
 ) -> Option<PeerSettings> {
-    let announced = advertised.filter(|_| !parser.is_set(options::INITIAL_ADVERTISE_PEER_URLS));
+    let announced = advertised.filter(|_| !parser.is_set(catalog::INITIAL_ADVERTISE_PEER_URLS));
     let advertise = match announced {
         Some(announced) => Some(announced.peer_urls()),
-        None => parser.advertise_urls(options::INITIAL_ADVERTISE_PEER_URLS),
+        None => parser.advertise_urls(catalog::INITIAL_ADVERTISE_PEER_URLS),
     };
-    let allow_plaintext = parser.flag(options::PEER_ALLOW_PLAINTEXT)?;
+    let allow_plaintext = parser.flag(catalog::PEER_ALLOW_PLAINTEXT)?;
 
-    if !parser.flag(options::PEER_CLIENT_CERT_AUTH)? {
+    if !parser.flag(catalog::PEER_CLIENT_CERT_AUTH)? {
         parser.add_error(
-            options::PEER_CLIENT_CERT_AUTH,
+            catalog::PEER_CLIENT_CERT_AUTH,
             "cannot be disabled: members always verify each other's certificates",
         );
     }
@@ -49,9 +49,9 @@ pub(super) fn read(
     let (tls, tls_files) = tls::read_peers(parser, policy).unzip();
     let advertise = advertise?;
     let has_peers = cluster.map_or(0, |cluster| cluster.initial.len()) > 1;
-    if has_peers && listen.is_empty() && parser.unix_urls(options::LISTEN_PEER_URLS).is_empty() {
+    if has_peers && listen.is_empty() && parser.unix_urls(catalog::LISTEN_PEER_URLS).is_empty() {
         parser.add_error(
-            options::LISTEN_PEER_URLS,
+            catalog::LISTEN_PEER_URLS,
             "required, because initial-cluster lists other members",
         );
     }
@@ -85,18 +85,18 @@ fn check_plain(
                   --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --peer-allow-plaintext=true on a \
                   trusted network";
     if listen.iter().any(|url| url.scheme == Scheme::Http) {
-        parser.add_error(options::LISTEN_PEER_URLS, reason);
+        parser.add_error(catalog::LISTEN_PEER_URLS, reason);
     } else if !listen.is_empty() && advertise.iter().any(|url| url.starts_with("http://")) {
-        parser.add_error(options::INITIAL_ADVERTISE_PEER_URLS, reason);
+        parser.add_error(catalog::INITIAL_ADVERTISE_PEER_URLS, reason);
     }
 }
 
 /// Requires advertised peer URLs when listening on a wildcard address.
 fn check_advertised(parser: &mut ConfigParser, listen: &[ListenUrl]) {
     let is_wildcard = listen.iter().any(|url| url.address.ip().is_unspecified());
-    if is_wildcard && !parser.is_set(options::INITIAL_ADVERTISE_PEER_URLS) {
+    if is_wildcard && !parser.is_set(catalog::INITIAL_ADVERTISE_PEER_URLS) {
         parser.add_error(
-            options::LISTEN_PEER_URLS,
+            catalog::LISTEN_PEER_URLS,
             "a wildcard address cannot be advertised to peers; add --initial-advertise-peer-urls",
         );
     }

@@ -1,13 +1,13 @@
 //! Determines which changed settings a running member can apply.
 
-use super::options::{ConfigOption, OPTIONS, Reload};
+use kvorum_settings::{Reload, SettingDefinition, host_settings};
+
 use super::settings::Config;
 
 impl Config {
     /// Returns the names of settings that differ in `new` and take effect only after a restart.
     pub(crate) fn needs_restart(&self, new: &Self) -> Vec<&'static str> {
-        OPTIONS
-            .iter()
+        host_settings()
             .filter(|option| !self.can_apply(new, option))
             .map(|option| option.name)
             .collect()
@@ -16,7 +16,7 @@ impl Config {
     /// Copies the values from `new` that do not need a restart.
     pub(crate) fn apply_reloaded(&mut self, new: &Self) {
         self.logging.level = new.logging.level;
-        for option in OPTIONS {
+        for option in host_settings() {
             if option.reload != Reload::Never && self.can_apply(new, option) {
                 match new.given.get(option.name) {
                     Some(given) => self.given.insert(option.name, given.clone()),
@@ -26,7 +26,7 @@ impl Config {
         }
     }
 
-    fn can_apply(&self, new: &Self, option: &ConfigOption) -> bool {
+    fn can_apply(&self, new: &Self, option: &SettingDefinition) -> bool {
         let old = self.given.get(option.name).map(|given| &given.value);
         let new = new.given.get(option.name).map(|given| &given.value);
         match option.reload {

@@ -9,10 +9,10 @@ use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use kvorum_settings::{self as catalog, DATA_DIR_DEFAULT};
 use rustix::fs::OFlags;
 
 use super::advertise::{AUTO, AdvertiseAddress};
-use super::options::{self, DATA_DIR_DEFAULT};
 use super::parser::ConfigParser;
 use super::sources::{ConfigSource, MergedConfig, RawValue};
 use crate::data_dir::files::PKI;
@@ -28,8 +28,8 @@ const BYTES_MAX: u64 = 1024;
 
 /// Settings that override the saved address. Client URLs do not, because the member would lose its peer listener.
 const URLS: [&str; 2] = [
-    options::LISTEN_PEER_URLS,
-    options::INITIAL_ADVERTISE_PEER_URLS,
+    catalog::LISTEN_PEER_URLS,
+    catalog::INITIAL_ADVERTISE_PEER_URLS,
 ];
 
 /// Address of a member that is configured with `advertise` and no explicit peer URLs.
@@ -50,9 +50,9 @@ impl SavedAddress {
             return None;
         }
         Some(Self {
-            value: parser.merged().get(options::ADVERTISE)?.value.clone(),
+            value: parser.merged().get(catalog::ADVERTISE)?.value.clone(),
             hosts: parsed.hosts.clone(),
-            is_remembered: parser.is_remembered(options::ADVERTISE),
+            is_remembered: parser.is_remembered(catalog::ADVERTISE),
         })
     }
 
@@ -122,7 +122,7 @@ impl std::fmt::Display for SingleAddress {
 
 /// Adds the saved address if none is configured, and resolves `auto`.
 pub(super) fn add(merged: &mut MergedConfig) {
-    let data_dir = merged.get(options::DATA_DIR);
+    let data_dir = merged.get(catalog::DATA_DIR);
     let data_dir = data_dir.map_or(DATA_DIR_DEFAULT, |given| given.value.as_str());
     let pki = Path::new(data_dir).join(PKI);
 
@@ -134,7 +134,7 @@ pub(super) fn add(merged: &mut MergedConfig) {
     };
 
     let has_urls = URLS.iter().any(|key| merged.contains_key(key));
-    match (merged.get_mut(options::ADVERTISE), saved) {
+    match (merged.get_mut(catalog::ADVERTISE), saved) {
         (Some(given), _) if given.value == AUTO => {
             let chosen = match previous {
                 Some(previous) => Some(follow(SingleAddress::auto(previous.ip))),
@@ -145,7 +145,7 @@ pub(super) fn add(merged: &mut MergedConfig) {
         (None, Some(saved)) if !has_urls => {
             let value = previous.map_or(saved, |previous| follow(previous).to_string());
             let source = ConfigSource::Saved(pki.join(SAVED_ADDRESS_FILE));
-            merged.insert(options::ADVERTISE, RawValue { value, source });
+            merged.insert(catalog::ADVERTISE, RawValue { value, source });
         }
         _ => {}
     }
@@ -188,7 +188,7 @@ mod tests {
         secret_files::write_secret(&pki, SAVED_INTERFACE_FILE, b"absent0").expect("write");
 
         let read = |more: &[(&'static str, &str)]| {
-            let data_dir = (options::DATA_DIR, dir.display().to_string());
+            let data_dir = (catalog::DATA_DIR, dir.display().to_string());
             let more = more.iter().map(|(key, value)| (*key, (*value).to_owned()));
             let flags = [data_dir].into_iter().chain(more).collect();
             let settings = config::read(flags, std::iter::empty()).expect("valid settings");
@@ -213,25 +213,25 @@ mod tests {
         }
 
         assert_eq!(
-            read(&[(options::ADVERTISE, "10.9.0.4")]),
+            read(&[(catalog::ADVERTISE, "10.9.0.4")]),
             at("10.9.0.4", false)
         );
 
-        let clients = (options::LISTEN_CLIENT_URLS, "https://127.0.0.1:2379");
+        let clients = (catalog::LISTEN_CLIENT_URLS, "https://127.0.0.1:2379");
         assert_eq!(read(&[clients]), at("10.9.0.3", true));
-        let explicit = (options::ADVERTISE, "10.9.0.4");
+        let explicit = (catalog::ADVERTISE, "10.9.0.4");
         assert_eq!(read(&[clients, explicit]), at("10.9.0.4", false));
 
         let peers = "https://10.9.0.5:2390";
         assert_eq!(
-            read(&[(options::LISTEN_PEER_URLS, peers)]),
+            read(&[(catalog::LISTEN_PEER_URLS, peers)]),
             (Some(peers.to_owned()), None)
         );
 
         let published = |urls: &str| {
             let flags = vec![
-                (options::DATA_DIR, dir.display().to_string()),
-                (options::LISTEN_CLIENT_URLS, urls.to_owned()),
+                (catalog::DATA_DIR, dir.display().to_string()),
+                (catalog::LISTEN_CLIENT_URLS, urls.to_owned()),
             ];
             let settings = config::read(flags, std::iter::empty()).expect("valid settings");
             settings.advertise_client_urls

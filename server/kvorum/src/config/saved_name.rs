@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use super::options::{self, DATA_DIR_DEFAULT};
+use kvorum_settings::{self as catalog, DATA_DIR_DEFAULT};
+
 use super::sources::{ConfigSource, MergedConfig, RawValue};
 use crate::data_dir::files::MEMBER;
 
@@ -12,21 +13,21 @@ const ETCD_DEFAULT: &str = "default";
 
 /// Adds the name if it is unset.
 pub(super) fn add(merged: &mut MergedConfig) {
-    if merged.contains_key(options::NAME) {
+    if merged.contains_key(catalog::NAME) {
         return;
     }
 
-    let data_dir = merged.get(options::DATA_DIR);
+    let data_dir = merged.get(catalog::DATA_DIR);
     let data_dir = data_dir.map_or(DATA_DIR_DEFAULT, |given| given.value.as_str());
     let file = Path::new(data_dir).join(MEMBER);
     let (value, source) = match saved(&file) {
         Some(name) => (name, ConfigSource::Saved(file)),
         None => {
-            let has_initial_cluster = merged.contains_key(options::INITIAL_CLUSTER);
+            let has_initial_cluster = merged.contains_key(catalog::INITIAL_CLUSTER);
             (default_name(has_initial_cluster), ConfigSource::Default)
         }
     };
-    merged.insert(options::NAME, RawValue { value, source });
+    merged.insert(catalog::NAME, RawValue { value, source });
 }
 
 /// Returns the default name of a new member. With `--initial-cluster`, the name must match an entry in that list, so
@@ -61,7 +62,7 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("kvorum-saved-name-{}", std::process::id()));
         fs::create_dir_all(&dir).expect("write");
         let read = |more: &[(&'static str, &str)]| {
-            let data_dir = (options::DATA_DIR, dir.display().to_string());
+            let data_dir = (catalog::DATA_DIR, dir.display().to_string());
             let more = more.iter().map(|(key, value)| (*key, (*value).to_owned()));
             let flags = [data_dir].into_iter().chain(more).collect();
             config::read(flags, std::iter::empty())
@@ -73,13 +74,13 @@ mod tests {
             host_name().or_else(|| Some(ETCD_DEFAULT.into()))
         );
 
-        let first = (options::INITIAL_CLUSTER, "default=https://127.0.0.1:2380");
-        let listen = (options::LISTEN_PEER_URLS, "https://127.0.0.1:2380");
+        let first = (catalog::INITIAL_CLUSTER, "default=https://127.0.0.1:2380");
+        let listen = (catalog::LISTEN_PEER_URLS, "https://127.0.0.1:2380");
         assert_eq!(read(&[first, listen]), ETCD_DEFAULT);
 
         fs::write(dir.join(MEMBER), r#"{"name":"edge-7"}"#).expect("write");
         assert_eq!(read(&[]), "edge-7");
-        assert_eq!(read(&[(options::NAME, "b")]), "b");
+        assert_eq!(read(&[(catalog::NAME, "b")]), "b");
         let _ = fs::remove_dir_all(&dir);
     }
 }

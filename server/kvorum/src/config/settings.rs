@@ -10,6 +10,7 @@ use kvorum_member::CompactionPolicy;
 use kvorum_member::auth_tokens::AuthOptions;
 use kvorum_pki::acme::AcmeOptions;
 use kvorum_pki::tls::TlsPolicy;
+use kvorum_settings as catalog;
 use kvorum_v3rpc::Access;
 use rustls::ServerConfig;
 
@@ -24,7 +25,7 @@ use super::sources::MergedConfig;
 use super::traces::{self, TraceConfig};
 use super::url::{ClientAddress, ListenUrl, ListenUrls, Scheme};
 use super::user_dir::is_writable;
-use super::{auth, compaction, http_access, logging, options, units};
+use super::{auth, compaction, http_access, logging, units};
 use crate::config::certificates::ca::{self, CaConfig};
 use crate::config::certificates::{acme, plaintext, tls, tls_policy};
 use crate::data_dir::etcd::EtcdDir;
@@ -119,10 +120,6 @@ pub(crate) struct TimingConfig {
     pub(crate) grpc_keepalive_timeout: Duration,
 }
 
-const SECOND: Duration = Duration::from_secs(1);
-const MIB: u64 = 1 << 20;
-const IO_THREADS_MAX: u64 = 128;
-
 /// Validates all settings. Reports all problems, not only the first.
 pub(super) fn check(mut parser: ConfigParser) -> Result<Config, Vec<ConfigError>> {
     match settings(&mut parser) {
@@ -148,7 +145,7 @@ impl Config {
 
 fn settings(parser: &mut ConfigParser) -> Option<Config> {
     let data_dir = data_dir(parser);
-    let name = parser.name(options::NAME);
+    let name = parser.name(catalog::NAME);
     let cluster = cluster::read(parser);
     let advertised = AdvertiseAddress::read(parser);
     let advertise = advertised
@@ -184,8 +181,8 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
     }
 
     // Only validated here: the member reads it as an override of the cluster setting.
-    if parser.is_set(options::CLUSTER_NAME) {
-        parser.name(options::CLUSTER_NAME);
+    if parser.is_set(catalog::CLUSTER_NAME) {
+        parser.validated(catalog::CLUSTER_NAME);
     }
 
     let limits = limits(parser);
@@ -196,7 +193,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
     let auth = auth::read(parser);
     let timing = timing(parser);
     let io_threads = io_threads(parser);
-    let extensive_metrics = extensive_metrics(parser);
+    let metrics = parser.choice(catalog::METRICS);
     let console = listen.as_ref().and_then(|listen| listen.console);
     let console_acme = acme::read(parser, data_dir.as_deref(), console);
     let logging = logging::read(parser);
@@ -230,7 +227,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         auth: auth?,
         timing: timing?,
         io_threads: usize::try_from(io_threads?).ok()?,
-        extensive_metrics: extensive_metrics?,
+        extensive_metrics: metrics? == "extensive",
         console_login: console_login?,
         console_acme: console_acme?,
         logging: logging?,
@@ -246,40 +243,31 @@ fn advertise_client_urls(
     listen: Option<&ListenUrls>,
 ) -> Option<Vec<String>> {
     // Configured listeners take precedence over a saved address, unless they cannot be advertised.
-    let uses_listeners = parser.is_remembered(options::ADVERTISE)
-        && parser.is_set(options::LISTEN_CLIENT_URLS)
+    let uses_listeners = parser.is_remembered(catalog::ADVERTISE)
+        && parser.is_set(catalog::LISTEN_CLIENT_URLS)
         && !listen.is_some_and(has_wildcard_client);
 
     match advertised {
-        Some(advertised) if !uses_listeners && !parser.is_set(options::ADVERTISE_CLIENT_URLS) => {
+        Some(advertised) if !uses_listeners && !parser.is_set(catalog::ADVERTISE_CLIENT_URLS) => {
             Some(advertised.client_urls())
         }
-        _ => parser.advertise_urls(options::ADVERTISE_CLIENT_URLS),
+        _ => parser.advertise_urls(catalog::ADVERTISE_CLIENT_URLS),
     }
 }
 
 fn io_threads(parser: &mut ConfigParser) -> Option<u64> {
-    if parser.is_set(options::IO_THREADS) {
-        parser.count(options::IO_THREADS, 1, IO_THREADS_MAX)
+    if parser.is_set(catalog::IO_THREADS) {
+        parser.count(catalog::IO_THREADS)
     } else {
         Some(default_io_threads())
     }
 }
 
-fn extensive_metrics(parser: &mut ConfigParser) -> Option<bool> {
-    parser.read(options::METRICS, |text| match text {
-        "basic" => Ok(false),
-        "extensive" => Ok(true),
-        _ => Err("use basic or extensive".into()),
-    })
-}
-
 fn console_login(parser: &mut ConfigParser) -> Option<Login> {
-    parser.read(options::CONSOLE_LOGIN, |text| match text {
-        "off" => Ok(Login::Off),
-        "required" => Ok(Login::Required),
-        _ => Err("use required or off".into()),
-    })
+    match parser.choice(catalog::CONSOLE_LOGIN)? {
+        "off" => Some(Login::Off),
+        _ => Some(Login::Required),
+    }
 }
 
 /// Returns half the CPU count, leaving the rest for the replica and log threads, but at least two on a multi-core host.
@@ -288,15 +276,15 @@ fn default_io_threads() -> u64 {
     match cpus {
         1 => 1,
         2..=4 => 2,
-        more => (more as u64 / 2).min(IO_THREADS_MAX),
+        more => (more as u64 / 2).min(catalog::IO_THREADS_MAX),
     }
 }
 
 fn data_dir(parser: &mut ConfigParser) -> Option<PathBuf> {
-    let path = parser.path(options::DATA_DIR)?;
-    if !parser.is_set(options::DATA_DIR) && !is_writable(&path) {
+    let path = parser.path(catalog::DATA_DIR)?;
+    if !parser.is_set(catalog::DATA_DIR) && !is_writable(&path) {
         parser.add_error(
-            options::DATA_DIR,
+            catalog::DATA_DIR,
             "not writable by this user; use sudo if the service is installed, or specify a directory with --data-dir",
         );
         return None;
@@ -310,17 +298,17 @@ fn listen(
     login: Option<Login>,
 ) -> Option<ListenUrls> {
     let clients = match advertised {
-        Some(advertised) if !parser.is_set(options::LISTEN_CLIENT_URLS) => {
+        Some(advertised) if !parser.is_set(catalog::LISTEN_CLIENT_URLS) => {
             Some(advertised.clients())
         }
-        _ => parser.listen_urls(options::LISTEN_CLIENT_URLS),
+        _ => parser.listen_urls(catalog::LISTEN_CLIENT_URLS),
     };
 
-    let metrics = parser.listen_urls_or_none(options::LISTEN_METRICS_URLS);
-    let console = parser.listen_urls_or_none(options::LISTEN_CONSOLE_URL);
+    let metrics = parser.listen_urls_or_none(catalog::LISTEN_METRICS_URLS);
+    let console = parser.listen_urls_or_none(catalog::LISTEN_CONSOLE_URL);
     let peers = match advertised {
-        Some(advertised) if !parser.is_set(options::LISTEN_PEER_URLS) => Some(advertised.peers()),
-        _ => parser.optional_listen_urls(options::LISTEN_PEER_URLS),
+        Some(advertised) if !parser.is_set(catalog::LISTEN_PEER_URLS) => Some(advertised.peers()),
+        _ => parser.optional_listen_urls(catalog::LISTEN_PEER_URLS),
     };
     if let Some(&[url, ..]) = console.as_deref() {
         let count = console.as_deref().map_or(0, <[_]>::len);
@@ -333,16 +321,16 @@ fn listen(
     let peers = peers?;
     plaintext::check(parser, &clients, &metrics, &console);
 
-    let unix_clients = parser.unix_urls(options::LISTEN_CLIENT_URLS);
+    let unix_clients = parser.unix_urls(catalog::LISTEN_CLIENT_URLS);
     if clients.is_empty() && unix_clients.is_empty() {
-        parser.add_error(options::LISTEN_CLIENT_URLS, "at least one URL is required");
+        parser.add_error(catalog::LISTEN_CLIENT_URLS, "at least one URL is required");
     }
 
     let all = [
-        (options::LISTEN_CLIENT_URLS, clients.as_slice()),
-        (options::LISTEN_METRICS_URLS, metrics.as_slice()),
-        (options::LISTEN_CONSOLE_URL, console.as_slice()),
-        (options::LISTEN_PEER_URLS, peers.as_slice()),
+        (catalog::LISTEN_CLIENT_URLS, clients.as_slice()),
+        (catalog::LISTEN_METRICS_URLS, metrics.as_slice()),
+        (catalog::LISTEN_CONSOLE_URL, console.as_slice()),
+        (catalog::LISTEN_PEER_URLS, peers.as_slice()),
     ];
     check_collisions(parser, &all);
 
@@ -352,15 +340,15 @@ fn listen(
         console: console.first().copied(),
         peers,
         unix_clients,
-        unix_metrics: parser.unix_urls(options::LISTEN_METRICS_URLS),
-        unix_peers: parser.unix_urls(options::LISTEN_PEER_URLS),
+        unix_metrics: parser.unix_urls(catalog::LISTEN_METRICS_URLS),
+        unix_peers: parser.unix_urls(catalog::LISTEN_PEER_URLS),
     })
 }
 
 /// Restricts a console without TLS or without a login to loopback: otherwise passwords could be read on the network,
 /// or every client could read all keys.
 fn check_console(parser: &mut ConfigParser, url: ListenUrl, count: usize, login: Option<Login>) {
-    let key = options::LISTEN_CONSOLE_URL;
+    let key = catalog::LISTEN_CONSOLE_URL;
     let port = url.address.port();
     if count > 1 {
         parser.add_error(key, "only one URL is allowed");
@@ -394,7 +382,7 @@ fn check_collisions(parser: &mut ConfigParser, all: &[(&'static str, &[ListenUrl
     for (index, (key, url)) in urls.iter().enumerate() {
         for (other_key, other) in urls.iter().skip(index + 1) {
             let shared_by_schemes = key == other_key
-                && *key == options::LISTEN_CLIENT_URLS
+                && *key == catalog::LISTEN_CLIENT_URLS
                 && url.address == other.address
                 && url.scheme != other.scheme;
             if url.collides_with(other) && !shared_by_schemes {
@@ -441,28 +429,28 @@ fn has_wildcard_client(listen: &ListenUrls) -> bool {
 
 /// Requires advertised client URLs when listening on a wildcard address.
 fn check_advertised(parser: &mut ConfigParser, listen: &ListenUrls) {
-    if has_wildcard_client(listen) && !parser.is_set(options::ADVERTISE_CLIENT_URLS) {
+    if has_wildcard_client(listen) && !parser.is_set(catalog::ADVERTISE_CLIENT_URLS) {
         parser.add_error(
-            options::LISTEN_CLIENT_URLS,
+            catalog::LISTEN_CLIENT_URLS,
             "a wildcard address cannot be advertised to clients; add --advertise-client-urls",
         );
     }
 }
 
 fn limits(parser: &mut ConfigParser) -> Option<ServerLimits> {
-    let quota = parser.bytes(options::QUOTA_BACKEND_BYTES, 16 << 10, 1 << 50);
-    let ops = parser.count(options::MAX_TXN_OPS, 1, 100_000);
-    let request = parser.bytes(options::MAX_REQUEST_BYTES, 1 << 10, 64 * MIB);
-    let streams = parser.count(options::MAX_CONCURRENT_STREAMS, 1, u64::from(u32::MAX));
-    let client_requests = parser.count(options::MAX_CLIENT_REQUESTS, 1, 1_000_000);
-    let client_streams = parser.count(options::MAX_CLIENT_STREAMS, 1, u64::from(u32::MAX));
-    let memory_limit_bytes = if parser.is_set(options::MEMORY_LIMIT) {
-        Some(parser.bytes(options::MEMORY_LIMIT, 32 * MIB, 1 << 50)?)
+    let quota = parser.bytes(catalog::QUOTA_BACKEND_BYTES);
+    let ops = parser.count(catalog::MAX_TXN_OPS);
+    let request = parser.bytes(catalog::MAX_REQUEST_BYTES);
+    let streams = parser.count(catalog::MAX_CONCURRENT_STREAMS);
+    let client_requests = parser.count(catalog::MAX_CLIENT_REQUESTS);
+    let client_streams = parser.count(catalog::MAX_CLIENT_STREAMS);
+    let memory_limit_bytes = if parser.is_set(catalog::MEMORY_LIMIT) {
+        Some(parser.bytes(catalog::MEMORY_LIMIT)?)
     } else {
         None
     };
-    let large = if parser.is_set(options::LARGE_REQUEST_MEMORY) {
-        Some(parser.bytes(options::LARGE_REQUEST_MEMORY, MIB, 1 << 50)?)
+    let large = if parser.is_set(catalog::LARGE_REQUEST_MEMORY) {
+        Some(parser.bytes(catalog::LARGE_REQUEST_MEMORY)?)
     } else {
         None
     };
@@ -480,26 +468,19 @@ fn limits(parser: &mut ConfigParser) -> Option<ServerLimits> {
 }
 
 fn timing(parser: &mut ConfigParser) -> Option<TimingConfig> {
-    let heartbeat = parser.duration(options::HEARTBEAT_INTERVAL, SECOND / 1000, 10 * SECOND);
-    let election = parser.duration(options::ELECTION_TIMEOUT, SECOND / 100, 50 * SECOND);
-    let progress = parser.duration(
-        options::WATCH_PROGRESS_NOTIFY_INTERVAL,
-        SECOND / 10,
-        24 * 3600 * SECOND,
-    );
-
-    let ping =
-        |parser: &mut ConfigParser, key| parser.duration(key, SECOND / 1000, 24 * 3600 * SECOND);
-    let min_time = ping(parser, options::GRPC_KEEPALIVE_MIN_TIME);
-    let interval = ping(parser, options::GRPC_KEEPALIVE_INTERVAL);
-    let timeout = ping(parser, options::GRPC_KEEPALIVE_TIMEOUT);
+    let heartbeat = parser.duration(catalog::HEARTBEAT_INTERVAL);
+    let election = parser.duration(catalog::ELECTION_TIMEOUT);
+    let progress = parser.duration(catalog::WATCH_PROGRESS_NOTIFY_INTERVAL);
+    let min_time = parser.duration(catalog::GRPC_KEEPALIVE_MIN_TIME);
+    let interval = parser.duration(catalog::GRPC_KEEPALIVE_INTERVAL);
+    let timeout = parser.duration(catalog::GRPC_KEEPALIVE_TIMEOUT);
     let heartbeat = heartbeat?;
     let election = election?;
     if election < heartbeat * 5 {
         let interval = units::show_duration(heartbeat);
         let minimum = units::show_duration(heartbeat * 5);
         parser.add_error(
-            options::ELECTION_TIMEOUT,
+            catalog::ELECTION_TIMEOUT,
             &format!(
                 "must be at least five times heartbeat-interval ({interval}), or one late heartbeat triggers an election; \
                  use {minimum} or more"

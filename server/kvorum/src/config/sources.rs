@@ -6,10 +6,10 @@ use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use kvorum_settings::{self as catalog, CONFIG, SettingDefinition, VARIABLE_PREFIX, host_settings};
 use toml::de::{DeTable, DeValue};
 
 use super::error::{ConfigError, quote_value};
-use super::options::{self, CONFIG, OPTIONS, VARIABLE_PREFIX};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConfigSource {
@@ -137,8 +137,7 @@ impl Collected {
             return;
         };
 
-        let known = OPTIONS
-            .iter()
+        let known = host_settings()
             .chain([&CONFIG])
             .find(|key| key.variable() == variable);
         match known {
@@ -152,10 +151,7 @@ impl Collected {
                 },
             ),
             None => {
-                let names: Vec<String> = OPTIONS
-                    .iter()
-                    .map(options::ConfigOption::variable)
-                    .collect();
+                let names: Vec<String> = host_settings().map(SettingDefinition::variable).collect();
                 let hint = did_you_mean(&variable, names.iter().map(String::as_str));
                 self.problems.push(ConfigError::new(format!(
                     "unknown variable {variable}{hint}"
@@ -198,8 +194,8 @@ impl Collected {
     }
 
     fn add_file_key(&mut self, name: &str, value: &DeValue<'_>, source: ConfigSource) {
-        let Some(key) = options::find(name) else {
-            let hint = did_you_mean(name, OPTIONS.iter().map(|key| key.name));
+        let Some(key) = catalog::host_setting(name) else {
+            let hint = did_you_mean(name, host_settings().map(|key| key.name));
             self.problems.push(ConfigError::new(format!(
                 "unknown key {} ({source}){hint}",
                 quote_value(name)
@@ -226,9 +222,13 @@ fn is_unrelated_variable(variable: &str) -> bool {
         || name.starts_with("SERVICE_")
 }
 
+/// Suggests the known name closest to a mistyped one; empty if none is close enough.
 fn did_you_mean<'a>(typed: &str, known: impl Iterator<Item = &'a str>) -> String {
-    options::suggest(typed, known)
-        .map(|name| format!("; did you mean {name}?"))
+    known
+        .map(|name| (strsim::jaro_winkler(typed, name), name))
+        .filter(|(similarity, _)| *similarity > 0.8)
+        .max_by(|a, b| a.0.total_cmp(&b.0))
+        .map(|(_, name)| format!("; did you mean {name}?"))
         .unwrap_or_default()
 }
 

@@ -149,7 +149,11 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
     ("initial-cluster-token", "", "must not be empty"),
     ("initial-cluster", "http://x:1", "invalid member"),
     ("initial-cluster", "=http://x:1", "missing member name"),
-    ("initial-cluster-state", "old", "use new or existing"),
+    (
+        "initial-cluster-state",
+        "old",
+        "must be one of new, existing",
+    ),
     (
         "initial-cluster-state",
         "existing",
@@ -274,8 +278,12 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
         "unknown unit \"d\": use ms, s, m or h",
     ),
     ("grpc-keepalive-min-time", "0s", "must be from 1ms to 24h"),
-    ("log-level", "verbose", "use debug, info, warn or error"),
-    ("log-format", "xml", "use json or text"),
+    (
+        "log-level",
+        "verbose",
+        "must be one of debug, info, warn, error",
+    ),
+    ("log-format", "xml", "must be one of json, text"),
 ];
 
 #[test]

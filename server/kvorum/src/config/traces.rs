@@ -1,6 +1,7 @@
 //! Tracing settings.
 
-use super::options;
+use kvorum_settings as catalog;
+
 use super::parser::ConfigParser;
 use super::url;
 
@@ -14,12 +15,12 @@ pub(crate) struct TraceConfig {
 
 /// Parses the settings. The inner value is `None` if no traces are sent.
 pub(super) fn read(parser: &mut ConfigParser) -> Option<Option<TraceConfig>> {
-    let per_million = parser.count(options::TRACING_SAMPLES_PER_MILLION, 0, 1_000_000)?;
-    if !parser.is_set(options::TRACING_ENDPOINT) {
+    let per_million = parser.count(catalog::TRACING_SAMPLES_PER_MILLION)?;
+    if !parser.is_set(catalog::TRACING_ENDPOINT) {
         return Some(None);
     }
 
-    let url = parser.read(options::TRACING_ENDPOINT, |text| {
+    let url = parser.read(catalog::TRACING_ENDPOINT, |text| {
         if text.starts_with("https://") {
             return Err(
                 "must be an http:// URL; run a local collector to forward traces over TLS".into(),

@@ -3,7 +3,8 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use super::options::DATA_DIR_DEFAULT;
+use kvorum_settings::DATA_DIR_DEFAULT;
+
 use crate::data_dir::files::MEMBER;
 
 /// Whether a user's data directory that does not exist yet may be selected.

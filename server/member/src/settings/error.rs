@@ -8,7 +8,7 @@ use crate::inspect::console_changes::ConsoleRequestError;
 /// Error of a change to cluster settings or task records. Never contains a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
-    /// The catalog has no such setting.
+    /// There is no such cluster setting.
     #[error("unknown cluster setting {0:?}; `kvorum config list` shows all of them")]
     Unknown(String),
     /// A value is invalid.

@@ -8,14 +8,16 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use kvorum_admin_api::format;
 use kvorum_admin_api::settings::{
-    self as catalog, AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, CATALOG, ClusterSetting,
-    LocalSetting, MemberConfig, QUOTA_BACKEND_BYTES, SettingChanges, SettingDefinition,
-    SettingFailure, SettingTopic,
+    ClusterSetting, LocalSetting, MemberConfig, SettingChanges, SettingFailure,
 };
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::console::RECORD_BYTES_MAX;
 use kvorum_proto::kvorumpb::{
     self, RecordPut, SettingsUpdate, cluster_setting::Value, console_op::Op,
+};
+use kvorum_settings::{
+    self as catalog, AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, QUOTA_BACKEND_BYTES,
+    SettingDefinition, SettingTopic, cluster_settings,
 };
 use tokio::sync::watch;
 
@@ -94,7 +96,7 @@ impl SettingsHandle {
         self.handle.shared.ca_keys.get().is_some()
     }
 
-    /// Returns all settings of the catalog with their replicated values, except those of secrets.
+    /// Returns all cluster settings with their replicated values, except those of secrets.
     #[must_use]
     pub fn list(&self) -> Vec<ClusterSetting> {
         let table = self.view().table;
@@ -113,7 +115,7 @@ impl SettingsHandle {
                 changed_unix_ms: stored.map(|stored| stored.changed_unix_ms),
             }
         };
-        CATALOG.iter().map(describe).collect()
+        cluster_settings().map(describe).collect()
     }
 
     /// Returns an update that sets all replicated values, for a cluster with the same seal key.
@@ -137,7 +139,7 @@ impl SettingsHandle {
     pub fn member_config(&self) -> MemberConfig {
         let mut local = BTreeMap::clone(&self.view().local);
         for (name, setting) in &mut local {
-            if catalog::find(name).is_none_or(|definition| definition.is_secret) {
+            if catalog::cluster_setting(name).is_none_or(|definition| definition.is_secret) {
                 setting.value.clear();
             }
         }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use futures_util::future::BoxFuture;
-use kvorum_admin_api::settings::{
-    AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, LocalSetting, QUOTA_BACKEND_BYTES,
-    SettingTopic,
-};
+use kvorum_admin_api::settings::LocalSetting;
 use kvorum_core::console::SettingsTable;
+use kvorum_settings::{
+    AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, QUOTA_BACKEND_BYTES, SettingTopic,
+};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use kvorum_admin_api::base64;
-use kvorum_admin_api::settings::{
-    self as catalog, SettingChanges, SettingDefinition, SettingTopic,
-};
+use kvorum_admin_api::settings::SettingChanges;
 use kvorum_pki::seal::{self, SealKey};
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_proto::kvorumpb::{ClusterSetting, SettingsUpdate};
+use kvorum_settings::{self as catalog, SettingDefinition, SettingTopic};
 use prost::Message as _;
 
 use crate::inspect::console_changes::ConsoleRequestError;
@@ -27,7 +26,7 @@ impl PreparedUpdate {
     ) -> Result<Self, SettingsError> {
         let mut update = SettingsUpdate::default();
         for (name, text) in &changes.0 {
-            let definition = catalog::find(name)
+            let definition = catalog::cluster_setting(name)
                 .ok_or_else(|| SettingsError::Unknown(name.chars().take(64).collect()))?;
             let value = text
                 .as_deref()
@@ -68,7 +67,7 @@ impl PreparedUpdate {
             .0
             .settings
             .iter()
-            .filter_map(|setting| catalog::find(&setting.name));
+            .filter_map(|setting| catalog::cluster_setting(&setting.name));
         definitions.any(|definition| definition.topic == topic)
     }
 

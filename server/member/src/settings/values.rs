@@ -3,9 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use kvorum_admin_api::settings::{SettingDefinition, SettingKind, VALUE_BYTES_MAX};
 use kvorum_core::compactor::Retention;
 use kvorum_proto::{DurationError, parse_duration};
+use kvorum_settings::{SettingDefinition, SettingKind, VALUE_BYTES_MAX};
 
 use crate::options::CompactionPolicy;
 
@@ -45,7 +45,7 @@ impl From<&str> for InvalidValue {
 }
 
 /// Checks a value against the definition of its setting.
-pub(super) fn validate(definition: &SettingDefinition, text: &str) -> Result<(), InvalidValue> {
+pub fn validate(definition: &SettingDefinition, text: &str) -> Result<(), InvalidValue> {
     if text.trim().is_empty() {
         return Err("must not be empty; unset it instead".into());
     }
@@ -53,40 +53,58 @@ pub(super) fn validate(definition: &SettingDefinition, text: &str) -> Result<(),
         return Err(format!("must be at most {} KiB long", VALUE_BYTES_MAX / 1024).into());
     }
 
-    // The errors of serde are discarded, because they may quote a secret.
-    let error =
-        match definition.kind {
-            SettingKind::Text if text.contains(char::is_control) => {
-                Some("must be one line without control characters".to_owned())
-            }
-            SettingKind::Choice(choices) if !choices.contains(&text) => {
-                Some(format!("must be one of {}", choices.join(", ")))
-            }
-            SettingKind::Bytes { min, max } if !(min..=max).contains(&bytes(text)?) => Some(
-                format!("must be from {} to {}", show_bytes(min), show_bytes(max)),
-            ),
-            SettingKind::Duration { min_s, max_s }
-                if !(min_s..=max_s).contains(&days(text)?.as_secs()) =>
-            {
-                let [min, max] =
-                    [min_s, max_s].map(|seconds| show_duration(Duration::from_secs(seconds)));
-                Some(format!("must be from {min} to {max}"))
-            }
-            SettingKind::List if serde_json::from_str::<Vec<String>>(text).is_err() => {
-                Some(r#"must be a JSON array of strings, such as ["a", "b"]"#.to_owned())
-            }
-            SettingKind::Json if serde_json::from_str::<serde_json::Value>(text).is_err() => {
-                Some("must be valid JSON".to_owned())
-            }
-            _ => None,
-        };
+    match definition.kind {
+        SettingKind::Text if text.contains(char::is_control) => {
+            return Err("must be one line without control characters".into());
+        }
+        SettingKind::Text | SettingKind::MultilineText => {}
+        SettingKind::Bool => {
+            choice(text, &["true", "false"])?;
+        }
+        SettingKind::Choice(words) => {
+            choice(text, words)?;
+        }
+        SettingKind::Integer(min, max) => {
+            let number = text.parse().map_err(|_| "must be an integer")?;
+            check_bounds(number, min, max, |bound| bound.to_string())?;
+        }
+        SettingKind::Bytes(min, max) => check_bounds(bytes(text)?, min, max, show_bytes)?,
+        SettingKind::Duration(min, max) => {
+            check_bounds(parse_duration(text)?, min, max, show_duration)?;
+        }
+        SettingKind::LongDuration(min, max) => check_bounds(days(text)?, min, max, show_days)?,
+        // The errors of serde are discarded, because they may quote a secret.
+        SettingKind::List => {
+            serde_json::from_str::<Vec<String>>(text)
+                .map_err(|_| r#"must be a JSON array of strings, such as ["a", "b"]"#)?;
+        }
+        SettingKind::Json => {
+            serde_json::from_str::<serde_json::Value>(text).map_err(|_| "must be valid JSON")?;
+        }
+    }
 
-    let error = error.or_else(|| {
-        definition
-            .validator
-            .and_then(|validator| validator(text).err())
-    });
-    error.map_or(Ok(()), |reason| Err(reason.into()))
+    match definition.validator {
+        Some(validator) => Ok(validator(text)?),
+        None => Ok(()),
+    }
+}
+
+fn check_bounds<T: Ord + Copy>(
+    value: T,
+    min: T,
+    max: T,
+    show: fn(T) -> String,
+) -> Result<(), InvalidValue> {
+    if (min..=max).contains(&value) {
+        return Ok(());
+    }
+    Err(format!("must be from {} to {}", show(min), show(max)).into())
+}
+
+/// Returns the one of `words` that equals `text`.
+pub fn choice(text: &str, words: &[&'static str]) -> Result<&'static str, InvalidValue> {
+    let word = words.iter().copied().find(|word| *word == text);
+    word.ok_or_else(|| format!("must be one of {}", words.join(", ")).into())
 }
 
 /// Parses a duration in Go's syntax, or a number of days such as `90d`.
@@ -140,6 +158,16 @@ pub fn show_duration(value: Duration) -> String {
         }
     }
     format!("{ms}ms")
+}
+
+/// Like [`show_duration`], but formats whole days as [`days`] parses them.
+#[must_use]
+pub fn show_days(value: Duration) -> String {
+    const DAY_MS: u128 = 24 * 3_600_000;
+    match value.as_millis() {
+        ms if ms > 0 && ms.is_multiple_of(DAY_MS) => format!("{}d", ms / DAY_MS),
+        _ => show_duration(value),
+    }
 }
 
 /// Formats a size as in the settings.

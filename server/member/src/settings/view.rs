@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use kvorum_admin_api::settings::{self as catalog, LocalSetting};
+use kvorum_admin_api::settings::LocalSetting;
 use kvorum_core::console::SettingsTable;
 use kvorum_pki::seal;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
+use kvorum_settings as catalog;
 
 use crate::ca_key_store::CaKeyStore;
 
@@ -27,11 +28,11 @@ impl SettingsView {
         local.or_else(|| self.replicated(name))
     }
 
-    /// Like [`get`](Self::get), but falls back to the default in the catalog.
+    /// Like [`get`](Self::get), but falls back to the default of the setting.
     #[must_use]
     pub fn get_or_default(&self, name: &str) -> Option<String> {
         self.get(name)
-            .or_else(|| catalog::find(name)?.default.map(str::to_owned))
+            .or_else(|| catalog::cluster_setting(name)?.default.map(str::to_owned))
     }
 
     /// Returns the items of a setting that is a JSON array of strings; none if it is unset.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use kvorum_admin_api::backups::BackupOverview;
-use kvorum_admin_api::settings::{
+use kvorum_admin_api::settings::SettingChanges;
+use kvorum_settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ACCESS_KEY,
     BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TARGET,
-    SettingChanges,
 };
 
 use crate::api::{self, ApiError};

@@ -2,7 +2,7 @@
 
 use kvorum_admin_api::backups::{BackupInventory, BackupOverview, BackupSnapshot, RestorableRange};
 use kvorum_admin_api::format;
-use kvorum_admin_api::settings::{
+use kvorum_settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ENDPOINT,
     BACKUP_TARGET,
 };

@@ -1,8 +1,7 @@
 //! Masked values: the placeholder with its Reveal button, and the dialog for the masked prefixes.
 
-use kvorum_admin_api::settings::{
-    ClusterConfig, MASKED_PREFIXES, SettingChanges, UpdateConfigRequest,
-};
+use kvorum_admin_api::settings::{ClusterConfig, SettingChanges, UpdateConfigRequest};
+use kvorum_settings::MASKED_PREFIXES;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use serde::de::IgnoredAny;

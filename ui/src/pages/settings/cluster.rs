@@ -1,8 +1,9 @@
 //! Table of the cluster settings, with the members that override them or failed to apply them.
 
-use kvorum_admin_api::settings::{
-    BACKUP_TARGET, CATALOG, ClusterConfig, ClusterSetting, NOTIFICATION_CHANNELS,
-    SettingDefinition, SettingKind, SettingTopic,
+use kvorum_admin_api::settings::{ClusterConfig, ClusterSetting};
+use kvorum_settings::{
+    BACKUP_TARGET, NOTIFICATION_CHANNELS, SettingDefinition, SettingKind, SettingTopic,
+    cluster_settings,
 };
 
 use super::edit;
@@ -18,9 +19,7 @@ fn table(config: &ClusterConfig) -> DataTable {
     let unreachable = missing(&config.members).into_iter();
     let notes = unreachable.map(|(name, reason)| format!("No data from {name}: {reason}"));
 
-    let rows = CATALOG
-        .iter()
-        .filter_map(|definition| row(config, definition));
+    let rows = cluster_settings().filter_map(|definition| row(config, definition));
     DataTable {
         title: "Cluster settings".to_owned(),
         notes: notes.collect(),
@@ -35,15 +34,14 @@ const fn page_of(topic: SettingTopic) -> Option<&'static str> {
     match topic {
         SettingTopic::Backups => Some("/backups"),
         SettingTopic::Notifications => Some("/notifications"),
-        SettingTopic::General | SettingTopic::Storage | SettingTopic::Console => None,
+        _ => None,
     }
 }
 
 /// Returns the row of a setting. Of a topic with its own page, only the main setting and those in use are listed.
 fn row(config: &ClusterConfig, definition: &SettingDefinition) -> Option<TableRow> {
-    let SettingDefinition {
-        name, label, help, ..
-    } = *definition;
+    let SettingDefinition { name, label, .. } = *definition;
+    let hint = definition.hint();
     let setting = config.setting(name)?;
     let page = page_of(definition.topic);
     let is_in_use = setting.is_set || !config.overrides(name).is_empty();
@@ -52,8 +50,8 @@ fn row(config: &ClusterConfig, definition: &SettingDefinition) -> Option<TableRo
     }
 
     let title = match page {
-        Some(page) => Cell::Links(vec![(label.to_owned(), page.to_owned())], help.to_owned()),
-        None => Cell::Text(label.to_owned(), help.to_owned()),
+        Some(page) => Cell::Links(vec![(label.to_owned(), page.to_owned())], hint),
+        None => Cell::Text(label.to_owned(), hint),
     };
     let is_editable = page.is_none() && !config.is_locked(name);
     let edit = is_editable.then(|| ("Edit", edit::one(config, definition).into()));
@@ -130,8 +128,9 @@ fn status(config: &ClusterConfig, setting: &ClusterSetting) -> Cell {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_admin_api::settings::{LOG_LEVEL, LocalSetting, MemberConfig};
+    use kvorum_admin_api::settings::{LocalSetting, MemberConfig};
     use kvorum_admin_api::{MemberReport, MemberResponse};
+    use kvorum_settings::LOG_LEVEL;
 
     use super::*;
 

@@ -1,8 +1,9 @@
 //! Forms that change cluster settings. An empty field unsets its setting.
 
-use kvorum_admin_api::settings::{
-    AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, CATALOG, ClusterConfig, SettingChanges,
-    SettingDefinition, SettingKind, SettingTopic,
+use kvorum_admin_api::settings::{ClusterConfig, SettingChanges};
+use kvorum_settings::{
+    AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, SettingDefinition, SettingKind, SettingTopic,
+    cluster_settings,
 };
 
 use crate::api::{self, ApiError};
@@ -12,12 +13,12 @@ use crate::text::bytes::shell_word;
 /// Settings that are only valid together.
 const COMPACTION: [&str; 2] = [AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION];
 
-/// Returns the form for the general and storage settings.
+/// Returns the form for the cluster name, the storage settings and the log level.
 pub(super) fn all(config: &ClusterConfig) -> Form {
     form("Edit cluster settings", config, &|definition| {
         matches!(
             definition.topic,
-            SettingTopic::General | SettingTopic::Storage
+            SettingTopic::Cluster | SettingTopic::Storage | SettingTopic::Serving
         )
     })
 }
@@ -39,8 +40,7 @@ fn form(
     config: &ClusterConfig,
     includes: &dyn Fn(&SettingDefinition) -> bool,
 ) -> Form {
-    let (locked, editable): (Vec<&'static SettingDefinition>, Vec<_>) = CATALOG
-        .iter()
+    let (locked, editable): (Vec<&'static SettingDefinition>, Vec<_>) = cluster_settings()
         .filter(|definition| includes(definition))
         .partition(|definition| config.is_locked(definition.name));
 
@@ -81,7 +81,7 @@ fn form(
 
 /// Replaces the name of the rejected setting in an error with the label of its field.
 fn with_labels(mut error: ApiError) -> ApiError {
-    for SettingDefinition { name, label, .. } in CATALOG {
+    for SettingDefinition { name, label, .. } in cluster_settings() {
         error.message = error
             .message
             .replacen(&format!("{name}:"), &format!("{label}:"), 1);
@@ -94,11 +94,9 @@ fn field(
     definition: &SettingDefinition,
     default: Option<&str>,
 ) -> FormField {
-    let SettingDefinition {
-        name, label, help, ..
-    } = *definition;
+    let SettingDefinition { name, label, .. } = *definition;
     let default = default.unwrap_or_default();
-    let mut hint = format!("{help}.");
+    let mut hint = format!("{}.", definition.hint());
 
     let field = match definition.kind {
         SettingKind::Choice(choices) => {
@@ -183,8 +181,8 @@ pub(super) fn describe_overrides(config: &ClusterConfig, name: &str) -> Option<S
 
 #[cfg(test)]
 mod tests {
-    use kvorum_admin_api::settings::{
-        CLUSTER_NAME, LOG_LEVEL, MASKED_PREFIXES, QUOTA_BACKEND_BYTES, find,
+    use kvorum_settings::{
+        CLUSTER_NAME, LOG_LEVEL, MASKED_PREFIXES, QUOTA_BACKEND_BYTES, cluster_setting,
     };
 
     use super::*;
@@ -197,7 +195,8 @@ mod tests {
             (QUOTA_BACKEND_BYTES, "4GiB"),
             (MASKED_PREFIXES, ""),
         ];
-        let initial = initial.map(|(name, text)| (find(name).expect("a setting"), text.to_owned()));
+        let initial = initial
+            .map(|(name, text)| (cluster_setting(name).expect("a setting"), text.to_owned()));
         let values = FormValues::of(&[
             (CLUSTER_NAME, " my shop "),
             (LOG_LEVEL, ""),

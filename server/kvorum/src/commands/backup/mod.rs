@@ -12,10 +12,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Subcommand;
 use kvorum_admin_api::backups::{BackupOverview, BackupState, BackupTestRequest, BackupTestResult};
-use kvorum_admin_api::settings::BACKUP_TARGET;
 use kvorum_admin_api::{Empty, format};
 use kvorum_backup::format_time;
 use kvorum_console::admin_socket;
+use kvorum_settings::BACKUP_TARGET;
 
 use super::endpoint::LocalMember;
 use super::output::escape::escape_for_terminal;

@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io::{self, Read};
 
 use anyhow::{Context as _, Result, bail};
-use kvorum_admin_api::settings::{self as catalog, SettingChanges, VALUE_BYTES_MAX};
+use kvorum_admin_api::settings::SettingChanges;
+use kvorum_settings::{self as catalog, VALUE_BYTES_MAX};
 
 /// Returns the changes in `NAME=VALUE` or `NAME VALUE` arguments and in `NAME=FILE` arguments.
 pub(super) fn parse(assignments: &[String], files: &[String]) -> Result<SettingChanges> {
@@ -18,7 +19,7 @@ pub(super) fn parse(assignments: &[String], files: &[String]) -> Result<SettingC
     while let Some(argument) = arguments.next() {
         let pair = argument.split_once('=');
         let name = pair.map_or(argument.as_str(), |(name, _)| name);
-        if catalog::find(name).is_some_and(|definition| definition.is_secret) {
+        if catalog::cluster_setting(name).is_some_and(|definition| definition.is_secret) {
             bail!(
                 "{name} is a secret, and other users can see command lines: use --from-file {name}=FILE, or {name}=- for standard input"
             );

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use kvorum_admin_api::Empty;
 use kvorum_admin_api::backups::BackupOverview;
-use kvorum_admin_api::settings::BACKUP_TARGET;
 use kvorum_admin_api::upgrade::{
     RestartMemberRequest, RollingUpgrade, UpgradeClient, UpgradeError, UpgradeOutcome, UpgradePlan,
 };
 use kvorum_console::admin_socket::{self, AdminSocketError};
+use kvorum_settings::BACKUP_TARGET;
 
 use crate::commands::backup::back_up;
 use crate::commands::print;

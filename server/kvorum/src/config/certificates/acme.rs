@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use kvorum_pki::acme::{self, AcmeOptions, RETRY_DELAY_S};
+use kvorum_settings as catalog;
 
 use crate::config::error::InvalidValue;
-use crate::config::options;
 use crate::config::parser::{ConfigParser, split};
 use crate::config::url::{ListenUrl, Scheme};
 
@@ -18,11 +18,11 @@ pub(crate) fn read(
     data_dir: Option<&Path>,
     console: Option<ListenUrl>,
 ) -> Option<Option<AcmeOptions>> {
-    if !parser.is_set(options::CONSOLE_ACME_NAMES) {
+    if !parser.is_set(catalog::CONSOLE_ACME_NAMES) {
         for key in [
-            options::CONSOLE_ACME_DIRECTORY,
-            options::CONSOLE_ACME_EMAIL,
-            options::CONSOLE_ACME_CA_FILE,
+            catalog::CONSOLE_ACME_DIRECTORY,
+            catalog::CONSOLE_ACME_EMAIL,
+            catalog::CONSOLE_ACME_CA_FILE,
         ] {
             if parser.is_set(key) {
                 parser.add_error(key, "requires console-acme-names");
@@ -31,12 +31,12 @@ pub(crate) fn read(
         return Some(None);
     }
 
-    let names = parser.read(options::CONSOLE_ACME_NAMES, |text| {
+    let names = parser.read(catalog::CONSOLE_ACME_NAMES, |text| {
         let names: Vec<String> = split(text).map(str::to_owned).collect();
         acme::check_names(&names).map_err(InvalidValue::new)?;
         Ok(names)
     });
-    let directory_url = parser.read(options::CONSOLE_ACME_DIRECTORY, |text| {
+    let directory_url = parser.read(catalog::CONSOLE_ACME_DIRECTORY, |text| {
         if text.starts_with("https://") {
             Ok(text.to_owned())
         } else {
@@ -44,17 +44,17 @@ pub(crate) fn read(
         }
     });
 
-    let contacts = if parser.is_set(options::CONSOLE_ACME_EMAIL) {
-        parser.read(options::CONSOLE_ACME_EMAIL, |text| {
+    let contacts = if parser.is_set(catalog::CONSOLE_ACME_EMAIL) {
+        parser.read(catalog::CONSOLE_ACME_EMAIL, |text| {
             split(text).map(contact).collect()
         })
     } else {
         Some(Vec::new())
     };
 
-    let directory_ca_pem = if parser.is_set(options::CONSOLE_ACME_CA_FILE) {
+    let directory_ca_pem = if parser.is_set(catalog::CONSOLE_ACME_CA_FILE) {
         parser
-            .read(options::CONSOLE_ACME_CA_FILE, read_ca)
+            .read(catalog::CONSOLE_ACME_CA_FILE, read_ca)
             .map(Some)
     } else {
         Some(None)
@@ -62,7 +62,7 @@ pub(crate) fn read(
 
     if console.is_none_or(|url| url.scheme != Scheme::Https) {
         parser.add_error(
-            options::CONSOLE_ACME_NAMES,
+            catalog::CONSOLE_ACME_NAMES,
             "requires TLS; set --listen-console-url to an https:// URL. The CA connects to port 443 of these names, so \
              serve the console there or forward that port",
         );

@@ -1,16 +1,12 @@
 //! Cluster CA settings and certificate lifetimes.
 
-use std::time::Duration;
-
 use kvorum_member::ca::CertificateLifetimes;
+use kvorum_settings as catalog;
 
 use super::tls;
 use crate::config::cluster::ClusterSettings;
 use crate::config::parser::ConfigParser;
 use crate::config::url::{ListenUrl, ListenUrls, Scheme};
-use crate::config::{options, units};
-
-const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Which listeners use the cluster CA, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,10 +39,9 @@ pub(crate) fn read(
 ) -> Option<CaConfig> {
     let client_cert_auth = client_cert_auth(parser, client_files)?;
     let lifetimes = CertificateLifetimes {
-        node: lifetime(parser, options::MEMBER_CERT_TTL, 3650 * DAY)?,
-        client: lifetime(parser, options::CLIENT_CERT_TTL, 3650 * DAY)?,
-        // Browsers reject longer lifetimes.
-        console: lifetime(parser, options::CONSOLE_CERT_TTL, 397 * DAY)?,
+        node: parser.duration(catalog::MEMBER_CERT_TTL)?,
+        client: parser.duration(catalog::CLIENT_CERT_TTL)?,
+        console: parser.duration(catalog::CONSOLE_CERT_TTL)?,
     };
 
     let listen = listen?;
@@ -71,14 +66,14 @@ pub(crate) fn read(
         cluster.is_some_and(|cluster| cluster.is_initial_cluster() && cluster.initial.len() > 1);
     if is_static_bootstrap && settings.console && !settings.clients && !settings.peers {
         parser.add_error(
-            options::LISTEN_CONSOLE_URL,
+            catalog::LISTEN_CONSOLE_URL,
             "the console's certificate would come from the cluster CA, but members that bootstrap together would each \
              create their own CA; provide a certificate (--cert-file, --key-file), set this to none, or use http:// on \
              loopback with --console-allow-plaintext",
         );
     } else if is_static_bootstrap && settings.is_enabled() {
         parser.add_error(
-            options::INITIAL_CLUSTER,
+            catalog::INITIAL_CLUSTER,
             "each of these members would create its own CA; start the first one alone and add the others with `kvorum \
              join`, or provide certificates (--cert-file, --peer-cert-file and the related settings). To keep running \
              without TLS, use http:// in all URLs with --client-allow-plaintext=true and --peer-allow-plaintext=true",
@@ -91,7 +86,7 @@ pub(crate) fn read(
 /// Returns whether clients must present a certificate. With certificate files, `trusted-ca-file` determines this, and
 /// `client-cert-auth` must not contradict it.
 fn client_cert_auth(parser: &mut ConfigParser, files: Option<&tls::TlsFilePaths>) -> Option<bool> {
-    let key = options::CLIENT_CERT_AUTH;
+    let key = catalog::CLIENT_CERT_AUTH;
     let Some(files) = files else {
         return if parser.is_set(key) {
             parser.flag(key)
@@ -116,21 +111,4 @@ fn client_cert_auth(parser: &mut ConfigParser, files: Option<&tls::TlsFilePaths>
     }
 
     Some(has_trusted_ca)
-}
-
-fn lifetime(parser: &mut ConfigParser, key: &'static str, max: Duration) -> Option<Duration> {
-    let min = Duration::from_secs(30);
-    parser.read(key, |text| {
-        let value = units::days(text)?;
-        if (min..=max).contains(&value) {
-            Ok(value)
-        } else {
-            Err(format!(
-                "must be from {} to {}d",
-                units::show_duration(min),
-                max.as_secs() / DAY.as_secs()
-            )
-            .into())
-        }
-    })
 }

@@ -5,8 +5,9 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
+use kvorum_settings as catalog;
+
 use crate::config::error::{ConfigError, InvalidValue};
-use crate::config::options;
 use crate::config::sources::MergedConfig;
 
 /// Forbidden permission bits: read access for others, and write access for all but the owner. A group may read, as
@@ -17,17 +18,17 @@ const FORBIDDEN_BITS: u32 = 0o027;
 pub(crate) fn find_problems(merged: &MergedConfig) -> Vec<ConfigError> {
     let mut problems = Vec::new();
     for name in [
-        options::KEY_FILE,
-        options::PEER_KEY_FILE,
-        options::PEER_CLIENT_KEY_FILE,
-        options::AUTH_TOKEN,
+        catalog::KEY_FILE,
+        catalog::PEER_KEY_FILE,
+        catalog::PEER_CLIENT_KEY_FILE,
+        catalog::AUTH_TOKEN,
     ] {
         let Some(given) = merged.get(name) else {
             continue;
         };
 
         let checked = match name {
-            options::AUTH_TOKEN => check_signing_key(&given.value),
+            catalog::AUTH_TOKEN => check_signing_key(&given.value),
             _ => check(Path::new(&given.value)),
         };
         if let Err(reason) = checked {

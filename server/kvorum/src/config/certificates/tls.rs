@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use kvorum_member::peer::PeerTls;
 use kvorum_pki::tls::{CertificateFileError, CertificateFiles, TlsPolicy, TrustedCa};
+use kvorum_settings as catalog;
 use rustls::ServerConfig;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{ASN1Time, GeneralName, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
 use crate::config::error::{ConfigError, InvalidValue};
-use crate::config::options;
 use crate::config::parser::ConfigParser;
 
 /// Paths of operator-provided certificate files.
@@ -39,25 +39,25 @@ struct TlsKeys {
 }
 
 const CLIENTS: TlsKeys = TlsKeys {
-    cert: options::CERT_FILE,
-    key: options::KEY_FILE,
-    trusted_ca: options::TRUSTED_CA_FILE,
-    crl: options::CLIENT_CRL_FILE,
+    cert: catalog::CERT_FILE,
+    key: catalog::KEY_FILE,
+    trusted_ca: catalog::TRUSTED_CA_FILE,
+    crl: catalog::CLIENT_CRL_FILE,
     restrictions: &[
-        options::CLIENT_CRL_FILE,
-        options::CLIENT_CERT_ALLOWED_CN,
-        options::CLIENT_CERT_ALLOWED_HOSTNAME,
+        catalog::CLIENT_CRL_FILE,
+        catalog::CLIENT_CERT_ALLOWED_CN,
+        catalog::CLIENT_CERT_ALLOWED_HOSTNAME,
     ],
 };
 const PEERS: TlsKeys = TlsKeys {
-    cert: options::PEER_CERT_FILE,
-    key: options::PEER_KEY_FILE,
-    trusted_ca: options::PEER_TRUSTED_CA_FILE,
-    crl: options::PEER_CRL_FILE,
+    cert: catalog::PEER_CERT_FILE,
+    key: catalog::PEER_KEY_FILE,
+    trusted_ca: catalog::PEER_TRUSTED_CA_FILE,
+    crl: catalog::PEER_CRL_FILE,
     restrictions: &[
-        options::PEER_CRL_FILE,
-        options::PEER_CERT_ALLOWED_CN,
-        options::PEER_CERT_ALLOWED_HOSTNAME,
+        catalog::PEER_CRL_FILE,
+        catalog::PEER_CERT_ALLOWED_CN,
+        catalog::PEER_CERT_ALLOWED_HOSTNAME,
     ],
 };
 
@@ -66,7 +66,7 @@ pub(crate) fn read_clients(
     parser: &mut ConfigParser,
     policy: &TlsPolicy,
 ) -> Option<(Arc<ServerConfig>, TlsFilePaths)> {
-    let key = options::CLIENT_CERT_AUTH;
+    let key = catalog::CLIENT_CERT_AUTH;
     let uses_system = parser.etcd.is_some() && parser.is_set(key) && parser.flag(key)?;
     let default_ca = if uses_system {
         TrustedCa::System
@@ -74,8 +74,8 @@ pub(crate) fn read_clients(
         TrustedCa::Any
     };
     let (mut files, paths) = read_files(parser, &CLIENTS, default_ca, policy)?;
-    files.allowed_cns = parser.names(options::CLIENT_CERT_ALLOWED_CN)?;
-    files.allowed_hostnames = parser.names(options::CLIENT_CERT_ALLOWED_HOSTNAME)?;
+    files.allowed_cns = parser.names(catalog::CLIENT_CERT_ALLOWED_CN)?;
+    files.allowed_hostnames = parser.names(catalog::CLIENT_CERT_ALLOWED_HOSTNAME)?;
 
     let config = files.client_listener_config();
     let config = config
@@ -100,11 +100,11 @@ pub(crate) fn read_peers(
         _ => TrustedCa::System,
     };
     let (mut files, mut paths) = read_files(parser, &PEERS, default_ca, policy)?;
-    files.allowed_cns = parser.names(options::PEER_CERT_ALLOWED_CN)?;
-    files.allowed_hostnames = parser.names(options::PEER_CERT_ALLOWED_HOSTNAME)?;
+    files.allowed_cns = parser.names(catalog::PEER_CERT_ALLOWED_CN)?;
+    files.allowed_hostnames = parser.names(catalog::PEER_CERT_ALLOWED_HOSTNAME)?;
 
-    let cert = options::PEER_CLIENT_CERT_FILE;
-    let key = options::PEER_CLIENT_KEY_FILE;
+    let cert = catalog::PEER_CLIENT_CERT_FILE;
+    let key = catalog::PEER_CLIENT_KEY_FILE;
     if all_or_none(parser, &[cert, key]) && parser.is_set(cert) {
         files.client_pem = Some((read(parser, cert)?, read(parser, key)?));
         paths

@@ -1,9 +1,9 @@
 //! TLS version and cipher suite settings.
 
 use kvorum_pki::tls::{TlsPolicy, TlsVersion};
+use kvorum_settings as catalog;
 
 use crate::config::error::InvalidValue;
-use crate::config::options;
 use crate::config::parser::ConfigParser;
 
 /// Suites that Go supports but rustls does not, because they lack forward secrecy or AEAD.
@@ -27,9 +27,9 @@ const UNSUPPORTED_SUITES: [&str; 16] = [
 ];
 
 pub(crate) fn read(parser: &mut ConfigParser) -> Option<TlsPolicy> {
-    let min_version = parser.read(options::TLS_MIN_VERSION, version);
-    let max_version = parser.read(options::TLS_MAX_VERSION, version);
-    let names = parser.names(options::CIPHER_SUITES)?;
+    let min_version = parser.read(catalog::TLS_MIN_VERSION, version);
+    let max_version = parser.read(catalog::TLS_MAX_VERSION, version);
+    let names = parser.names(catalog::CIPHER_SUITES)?;
 
     let is_known = |name: &&String| TlsPolicy::cipher_suite(name).is_some();
     let (known, others): (Vec<_>, Vec<_>) = names.iter().partition(is_known);
@@ -38,12 +38,12 @@ pub(crate) fn read(parser: &mut ConfigParser) -> Option<TlsPolicy> {
         .find(|name| !UNSUPPORTED_SUITES.contains(&name.as_str()))
     {
         parser.add_error(
-            options::CIPHER_SUITES,
+            catalog::CIPHER_SUITES,
             &format!("unexpected TLS cipher suite {unknown:?}"),
         );
     } else if !others.is_empty() {
         let reason = format!("ignoring unsupported cipher suites: {others:?}");
-        parser.add_warning(options::CIPHER_SUITES, &reason);
+        parser.add_warning(catalog::CIPHER_SUITES, &reason);
     }
 
     let suites = known
@@ -55,10 +55,10 @@ pub(crate) fn read(parser: &mut ConfigParser) -> Option<TlsPolicy> {
         cipher_suites: (!names.is_empty()).then(|| suites.collect()),
     };
     if policy.min_version > policy.max_version {
-        parser.add_error(options::TLS_MIN_VERSION, "is greater than tls-max-version");
+        parser.add_error(catalog::TLS_MIN_VERSION, "is greater than tls-max-version");
     } else if !policy.is_usable() {
         parser.add_error(
-            options::CIPHER_SUITES,
+            catalog::CIPHER_SUITES,
             "contains no supported TLS 1.2 suite; add one with ECDHE and GCM",
         );
     }
@@ -70,7 +70,7 @@ pub(crate) fn read(parser: &mut ConfigParser) -> Option<TlsPolicy> {
 pub(crate) fn check_for_cluster_ca(parser: &mut ConfigParser, policy: &TlsPolicy) {
     if policy.max_version < TlsVersion::V13 {
         parser.add_error(
-            options::TLS_MAX_VERSION,
+            catalog::TLS_MAX_VERSION,
             "the cluster CA requires TLS 1.3 between peers; remove this setting",
         );
     }

@@ -4,9 +4,10 @@ use std::ffi::OsString;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 
+use kvorum_settings::{self as catalog, host_settings};
+
 use super::values::switch;
 use super::*;
-use crate::config::options::OPTIONS;
 use crate::config::tests::{Pair, TempDir};
 
 fn read_with(args: &str, variables: &[(&str, &str)]) -> anyhow::Result<Config> {
@@ -72,8 +73,7 @@ fn flags_env_and_file_are_equivalent() {
     );
     let _ = std::fs::remove_file(&file);
     let values = |config: &Config| {
-        OPTIONS
-            .iter()
+        host_settings()
             .map(|key| value(config, key.name))
             .collect::<Vec<_>>()
     };
@@ -229,7 +229,7 @@ fn world_readable_key_only_warns() {
         key.display()
     );
     let config = read_with(&format!("--auth-token={token}"), &[]);
-    let native = crate::config::read(vec![(options::AUTH_TOKEN, token)], std::iter::empty());
+    let native = crate::config::read(vec![(catalog::AUTH_TOKEN, token)], std::iter::empty());
     let _ = std::fs::remove_file(&key);
     let warnings = config.expect("accepted").warnings;
     assert!(

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use kvorum_core::membership::PeerUrl;
 use kvorum_pki::secret_files::{self, SECRET_MODE};
+use kvorum_settings as catalog;
 
 use crate::config::error::ConfigError;
-use crate::config::options;
 use crate::config::parser::split;
 use crate::config::sources::{ConfigSource, MergedConfig, RawValue};
 use crate::data_dir::etcd::EtcdDir;
@@ -28,34 +28,34 @@ pub(super) const CLIENTS: Side = Side {
     name: "client",
     auto_tls: "auto-tls",
     urls: &[
-        options::LISTEN_CLIENT_URLS,
-        options::ADVERTISE_CLIENT_URLS,
-        options::LISTEN_METRICS_URLS,
-        options::LISTEN_CONSOLE_URL,
-        options::ADVERTISE,
+        catalog::LISTEN_CLIENT_URLS,
+        catalog::ADVERTISE_CLIENT_URLS,
+        catalog::LISTEN_METRICS_URLS,
+        catalog::LISTEN_CONSOLE_URL,
+        catalog::ADVERTISE,
     ],
-    cert_and_key: [options::CERT_FILE, options::KEY_FILE],
+    cert_and_key: [catalog::CERT_FILE, catalog::KEY_FILE],
     verification: &[
-        options::TRUSTED_CA_FILE,
-        options::CLIENT_CRL_FILE,
-        options::CLIENT_CERT_ALLOWED_CN,
-        options::CLIENT_CERT_ALLOWED_HOSTNAME,
+        catalog::TRUSTED_CA_FILE,
+        catalog::CLIENT_CRL_FILE,
+        catalog::CLIENT_CERT_ALLOWED_CN,
+        catalog::CLIENT_CERT_ALLOWED_HOSTNAME,
     ],
 };
 pub(super) const PEERS: Side = Side {
     name: "peer",
     auto_tls: "peer-auto-tls",
     urls: &[
-        options::LISTEN_PEER_URLS,
-        options::INITIAL_ADVERTISE_PEER_URLS,
-        options::ADVERTISE,
+        catalog::LISTEN_PEER_URLS,
+        catalog::INITIAL_ADVERTISE_PEER_URLS,
+        catalog::ADVERTISE,
     ],
-    cert_and_key: [options::PEER_CERT_FILE, options::PEER_KEY_FILE],
+    cert_and_key: [catalog::PEER_CERT_FILE, catalog::PEER_KEY_FILE],
     verification: &[
-        options::PEER_TRUSTED_CA_FILE,
-        options::PEER_CRL_FILE,
-        options::PEER_CERT_ALLOWED_CN,
-        options::PEER_CERT_ALLOWED_HOSTNAME,
+        catalog::PEER_TRUSTED_CA_FILE,
+        catalog::PEER_CRL_FILE,
+        catalog::PEER_CERT_ALLOWED_CN,
+        catalog::PEER_CERT_ALLOWED_HOSTNAME,
     ],
 };
 
@@ -73,7 +73,7 @@ impl Side {
 
     /// Removes the certificate settings if no URL has TLS. Returns a warning if there were any.
     pub(super) fn remove_unused(&self, merged: &mut MergedConfig) -> Option<String> {
-        if merged.contains_key(options::ADVERTISE)
+        if merged.contains_key(catalog::ADVERTISE)
             || self.urls(merged).iter().any(|url| url.is_https)
         {
             return None;

@@ -14,7 +14,7 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
         "http://127.0.0.1:1,http://127.0.0.1:3",
         "only one URL",
     ),
-    ("console-login", "on", "use required or off"),
+    ("console-login", "on", "must be one of required, off"),
     (
         "console-acme-email",
         "a@example.com",

@@ -1,6 +1,7 @@
 //! Tests of the effective settings shown in the console.
 
 use kvorum_admin_api::SettingReport;
+use kvorum_settings::host_settings;
 
 use super::{TempDir, parse};
 
@@ -22,7 +23,7 @@ fn reports_value_and_source() {
     let config = parse(&flags, &[("KVORUM_HEARTBEAT_INTERVAL", "50ms")]).expect("valid settings");
 
     let settings = config.effective();
-    assert_eq!(settings.len(), crate::config::OPTIONS.len());
+    assert_eq!(settings.len(), host_settings().count());
     let find = |name: &str| -> &SettingReport {
         let found = settings.iter().find(|setting| setting.name == name);
         found.expect("it is in the table")

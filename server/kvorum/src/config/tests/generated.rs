@@ -1,10 +1,10 @@
-//! Generates the packaged configuration file and the manual's tables of settings from [`OPTIONS`], and checks that the
-//! committed files are up to date.
+//! Generates the packaged configuration file and the manual's tables of settings from [`kvorum_settings`], and checks
+//! that the committed files are up to date.
 
 use std::fs;
 use std::path::Path;
 
-use crate::config::{ConfigOption, OPTIONS};
+use kvorum_settings::{Scope, SettingDefinition, cluster_settings, host_settings};
 
 /// If this variable is set, the tests rewrite the files instead of comparing them.
 const UPDATE_VARIABLE: &str = "KVORUM_TEST_UPDATE";
@@ -40,20 +40,24 @@ fn check_generated(file: &str, render: impl FnOnce(&str) -> String) {
     } else {
         assert!(
             committed == generated,
-            "{file} does not match config/options.rs; regenerate it with `{UPDATE_VARIABLE}=1 cargo test -p kvorum \
-             --bin kvorum generated`"
+            "{file} does not match the table of settings; regenerate it with `{UPDATE_VARIABLE}=1 cargo test \
+             -p kvorum --bin kvorum generated`"
         );
     }
 }
 
-fn sections() -> impl Iterator<Item = &'static [ConfigOption]> {
-    OPTIONS.chunk_by(|a, b| a.section == b.section)
+/// Returns the headings of the host settings, each with its rows.
+fn sections() -> Vec<(&'static str, Vec<&'static SettingDefinition>)> {
+    let all: Vec<_> = host_settings().collect();
+    all.chunk_by(|a, b| a.topic == b.topic)
+        .map(|options| (options[0].topic.title(), options.to_vec()))
+        .collect()
 }
 
 fn render_config() -> String {
     let mut text = CONFIG_HEADER.to_owned();
-    for options in sections() {
-        text += &format!("\n# --- {} ---\n", options[0].section);
+    for (section, options) in sections() {
+        text += &format!("\n# --- {section} ---\n");
         for option in options {
             let description = match option.default_description {
                 Some(default) => format!("{}. Default: {default}.", option.help),
@@ -71,7 +75,7 @@ fn render_config() -> String {
     text
 }
 
-fn toml_value(option: &ConfigOption) -> String {
+fn toml_value(option: &SettingDefinition) -> String {
     let value = option.default.or(option.example);
     let value = value.unwrap_or_else(|| panic!("{} needs a default or an example", option.name));
     if option.is_bool() || value.parse::<u64>().is_ok() {
@@ -98,9 +102,12 @@ fn comment(text: &str) -> String {
 
 /// Replaces the first table under each section's heading. The rest of the page is written by hand.
 fn render_manual(committed: &str) -> String {
+    let cluster_only = cluster_settings().filter(|option| option.scope == Scope::Cluster);
+    let mut tables = sections();
+    tables.push(("Cluster settings", cluster_only.collect()));
+
     let mut page = committed.to_owned();
-    for options in sections() {
-        let section = options[0].section;
+    for (section, options) in tables {
         let heading = page.find(&format!("\n## {section}\n"));
         let heading = heading
             .unwrap_or_else(|| panic!("add the heading `## {section}` and a table to the manual"));
@@ -114,7 +121,7 @@ fn render_manual(committed: &str) -> String {
             .take_while(|line| line.starts_with('|'));
         let end = start + rows.map(str::len).sum::<usize>();
 
-        let rows: String = options.iter().map(table_row).collect();
+        let rows: String = options.into_iter().map(table_row).collect();
         page.replace_range(
             start..end,
             &format!("| Setting | Default | Description |\n|---|---|---|\n{rows}"),
@@ -124,7 +131,7 @@ fn render_manual(committed: &str) -> String {
     page
 }
 
-fn table_row(option: &ConfigOption) -> String {
+fn table_row(option: &SettingDefinition) -> String {
     let default = match (option.default, option.default_description) {
         (Some(value), _) => format!("`{value}` "),
         (None, Some(description)) => format!("{description} "),
@@ -134,5 +141,12 @@ fn table_row(option: &ConfigOption) -> String {
         .see
         .map(|link| format!(". See {link}"))
         .unwrap_or_default();
-    format!("| `{}` | {default}| {}{see} |\n", option.name, option.help)
+    let scope = match option.scope {
+        Scope::Both => ". Also a [cluster setting](#cluster-settings)",
+        Scope::Host | Scope::Cluster => "",
+    };
+    format!(
+        "| `{}` | {default}| {}{scope}{see} |\n",
+        option.name, option.help
+    )
 }

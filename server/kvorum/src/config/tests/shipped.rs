@@ -1,5 +1,7 @@
 //! Tests of the packaged configuration file.
 
+use kvorum_settings::host_settings;
+
 use super::{Config, TempDir, parse_valid};
 
 #[test]
@@ -12,7 +14,7 @@ fn packaged_config_lists_all_defaults() {
         .map(|(name, _)| name)
         .collect();
 
-    let known: Vec<&str> = crate::config::OPTIONS.iter().map(|key| key.name).collect();
+    let known: Vec<&str> = host_settings().map(|key| key.name).collect();
     assert_eq!(keys, known);
 
     // Settings without a fixed default show an example. The others here conflict with, or change, other settings.
@@ -23,9 +25,7 @@ fn packaged_config_lists_all_defaults() {
         "data-dir",
         "listen-peer-urls",
     ];
-    let examples = crate::config::OPTIONS
-        .iter()
-        .filter(|option| option.default.is_none());
+    let examples = host_settings().filter(|option| option.default.is_none());
     let examples: Vec<String> = examples
         .map(|option| format!("#{} =", option.name))
         .collect();

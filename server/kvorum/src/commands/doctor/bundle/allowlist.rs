@@ -1,7 +1,6 @@
 //! The text that a support bundle may contain. Anything not listed here is omitted, including future additions.
 
 use crate::commands::doctor::finding::{Finding, Outcome};
-use crate::config::OPTIONS;
 
 const OMITTED: &str = "<omitted>";
 
@@ -100,7 +99,7 @@ pub(in crate::commands::doctor) fn filter_finding(finding: &Finding) -> String {
 }
 
 pub(super) fn setting<'a>(name: &str, value: &'a str) -> &'a str {
-    let option = OPTIONS.iter().find(|option| option.name == name);
+    let option = kvorum_settings::host_setting(name);
     let is_listed = SETTINGS.contains(&name)
         || option.is_some_and(|option| SETTING_TYPES.contains(&option.value_name));
     if is_listed && !value.contains(['@', '?', '#']) {
