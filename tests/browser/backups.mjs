@@ -76,7 +76,7 @@ await check("backs up on request and downloads the snapshot", async () => {
   const { revision } = await read("keys");
   await change("keys/delete", { prefix: bytes(PREFIX), revision });
   while ((await read("keys/bulk")).state === "running");
-  await change("key", { key: bytes(`${PREFIX}search`), value: bytes("replaced"), seen_revision: 0 });
+  await change("key", { key: bytes(`${PREFIX}search`), value: bytes("replaced"), expected_revision: 0 });
   await change("compactions", { revision: (await read("keys")).revision, clear_alarm: false });
 
   await button("Back up now").click();
@@ -108,7 +108,7 @@ await check("restores the prefix, except a key that changed after the preview", 
   await button("Restore prefix").click();
   await dialog.getByText("7 to create, 1 to overwrite, 0 unchanged").waitFor();
   await capture("preview");
-  await change("key", { key: bytes(`${PREFIX}mailer`), value: bytes("newer"), seen_revision: 0 });
+  await change("key", { key: bytes(`${PREFIX}mailer`), value: bytes("newer"), expected_revision: 0 });
   await button("Restore 8 keys").click();
   await dialog.getByText("Restore finished: 6 created, 1 overwritten.").waitFor();
   await dialog.getByText(`${PREFIX}mailer`).waitFor();

@@ -20,10 +20,10 @@ export async function checkEditing(browser, base, capture) {
   const text = (view) => Buffer.from(view.value.base64, "base64").toString();
   /** Writes through the API, bypassing the open page as another client would. */
   const write = async (key, content) => {
-    const seen_revision = (await read(key))?.row.mod_revision ?? 0;
+    const expected_revision = (await read(key))?.summary.mod_revision ?? 0;
     const response = await page.request.post(`${base}/admin/v1/key`, {
       headers: { origin: base, "x-kvorum": "1" },
-      data: { key: encode(key), value: encode(content), seen_revision },
+      data: { key: encode(key), value: encode(content), expected_revision },
     });
     expect(response.ok(), await response.text());
     return (await response.json()).revision;
@@ -127,10 +127,10 @@ export async function checkEditing(browser, base, capture) {
     await link("Edit").waitFor();
     const saved = await read(key);
     expect(text(saved) === '{"limit":1.50,"open":false}', text(saved));
-    expect(saved.row.lease !== "", "no lease is attached");
+    expect(saved.summary.lease !== "", "no lease is attached");
     await page.request.post(`${base}/admin/v1/leases/revoke`, {
       headers: { origin: base, "x-kvorum": "1" },
-      data: { id: saved.row.lease },
+      data: { id: saved.summary.lease },
     });
     return auditResult;
   });

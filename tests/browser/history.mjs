@@ -284,7 +284,7 @@ function historyPoint(unix_s, load, fraction) {
     errors: [{ code: 7, per_s: 45 }],
     read: quantiles(fraction === 0.75 ? 900 : 0.3 * wave),
     cpu_percent: 20 * wave,
-    network: { client_received: MIB * wave, client_sent: 4 * MIB, peer_received: MIB, peer_sent: 2 * MIB * wave },
+    network: { client_received_bytes_per_s: MIB * wave, client_sent_bytes_per_s: 4 * MIB, peer_received_bytes_per_s: MIB, peer_sent_bytes_per_s: 2 * MIB * wave },
     round_trips: [{ peer: 1, ms: 0.4 * wave }],
   };
 }

@@ -118,7 +118,7 @@ export async function checkMemberChanges(browser, base, capture) {
   const dialog = page.getByRole("dialog");
   const card = (name) => page.getByRole("listitem").filter({ has: page.getByRole("heading", { name, exact: true }) });
   const own = await (await page.request.get(`${base}/admin/v1/overview`)).json();
-  const committed = { ...own, now: { ...own.now, committed: 10_000 } };
+  const committed = { ...own, now: { ...own.now, commit_index: 10_000 } };
   let members = [
     member("a", "leader", { is_self: true }),
     member("b", "follower"),

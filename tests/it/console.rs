@@ -246,7 +246,7 @@ fn enforces_roles_while_auth_is_disabled() {
     let login = json!({"user": "bob", "password": PASSWORD});
     assert_eq!(bob.post("/admin/v1/login", &login).status, 200);
 
-    let put = |key64: &str| json!({"key": {"base64": key64}, "value": {"base64": ""}, "seen_revision": 0});
+    let put = |key64: &str| json!({"key": {"base64": key64}, "value": {"base64": ""}, "expected_revision": 0});
     let allowed = put("YXBwL2E=");
     let other = put("b3RoZXI=");
     assert_eq!(bob.post("/admin/v1/key", &allowed).status, 200);

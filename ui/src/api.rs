@@ -148,7 +148,7 @@ pub(crate) async fn put(request: &PutKeyRequest) -> Result<KeyChangeResponse, Ap
 pub(crate) async fn delete(key: &[u8], seen: i64) -> Result<KeyChangeResponse, ApiError> {
     let request = DeleteKeyRequest {
         key: ByteString::new(key),
-        seen_revision: seen,
+        expected_revision: seen,
     };
     post("/admin/v1/key/delete", &request).await
 }

@@ -29,7 +29,7 @@ pub struct BackupReport {
     /// responding member finds in the target, and a missing snapshot means "unknown".
     pub is_paused: bool,
     /// Last failure since the last success.
-    pub problem: Option<String>,
+    pub last_error: Option<String>,
 }
 
 /// Response of `GET /admin/v1/backups/overview`. Available without a quorum.
@@ -98,7 +98,10 @@ impl BackupState {
         let is_new = |snapshot: &&BackupSnapshot| {
             snapshot.is_verified && !before.snapshots().contains(snapshot)
         };
-        match (self.snapshots().iter().find(is_new), &self.report.problem) {
+        match (
+            self.snapshots().iter().find(is_new),
+            &self.report.last_error,
+        ) {
             (Some(BackupSnapshot { name, revision, .. }), _) => {
                 Ok(format!("Saved and verified {name} at revision {revision}."))
             }
@@ -255,9 +258,9 @@ pub struct RestoreKeysRequest {
     pub key: ByteString,
     /// True if `key` is a prefix.
     pub is_prefix: bool,
-    /// `seen_revision` of the preview; keys that changed after it are skipped. Ignored by the preview.
+    /// `expected_revision` of the preview; keys that changed after it are skipped. Ignored by the preview.
     #[serde(default)]
-    pub seen_revision: i64,
+    pub expected_revision: i64,
 }
 
 /// Effect of restoring a key.
@@ -293,7 +296,7 @@ impl RestoreAction {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RestorePreview {
     /// Revision of the cluster that the backup was compared with.
-    pub seen_revision: i64,
+    pub expected_revision: i64,
     /// Number of keys to create.
     pub create: u64,
     /// Number of keys to overwrite.

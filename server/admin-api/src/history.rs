@@ -192,26 +192,31 @@ impl ErrorRate {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NetworkRates {
     /// Received from clients.
-    pub client_received: f64,
+    pub client_received_bytes_per_s: f64,
     /// Sent to clients.
-    pub client_sent: f64,
+    pub client_sent_bytes_per_s: f64,
     /// Received from other members.
-    pub peer_received: f64,
+    pub peer_received_bytes_per_s: f64,
     /// Sent to other members.
-    pub peer_sent: f64,
+    pub peer_sent_bytes_per_s: f64,
 }
 
 impl NetworkRates {
     /// Creates the rates from values in the order of the fields.
     #[must_use]
     pub const fn from_array(
-        [client_received, client_sent, peer_received, peer_sent]: [f64; 4],
+        [
+            client_received_bytes_per_s,
+            client_sent_bytes_per_s,
+            peer_received_bytes_per_s,
+            peer_sent_bytes_per_s,
+        ]: [f64; 4],
     ) -> Self {
         Self {
-            client_received,
-            client_sent,
-            peer_received,
-            peer_sent,
+            client_received_bytes_per_s,
+            client_sent_bytes_per_s,
+            peer_received_bytes_per_s,
+            peer_sent_bytes_per_s,
         }
     }
 
@@ -219,10 +224,10 @@ impl NetworkRates {
     #[must_use]
     pub const fn to_array(self) -> [f64; 4] {
         [
-            self.client_received,
-            self.client_sent,
-            self.peer_received,
-            self.peer_sent,
+            self.client_received_bytes_per_s,
+            self.client_sent_bytes_per_s,
+            self.peer_received_bytes_per_s,
+            self.peer_sent_bytes_per_s,
         ]
     }
 }

@@ -119,7 +119,7 @@ impl MemberAction {
             }
             Self::Promote => member
                 .entries_behind
-                .filter(|behind| is_far_behind(*behind, overview.now.committed))
+                .filter(|behind| is_far_behind(*behind, overview.now.commit_index))
                 .map(|behind| {
                     let behind = format::plural(behind, "entry", "entries");
                     format!("{name} is {behind} behind: wait until it has caught up.")
@@ -246,7 +246,7 @@ mod tests {
             },
             members: names.chars().map(member).collect(),
             now: MetricsSample {
-                committed: 1000,
+                commit_index: 1000,
                 ..MetricsSample::default()
             },
             ..Overview::default()

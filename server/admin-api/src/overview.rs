@@ -129,9 +129,9 @@ pub struct MetricsSample {
     /// Size and revisions of the store.
     pub store: StoreStatus,
     /// Commit index.
-    pub committed: u64,
+    pub commit_index: u64,
     /// Applied index.
-    pub applied: u64,
+    pub applied_index: u64,
     /// Puts applied per second.
     pub puts_per_s: f64,
     /// Successful reads of the store per second on this member.

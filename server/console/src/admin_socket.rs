@@ -380,7 +380,7 @@ async fn missing_backups(members: &ClusterQueries) -> Option<BackupReport> {
         target: target.clone(),
         is_stale: true,
         is_paused: true,
-        problem: Some(problem.to_owned()),
+        last_error: Some(problem.to_owned()),
         ..BackupReport::default()
     })
 }

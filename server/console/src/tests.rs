@@ -249,9 +249,9 @@ async fn returns_key_with_metadata() {
     assert_eq!(view.value.text.as_deref(), Some("second"));
     assert_eq!(
         (
-            view.row.version,
-            view.row.create_revision,
-            view.row.mod_revision
+            view.summary.version,
+            view.summary.create_revision,
+            view.summary.mod_revision
         ),
         (2, 2, 8)
     );
@@ -274,7 +274,7 @@ async fn truncates_large_value_and_offers_download() {
     assert_eq!(missing.status, StatusCode::NOT_FOUND);
 
     assert_eq!(
-        (view.row.value_bytes, view.value.bytes().len()),
+        (view.summary.value_bytes, view.value.bytes().len()),
         (1 << 20, 256 << 10)
     );
 

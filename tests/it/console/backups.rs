@@ -39,7 +39,7 @@ fn bytes(text: &str) -> Value {
 /// Writes a key and returns its revision.
 fn put(browser: &mut Browser, key: &str, value: &str, seen: &Value) -> Value {
     let [key, value] = [key, value].map(bytes);
-    let request = json!({"key": key, "value": value, "seen_revision": seen});
+    let request = json!({"key": key, "value": value, "expected_revision": seen});
     post_ok(browser, "key", &request)["revision"].clone()
 }
 
@@ -148,7 +148,7 @@ fn restores_deleted_prefix_after_compaction() {
     // One key is changed and another is created after the preview.
     put(&mut browser, "app/b", "later", &latest);
     put(&mut browser, "app/c", "later", &json!(0));
-    request["seen_revision"] = preview["seen_revision"].clone();
+    request["expected_revision"] = preview["expected_revision"].clone();
     post_ok(&mut browser, "backups/restore", &request);
     let skipped = json!(["app/b", "app/c"].map(bytes));
     assert_eq!(finished(&mut browser)["keys"], skipped);

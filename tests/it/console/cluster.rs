@@ -155,7 +155,10 @@ async fn survivors_keep_the_requests_and_errors_of_a_dead_member() {
             points.any(|point| point["errors"][0]["code"] == tonic::Code::OutOfRange as u8),
             "{history}"
         );
-        assert!(total(&history, "/network/peer_sent") > 0, "{history}");
+        assert!(
+            total(&history, "/network/peer_sent_bytes_per_s") > 0,
+            "{history}"
+        );
     }
 }
 

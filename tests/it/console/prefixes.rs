@@ -40,7 +40,7 @@ fn restores_deleted_prefix() {
         };
         assert_eq!(compare(&mut browser), [json!(keys), json!(0)]);
 
-        let import = "/admin/v1/keys/import?seen_revision=1";
+        let import = "/admin/v1/keys/import?expected_revision=1";
         assert_eq!(browser.send("POST", import, &file).body["created"], keys);
         assert_eq!(compare(&mut browser), [json!(0), json!(keys)]);
 

@@ -29,7 +29,8 @@ fn api_matches_openapi_document() {
     assert_eq!(bob.post("/admin/v1/login", &login).status, 200);
 
     // `app/1` in base64.
-    let put = json!({"key": {"base64": "YXBwLzE="}, "value": {"base64": ""}, "seen_revision": 0});
+    let put =
+        json!({"key": {"base64": "YXBwLzE="}, "value": {"base64": ""}, "expected_revision": 0});
     assert_eq!(bob.post("/admin/v1/key", &put).status, 200);
 
     let document = dir.path().join("openapi.json");

@@ -70,7 +70,8 @@ async fn granted_permissions_match_client_access() {
     assert_eq!(console.post("/admin/v1/login", &login).status, 200);
 
     // Creates `app/x`. A user without read permission must not learn that it exists.
-    let write = json!({"key": {"base64": "YXBwL3g="}, "value": {"base64": ""}, "seen_revision": 0});
+    let write =
+        json!({"key": {"base64": "YXBwL3g="}, "value": {"base64": ""}, "expected_revision": 0});
     for (access, expected, write_status) in [
         ("read", [true, false], 403),
         ("write", [false, true], 200),

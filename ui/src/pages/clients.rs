@@ -70,10 +70,10 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
         throughput(report.total.received_bytes_per_s),
         throughput(report.total.sent_bytes_per_s)
     )];
-    if !report.missing_members.is_empty() {
+    if !report.unreachable_members.is_empty() {
         notes.push(format!(
             "No response from {}; their traffic is missing",
-            report.missing_members.join(", ")
+            report.unreachable_members.join(", ")
         ));
     }
 

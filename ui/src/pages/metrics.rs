@@ -43,7 +43,7 @@ const SECTIONS: [(&str, &[ChartSpec]); 5] = {
         ]),
         ("Network", &[
             ("Client traffic", "Messages from and to clients", BytesPerSecond, Lines(client_traffic)),
-            ("Peer traffic", "Messages sent to other members", BytesPerSecond, Each(|point| Some(point.network.peer_sent))),
+            ("Peer traffic", "Messages sent to other members", BytesPerSecond, Each(|point| Some(point.network.peer_sent_bytes_per_s))),
             ("Round-trip time", "To the slowest peer; select a member to see each", Millis, Lines(|members| members.round_trips())),
         ]),
         ("Storage", &[
@@ -82,9 +82,11 @@ pub(crate) fn MetricsPage() -> impl IntoView {
 
 fn client_traffic(members: Members<'_>) -> Vec<Line> {
     vec![
-        members.sum("sent", "a", &|point| Some(point.network.client_sent)),
+        members.sum("sent", "a", &|point| {
+            Some(point.network.client_sent_bytes_per_s)
+        }),
         members.sum("received", "b", &|point| {
-            Some(point.network.client_received)
+            Some(point.network.client_received_bytes_per_s)
         }),
     ]
 }

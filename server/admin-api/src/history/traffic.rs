@@ -17,7 +17,7 @@ pub struct TrafficReport {
     /// Busiest prefixes. Watch events count for their client only.
     pub prefixes: Vec<TrafficEntry>,
     /// Names of the members that did not respond. Their traffic is missing.
-    pub missing_members: Vec<String>,
+    pub unreachable_members: Vec<String>,
 }
 
 /// Traffic of one client or prefix.

@@ -74,8 +74,8 @@ pub struct KeyDetail {
     /// Latest revision of the store at the time of the request.
     pub current_revision: i64,
     /// Metadata and the start of the value.
-    pub row: KeySummary,
-    /// The value, or its start if `is_value_truncated` is true. Empty if `row.is_masked` is true.
+    pub summary: KeySummary,
+    /// The value, or its start if `is_value_truncated` is true. Empty if `summary.is_masked` is true.
     pub value: ByteString,
     /// True if the value was truncated.
     pub is_value_truncated: bool,
@@ -116,10 +116,10 @@ pub struct KeyOutline {
     pub first: Option<ByteString>,
     /// Last line.
     pub last: Option<ByteString>,
-    /// Cursors of the lines 0, `distance`, 2 × `distance` and so on.
-    pub marks: Vec<String>,
-    /// Number of lines from one mark to the next.
-    pub distance: u64,
+    /// Cursors of the lines 0, `lines_per_cursor`, 2 × `lines_per_cursor` and so on.
+    pub cursors: Vec<String>,
+    /// Number of lines from one cursor to the next.
+    pub lines_per_cursor: u64,
     /// True if kube-apiserver owns some of the keys.
     pub has_kubernetes: bool,
 }
@@ -135,7 +135,7 @@ pub struct PutKeyRequest {
     pub value: ByteString,
     /// Expected modification revision; 0 if the key must not exist yet.
     #[cfg_attr(feature = "openapi", schema(minimum = 0))]
-    pub seen_revision: i64,
+    pub expected_revision: i64,
     /// ID of the lease to attach, in hexadecimal, or empty for none. By default, the key keeps its lease.
     #[cfg_attr(
         feature = "openapi",
@@ -157,7 +157,7 @@ pub struct DeleteKeyRequest {
     pub key: ByteString,
     /// Expected modification revision.
     #[cfg_attr(feature = "openapi", schema(minimum = 1))]
-    pub seen_revision: i64,
+    pub expected_revision: i64,
 }
 
 /// Result of a change.
@@ -216,7 +216,7 @@ pub enum ChangeKind {
     /// Put.
     Put {
         /// Metadata and the start of the value.
-        row: KeySummary,
+        summary: KeySummary,
     },
     /// Delete (tombstone).
     Delete,

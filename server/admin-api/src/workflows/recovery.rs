@@ -50,7 +50,7 @@ pub struct LogStatus {
     /// Index of the last entry.
     pub last_index: u64,
     /// Highest index known to be committed.
-    pub committed: u64,
+    pub commit_index: u64,
     /// Revision of the applied entries.
     pub revision: i64,
 }
@@ -118,7 +118,7 @@ impl RecoveryMember {
             self.state.clone(),
             of_log(|log| format::count(log.last_term)),
             of_log(|log| format::count(log.last_index)),
-            of_log(|log| format::count(log.committed)),
+            of_log(|log| format::count(log.commit_index)),
             of_log(|log| format::signed(log.revision)),
             last_contact.map_or_else(|| "now".to_owned(), format::moment),
         ]

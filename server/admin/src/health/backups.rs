@@ -61,7 +61,7 @@ impl BackupChecks {
 
         let problem = report.map_or(
             Some("no running member is taking backups; check backup-target and backup-member"),
-            |report| report.problem.as_deref(),
+            |report| report.last_error.as_deref(),
         );
         self.failing_since_ms = problem.map(|_| self.failing_since_ms.unwrap_or(now_ms));
 

@@ -218,7 +218,7 @@ fn tolerates_upgrades_and_brief_backup_failures() {
     cluster.reports[0].has_backup_target = true;
     cluster.reports[0].backups = Some(BackupReport {
         verified_unix_ms: Some(1),
-        problem: Some("access denied".into()),
+        last_error: Some("access denied".into()),
         ..BackupReport::default()
     });
     assert!(cluster.evaluate().is_empty());

@@ -32,7 +32,7 @@ impl RecoveryReport {
             log: LogStatus {
                 last_term: status.last_term,
                 last_index: status.last_index,
-                committed: status.committed,
+                commit_index: status.committed,
                 revision: status.revision,
             },
             backup: process.backups.borrow().clone(),

@@ -106,7 +106,8 @@ fn describe_backup(situation: &Situation) -> String {
     }
 
     let mut survivors = situation.survivors();
-    let problem = survivors.find_map(|survivor| survivor.report.backup.as_ref()?.problem.as_ref());
+    let problem =
+        survivors.find_map(|survivor| survivor.report.backup.as_ref()?.last_error.as_ref());
     let problem = problem.map_or_else(String::new, |problem| format!(" ({problem})"));
     format!("No reachable member has found a backup in {target}{problem}.")
 }
@@ -215,7 +216,7 @@ fn recovery_loss(situation: &Situation, best: Survivor<'_>) -> String {
     }
 
     let log = best.report.log;
-    let uncommitted = match log.last_index.saturating_sub(log.committed) {
+    let uncommitted = match log.last_index.saturating_sub(log.commit_index) {
         0 => String::new(),
         count => format!(
             ", and {}",

@@ -30,7 +30,7 @@ fn alive(name: &str, last_term: u64, last_index: u64) -> Participant {
         log: LogStatus {
             last_term,
             last_index,
-            committed: last_index,
+            commit_index: last_index,
             revision: last_index.cast_signed(),
         },
         launch: Launch {

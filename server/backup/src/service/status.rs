@@ -160,7 +160,7 @@ impl BackupStatus {
         let problem = self.problems.values().next().cloned();
         self.shared.report.send_modify(|report| {
             let report = self.get_or_init(report);
-            report.problem = problem;
+            report.last_error = problem;
             report.is_paused = self.problems.contains_key(&BackupStep::Cluster);
         });
     }
@@ -226,7 +226,7 @@ impl BackupStatus {
             error!(
                 location = report.target,
                 last_verified = verified_ms.map_or_else(|| "never".to_owned(), format_time),
-                problem = report.problem.as_deref().unwrap_or("unknown"),
+                problem = report.last_error.as_deref().unwrap_or("unknown"),
                 "last verified backup is stale"
             );
         }

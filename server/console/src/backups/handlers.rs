@@ -238,7 +238,7 @@ async fn request_snapshot(console: &Arc<ConsoleState>) -> Result<String, ApiErro
     let (source, state) = BackupSource::find(console).await.ok_or_else(not_running)?;
     let reason = match source.request(BackupRequest::Snapshot).await {
         Ok(true) => return Ok(state.report.target),
-        Ok(false) => state.report.problem,
+        Ok(false) => state.report.last_error,
         Err(reason) => Some(reason),
     };
 

@@ -167,10 +167,10 @@ pub(crate) async fn preview(
         .await
         .map_err(StoreError::from)?;
     let mut preview = RestorePreview {
-        seen_revision: console.member.status().revision,
+        expected_revision: console.member.status().revision,
         ..RestorePreview::default()
     };
-    let mut comparison = Comparison::new(&console, &caller, &request, preview.seen_revision)?;
+    let mut comparison = Comparison::new(&console, &caller, &request, preview.expected_revision)?;
     let mask = key_mask(&console.member);
     let value_bytes = if request.is_prefix {
         PREVIEW_BYTES
@@ -229,12 +229,12 @@ pub(crate) async fn start(
     Extension(caller): Extension<Caller>,
     JsonBody(request): JsonBody<RestoreKeysRequest>,
 ) -> Result<Response, ApiError> {
-    if !(1..=console.member.status().revision).contains(&request.seen_revision) {
+    if !(1..=console.member.status().revision).contains(&request.expected_revision) {
         return Err(ApiError::unprocessable(
-            "seen_revision must be that of a preview",
+            "expected_revision must be that of a preview",
         ));
     }
-    let mut comparison = Comparison::new(&console, &caller, &request, request.seen_revision)?;
+    let mut comparison = Comparison::new(&console, &caller, &request, request.expected_revision)?;
     let (key, is_prefix) = (comparison.key.clone(), request.is_prefix);
     let size = comparison.view.read(move |view| {
         let total = if is_prefix { view.count(&key)? } else { 1 };
@@ -285,7 +285,7 @@ async fn restore(
         let change = KeyChange {
             key: compared.backup.key,
             value: Some(compared.backup.value),
-            seen_revision: compared.current.map_or(0, |current| current.mod_revision),
+            expected_revision: compared.current.map_or(0, |current| current.mod_revision),
         };
         batch.add(&console.store, permit, change).await?;
     }

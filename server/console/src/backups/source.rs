@@ -64,7 +64,7 @@ impl BackupSource {
         match Self::find(console).await {
             Some((source, state)) if state.inventory.is_some() => Ok(source),
             Some((_, state)) => {
-                let problem = state.report.problem;
+                let problem = state.report.last_error;
                 let problem = problem.as_deref().unwrap_or("not connected yet; try again");
                 let message = format!("failed to read the backup target: {problem}");
                 Err(ApiError::new(ErrorCode::Unavailable, message))

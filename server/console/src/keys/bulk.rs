@@ -143,7 +143,7 @@ impl BulkPermit {
 
     /// Counts an applied change.
     fn count(&self, applied: &KeyChange) {
-        self.update(|change| match (&applied.value, applied.seen_revision) {
+        self.update(|change| match (&applied.value, applied.expected_revision) {
             (None, _) => change.deleted += 1,
             (Some(_), 0) => change.created += 1,
             (Some(_), _) => change.replaced += 1,
@@ -413,7 +413,7 @@ async fn delete_keys(
             let change = KeyChange {
                 key: kv.key.into(),
                 value: None,
-                seen_revision: kv.mod_revision,
+                expected_revision: kv.mod_revision,
             };
             batch.add(store, permit, change).await?;
         }
@@ -459,7 +459,7 @@ async fn restore_keys(
                         .await?
                         .into(),
                 ),
-                seen_revision: 0,
+                expected_revision: 0,
             };
             batch.add(store, permit, change).await?;
         }

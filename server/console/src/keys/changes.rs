@@ -36,11 +36,11 @@ pub(crate) async fn put(
     let change = KeyChange {
         key: not_empty(decode_bytes("key", &request.key)?)?,
         value: Some(decode_bytes("value", &request.value)?),
-        seen_revision: check_seen_revision(request.seen_revision, 0)?,
+        expected_revision: check_expected_revision(request.expected_revision, 0)?,
     };
     let lease = request.lease.as_deref().map(parse_lease).transpose()?;
 
-    let is_replacement = change.seen_revision != 0;
+    let is_replacement = change.expected_revision != 0;
     if is_replacement && !request.replace_masked && key_mask(&console.member).is_masked(&change.key)
     {
         return Err(ApiError::unprocessable(
@@ -60,7 +60,7 @@ pub(crate) async fn delete(
     let change = KeyChange {
         key: not_empty(decode_bytes("key", &request.key)?)?,
         value: None,
-        seen_revision: check_seen_revision(request.seen_revision, 1)?,
+        expected_revision: check_expected_revision(request.expected_revision, 1)?,
     };
     apply(console, caller, peer, change, None).await
 }
@@ -74,7 +74,7 @@ async fn apply(
     lease: Option<i64>,
 ) -> Result<Response, ApiError> {
     let key = quote(&change.key);
-    let operation = match (&change.value, change.seen_revision) {
+    let operation = match (&change.value, change.expected_revision) {
         (None, _) => AuditOperation::KeyDeleted,
         (Some(_), 0) => AuditOperation::KeyCreated,
         (Some(_), _) => AuditOperation::KeyChanged,
@@ -117,12 +117,12 @@ fn parse_lease(text: &str) -> Result<i64, ApiError> {
     }
 }
 
-fn check_seen_revision(revision: i64, min: i64) -> Result<i64, ApiError> {
+fn check_expected_revision(revision: i64, min: i64) -> Result<i64, ApiError> {
     if revision >= min {
         Ok(revision)
     } else {
         Err(ApiError::invalid(format!(
-            "invalid seen_revision {revision}: expected the mod_revision that was read{}",
+            "invalid expected_revision {revision}: expected the mod_revision that was read{}",
             if min == 0 { ", or 0 for a new key" } else { "" }
         )))
     }

@@ -155,7 +155,7 @@ async fn read_file(
                 let change = KeyChange {
                     key,
                     value: Some(value),
-                    seen_revision: mod_revision,
+                    expected_revision: mod_revision,
                 };
                 batch.add(store, permit, change).await?;
             }

@@ -65,7 +65,7 @@ pub(crate) fn view(at: KeyAt, mask: &KeyMask, is_revealed: bool) -> Option<KeyDe
     Some(KeyDetail {
         revision: at.revision,
         current_revision: at.current_revision,
-        row: row(&kv, kv.value.len(), PREVIEW_BYTES, is_masked, || {
+        summary: row(&kv, kv.value.len(), PREVIEW_BYTES, is_masked, || {
             value_text::describe(value)
         }),
         value: ByteString::new(truncate_utf8(value, VALUE_BYTES)),
@@ -84,7 +84,7 @@ pub(crate) fn history(key: &[u8], revisions: &KeyRevisions, mask: &KeyMask) -> K
         let row = row(kv, kv.value.len(), HISTORY_BYTES, is_masked, || {
             value_text::describe_change(before, &kv.value)
         });
-        ChangeKind::Put { row }
+        ChangeKind::Put { summary: row }
     };
 
     let versions = revisions.changes.iter().zip(&revisions.times).enumerate();
@@ -125,13 +125,13 @@ pub(crate) fn matches(page: KeySearchResult, total: Option<u64>, mask: &KeyMask)
 
 pub(crate) fn outline(outline: ListingOutline, has_kubernetes: bool) -> KeyOutline {
     let line = |key: Option<Vec<u8>>| key.as_deref().map(ByteString::new);
-    let marks = outline.marks.iter().map(|key| base64::encode_url(key));
+    let cursors = outline.marks.iter().map(|key| base64::encode_url(key));
     KeyOutline {
         revision: outline.revision,
         lines: outline.entries,
         leased: outline.leased,
-        marks: marks.collect(),
-        distance: outline.distance,
+        cursors: cursors.collect(),
+        lines_per_cursor: outline.distance,
         first: line(outline.first),
         last: line(outline.last),
         has_kubernetes,

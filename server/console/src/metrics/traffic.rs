@@ -41,7 +41,7 @@ pub(crate) async fn traffic(
     }
 
     let mut reports = Vec::new();
-    let mut missing_members = Vec::new();
+    let mut unreachable_members = Vec::new();
     for member in console
         .admin
         .queries
@@ -50,12 +50,12 @@ pub(crate) async fn traffic(
     {
         match member.response {
             MemberResponse::Report(report) => reports.push(report),
-            MemberResponse::Missing(_) => missing_members.push(member.member_name),
+            MemberResponse::Missing(_) => unreachable_members.push(member.member_name),
         }
     }
 
     Ok(json_response(&TrafficReport {
-        missing_members,
+        unreachable_members,
         ..TrafficReport::sum(reports)
     }))
 }

@@ -33,7 +33,7 @@ pub(crate) struct KeyChange {
     /// New value; `None` deletes the key.
     pub(crate) value: Option<Vec<u8>>,
     /// Expected modification revision; 0 if the key must not exist.
-    pub(crate) seen_revision: i64,
+    pub(crate) expected_revision: i64,
 }
 
 /// Key from a listing, with its value truncated to [`HEAD_BYTES`].
@@ -236,7 +236,7 @@ impl KeyStore {
     ) -> Result<i64, StoreError> {
         let only_creates = changes
             .iter()
-            .all(|change| change.value.is_some() && change.seen_revision == 0);
+            .all(|change| change.value.is_some() && change.expected_revision == 0);
         let request = compare_and_swap(changes, lease);
         let mut response = self
             .member
@@ -324,7 +324,7 @@ fn compare_and_swap(changes: Vec<KeyChange>, lease: Option<i64>) -> pb::TxnReque
             result: pb::compare::CompareResult::Equal.into(),
             target: pb::compare::CompareTarget::Mod.into(),
             key: key.clone(),
-            target_union: Some(TargetUnion::ModRevision(change.seen_revision)),
+            target_union: Some(TargetUnion::ModRevision(change.expected_revision)),
             ..Default::default()
         });
 
@@ -333,7 +333,7 @@ fn compare_and_swap(changes: Vec<KeyChange>, lease: Option<i64>) -> pb::TxnReque
                 key,
                 value: value.into(),
                 lease: lease.unwrap_or_default(),
-                ignore_lease: lease.is_none() && change.seen_revision != 0,
+                ignore_lease: lease.is_none() && change.expected_revision != 0,
                 ..Default::default()
             }),
             None => Request::RequestDeleteRange(pb::DeleteRangeRequest {

@@ -56,7 +56,7 @@ async fn import(browser: &Browser<'_>, seen: Option<i64>, file: &str) -> TestRes
 }
 
 async fn import_body(browser: &Browser<'_>, seen: Option<i64>, body: Body) -> TestResponse {
-    let query = seen.map_or(String::new(), |seen| format!("?seen_revision={seen}"));
+    let query = seen.map_or(String::new(), |seen| format!("?expected_revision={seen}"));
     let request = Request::post(format!("/admin/v1/keys/import{query}"))
         .header("host", "console.example:2382")
         .header("origin", "https://console.example:2382")
@@ -67,11 +67,11 @@ async fn import_body(browser: &Browser<'_>, seen: Option<i64>, body: Body) -> Te
     browser.console.send(request, &browser.peer).await
 }
 
-async fn put(browser: &mut Browser<'_>, key: &str, value: &str, seen_revision: i64) -> i64 {
+async fn put(browser: &mut Browser<'_>, key: &str, value: &str, expected_revision: i64) -> i64 {
     let body = json!({
         "key": ByteString::new(key.as_bytes()),
         "value": ByteString::new(value.as_bytes()),
-        "seen_revision": seen_revision,
+        "expected_revision": expected_revision,
     });
     let response: serde_json::Value = browser.post("/admin/v1/key", body).await.json();
     response["revision"].as_i64().expect("it was written")
@@ -82,7 +82,7 @@ async fn mod_revision(browser: &Browser<'_>, key: &str) -> i64 {
         .get(&format!("/admin/v1/key?key={key}"))
         .await
         .json();
-    detail.row.mod_revision
+    detail.summary.mod_revision
 }
 
 /// Returns the numbers of created, replaced, deleted, unchanged and skipped keys.
@@ -126,7 +126,8 @@ async fn undo_restores_only_deleted_keys() {
     put(&mut browser, "many/new", "newer", 0).await;
 
     let imported = mod_revision(&browser, "many/0002").await;
-    let single_delete = json!({"key": ByteString::new(b"many/0002"), "seen_revision": imported});
+    let single_delete =
+        json!({"key": ByteString::new(b"many/0002"), "expected_revision": imported});
     let response = browser.post("/admin/v1/key/delete", single_delete).await;
     assert_eq!(response.status, StatusCode::OK);
 
@@ -211,7 +212,7 @@ async fn import_skips_keys_modified_since_comparison() {
     assert_eq!(counts(&skipped), [0, 0, 0, 0, 1]);
 
     put(&mut browser, "motd", "other", 9).await;
-    let request = json!({"key": ByteString::new(b"app/b"), "seen_revision": 3});
+    let request = json!({"key": ByteString::new(b"app/b"), "expected_revision": 3});
     browser.post("/admin/v1/key/delete", request).await;
 
     // The last line may lack a newline, and etcdctl writes additional fields.
@@ -222,7 +223,7 @@ async fn import_skips_keys_modified_since_comparison() {
     assert_eq!(compared.keys, [ByteString::new(b"motd")]);
 
     put(&mut browser, "empty", "mine", 0).await;
-    let request = json!({"key": ByteString::new(b"app/config/x"), "seen_revision": 4});
+    let request = json!({"key": ByteString::new(b"app/config/x"), "expected_revision": 4});
     browser.post("/admin/v1/key/delete", request).await;
     let written: BulkChange = import(&browser, Some(compared.revision), &file)
         .await

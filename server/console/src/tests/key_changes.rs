@@ -10,13 +10,13 @@ use super::login::assert_error;
 const PUT: &str = "/admin/v1/key";
 const DELETE: &str = "/admin/v1/key/delete";
 
-fn change_body(key: &[u8], value: Option<&[u8]>, seen_revision: i64) -> Value {
+fn change_body(key: &[u8], value: Option<&[u8]>, expected_revision: i64) -> Value {
     let key = ByteString::new(key);
     match value {
         Some(value) => {
-            json!({"key": key, "value": ByteString::new(value), "seen_revision": seen_revision})
+            json!({"key": key, "value": ByteString::new(value), "expected_revision": expected_revision})
         }
-        None => json!({"key": key, "seen_revision": seen_revision}),
+        None => json!({"key": key, "expected_revision": expected_revision}),
     }
 }
 
@@ -45,7 +45,10 @@ async fn change_requires_current_revision() {
 
     let read = format!("{PUT}?key64={}", base64::encode_url(key));
     let view: KeyDetail = browser.get(&read).await.json();
-    assert_eq!((view.row.mod_revision, view.value.bytes()), (seen, vec![]));
+    assert_eq!(
+        (view.summary.mod_revision, view.value.bytes()),
+        (seen, vec![])
+    );
 
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
     let changes = log
@@ -78,7 +81,7 @@ async fn put_attaches_keeps_and_detaches_a_lease() {
             .revision;
 
         let view: KeyDetail = browser.get("/admin/v1/key?key=k").await.json();
-        assert_eq!(view.row.lease, expected);
+        assert_eq!(view.summary.lease, expected);
     }
 
     let mut body = change_body(b"k", Some(b"x"), seen);
@@ -96,11 +99,11 @@ async fn rejects_malformed_change() {
     assert_error(&empty, ErrorCode::Unprocessable, "key is empty");
 
     for (path, body, word) in [
-        (PUT, change_body(b"k", Some(b"x"), -1), "seen_revision"),
-        (DELETE, change_body(b"k", None, 0), "seen_revision"),
+        (PUT, change_body(b"k", Some(b"x"), -1), "expected_revision"),
+        (DELETE, change_body(b"k", None, 0), "expected_revision"),
         (
             PUT,
-            json!({"key": {"base64": "a"}, "value": {"base64": ""}, "seen_revision": 0}),
+            json!({"key": {"base64": "a"}, "value": {"base64": ""}, "expected_revision": 0}),
             "key.base64",
         ),
         (PUT, change_body(b"k", None, 0), "not valid JSON"),

@@ -69,7 +69,7 @@ async fn outline_cursors_reach_every_entry() {
         assert!(!outline.has_kubernetes);
 
         for skip in 0..all.keys.len() {
-            let jump = format!("{keys}&cursor={}&skip={skip}", outline.marks[0]);
+            let jump = format!("{keys}&cursor={}&skip={skip}", outline.cursors[0]);
             let page: KeyListing = get(&console, &jump).await;
             let (mut folders, mut rows) = names(&all);
             let hidden = skip.min(folders.len());

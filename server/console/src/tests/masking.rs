@@ -108,8 +108,7 @@ async fn masked_values_cannot_be_guessed_or_written_back() {
         .get(&format!("/admin/v1/key?key={SECRET}"))
         .await
         .json();
-    let mut put =
-        json!({"key": read.row.key, "value": read.value, "seen_revision": read.row.mod_revision});
+    let mut put = json!({"key": read.summary.key, "value": read.value, "expected_revision": read.summary.mod_revision});
     let rejected = browser.post("/admin/v1/key", put.clone()).await;
     assert_error(&rejected, ErrorCode::Unprocessable, "masked");
 

@@ -115,7 +115,7 @@ pub(crate) struct SearchQuery {
 pub(crate) struct ImportQuery {
     /// Revision returned by a previous comparison. If omitted, the file is only compared.
     #[param(value_type = Option<i64>, minimum = 0)]
-    seen_revision: Option<String>,
+    expected_revision: Option<String>,
     /// Prefix that all keys of the file must have.
     prefix: Option<String>,
     /// `prefix` as base64.
@@ -262,7 +262,7 @@ impl SearchQuery {
 impl ImportQuery {
     /// Returns the revision of the comparison, if there was one, and the prefix of all keys.
     pub(crate) fn parse(self) -> Result<(Option<i64>, Vec<u8>), ApiError> {
-        let seen = self.seen_revision.as_deref();
+        let seen = self.expected_revision.as_deref();
         let seen = seen.map(|text| revision(Some(text))).transpose()?;
         Ok((seen, prefix(self.prefix, self.prefix64)?))
     }

@@ -197,7 +197,7 @@ fn describe_backups(backups: &BackupReport) -> String {
         .verified_unix_ms
         .and_then(|unix_ms| i64::try_from(unix_ms).ok());
     let target = escape_for_terminal(&backups.target);
-    let problem = backups.problem.as_deref().map(escape_for_terminal);
+    let problem = backups.last_error.as_deref().map(escape_for_terminal);
     let problem = problem
         .map(|problem| format!("Last error: {problem}\n"))
         .unwrap_or_default();

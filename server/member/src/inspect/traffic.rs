@@ -154,7 +154,7 @@ impl Traffic {
             total: total.rates(seconds),
             clients: entries(clients),
             prefixes: entries(prefixes),
-            missing_members: Vec::new(),
+            unreachable_members: Vec::new(),
         };
 
         let closed = self.closed.iter().filter(|closed| closed.number >= first);

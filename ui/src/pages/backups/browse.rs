@@ -231,7 +231,7 @@ impl Listed {
                 view: self.view.get_value(),
                 key: key.clone(),
                 is_prefix,
-                seen_revision: 0,
+                expected_revision: 0,
             };
             self.restore.open(request, self.revision);
         };

@@ -59,10 +59,10 @@ impl RestoreDialog {
 
         self.run(async move {
             let preview = api::backups::preview(&request).await?;
-            let seen_revision = preview.seen_revision;
+            let expected_revision = preview.expected_revision;
             Ok(Step::Preview(
                 RestoreKeysRequest {
-                    seen_revision,
+                    expected_revision,
                     ..request
                 },
                 preview,

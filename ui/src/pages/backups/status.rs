@@ -56,7 +56,7 @@ fn assess(overview: &BackupOverview) -> (&'static str, Option<String>) {
     };
 
     let report = &state.report;
-    let word = match (&report.problem, report.verified_unix_ms) {
+    let word = match (&report.last_error, report.verified_unix_ms) {
         _ if report.is_paused => "Paused",
         (Some(_), _) => "Failing",
         _ if report.is_stale => "Stale",
@@ -65,7 +65,7 @@ fn assess(overview: &BackupOverview) -> (&'static str, Option<String>) {
     };
     let waiting = format::plural(report.pending_files, "change log is", "change logs are");
     let problem = report
-        .problem
+        .last_error
         .as_ref()
         .map(|problem| match report.pending_files {
             0 => problem.clone(),
@@ -313,7 +313,7 @@ mod tests {
             let report = BackupReport {
                 verified_unix_ms: Some(1000),
                 is_stale,
-                problem: problem.clone(),
+                last_error: problem.clone(),
                 ..BackupReport::default()
             };
             let overview = BackupOverview {

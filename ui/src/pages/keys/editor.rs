@@ -248,7 +248,7 @@ impl EditorState {
             let request = PutKeyRequest {
                 key: ByteString::new(&key),
                 value: ByteString::new(&value),
-                seen_revision: self.expected_revision(),
+                expected_revision: self.expected_revision(),
                 lease: None,
                 replace_masked: is_revealed,
             };

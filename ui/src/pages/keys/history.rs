@@ -90,7 +90,7 @@ fn entry(url: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl IntoV
             .then_some("true")
     };
     let (kind, action, text) = match &version.change {
-        ChangeKind::Put { row } => {
+        ChangeKind::Put { summary: row } => {
             let action = if row.version == 1 {
                 "created".to_owned()
             } else {
@@ -129,7 +129,7 @@ fn compaction_note(history: &KeyHistory) -> Option<impl IntoView + use<>> {
     let first = history.versions.last()?;
     let is_complete = matches!(
         &first.change,
-        ChangeKind::Put { row } if row.version == 1 && row.create_revision > history.compact_revision
+        ChangeKind::Put { summary } if summary.version == 1 && summary.create_revision > history.compact_revision
     );
     (history.compact_revision > 0 && !is_complete).then(|| {
         let revision = format::signed(history.compact_revision);

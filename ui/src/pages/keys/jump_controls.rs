@@ -156,18 +156,18 @@ struct Position {
 impl Position {
     /// Returns the position of a known row, or else of the cursor's key.
     fn of(outline: &KeyOutline, row: Option<u64>, cursor: Option<String>) -> Option<Self> {
-        let distance = outline.distance.max(1);
+        let distance = outline.lines_per_cursor.max(1);
         let key = cursor.and_then(|cursor| base64::decode(&cursor));
         let before = |mark: &String| base64::decode(mark) <= key;
         let mark = match row {
             Some(row) => usize::try_from(row / distance).ok()?,
-            None => outline.marks.partition_point(before).saturating_sub(1),
+            None => outline.cursors.partition_point(before).saturating_sub(1),
         };
         Some(Self {
             row: row.unwrap_or(mark as u64 * distance),
             is_exact: row.is_some(),
             lines: outline.lines,
-            near: base64::decode(outline.marks.get(mark)?)?,
+            near: base64::decode(outline.cursors.get(mark)?)?,
         })
     }
 
@@ -192,8 +192,8 @@ mod tests {
         let mark = |key: &str| base64::encode_url(key.as_bytes());
         let outline = KeyOutline {
             lines: 2500,
-            marks: ["b", "d", "f"].map(mark).to_vec(),
-            distance: 1000,
+            cursors: ["b", "d", "f"].map(mark).to_vec(),
+            lines_per_cursor: 1000,
             ..KeyOutline::default()
         };
         let position = |row, cursor: &str| Position::of(&outline, row, Some(mark(cursor)));

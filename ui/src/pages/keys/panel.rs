@@ -70,7 +70,12 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
     let current_user = use_auth().current_user();
     let latest = Memo::new(move |_| {
         let is_old = context.url.with(|url| url.key_revision().is_some());
-        let row = view.with(|view| view.value.as_ref()?.as_ref().map(|view| view.row.clone()));
+        let row = view.with(|view| {
+            view.value
+                .as_ref()?
+                .as_ref()
+                .map(|view| view.summary.clone())
+        });
         row.filter(|_| !is_old && current_user.get().is_some())
     });
 
@@ -98,7 +103,7 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
 
 /// Returns `true` if the value is neither truncated nor masked, which editing and restoring require.
 fn has_full_value(view: &FetchedKey) -> bool {
-    matches!(&view.value, Some(Some(view)) if !view.is_value_truncated && !view.row.is_masked)
+    matches!(&view.value, Some(Some(view)) if !view.is_value_truncated && !view.summary.is_masked)
 }
 
 fn confirm_delete(row: &KeySummary) -> Confirmation {
@@ -131,7 +136,7 @@ fn confirm_delete(row: &KeySummary) -> Confirmation {
 fn body(view: RwSignal<FetchedKey>, context: KeysContext) -> AnyView {
     let latest = || context.url.with(|url| url.latest_version().href());
     view.with(|view| match (&view.value, &view.failure) {
-        (Some(Some(view)), _) if view.row.is_masked => {
+        (Some(Some(view)), _) if view.summary.is_masked => {
             view! { <Metadata view=view.clone()/> <MaskedValue/> }.into_any()
         }
         (Some(Some(view)), _) => {
@@ -173,7 +178,7 @@ fn OldVersion(view: RwSignal<FetchedKey>) -> impl IntoView {
             view.value
                 .as_ref()?
                 .as_ref()
-                .map(|view| view.row.mod_revision)
+                .map(|view| view.summary.mod_revision)
         });
         found.or(at.get()).map(format::signed)
     };
@@ -203,7 +208,7 @@ fn OldVersion(view: RwSignal<FetchedKey>) -> impl IntoView {
 
 #[component]
 fn Metadata(view: KeyDetail) -> impl IntoView {
-    let row = view.row;
+    let row = view.summary;
     let lease = match &*row.lease {
         "" => "none".into_any(),
         id => view! { <a href=format!("/leases?id={id}")>{id.to_owned()}</a> }.into_any(),

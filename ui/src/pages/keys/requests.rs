@@ -94,7 +94,7 @@ pub(super) async fn import(
     prefix: &[u8],
     seen: Option<i64>,
 ) -> Result<Option<BulkChange>, ApiError> {
-    let seen = seen.map_or(String::new(), |seen| format!("&seen_revision={seen}"));
+    let seen = seen.map_or(String::new(), |seen| format!("&expected_revision={seen}"));
     let prefix = base64::encode_url(prefix);
     let target = format!("/admin/v1/keys/import?prefix64={prefix}{seen}");
     api::post_body(&target, file.into()).await

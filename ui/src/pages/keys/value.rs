@@ -42,8 +42,8 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
         )
     };
 
-    let size = format::bytes(view.row.value_bytes);
-    let key = view.row.key.bytes();
+    let size = format::bytes(view.summary.value_bytes);
+    let key = view.summary.key.bytes();
     let command = format!("etcdctl get --print-value-only {}", bytes::shell_key(&key));
     let truncated = is_truncated.then(|| {
         view! { <p class="muted small">"Truncated ("{size}" total). Full value: "<code>{command}</code></p> }

@@ -33,12 +33,12 @@ impl From<KeyDetail> for Version {
     fn from(detail: KeyDetail) -> Self {
         let value = detail.value.bytes();
         let is_object =
-            bytes::readable(&value).is_none() || is_kubernetes_key(&detail.row.key.bytes());
+            bytes::readable(&value).is_none() || is_kubernetes_key(&detail.summary.key.bytes());
         Self {
             value,
             yaml: detail.yaml.filter(|_| is_object),
-            revision: detail.row.mod_revision,
-            lease: detail.row.lease,
+            revision: detail.summary.mod_revision,
+            lease: detail.summary.lease,
             is_revealed: detail.is_revealed,
         }
     }
@@ -54,12 +54,12 @@ pub(super) async fn version(
     reveal: bool,
 ) -> Result<Option<Version>, ApiError> {
     match api::key(key, revision, reveal).await? {
-        Some(detail) if detail.row.is_masked => Ok(None),
+        Some(detail) if detail.summary.is_masked => Ok(None),
         Some(detail) if detail.is_value_truncated => Err(ApiError {
             code: Some(ErrorCode::TooLarge),
             message: format!(
                 "the value ({}) is too large for the console; use etcdctl",
-                format::bytes(detail.row.value_bytes)
+                format::bytes(detail.summary.value_bytes)
             ),
             request_id: None,
         }),

@@ -75,18 +75,21 @@ fn available(overview: &Overview) -> String {
 
 #[component]
 pub(super) fn RaftCard() -> impl IntoView {
-    let behind =
-        |overview: &Overview| match overview.now.committed.saturating_sub(overview.now.applied) {
-            0 => "none".to_owned(),
-            behind => format::plural(behind, "entry", "entries"),
-        };
+    let behind = |overview: &Overview| match overview
+        .now
+        .commit_index
+        .saturating_sub(overview.now.applied_index)
+    {
+        0 => "none".to_owned(),
+        behind => format::plural(behind, "entry", "entries"),
+    };
     view! {
         <section class="card quarter">
             <h2>"Raft"</h2>
             <dl class="facts">
                 <Fact name="Leader" value=select(leader)/>
                 <Fact name="Term" value=select(|overview| format::count(overview.raft.term))/>
-                <Fact name="Committed index" value=select(|overview| format::count(overview.now.committed))/>
+                <Fact name="Committed index" value=select(|overview| format::count(overview.now.commit_index))/>
                 <Fact name="Apply lag" value=select(behind)/>
                 <Fact name="Members" value=select(members)/>
                 <Fact name="Alarms" value=select(alarms)/>

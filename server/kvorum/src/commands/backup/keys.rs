@@ -173,7 +173,7 @@ impl RestoreKeysArgs {
             view: view.id.clone(),
             key: ByteString::new(self.key.as_bytes()),
             is_prefix: self.prefix,
-            seen_revision: 0,
+            expected_revision: 0,
         };
         let preview: RestorePreview = post(
             &view.data_dir,
@@ -194,7 +194,7 @@ impl RestoreKeysArgs {
             );
         }
 
-        request.seen_revision = preview.seen_revision;
+        request.expected_revision = preview.expected_revision;
         let started: BulkChange = post(&view.data_dir, "/admin/v1/backups/restore", &request)?;
         loop {
             let change: BulkChange = get(&view.data_dir, "/admin/v1/keys/bulk")?;

@@ -81,7 +81,7 @@ fn state(data_dir: &Path) -> Result<(String, BackupState)> {
 
 fn list(data_dir: &Path) -> Result<String> {
     let (member, state) = state(data_dir)?;
-    let problem = state.report.problem.as_deref().map(escape_for_terminal);
+    let problem = state.report.last_error.as_deref().map(escape_for_terminal);
     let Some(inventory) = &state.inventory else {
         let problem = problem.as_deref().unwrap_or("not connected yet; try again");
         bail!("failed to read the backup target: {problem}");

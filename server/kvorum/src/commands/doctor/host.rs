@@ -151,7 +151,7 @@ fn cluster(report: &StatusReport) -> Vec<Finding> {
 }
 
 fn backups(report: &BackupReport) -> Verdict {
-    match &report.problem {
+    match &report.last_error {
         Some(problem) => bail!("{}: {problem}", report.target),
         None if report.is_stale => bail!(
             "the latest backup in {} is overdue; check the log",

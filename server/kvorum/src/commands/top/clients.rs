@@ -24,8 +24,8 @@ pub(super) fn tables(data_dir: &Path) -> Result<String, AdminSocketError> {
         [prefix, client],
     ));
 
-    if !report.missing_members.is_empty() {
-        let names = escape_for_terminal(&report.missing_members.join(", "));
+    if !report.unreachable_members.is_empty() {
+        let names = escape_for_terminal(&report.unreachable_members.join(", "));
         output.push_str(&format!("\nNo response from {names}.\n"));
     }
     Ok(output)

@@ -80,8 +80,9 @@ impl IntervalTotals {
         let sum = self.sum;
         let per_second = |total: u64| total as f64 / self.seconds.max(1) as f64;
         let commit = sum.commit.quantiles();
-        let [client_received, client_sent] = sum.client_bytes.map(per_second);
-        let [peer_received, peer_sent] = sum.peer_bytes.map(per_second);
+        let [client_received_bytes_per_s, client_sent_bytes_per_s] =
+            sum.client_bytes.map(per_second);
+        let [peer_received_bytes_per_s, peer_sent_bytes_per_s] = sum.peer_bytes.map(per_second);
 
         HistoryPoint {
             unix_s,
@@ -114,10 +115,10 @@ impl IntervalTotals {
             read: sum.read.quantiles(),
             cpu_percent: per_second(sum.cpu_us) / 1e4,
             network: NetworkRates {
-                client_received,
-                client_sent,
-                peer_received,
-                peer_sent,
+                client_received_bytes_per_s,
+                client_sent_bytes_per_s,
+                peer_received_bytes_per_s,
+                peer_sent_bytes_per_s,
             },
             round_trips: sum.round_trips,
         }

@@ -135,7 +135,7 @@ fn status(report: &StatusReport) -> Value {
             "pending_files": backups.pending_files,
             "is_stale": backups.is_stale,
             "is_encrypted": backups.is_encrypted,
-            "has_error": backups.problem.is_some(),
+            "has_error": backups.last_error.is_some(),
         })
     });
 
