@@ -4,13 +4,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed=../proto/proto");
     let descriptors = protox::compile(
-        [
-            "rpc.proto",
-            "lock.proto",
-            "election.proto",
-            "ca.proto",
-            "membership.proto",
-        ],
+        ["rpc.proto", "lock.proto", "election.proto"],
         ["../proto/proto"],
     )?;
     let mut builder = tonic_prost_build::configure()
@@ -20,7 +14,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for package in [
         "authpb",
         "etcdserverpb",
-        "kvorumpb",
         "mvccpb",
         "v3electionpb",
         "v3lockpb",

@@ -14,7 +14,6 @@ const FILES: &[&str] = &[
     "health.proto",
     "raft_log.proto",
     "console.proto",
-    "membership.proto",
     "peer.proto",
     "transport.proto",
     "ca.proto",

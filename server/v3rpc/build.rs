@@ -1,19 +1,11 @@
-//! Generates the server traits of etcd's services and our own. The message types come from `kvorum-proto`.
+//! Generates the server traits of etcd's services. The message types come from `kvorum-proto`.
 
-const FILES: [&str; 6] = [
-    "rpc.proto",
-    "lock.proto",
-    "election.proto",
-    "health.proto",
-    "membership.proto",
-    "ca.proto",
-];
+const FILES: [&str; 4] = ["rpc.proto", "lock.proto", "election.proto", "health.proto"];
 /// Packages of the messages, and their modules in `kvorum-proto`.
-const MESSAGES: [(&str, &str); 6] = [
+const MESSAGES: [(&str, &str); 5] = [
     ("authpb", "authpb"),
     ("etcdserverpb", "etcdserverpb"),
     ("grpc.health.v1", "healthpb"),
-    ("kvorumpb", "kvorumpb"),
     ("v3electionpb", "v3electionpb"),
     ("v3lockpb", "v3lockpb"),
 ];

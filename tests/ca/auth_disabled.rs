@@ -23,11 +23,7 @@ fn is_for_administrators(method: &Method) -> bool {
         "RoleGet",
         "RoleList",
     ];
-    match method.service {
-        "kvorumpb.Trust" => true,
-        "etcdserverpb.Auth" => !READ_ONLY.contains(&method.name),
-        _ => false,
-    }
+    method.service == "etcdserverpb.Auth" && !READ_ONLY.contains(&method.name)
 }
 
 /// Returns `true` if the access rule rejects the call. The message is empty, so admitted calls fail for other reasons.
@@ -56,7 +52,7 @@ async fn is_denied(rpc: &Rpc, method: &Method) -> bool {
 }
 
 #[tokio::test]
-async fn only_ca_and_auth_management_are_restricted() {
+async fn only_auth_management_is_restricted() {
     let cluster = InProcessMember::start().await;
     let anonymous = cluster.rpc(None).await;
     let client = cluster.client("app").await;

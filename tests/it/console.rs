@@ -20,12 +20,9 @@ mod traffic;
 mod users;
 mod watches;
 
-use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use kvorum_tests::cli::run_cli;
@@ -112,20 +109,9 @@ fn code_of(link: &str) -> String {
     link.split_once("/setup#").expect("a link").1.to_owned()
 }
 
-fn admin_socket_request(data_dir: &Path, request: &Value) -> Value {
-    // A Unix socket path is limited to 107 bytes, which the path of a checkout may exceed.
-    let directory = File::open(data_dir).expect("the path exists");
-    let address = format!("/proc/self/fd/{}/admin.sock", directory.as_raw_fd());
-    let mut socket = UnixStream::connect(address).expect("the member listens");
-    socket
-        .write_all(format!("{request}\n").as_bytes())
-        .expect("the connection is open");
-
-    let mut line = String::new();
-    BufReader::new(socket)
-        .read_line(&mut line)
-        .expect("the server responds");
-    serde_json::from_str(&line).expect("a JSON response")
+/// Creates a setup link through the admin socket.
+fn create_link(member: &Member, request: &Value) -> Response {
+    member.admin("POST /admin/v1/setup/links", Some(request))
 }
 
 /// Returns `true` if any file below `dir` contains `needle`.
@@ -187,8 +173,8 @@ fn setup_login_crash_and_reset() {
         .mode();
     assert_eq!(mode & 0o777, 0o600);
 
-    let reset = admin_socket_request(&server.data_dir, &json!({"do": "reset"}));
-    let link = reset["link"]["url"].as_str().expect("a link");
+    let reset = create_link(&server, &json!({"end_sessions": true}));
+    let link = reset.body["url"].as_str().expect("a link");
     assert_eq!(after.get("/admin/v1/overview").status, 401);
 
     let setup = json!({"code": code_of(link), "password": "neun blaue Segel"});
@@ -258,9 +244,9 @@ fn enforces_roles_while_auth_is_disabled() {
     assert_eq!(root.post("/admin/v1/key", &other).status, 200);
 
     // A login link resets the user's password and ends their sessions.
-    let request = json!({"do": "login_link", "user": "bob"});
-    let response = admin_socket_request(&server.data_dir, &request);
-    let code = code_of(response["link"]["url"].as_str().expect("a link"));
+    let request = json!({"user": "bob"});
+    let response = create_link(&server, &request);
+    let code = code_of(response.body["url"].as_str().expect("a link"));
     let setup = json!({"code": code, "password": "neun blaue Segel"});
     let mut again = Browser::new(&server);
     let session = again.post("/admin/v1/setup", &setup);
@@ -274,12 +260,9 @@ fn enforces_roles_while_auth_is_disabled() {
         "the old session is still valid"
     );
 
-    for request in [
-        json!({"do": "login_link", "user": "nobody"}),
-        json!({"do": "more"}),
-    ] {
-        let response = admin_socket_request(&server.data_dir, &request);
-        assert!(response["refused"].is_string(), "{response}");
+    for request in [json!({"user": "nobody"}), json!({"do": "more"})] {
+        let response = create_link(&server, &request);
+        assert!((400..500).contains(&response.status), "{response:?}");
     }
 }
 

@@ -22,6 +22,7 @@ mod manual;
 mod metrics;
 mod offline;
 mod packaged;
+mod remote_admin;
 mod replace_etcd;
 mod snapshot;
 mod start;

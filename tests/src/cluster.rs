@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use kvorum_proto::{etcdserverpb as pb, kvorumpb};
+use kvorum_proto::etcdserverpb as pb;
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -170,34 +170,49 @@ impl Cluster {
         through: MemberIndex,
         is_learner: bool,
     ) -> (MemberIndex, u64) {
-        self.add(through, |peer_ur_ls| pb::MemberAddRequest {
-            peer_ur_ls,
-            is_learner,
-        })
-        .await
+        let index = self.push_proxied(&self.members[through].dir().clone());
+        let peer_ur_ls = vec![self.members[index].peer_url()];
+        self.admin(
+            through,
+            pb::MemberAddRequest {
+                peer_ur_ls,
+                is_learner,
+            },
+        )
+        .await;
+        self.configure_added(through, index).await
     }
 
-    /// Adds a proxied arbiter as `kvorum member add --arbiter` does, without starting it. Returns its index and ID.
+    /// Adds a proxied arbiter with `kvorum member add --arbiter`, without starting it. Returns its index and ID.
     pub async fn add_arbiter(&mut self, through: MemberIndex) -> (MemberIndex, u64) {
-        self.add(through, |peer_urls| kvorumpb::AddArbiterRequest {
-            peer_urls,
-        })
-        .await
+        let index = self.push_proxied(&self.members[through].dir().clone());
+        let (name, url) = (self.members[index].name(), self.members[index].peer_url());
+        let add = ["member", "add", name, "--arbiter", "--peer-urls", &url];
+        self.wait_output(through, &add, |output| output.contains(" is added"));
+        self.configure_added(through, index).await
     }
 
-    async fn add<Q>(
+    /// Gives a member that was added the flags to start with. Returns its index and ID.
+    async fn configure_added(
         &mut self,
         through: MemberIndex,
-        request: impl Fn(Vec<String>) -> Q,
-    ) -> (MemberIndex, u64)
-    where
-        Q: Call<Response = pb::MemberAddResponse> + Clone + Debug,
-    {
-        let dir = self.members[through].dir().clone();
-        let index = self.push_proxied(&dir);
-        let request = request(vec![self.members[index].peer_url()]);
-        let response = self.admin(through, request).await;
-        let id = response.member.expect("the response has the new member").id;
+        index: MemberIndex,
+    ) -> (MemberIndex, u64) {
+        // A linearizable list would need the new member's vote, if there was one voter before.
+        let response = self
+            .admin(
+                through,
+                pb::MemberListRequest {
+                    linearizable: false,
+                },
+            )
+            .await;
+        let url = self.members[index].peer_url();
+        let added = response
+            .members
+            .iter()
+            .find(|member| member.peer_ur_ls == [&*url]);
+        let id = added.expect("the list has the new member").id;
 
         let mut urls = vec![named_url(&self.members[index])];
         for other in response.members.iter().filter(|member| member.id != id) {

@@ -157,6 +157,9 @@ pub(crate) fn clear_settings(command: &mut Command) {
             command.env_remove(&variable);
         }
     }
+
+    // The developer's own file may lead to a real cluster.
+    command.env("KVORUM_CLIENT_CONFIG", "/dev/null");
 }
 
 /// Output of a process so far.

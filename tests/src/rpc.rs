@@ -77,11 +77,6 @@ calls! {
     "Auth/RoleRevokePermission": AuthRoleRevokePermissionRequest => AuthRoleRevokePermissionResponse,
 }
 
-impl Call for kvorum_proto::kvorumpb::AddArbiterRequest {
-    type Response = pb::MemberAddResponse;
-    const PATH: &'static str = "/kvorumpb.Membership/AddArbiter";
-}
-
 /// One connection to a server.
 #[derive(Clone, Debug)]
 pub struct Rpc {

@@ -202,10 +202,9 @@ pub(crate) async fn unrevoke(target: &RevocationTarget) -> Result<Empty, ApiErro
     post("/admin/v1/ca/unrevoke", target).await
 }
 
-/// Starts a root CA rotation or, with `force`, continues it without unreachable members.
-pub(crate) async fn rotate(domain: &str, force: bool) -> Result<Empty, ApiError> {
-    let confirm = domain.to_owned();
-    post("/admin/v1/ca/rotate", &RotateCaRequest { force, confirm }).await
+/// Starts a root CA rotation, or forces the current one to continue.
+pub(crate) async fn rotate(request: &RotateCaRequest) -> Result<Empty, ApiError> {
+    post("/admin/v1/ca/rotate", request).await
 }
 
 /// Validates a setup link and returns the user it applies to.

@@ -32,6 +32,10 @@ pub struct ClusterCaStatus {
     pub revocations: Vec<Revocation>,
     /// Root rotation in progress.
     pub rotation: Option<RotationStatus>,
+    /// IDs of the members that do not trust all roots.
+    pub members_missing_roots: Vec<String>,
+    /// True if the member has no quorum, and reports its last known state.
+    pub is_stale: bool,
 }
 
 /// Root certificate.
@@ -40,6 +44,8 @@ pub struct ClusterCaStatus {
 pub struct RootCertificate {
     /// SHA-256 of the certificate, in hexadecimal.
     pub fingerprint: String,
+    /// The certificate as PEM.
+    pub pem: String,
     /// Time at which the root was added.
     pub added_unix_s: i64,
     /// Expiry time.
@@ -80,8 +86,36 @@ pub struct CertificateSummary {
     pub issued_by: String,
     /// False if the certificate was issued under a root that is being replaced.
     pub is_from_latest_root: bool,
-    /// True if the certificate or its user is revoked.
-    pub is_revoked: bool,
+    /// Whether the certificate is accepted.
+    pub state: CertificateState,
+}
+
+/// Whether a certificate is accepted, or why not.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum CertificateState {
+    /// Accepted.
+    #[default]
+    Valid,
+    /// Accepted, but a newer certificate has replaced it.
+    Replaced,
+    /// Expired.
+    Expired,
+    /// Issued under a root that has been removed.
+    RootRemoved,
+    /// The certificate or its user is revoked.
+    Revoked,
+    /// Revoked by the removal of the member that issued it to itself.
+    MemberRemoved,
+}
+
+impl CertificateState {
+    /// Returns `true` if the certificate is revoked, for any reason.
+    #[must_use]
+    pub const fn is_revoked(self) -> bool {
+        matches!(self, Self::Revoked | Self::MemberRemoved)
+    }
 }
 
 /// Role of a join token.
@@ -100,7 +134,7 @@ pub enum JoinTokenRole {
     Client,
     /// Issues a new certificate to a member whose certificate has expired.
     Rejoin,
-    /// Issues an administrator certificate, which may manage the CA.
+    /// Issues an administrator certificate, which has all rights.
     Admin,
 }
 
@@ -151,6 +185,10 @@ pub struct JoinTokenSummary {
     pub created_by: String,
     /// Current state.
     pub state: TokenState,
+    /// Time at which the token was used.
+    pub used_unix_s: Option<i64>,
+    /// ID of the member that has used the token, or that may rejoin with it.
+    pub member_id: Option<String>,
     /// Expiry time.
     pub expires_unix_s: i64,
 }
@@ -221,6 +259,22 @@ pub struct RotationStatus {
     pub old_users: Vec<String>,
     /// End of the grace period; 0 before it starts.
     pub grace_until_unix_s: i64,
+    /// Certificates of the old root that delay the end of the rotation.
+    pub old_certificates: Vec<OldCertificate>,
+}
+
+/// Certificate of the old root that delays the end of a rotation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct OldCertificate {
+    /// The certificate.
+    pub certificate: CertificateSummary,
+    /// True for a member's `pki/admin.crt`, which that member renews.
+    pub is_member_issued: bool,
+    /// Time of its last use since it was replaced.
+    pub last_used_unix_s: Option<i64>,
+    /// Time until which the rotation waits for it, extended by each use; `None` if it has not been replaced.
+    pub wait_until_unix_s: Option<i64>,
 }
 
 /// Status of the console's public certificate, obtained by ACME.
@@ -256,6 +310,9 @@ pub struct CreateJoinTokenRequest {
     /// Lifetime of the token, in seconds. 0 selects the default: 30 minutes, or 10 minutes for administrators.
     #[serde(default)]
     pub ttl_s: i64,
+    /// ID of the member, for the role `rejoin`.
+    #[serde(default)]
+    pub member_id: Option<String>,
 }
 
 /// Newly created join token.
@@ -284,9 +341,59 @@ pub struct RevokeJoinTokenRequest {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RotateCaRequest {
-    /// True to continue without unreachable members and to end the grace period.
+    /// Grace period of a new rotation, in seconds. 0 keeps the old root while a valid certificate depends on it.
     #[serde(default)]
-    pub force: bool,
+    pub grace_s: i64,
+    /// Continues the current rotation without unreachable members.
+    #[serde(default)]
+    pub skip_unreachable: bool,
+    /// Ends the grace period of the current rotation. Rejected before that period has begun.
+    #[serde(default)]
+    pub end_grace: bool,
     /// Trust domain, entered by the user as a confirmation.
     pub confirm: String,
+}
+
+/// Request body of `POST /admin/v1/ca/certificates`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct IssueCertificateRequest {
+    /// User name.
+    pub user: String,
+    /// Certificate signing request (PKCS #10, DER), as base64. Only its public key is used.
+    pub csr: String,
+    /// True for an administrator certificate. A replacement has the type of the replaced certificate.
+    #[serde(default)]
+    pub is_admin: bool,
+    /// Lifetime, in seconds. 0 selects that of the replaced certificate, or the cluster's default.
+    #[serde(default)]
+    pub ttl_s: i64,
+    /// Serial number of the user's certificate that this one replaces, in hexadecimal.
+    #[serde(default)]
+    pub replaces: Option<String>,
+    /// Forbids the holder to renew the certificate.
+    #[serde(default)]
+    pub no_renewal: bool,
+    /// Directory in which the member writes and renews the certificate. Accepted only on the Unix socket.
+    #[serde(default)]
+    pub managed_dir: Option<String>,
+}
+
+/// Newly issued certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct IssuedCertificate {
+    /// Certificate chain as PEM, leaf first.
+    pub chain_pem: String,
+    /// Trusted root certificates as PEM.
+    pub roots_pem: String,
+}
+
+/// Response of `GET /admin/v1/ca/crl`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RevocationList {
+    /// X.509 certificate revocation list as PEM, signed by the issuing CA.
+    pub pem: String,
 }

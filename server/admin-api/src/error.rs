@@ -51,6 +51,6 @@ pub struct ErrorBody {
     pub code: ErrorCode,
     /// Message for users, with the recommended action.
     pub message: String,
-    /// ID of the request in the server's log; also in the `x-request-id` header.
+    /// ID of the request in the server's log; also in the `x-request-id` header. Empty outside the console.
     pub request_id: String,
 }

@@ -31,6 +31,7 @@ pub mod members;
 pub mod notifications;
 mod overview;
 pub mod settings;
+mod status;
 mod users;
 mod watches;
 mod workflows;
@@ -46,10 +47,11 @@ pub use bulk::{
 };
 pub use byte_string::ByteString;
 pub use ca::{
-    CaResponse, CertificateKind, CertificateSummary, ClusterCaStatus, CreateJoinTokenRequest,
-    CreateJoinTokenResponse, JoinTokenRole, JoinTokenSummary, PublicCertificateStatus, Revocation,
-    RevocationTarget, RevokeJoinTokenRequest, RootCertificate, RotateCaRequest, RotationStage,
-    RotationStatus, TokenState,
+    CaResponse, CertificateKind, CertificateState, CertificateSummary, ClusterCaStatus,
+    CreateJoinTokenRequest, CreateJoinTokenResponse, IssueCertificateRequest, IssuedCertificate,
+    JoinTokenRole, JoinTokenSummary, OldCertificate, PublicCertificateStatus, Revocation,
+    RevocationList, RevocationTarget, RevokeJoinTokenRequest, RootCertificate, RotateCaRequest,
+    RotationStage, RotationStatus, TokenState,
 };
 pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;
@@ -70,8 +72,8 @@ pub use leases::{
 };
 pub use log::{LogLevel, LogLine, LogPage, LogRequest};
 pub use login::{
-    AuditEvent, AuditPage, ChangePasswordRequest, Empty, LoginRequest, Secret, SessionState,
-    SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
+    AuditEvent, AuditPage, ChangePasswordRequest, CreateSetupLinkRequest, Empty, LoginRequest,
+    Secret, SessionState, SetupLink, SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
 };
 pub use maintenance::{Alarm, CompactRequest, CompactionPlan, HistoryRetention, SnapshotSummary};
 pub use member_report::{MemberReport, MemberResponse};
@@ -81,6 +83,7 @@ pub use overview::{
     Overview, RaftStatus, StoreStatus,
 };
 pub use settings::SettingReport;
+pub use status::StatusReport;
 pub use users::{
     AccessDecision, AccessResponse, GrantedAccess, KeyPermission, KeyRange, RolePermission,
     RoleSummary, UserChange, UserSummary, UsersResponse,

@@ -18,6 +18,29 @@ impl fmt::Debug for Secret {
     }
 }
 
+/// Request body of `POST /admin/v1/setup/links`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct CreateSetupLinkRequest {
+    /// User whose password the link sets. The default is `root`.
+    #[serde(default)]
+    pub user: Option<String>,
+    /// Ends all console sessions first.
+    #[serde(default)]
+    pub end_sessions: bool,
+}
+
+/// Single-use link to the console page that sets a user's password.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct SetupLink {
+    /// URL of the page, including the secret.
+    pub url: Secret,
+    /// Expiry time, in Unix milliseconds.
+    pub expires_unix_ms: i64,
+}
+
 /// Response of `GET /admin/v1/session`: login state of the browser. Available without login.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

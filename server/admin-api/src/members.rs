@@ -1,5 +1,7 @@
 //! Membership changes: their effect on the quorum, and the conditions that block them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::assessment::health::member_label;
@@ -18,7 +20,7 @@ pub struct MemberProcess {
     pub console_url: Option<String>,
 }
 
-/// Request body of `POST /admin/v1/members/promote`, `/remove` and `/leader`.
+/// Request body of `POST /admin/v1/members/promote`, `/remove` and `/transfer-leadership`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -26,6 +28,85 @@ pub struct ChangeMemberRequest {
     /// ID of the member to promote, to remove, or to make the leader, in hexadecimal.
     #[cfg_attr(feature = "openapi", schema(pattern = "^0*[0-9a-fA-F]{1,16}$"))]
     pub member_id: String,
+}
+
+/// Response of `GET /admin/v1/members`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Membership {
+    /// All members.
+    pub members: Vec<MemberStatus>,
+    /// True if the member has no quorum, and reports its last known state.
+    pub is_stale: bool,
+}
+
+/// Request body of `POST /admin/v1/members/add`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct AddMemberRequest {
+    /// Peer URLs of the new member.
+    pub peer_urls: Vec<String>,
+    /// Role of the new member.
+    #[serde(default)]
+    pub role: NewMemberRole,
+}
+
+/// Role of an added member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum NewMemberRole {
+    /// Voter.
+    #[default]
+    Voter,
+    /// Member without a vote.
+    Learner,
+    /// Voter that serves no clients.
+    Arbiter,
+}
+
+/// Request body of `POST /admin/v1/members/update` and `/replace`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct MemberUrlsRequest {
+    /// ID of the member to update or to replace, in hexadecimal.
+    #[cfg_attr(feature = "openapi", schema(pattern = "^0*[0-9a-fA-F]{1,16}$"))]
+    pub member_id: String,
+    /// New peer URLs of the member, or those of its replacement.
+    pub peer_urls: Vec<String>,
+}
+
+/// Added member, with what it needs to start.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct AddedMember {
+    /// ID of the new member.
+    pub id: String,
+    /// All members, including the new one.
+    pub members: Vec<MemberAddress>,
+}
+
+/// Address of a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct MemberAddress {
+    /// Member ID, in hexadecimal.
+    pub id: String,
+    /// Name of the member; empty until its first start.
+    pub name: String,
+    /// Peer URLs.
+    pub peer_urls: Vec<String>,
+}
+
+/// Request body of `POST /admin/v1/members/relocate`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RelocateRequest {
+    /// New IP address or host name of each moved member, by the member's name or ID.
+    pub hosts: BTreeMap<String, String>,
 }
 
 /// Action on an existing member.
@@ -72,6 +153,19 @@ impl MemberAction {
                 format!("{now}. After removing {name}, {remain} and {needs}.")
             }
         }
+    }
+
+    /// Like [`Self::blocker`], for a page that the responding member serves and that would disappear with it.
+    #[must_use]
+    pub fn console_blocker(self, overview: &Overview, member: &MemberStatus) -> Option<String> {
+        let name = member_label(member);
+        self.blocker(overview, member).or_else(|| {
+            (self == Self::Remove && member.is_self).then(|| {
+                format!(
+                    "This console runs on {name}: remove it from the console of another member."
+                )
+            })
+        })
     }
 
     /// Explains why the action is currently impossible and what to do; `None` if it is possible.
@@ -201,9 +295,7 @@ fn removal_obstacle(overview: &Overview, member: &MemberStatus, now: Quorum) -> 
         ));
     }
 
-    member.is_self.then(|| {
-        format!("This console runs on {name}: remove it from the console of another member.")
-    })
+    None
 }
 
 /// Returns the advice to restart the unreachable voters.
@@ -381,7 +473,7 @@ mod tests {
             ("abX", Promote, "x", Some("is unreachable")),
         ] {
             let overview = cluster(members);
-            let obstacle = action.blocker(&overview, find(&overview, name));
+            let obstacle = action.console_blocker(&overview, find(&overview, name));
             match (&obstacle, part) {
                 (Some(text), Some(part)) => assert!(text.contains(part), "{text}"),
                 _ => assert_eq!(obstacle.as_deref(), part, "{members}: {action:?} {name}"),

@@ -1,13 +1,18 @@
 //! State that all operations share.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kvorum_admin_api::Overview;
 use kvorum_member::MemberHandle;
+use tokio::time::timeout;
 
 use crate::overview::OverviewReader;
 use crate::process::ProcessInfo;
 use crate::queries::ClusterQueries;
+
+/// How long a listing waits for a quorum before it falls back to the last known state.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Control plane of the local member. Clones share it.
 #[derive(Clone)]
@@ -43,5 +48,13 @@ impl Admin {
     #[must_use]
     pub fn overview(&self) -> Overview {
         self.overview.overview()
+    }
+
+    /// Waits until this member has applied all committed changes. Returns `false` if there is no quorum to confirm that.
+    pub(crate) async fn catch_up(&self) -> bool {
+        matches!(
+            timeout(QUORUM_TIMEOUT, self.member.read_barrier()).await,
+            Ok(Ok(()))
+        )
     }
 }

@@ -17,6 +17,8 @@ mod process;
 pub mod queries;
 pub mod recovery;
 pub mod settings;
+pub mod setup_links;
+pub mod status;
 pub mod text;
 pub mod time;
 pub mod upgrade;

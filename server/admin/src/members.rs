@@ -1,15 +1,202 @@
 //! Membership changes and leadership transfers. Every attempt is recorded in the audit log.
 
 use kvorum_admin_api::health::member_label;
+use kvorum_admin_api::members::{
+    AddMemberRequest, AddedMember, MemberAddress, MemberUrlsRequest, Membership, NewMemberRole,
+    RelocateRequest,
+};
 use kvorum_admin_api::{ErrorCode, MemberAction, MemberRole, MemberStatus, Overview, parse_hex_id};
 use kvorum_core::MemberId;
-use kvorum_member::{Error, RequiredPermission};
+use kvorum_member::{
+    AuthInfo, Error, MemberHandle, MembershipError, Replacement, RequiredPermission,
+};
 use kvorum_proto::AuditOperation;
+use kvorum_proto::etcdserverpb::Member;
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
 use crate::error::AdminError;
 use crate::queries::MemberQuery;
+
+/// Returns the members. Without a quorum, they are the last known ones.
+pub async fn list(admin: &Admin) -> Membership {
+    Membership {
+        is_stale: !admin.catch_up().await,
+        members: admin.overview().members,
+    }
+}
+
+/// Adds a member to a cluster that does not use the cluster CA.
+pub async fn add(
+    admin: Admin,
+    actor: Actor,
+    request: AddMemberRequest,
+) -> Result<AddedMember, AdminError> {
+    let AddMemberRequest { peer_urls, role } = request;
+    let create = token_command(role == NewMemberRole::Arbiter);
+    reject_with_cluster_ca(
+        &admin,
+        &format!("`{create}` prints the command to run on the new host"),
+    )
+    .await?;
+
+    let detail = peer_urls.join(",");
+    let added = audited(
+        admin,
+        actor,
+        AuditOperation::MemberAdded,
+        detail,
+        async move |member, by| match role {
+            NewMemberRole::Voter => member.cluster().member_add(&by, &peer_urls, false).await,
+            NewMemberRole::Learner => member.cluster().member_add(&by, &peer_urls, true).await,
+            NewMemberRole::Arbiter => member.cluster().member_add_arbiter(&by, &peer_urls).await,
+        },
+    );
+    added.await.map(describe_added)
+}
+
+/// Replaces a member in a single change, in a cluster that does not use the cluster CA. The new member starts as a
+/// learner, and is promoted automatically.
+pub async fn replace(
+    admin: Admin,
+    actor: Actor,
+    request: MemberUrlsRequest,
+) -> Result<AddedMember, AdminError> {
+    let old = parse_id(&request.member_id)?;
+    let create = token_command(admin.member.is_arbiter(old));
+    let alternative = format!(
+        "run `kvorum member remove {:x}`, then `{create}`, which prints the command to run on the new host",
+        old.0
+    );
+    reject_with_cluster_ca(&admin, &alternative).await?;
+
+    let detail = format!("id {:x} by {}", old.0, request.peer_urls.join(","));
+    let replacement = Replacement {
+        old,
+        peer_urls: request.peer_urls,
+        attempt: 0,
+    };
+    let added = audited(
+        admin,
+        actor,
+        AuditOperation::MemberReplaced,
+        detail,
+        async move |member, by| member.cluster().member_replace(&by, replacement).await,
+    );
+    added.await.map(describe_added)
+}
+
+/// Sets the peer URLs of a member.
+pub async fn update(
+    admin: Admin,
+    actor: Actor,
+    request: MemberUrlsRequest,
+) -> Result<(), AdminError> {
+    let id = parse_id(&request.member_id)?;
+    let detail = format!("id {:x} to {}", id.0, request.peer_urls.join(","));
+    let updated = audited(
+        admin,
+        actor,
+        AuditOperation::MemberUpdated,
+        detail,
+        async move |member, by| {
+            member
+                .cluster()
+                .member_update(&by, id, &request.peer_urls)
+                .await
+        },
+    );
+    updated.await.map(drop)
+}
+
+/// Connects to members at new addresses, after all of them have moved. Needs no quorum.
+pub async fn relocate(
+    admin: Admin,
+    actor: Actor,
+    request: RelocateRequest,
+) -> Result<Vec<MemberAddress>, AdminError> {
+    let moves: Vec<_> = request.hosts.into_iter().collect();
+    let relocated = admin.member.cluster().relocate(&moves).await;
+    let relocated = relocated
+        .map(|members| members.into_iter().map(address).collect())
+        .map_err(|error| AdminError::unprocessable(error.to_string()));
+
+    // In the background, because there may still be no quorum.
+    let moves: Vec<_> = moves
+        .iter()
+        .map(|(name, host)| format!("{name}={host}"))
+        .collect();
+    let attempt = AuditRecord {
+        operation: AuditOperation::MembersRelocated,
+        detail: moves.join(", "),
+    };
+    let result = relocated.clone();
+    tokio::spawn(async move { actor.record(&admin.member, attempt, &result).await });
+    relocated
+}
+
+/// Runs a membership change with the actor's permissions, and records it.
+async fn audited<T, F>(
+    admin: Admin,
+    actor: Actor,
+    operation: AuditOperation,
+    detail: String,
+    change: impl FnOnce(MemberHandle, AuthInfo) -> F,
+) -> Result<T, AdminError>
+where
+    T: Send + Sync + 'static,
+    F: Future<Output = Result<T, MembershipError>> + Send + 'static,
+{
+    let change = change(admin.member.clone(), actor.auth_info.clone());
+    run_to_completion(async move {
+        let changed = change.await.map_err(|error| match error {
+            MembershipError::Rejected(error) => explain(error),
+            MembershipError::Url { .. } => AdminError::unprocessable(error.to_string()),
+        });
+        actor
+            .record(&admin.member, AuditRecord { operation, detail }, &changed)
+            .await;
+        changed
+    })
+    .await
+}
+
+/// Fails if the cluster uses its own CA: a member added without `kvorum join` would have no certificate.
+async fn reject_with_cluster_ca(admin: &Admin, alternative: &str) -> Result<(), AdminError> {
+    admin.member.ca().wait_created().await;
+    if admin.member.ca().state().member_statuses.is_empty() {
+        return Ok(());
+    }
+
+    let message = format!(
+        "this cluster uses its own CA, so a new member must join with a token to get its certificate: {alternative}. \
+         If the members use your own certificates (--peer-cert-file), use `etcdctl member add`"
+    );
+    Err(AdminError::new(ErrorCode::Conflict, message))
+}
+
+const fn token_command(is_arbiter: bool) -> &'static str {
+    if is_arbiter {
+        "kvorum token create --role arbiter"
+    } else {
+        "kvorum token create"
+    }
+}
+
+fn describe_added(added: kvorum_member::AddedMember) -> AddedMember {
+    AddedMember {
+        id: format!("{:x}", added.member.id),
+        members: added.members.into_iter().map(address).collect(),
+    }
+}
+
+fn address(member: Member) -> MemberAddress {
+    MemberAddress {
+        id: format!("{:x}", member.id),
+        name: member.name,
+        peer_urls: member.peer_ur_ls,
+    }
+}
 
 /// Applies `action` to the member with this hexadecimal ID.
 ///
@@ -29,19 +216,39 @@ pub async fn change(
     };
 
     run_to_completion(async move {
+        // Without a quorum, `blocker` says what to do.
+        admin.catch_up().await;
         let overview = admin.overview();
         let hex = format!("{:x}", id.0);
-        let (detail, changed) = match overview.members.iter().find(|member| member.id == hex) {
-            Some(member) => (
-                format!("{}, id {hex}", member_label(member)),
-                apply(&admin, &actor, action, &overview, member).await,
+        let member = overview.members.iter().find(|member| member.id == hex);
+        let attempt = |operation| AuditRecord {
+            operation,
+            detail: member.map_or_else(
+                || format!("id {hex}"),
+                |member| format!("{}, id {hex}", member_label(member)),
             ),
-            None => (format!("id {hex}"), Err(explain(Error::MemberNotFound))),
         };
+        let checked = check(action, &overview, member);
 
-        actor
-            .record(&admin.member, AuditRecord { operation, detail }, &changed)
-            .await;
+        // A member that has removed itself can no longer write to the audit log.
+        let is_leaving =
+            action == MemberAction::Remove && checked.as_ref().is_ok_and(|member| member.is_self);
+        if is_leaving {
+            actor
+                .record(
+                    &admin.member,
+                    attempt(AuditOperation::MemberRemovalRequested),
+                    &checked,
+                )
+                .await;
+        }
+
+        let changed = async { apply(&admin, &actor, action, &overview, checked?).await }.await;
+        if !is_leaving || changed.is_err() {
+            actor
+                .record(&admin.member, attempt(operation), &changed)
+                .await;
+        }
         changed
     })
     .await
@@ -52,6 +259,19 @@ pub(crate) fn parse_id(hex: &str) -> Result<MemberId, AdminError> {
     parse_hex_id(hex).map(MemberId).ok_or_else(invalid)
 }
 
+/// Returns the member if it exists and nothing blocks `action`.
+fn check<'a>(
+    action: MemberAction,
+    overview: &Overview,
+    member: Option<&'a MemberStatus>,
+) -> Result<&'a MemberStatus, AdminError> {
+    let member = member.ok_or_else(|| explain(Error::MemberNotFound))?;
+    match action.blocker(overview, member) {
+        Some(obstacle) => Err(AdminError::new(ErrorCode::Conflict, obstacle)),
+        None => Ok(member),
+    }
+}
+
 async fn apply(
     admin: &Admin,
     actor: &Actor,
@@ -59,10 +279,6 @@ async fn apply(
     overview: &Overview,
     member: &MemberStatus,
 ) -> Result<(), AdminError> {
-    if let Some(obstacle) = action.blocker(overview, member) {
-        return Err(AdminError::new(ErrorCode::Conflict, obstacle));
-    }
-
     let id = parse_id(&member.id)?;
     let revision = admin.member.auth().store().revision();
     let by = actor.auth_info.clone().at_revision(revision);
@@ -161,6 +377,10 @@ fn explain(error: Error) -> AdminError {
             ErrorCode::Unavailable,
             "request timed out and may still be applied: check the member list before trying again",
         ),
+        Error::PeerUrlExists | Error::MemberExists | Error::TooManyLearners => {
+            return AdminError::new(ErrorCode::Conflict, error.to_string());
+        }
+        Error::MemberBadUrls => return AdminError::unprocessable(error.to_string()),
         other => return other.into(),
     };
     AdminError::new(code, message)

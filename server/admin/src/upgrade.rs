@@ -3,7 +3,9 @@
 //! The loop is [`kvorum_admin_api::upgrade::RollingUpgrade`]. It runs in the client, which outlives every restart.
 
 use futures_util::future::join_all;
-use kvorum_admin_api::upgrade::{BinaryState, RestartMemberRequest, UpgradeMember, UpgradePlan};
+use kvorum_admin_api::upgrade::{
+    BinaryState, FinalizedUpgrade, RestartMemberRequest, UpgradeMember, UpgradePlan,
+};
 use kvorum_admin_api::{ErrorCode, MemberStatus, parse_hex_id};
 use kvorum_core::MemberId;
 use kvorum_member::Error;
@@ -56,7 +58,7 @@ pub async fn restart(
 }
 
 /// Raises the feature level, and records the attempt.
-pub async fn finalize(admin: Admin, actor: Actor) -> Result<(), AdminError> {
+pub async fn finalize(admin: Admin, actor: Actor) -> Result<FinalizedUpgrade, AdminError> {
     run_to_completion(async move {
         let by = actor.auth_info.clone();
         let raised = admin.member.cluster().raise_feature_level(&by).await;
@@ -73,7 +75,10 @@ pub async fn finalize(admin: Admin, actor: Actor) -> Result<(), AdminError> {
             detail: format!("feature level {}", admin.member.feature_level().level.0),
         };
         actor.record(&admin.member, attempt, &raised).await;
-        raised.map(drop)
+        raised.map(|(previous, level)| FinalizedUpgrade {
+            previous_level: previous.0,
+            level: level.0,
+        })
     })
     .await
 }

@@ -1,23 +1,28 @@
 //! Routes of the cluster CA.
 
-use axum::extract::State;
+use axum::Extension;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
 use axum::response::Response;
 use kvorum_admin::ca;
 use kvorum_admin_api::{
-    CaResponse, CreateJoinTokenRequest, PublicCertificateStatus, RevocationTarget,
-    RevokeJoinTokenRequest, RotateCaRequest,
+    CaResponse, CreateJoinTokenRequest, ErrorCode, IssueCertificateRequest,
+    PublicCertificateStatus, RevocationTarget, RevokeJoinTokenRequest, RotateCaRequest,
 };
+use kvorum_member::Administrator;
 use kvorum_pki::acme::AcmeStatus;
+use serde::Deserialize;
 
 use crate::error::ApiError;
+use crate::login::Caller;
 use crate::state::{Acting, ConsoleStateExt};
 use crate::web::json_body::JsonBody;
-use crate::web::response::{json_response, respond, respond_empty};
+use crate::web::response::{json_response, parameters, respond, respond_empty};
 
 pub(crate) async fn status(State(console): ConsoleStateExt) -> Response {
     let public = console.public.as_ref();
     json_response(&CaResponse {
-        cluster_ca: ca::status(&console.member),
+        cluster_ca: ca::status(&console.admin).await,
         public: public.map(|public| public_certificate(public.borrow().clone())),
     })
 }
@@ -67,4 +72,37 @@ pub(crate) async fn rotate(
     JsonBody(request): JsonBody<RotateCaRequest>,
 ) -> Result<Response, ApiError> {
     respond_empty(ca::rotate(admin, actor, request).await)
+}
+
+pub(crate) async fn issue(
+    Acting(admin, actor): Acting,
+    Extension(caller): Extension<Caller>,
+    JsonBody(request): JsonBody<IssueCertificateRequest>,
+) -> Result<Response, ApiError> {
+    // The member would write to a path that a remote caller chose.
+    if request.managed_dir.is_some()
+        && !matches!(caller, Caller::Administrator(Administrator::Local, _))
+    {
+        let message = "a managed certificate requires the member's Unix socket: run this on its host, without --endpoints";
+        return Err(ApiError::new(ErrorCode::Forbidden, message));
+    }
+
+    respond(ca::issue(admin, actor, request).await)
+}
+
+/// Parameters of `/admin/v1/ca/crl`.
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CrlQuery {
+    /// Time until the next list is due, in seconds. The default is a week.
+    #[serde(default)]
+    ttl_s: i64,
+}
+
+pub(crate) async fn revocation_list(
+    State(console): ConsoleStateExt,
+    query: Result<Query<CrlQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    respond(ca::revocation_list(&console.admin, parameters(query)?.ttl_s).await)
 }

@@ -3,7 +3,7 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use kvorum_admin::settings;
+use kvorum_admin::{settings, status};
 use kvorum_admin_api::Overview;
 use kvorum_admin_api::health::DismissAdviceRequest;
 use kvorum_admin_api::settings::SettingChanges;
@@ -21,6 +21,10 @@ pub(crate) async fn list(
     Extension(caller): Extension<Caller>,
 ) -> Response {
     json_response(&visible_overview(&console, &caller).checks)
+}
+
+pub(crate) async fn status(State(console): ConsoleStateExt) -> Response {
+    json_response(&status::report(&console.admin).await)
 }
 
 /// Adds a check to the `dismissed-advice` setting, or removes it.
@@ -53,7 +57,7 @@ pub(crate) fn visible_overview(console: &ConsoleState, caller: &Caller) -> Overv
 pub(crate) fn sees_all_checks(member: &MemberHandle, caller: &Caller) -> bool {
     let users = member.auth().store();
     match caller {
-        Caller::Local => true,
+        Caller::Administrator(..) => true,
         Caller::SignedIn(_) => caller.user().is_some_and(|user| users.is_root(user)),
         Caller::AuthDisabled => !users.is_enabled(),
         Caller::Anonymous => false,

@@ -1,18 +1,19 @@
-//! Server side of the console: admin JSON API, live event stream, and the embedded single-page app.
+//! HTTP front end of the control plane: the admin API (`/admin/v1`), and the console's sessions and static files.
 //!
 //! # Access
-//! With [`Login::Required`], every route except the login routes requires a session, which is opened with a password, a
-//! one-time link or an administrator's client certificate. `routes::table` holds the access rule of every route; unlisted
-//! paths are rejected. `routes::browser_guard` accepts changes only from the console's own origin, and only for the
-//! console's host names, which protects against DNS rebinding.
+//! `routes::table` holds the access rule of every route; unlisted paths are rejected.
 //!
-//! With [`Login::Off`], any client that can connect can read every key, so the binary binds such a console to loopback.
+//! - [`Console::browser_router`] serves the console's port. With [`Login::Required`], every route except the login
+//!   routes requires a session, which is opened with a password, a one-time link or an administrator's client
+//!   certificate. Changes are accepted only from the console's own origin, and only for its host names, which protects
+//!   against DNS rebinding. With [`Login::Off`], any client that can connect can read every key, so the binary binds
+//!   such a console to loopback.
+//! - [`Console::administrator_router`] serves the admin socket and the client port, which verify the caller themselves.
 //!
 //! # Layout
-//! Start reading at `routes::table`. Each console page has a folder with its handlers, which call the member through the
-//! shared `state`.
+//! Start reading at `routes::table`. Each feature has a module with its handlers, which call `kvorum_admin` or the
+//! member through the shared `state`.
 
-pub mod admin_socket;
 mod applications;
 mod audit_log;
 mod audit_record;
@@ -32,6 +33,7 @@ mod process_reports;
 mod routes;
 mod sessions;
 mod settings;
+pub mod socket;
 mod state;
 mod store;
 mod users;
@@ -48,10 +50,7 @@ use kvorum_admin::Admin;
 
 use state::ConsoleState;
 
-/// Tracing target for log lines that contain a secret. They go to the process log but are not shown in the console.
-pub const SECRET_LOG_TARGET: &str = "kvorum_console::secret";
-
-/// The console of a running member, with the state that its listener and the admin socket share.
+/// The console of a running member, with the state that all listeners share.
 pub struct Console {
     state: Arc<ConsoleState>,
     options: ConsoleOptions,
@@ -69,19 +68,14 @@ impl Console {
     }
 
     /// Returns the router for browsers. Requests must carry their [`kvorum_member::ConnectionInfo`] as an extension.
-    pub fn router(&self) -> Router {
-        guarded_router(Arc::clone(&self.state), self.options.clone())
+    pub fn browser_router(&self) -> Router {
+        routes::browser_guard::router(Arc::clone(&self.state), self.options.clone())
     }
 
-    /// Returns the router for the admin socket. It grants every request the rights of root.
-    pub fn local_router(&self) -> Router {
-        routes::browser_guard::as_local_root(routes::table::router(Arc::clone(&self.state)))
+    /// Returns the router for administrators. Requests must also carry a [`kvorum_member::Administrator`].
+    pub fn administrator_router(&self) -> Router {
+        routes::administrator_guard::router(Arc::clone(&self.state))
     }
-}
-
-fn guarded_router(console: Arc<ConsoleState>, options: ConsoleOptions) -> Router {
-    let gate = Arc::clone(&console.gate);
-    routes::browser_guard::with_guard(routes::table::router(console), gate, options)
 }
 
 #[cfg(test)]

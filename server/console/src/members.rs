@@ -4,13 +4,18 @@ use axum::extract::State;
 use axum::response::Response;
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin::{members, recovery, upgrade};
+use kvorum_admin_api::members::{AddMemberRequest, MemberUrlsRequest, RelocateRequest};
 use kvorum_admin_api::upgrade::RestartMemberRequest;
 use kvorum_admin_api::{ChangeMemberRequest, Empty, MemberAction, MemberProcess};
 
 use crate::error::ApiError;
 use crate::state::{Acting, ConsoleStateExt};
 use crate::web::json_body::JsonBody;
-use crate::web::response::{json_response, respond_empty};
+use crate::web::response::{json_response, respond, respond_empty};
+
+pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
+    json_response(&members::list(&console.admin).await)
+}
 
 /// Returns the version and uptime of each member.
 pub(crate) async fn processes(State(console): ConsoleStateExt) -> Response {
@@ -20,6 +25,34 @@ pub(crate) async fn processes(State(console): ConsoleStateExt) -> Response {
             .query_all::<MemberProcess>(MemberQuery::Process)
             .await,
     )
+}
+
+pub(crate) async fn add(
+    Acting(admin, actor): Acting,
+    JsonBody(request): JsonBody<AddMemberRequest>,
+) -> Result<Response, ApiError> {
+    respond(members::add(admin, actor, request).await)
+}
+
+pub(crate) async fn replace(
+    Acting(admin, actor): Acting,
+    JsonBody(request): JsonBody<MemberUrlsRequest>,
+) -> Result<Response, ApiError> {
+    respond(members::replace(admin, actor, request).await)
+}
+
+pub(crate) async fn update(
+    Acting(admin, actor): Acting,
+    JsonBody(request): JsonBody<MemberUrlsRequest>,
+) -> Result<Response, ApiError> {
+    respond_empty(members::update(admin, actor, request).await)
+}
+
+pub(crate) async fn relocate(
+    Acting(admin, actor): Acting,
+    JsonBody(request): JsonBody<RelocateRequest>,
+) -> Result<Response, ApiError> {
+    respond(members::relocate(admin, actor, request).await)
 }
 
 pub(crate) async fn promote(
@@ -66,7 +99,7 @@ pub(crate) async fn finalize_upgrade(
     Acting(admin, actor): Acting,
     JsonBody(Empty {}): JsonBody<Empty>,
 ) -> Result<Response, ApiError> {
-    respond_empty(upgrade::finalize(admin, actor).await)
+    respond(upgrade::finalize(admin, actor).await)
 }
 
 pub(crate) async fn recovery_plan(State(console): ConsoleStateExt) -> Response {

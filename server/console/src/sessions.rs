@@ -6,9 +6,10 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
+use kvorum_admin::setup_links;
 use kvorum_admin_api::{
-    ByteString, ChangePasswordRequest, Empty, ErrorCode, LoginRequest, SessionState,
-    SetupLinkCheckRequest, SetupRequest,
+    ByteString, ChangePasswordRequest, CreateSetupLinkRequest, Empty, ErrorCode, LoginRequest,
+    SessionState, SetupLinkCheckRequest, SetupRequest,
 };
 use kvorum_core::auth::AuthStore;
 use kvorum_member::ConnectionInfo;
@@ -17,9 +18,9 @@ use kvorum_proto::prefix_range_end;
 
 use crate::error::ApiError;
 use crate::login::{Caller, Gate, Login, Session};
-use crate::state::ConsoleStateExt;
+use crate::state::{Acting, ConsoleStateExt};
 use crate::web::json_body::JsonBody;
-use crate::web::response::json_response;
+use crate::web::response::{json_response, respond};
 
 type PeerExt = Extension<ConnectionInfo>;
 type CallerExt = Extension<Caller>;
@@ -40,7 +41,7 @@ pub(crate) async fn session(
 fn state(gate: &Gate, caller: &Caller, peer: &ConnectionInfo) -> SessionState {
     let users = gate.member.auth().store();
     match caller {
-        Caller::AuthDisabled | Caller::Local => SessionState::LoginDisabled,
+        Caller::AuthDisabled | Caller::Administrator(..) => SessionState::LoginDisabled,
         Caller::Anonymous => SessionState::SignedOut {
             first_run: users.users().all(|user| user.password.is_empty()),
             certificate: peer.admin.as_ref().map(|admin| admin.user.clone()),
@@ -176,4 +177,11 @@ pub(crate) async fn change_password(
         .ok_or_else(|| ApiError::invalid("this console has no login"))?;
     let session = gate.change_password(body, user, &headers, &peer).await?;
     session_response(&gate, session, &peer)
+}
+
+pub(crate) async fn create_setup_link(
+    Acting(admin, actor): Acting,
+    JsonBody(request): JsonBody<CreateSetupLinkRequest>,
+) -> Result<Response, ApiError> {
+    respond(setup_links::create(&admin, &actor, request).await)
 }

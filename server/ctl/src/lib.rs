@@ -1,4 +1,4 @@
-//! etcdctl-compatible commands, and the gRPC client used by all kvorum commands.
+//! etcdctl-compatible commands, and the connections that all kvorum commands use.
 //!
 //! Commands, options, output and exit codes match etcdctl 3.6. `assets/manual/clients.md` lists the differences, and
 //! `tests/it/etcdctl` compares the two. Start reading at `commands::dispatch`; `session` connects to the members, and
@@ -17,9 +17,6 @@ mod unary;
 mod generated {
     pub mod etcdserverpb {
         tonic::include_proto!("etcdserverpb");
-    }
-    pub mod kvorumpb {
-        tonic::include_proto!("kvorumpb");
     }
     pub mod v3electionpb {
         tonic::include_proto!("v3electionpb");
@@ -42,7 +39,9 @@ pub mod extension {
 
 pub use client::endpoint::Endpoint;
 pub use client::error::{CallError, ConnectError, TlsConfigError};
+pub use client::http::HttpConnection;
 pub use commands::dispatch::{command, run};
+pub use commands::endpoints::print_status;
 pub use commands::snapshot::save_snapshot;
 pub use failure::Failure;
 pub use output::go_text::format_bytes;

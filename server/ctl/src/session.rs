@@ -19,8 +19,6 @@ use crate::generated::etcdserverpb::kv_client::KvClient;
 use crate::generated::etcdserverpb::lease_client::LeaseClient;
 use crate::generated::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::generated::etcdserverpb::watch_client::WatchClient;
-use crate::generated::kvorumpb::membership_client::MembershipClient;
-use crate::generated::kvorumpb::trust_client::TrustClient;
 use crate::generated::v3electionpb::election_client::ElectionClient;
 use crate::generated::v3lockpb::lock_client::LockClient;
 use crate::output::printer::Printer;
@@ -214,8 +212,6 @@ services! {
     auth AuthClient
     lock LockClient
     election ElectionClient
-    trust TrustClient
-    membership MembershipClient
 }
 
 /// Authenticated connection to a member.

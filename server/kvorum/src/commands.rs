@@ -8,13 +8,13 @@ mod backup;
 mod backup_key;
 mod ca;
 mod cert;
+mod client;
 mod cluster_config;
 mod connect;
 mod convert;
 pub(crate) mod ctl;
 mod demo;
 mod doctor;
-mod endpoint;
 pub(crate) mod etcd;
 pub(crate) mod etcdutl;
 mod import;
@@ -74,14 +74,14 @@ pub(crate) enum Command {
     /// Show and change the settings that all members share
     #[command(subcommand)]
     Config(cluster_config::ConfigCommand),
-    /// Manage notifications about health checks (run on a member's host as root or the service user)
+    /// Manage notifications about health checks
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
     /// Restart the members into a newly installed version
     Upgrade(upgrade::UpgradeArgs),
     /// Print the revision that the store had at a time, for use with `get --rev`
     RevisionAt(revision_at::RevisionAtArgs),
-    /// Recover console access (run on a member's host as root or the service user)
+    /// Recover console access
     #[command(subcommand)]
     Admin(admin::AdminCommand),
     /// Create an application's user, role and credentials
@@ -121,13 +121,13 @@ impl Command {
             Self::Init(args) => report(args.run()),
             Self::Join(args) => report(args.run()),
             Self::Demo(args) => report(args.run()),
-            Self::Token(command) => report(block_on(command.run())),
+            Self::Token(command) => report(command.run()),
             Self::Status(args) => exit_code(args.run()),
             Self::Top(args) => exit_code(args.run()),
             Self::Doctor(args) => exit_code(args.run()),
             Self::Logs(args) => exit_code(args.run()),
             Self::Audit(args) => report(args.run()),
-            Self::Member(command) => report(block_on(command.run())),
+            Self::Member(command) => report(command.run()),
             Self::Config(command) => report(command.run()),
             Self::Notify(command) => report(command.run()),
             Self::Upgrade(args) => report(args.run()),

@@ -40,6 +40,7 @@ pub(crate) use saved_address::{
 };
 pub(crate) use saved_name::default_name;
 pub(crate) use settings::{Config, EtcdSettings};
+pub(crate) use sources::CLIENT_VARIABLES;
 use sources::{ConfigSource, MergedConfig, RawValue};
 pub(crate) use traces::TraceConfig;
 pub(crate) use units::days;

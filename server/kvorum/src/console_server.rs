@@ -1,16 +1,14 @@
-//! Starts the web console's listener and the local admin socket.
+//! Starts the control plane, and serves it on the admin socket, the client port and the console's port.
 
 mod certificate;
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use kvorum_admin::{Admin, ProcessInfo, health, notifications, queries};
-use kvorum_console::admin_socket::AdminSocket;
-use kvorum_console::{Console, ConsoleOptions};
+use kvorum_console::{Console, ConsoleOptions, socket};
 use kvorum_member::{Member, MemberHandle};
-use kvorum_v3rpc::{ServerOptions, serve_router};
+use kvorum_v3rpc::{AdminApi, ServerOptions, serve_router};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::warn;
@@ -40,11 +38,12 @@ pub(crate) struct ConsoleServer {
 impl ConsoleServer {
     /// Starts the console if it is enabled. `certificate` is required for an `https://` console.
     pub(crate) fn start(
-        socket: Option<BoundSocket>,
+        listener: Option<BoundSocket>,
         member: &Member,
         settings: &Config,
         certificate: Option<ConsoleCertificate>,
         program: ProcessInfo,
+        client_port: &AdminApi,
     ) -> Result<Self, ProcessExit> {
         let (stopping, stop) = watch::channel(false);
         let handle = member
@@ -70,14 +69,19 @@ impl ConsoleServer {
             public: public.as_ref().map(|public| public.status.clone()),
             stopping: Some(stop.clone()),
         };
-        let console = Console::new(admin.clone(), options);
+        let console = Console::new(admin, options);
 
-        let api = console.local_router();
-        let admin_socket = AdminSocket { admin, api };
-        listen_locally(&settings.data_dir, admin_socket, stop.clone());
+        // Nothing else sets it.
+        let _ = client_port.router.set(console.administrator_router());
+        match socket::serve(&settings.data_dir, console.administrator_router()) {
+            Ok(serving) => drop(tokio::spawn(serving)),
+            Err(error) => {
+                warn!(%error, "failed to open the admin socket; commands need --endpoints")
+            }
+        }
 
         let setup_link = url.map(|url| (handle.clone(), url));
-        let Some(socket) = socket else {
+        let Some(listener) = listener else {
             return Ok(Self {
                 stopping,
                 task: None,
@@ -85,11 +89,11 @@ impl ConsoleServer {
             });
         };
 
-        let router = console.router();
+        let router = console.browser_router();
         let tls = certificate
             .as_ref()
             .map(|certificate| certificate.tls(public.as_ref()));
-        let listener = socket.with(tls.as_ref());
+        let listener = listener.with(tls.as_ref());
 
         let options = ServerOptions {
             connections_max: CONNECTIONS_MAX,
@@ -171,20 +175,6 @@ fn uses_tls(settings: &Config) -> bool {
         .listen
         .console
         .is_some_and(|url| url.scheme == Scheme::Https)
-}
-
-/// Starts the admin socket. A failure is not fatal.
-fn listen_locally(data_dir: &Path, service: AdminSocket, stop: watch::Receiver<bool>) {
-    match kvorum_console::admin_socket::listen(data_dir) {
-        Ok(listener) => {
-            tokio::spawn(service.serve(listener, stop));
-        }
-        Err(error) => warn!(
-            %error,
-            data_dir = %data_dir.display(),
-            "failed to open the admin socket; `kvorum admin` is unavailable"
-        ),
-    }
 }
 
 #[cfg(test)]

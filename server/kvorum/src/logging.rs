@@ -9,7 +9,6 @@ use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_admin_api::{LogLevel, LogLine, format};
-use kvorum_console::SECRET_LOG_TARGET;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -24,6 +23,9 @@ use tracing_subscriber::{Registry, reload};
 pub(crate) use recent_lines::read as read_recent;
 use writer::LogWriter;
 pub(crate) use writer::flush;
+
+/// Tracing target for log lines that contain a secret. They go to the process log but are not shown in the console.
+pub(crate) const SECRET_LOG_TARGET: &str = "kvorum::secret";
 
 /// Handle for changing the log level at runtime.
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();

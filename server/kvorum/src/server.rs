@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
 use kvorum_backup::{BackupService, Backups, auto_restore};
-use kvorum_console::{Login, admin_socket};
+use kvorum_console::Login;
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::peer::Peers;
 use kvorum_member::{
     BootstrapError, Member, MemberHandle, MemberOptions, NoticeKind, StartError, arbiter,
 };
 use kvorum_pki::local_socket;
-use kvorum_v3rpc::{ClientServer, Listener, ServerOptions};
+use kvorum_v3rpc::{AdminApi, ClientServer, Listener, ServerOptions};
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -98,7 +98,11 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
             .map_err(|error| system_error("write etcd placeholder files", &error_chain(&error)))?;
     }
 
-    let options = server_options(&settings, certificates.as_ref())?;
+    let admin_api = AdminApi {
+        router: Arc::default(),
+        runtime: runtime.handle().clone(),
+    };
+    let options = server_options(&settings, certificates.as_ref(), &admin_api)?;
     let mut live = LiveSettings::new(&settings, read);
     let tls = live.client_tls(certificates.as_ref());
     let console_certificate =
@@ -141,8 +145,14 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
             backups: backup_service.subscribe(),
             backup_service,
         };
-        let console =
-            ConsoleServer::start(console, &member, &settings, console_certificate, program)?;
+        let console = ConsoleServer::start(
+            console,
+            &member,
+            &settings,
+            console_certificate,
+            program,
+            &admin_api,
+        )?;
         report_to_systemd(&member)?;
         start_space_management(&member, &settings)?;
 
@@ -203,6 +213,7 @@ fn start_traces(settings: &Config) -> Result<Option<Traces>, EarlyExit> {
 fn server_options(
     settings: &Config,
     certificates: Option<&CertificateManager>,
+    admin_api: &AdminApi,
 ) -> Result<ServerOptions, EarlyExit> {
     Ok(ServerOptions {
         connections_max: process::connections_max()
@@ -225,11 +236,12 @@ fn server_options(
         extensive_metrics: settings.extensive_metrics,
         sends_traces: settings.traces.is_some(),
         local_socket: open_local_socket(settings).map(Arc::new),
+        admin_api: Some(admin_api.clone()),
         ..ServerOptions::default()
     })
 }
 
-/// Opens the socket for local commands. On an arbiter, they use the other members instead.
+/// Opens the socket for etcdctl's commands on this host. On an arbiter, they use the other members instead.
 fn open_local_socket(settings: &Config) -> Option<std::os::unix::net::UnixListener> {
     if settings.is_arbiter {
         return None;
@@ -515,7 +527,7 @@ impl RunningServer<'_> {
                 setup_link if settings.logging.welcome => {
                     welcome::print(&settings, &urls, &handle, setup_link).await;
                 }
-                Some((handle, url)) => admin_socket::log_setup_link(&handle, &url).await,
+                Some((handle, url)) => welcome::log_setup_link(&handle, &url).await,
                 None => {}
             }
         });

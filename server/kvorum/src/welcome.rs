@@ -4,14 +4,17 @@ use std::env;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 
-use kvorum_console::admin_socket::{self, LoginLink};
+use kvorum_admin::setup_links;
+use kvorum_admin_api::SetupLink;
 use kvorum_member::MemberHandle;
 use kvorum_pki::{secret_files, shell_quote};
+use tracing::info;
 
 use crate::config::{Config, default_data_dir};
 use crate::data_dir::files::PKI;
 use crate::host::sudo;
 use crate::listeners::AdvertisedUrls;
+use crate::logging::SECRET_LOG_TARGET;
 use crate::member_pki::own_endpoints;
 
 const PROGRAM: &str = "kvorum";
@@ -24,7 +27,7 @@ pub(crate) async fn print(
     setup_link: Option<(MemberHandle, String)>,
 ) {
     let link = match &setup_link {
-        Some((handle, url)) => admin_socket::first_link(handle, url).await.ok().flatten(),
+        Some((handle, url)) => setup_links::first(handle, url).await.ok().flatten(),
         None => None,
     };
     // Use standard error, like the log, because standard output may be piped elsewhere.
@@ -37,13 +40,29 @@ pub(crate) async fn print(
     );
 }
 
+/// Logs the setup link for the first administrator, unless one exists.
+pub(crate) async fn log_setup_link(handle: &MemberHandle, console_url: &str) {
+    match setup_links::first(handle, console_url).await {
+        Ok(None) => {}
+        Ok(Some(link)) => info!(
+            target: SECRET_LOG_TARGET,
+            url = link.url.0,
+            "the console has no administrator yet; create one with this single-use link, valid for 15 minutes \
+             (`kvorum admin login-link` prints a new one)"
+        ),
+        Err(error) => {
+            info!(%error, "failed to create console setup link; run `kvorum admin login-link`")
+        }
+    }
+}
+
 /// Returns the next steps. Each indented line can be pasted as is. `link` creates the first console account.
 /// `prefix` precedes the commands that need the member's files.
 pub(crate) fn next_steps(
     settings: &Config,
     urls: &AdvertisedUrls,
     has_login: bool,
-    link: Option<&LoginLink>,
+    link: Option<&SetupLink>,
     prefix: &str,
 ) -> String {
     let mut text = String::new();
@@ -59,7 +78,7 @@ pub(crate) fn next_steps(
         match link {
             Some(link) => step(
                 "Open the console and create the first account (single-use link, valid for 15 minutes):",
-                &link.url,
+                &link.url.0,
             ),
             None if has_login => {
                 step("Open the console:", console);

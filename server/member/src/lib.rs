@@ -76,7 +76,7 @@ pub use member_status::MemberStatus;
 pub use metrics::recorder::{PeerHistory, resident_bytes};
 pub use metrics::requests::{RequestCounters, RequestType};
 pub use net::client_origin::ClientOrigin;
-pub use net::connection_info::{AdminIdentity, ConnectionInfo, address_prefix};
+pub use net::connection_info::{AdminIdentity, Administrator, ConnectionInfo, address_prefix};
 pub use net::stream_socket;
 pub use options::{ClusterState, CompactionPolicy, InitialMember, MemberOptions};
 pub use peer::own_build;

@@ -11,6 +11,8 @@ use std::path::Path;
 
 /// Name of the socket that serves the client API to administrators.
 pub const CLIENT_SOCKET: &str = "client.sock";
+/// Name of the socket that serves the admin API.
+pub const ADMIN_SOCKET: &str = "admin.sock";
 /// Longest path in `sun_path`, without its terminator (unix(7)).
 const ADDRESS_BYTES_MAX: usize = 107;
 

@@ -64,9 +64,14 @@ operations! {
     RootCaRotationForced "root CA rotation forced",
 
     // Members
+    MemberAdded "member added",
     MemberJoined "member joined",
     MemberPromoted "member promoted",
+    MemberRemovalRequested "member removal requested",
     MemberRemoved "member removed",
+    MemberReplaced "member replaced",
+    MemberUpdated "member updated",
+    MembersRelocated "members relocated",
     MemberRestartRequested "member restart requested",
     LeadershipTransferred "leadership transferred",
     UpgradeFinalized "upgrade finalized",

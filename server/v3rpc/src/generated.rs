@@ -12,9 +12,6 @@ pub(crate) mod etcdserverpb {
 pub(crate) mod healthpb {
     tonic::include_proto!("grpc.health.v1");
 }
-pub(crate) mod kvorumpb {
-    tonic::include_proto!("kvorumpb");
-}
 pub(crate) mod v3electionpb {
     tonic::include_proto!("v3electionpb");
 }

@@ -1,4 +1,4 @@
-//! Client-facing listeners: etcd's gRPC services and HTTP endpoints on one port, and the console on another.
+//! Client-facing listeners: etcd's gRPC services, its HTTP endpoints and the admin API on one port, and the console on another.
 //!
 //! Start reading at [`ClientServer::start`], which runs one I/O thread per [`kvorum_member::MemberHandle`]. HTTP is
 //! served by hyper. A call is decoded, passed to the `MemberHandle` and responded to within the task of its connection,
@@ -32,7 +32,7 @@ mod version;
 
 pub use crate::{
     error::{Code, Status},
-    options::{Access, Listener, ListenerScope, ListenerTls, ServerOptions},
+    options::{Access, AdminApi, Listener, ListenerScope, ListenerTls, ServerOptions},
     server::{ClientServer, serve_router},
     version::{CLUSTER_VERSION, SERVER_VERSION, STORAGE_VERSION},
 };

@@ -2,9 +2,11 @@
 
 use std::{net::TcpListener, sync::Arc, time::Duration};
 
+use axum::Router;
 use kvorum_member::ca::ClientCertAuthenticator;
 use rustls::ServerConfig;
-use tokio::sync::watch;
+use tokio::runtime::Handle;
+use tokio::sync::{SetOnce, watch};
 
 /// Number of bytes by which a message may exceed the request limit. Requests in this range are rejected with etcd's
 /// error text, larger ones with gRPC's.
@@ -56,6 +58,18 @@ pub struct ServerOptions {
     pub sends_traces: bool,
     /// Non-blocking Unix socket on which root and the member's user are served as administrators, without TLS.
     pub local_socket: Option<Arc<std::os::unix::net::UnixListener>>,
+    /// Serves `/admin/` to administrators.
+    pub admin_api: Option<AdminApi>,
+}
+
+/// The admin API behind the client listeners.
+#[derive(Clone, Debug)]
+pub struct AdminApi {
+    /// Handles the requests of administrators, each of which has a [`kvorum_member::Administrator`] and a
+    /// [`kvorum_member::ConnectionInfo`] in its extensions. Requests wait until it is set.
+    pub router: Arc<SetOnce<Router>>,
+    /// Runtime on which the router runs.
+    pub runtime: Handle,
 }
 
 impl Default for ServerOptions {
@@ -83,6 +97,7 @@ impl Default for ServerOptions {
             extensive_metrics: false,
             sends_traces: false,
             local_socket: None,
+            admin_api: None,
         }
     }
 }

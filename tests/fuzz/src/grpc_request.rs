@@ -6,7 +6,7 @@ use kvorum_core::mvcc::validate;
 use kvorum_oracle::generate::{Generator, Operation, SeededRandom};
 use kvorum_oracle::model::{Limits, Model, WatchStream};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::{METHODS, healthpb, kvorumpb, v3electionpb, v3lockpb};
+use kvorum_proto::{METHODS, healthpb, v3electionpb, v3lockpb};
 use prost::Message;
 
 use crate::core_under_test::{CoreUnderTest, Setup};
@@ -183,8 +183,6 @@ fn decode_request(path: &str, message: Bytes) -> Option<CoreRequest> {
         "etcdserverpb.Maintenance" => maintenance(name, message),
         "etcdserverpb.Auth" => auth(name, message),
         "v3lockpb.Lock" | "v3electionpb.Election" => concurrency(name, message),
-        "kvorumpb.Membership" => other!(message, kvorumpb::ReplaceMemberRequest),
-        "kvorumpb.Trust" => trust(name, message),
         "grpc.health.v1.Health" => other!(message, healthpb::HealthCheckRequest),
         _ => None,
     }
@@ -222,21 +220,6 @@ fn cluster(name: &str, message: Bytes) -> Option<CoreRequest> {
         "MemberUpdate" => other!(message, pb::MemberUpdateRequest),
         "MemberList" => other!(message, pb::MemberListRequest),
         "MemberPromote" => other!(message, pb::MemberPromoteRequest),
-        _ => None,
-    }
-}
-
-fn trust(name: &str, message: Bytes) -> Option<CoreRequest> {
-    match name {
-        "TokenCreate" => other!(message, kvorumpb::TokenCreateRequest),
-        "TokenList" => other!(message, kvorumpb::TokenListRequest),
-        "TokenRevoke" => other!(message, kvorumpb::TokenRevokeRequest),
-        "CertificateIssue" => other!(message, kvorumpb::CertificateIssueRequest),
-        "CertificateList" => other!(message, kvorumpb::CertificateListRequest),
-        "Revoke" | "Unrevoke" => other!(message, kvorumpb::RevokeCertificateRequest),
-        "RotateCa" => other!(message, kvorumpb::RotateCaRequest),
-        "TrustStatus" => other!(message, kvorumpb::CaStatusRequest),
-        "RevocationList" => other!(message, kvorumpb::RevocationListRequest),
         _ => None,
     }
 }

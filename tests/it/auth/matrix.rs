@@ -34,7 +34,6 @@ pub(super) enum AccessOutcome {
     UserRequired,
     BadToken,
     Denied,
-    NotAdministrator,
 }
 
 pub(super) fn expected(caller: CallerKind, access: ExpectedAccess) -> AccessOutcome {
@@ -42,9 +41,6 @@ pub(super) fn expected(caller: CallerKind, access: ExpectedAccess) -> AccessOutc
         (ExpectedAccess::All, _) => AccessOutcome::Passes,
         (_, CallerKind::BadToken) => AccessOutcome::BadToken,
         (ExpectedAccess::AnonymousOrKnown, _) => AccessOutcome::Passes,
-        // This member has no cluster CA and thus no admin certificate, so the root role is required.
-        (ExpectedAccess::Administrator, CallerKind::Root) => AccessOutcome::Passes,
-        (ExpectedAccess::Administrator, _) => AccessOutcome::NotAdministrator,
         (_, CallerKind::Anonymous) => AccessOutcome::UserRequired,
         (_, CallerKind::Root)
         | (ExpectedAccess::Known, _)
@@ -61,9 +57,6 @@ pub(super) fn verdict(code: Code, text: &str, method: &Method) -> AccessOutcome 
         "etcdserver: user name is empty" => (Code::InvalidArgument, AccessOutcome::UserRequired),
         "etcdserver: invalid auth token" => (Code::Unauthenticated, AccessOutcome::BadToken),
         "etcdserver: permission denied" => (Code::PermissionDenied, AccessOutcome::Denied),
-        _ if text.starts_with("kvorum: only administrators may do this") => {
-            (Code::PermissionDenied, AccessOutcome::NotAdministrator)
-        }
         _ => return AccessOutcome::Passes,
     };
     let expected_code = if relayed {

@@ -1,6 +1,6 @@
 //! The expected access rule of each RPC, with requests that exercise it.
 
-use kvorum_proto::{Method, authpb, etcdserverpb as pb, kvorumpb, v3electionpb, v3lockpb};
+use kvorum_proto::{Method, authpb, etcdserverpb as pb, v3electionpb, v3lockpb};
 use prost::{Message, bytes::Bytes};
 
 /// The lease attached to the key `k`.
@@ -18,8 +18,6 @@ pub(crate) enum ExpectedAccess {
     /// Users with permission for the keys from `k` on, and `root`.
     User,
     Root,
-    /// Holders of a cluster CA admin certificate, and `root`.
-    Administrator,
 }
 
 /// An encoded request and the rule that applies to it.
@@ -53,12 +51,6 @@ pub(crate) fn requests(method: &Method, caller: &str) -> Vec<RequestCase> {
         "v3lockpb.Lock" => lock(method.name, caller),
         "v3electionpb.Election" => election(method.name, caller),
         "grpc.health.v1.Health" => empty(ExpectedAccess::All),
-        "kvorumpb.Membership" if method.name == "ListArbiters" => empty(ExpectedAccess::Known),
-        "kvorumpb.Membership" => case(
-            ExpectedAccess::Root,
-            &kvorumpb::ReplaceMemberRequest::default(),
-        ),
-        "kvorumpb.Trust" => empty(ExpectedAccess::Administrator),
         _ => panic!("{}: no expected access rule", method.path()),
     }
 }

@@ -178,25 +178,3 @@ fn creates_lists_and_revokes_tokens() {
     assert!(!text(&typo).contains("unknown token"), "{}", text(&typo));
     assert_ne!(text(&typo), text(&rejected));
 }
-
-#[test]
-fn status_reports_remote_endpoints() {
-    let dir = TestDir::new("remote-status");
-    let member = Member::with_ca(&dir, "a").started();
-    let local = text(&member.run_cli(&["status"]));
-    assert!(local.contains(" in use), quota "), "{local}");
-
-    let table = member.run_ok(&["status", "--endpoints", &member.url()]);
-    let row = format!("{} a leader running ", member.url());
-    assert!(
-        crate::support::single_spaced(&table).contains(&row),
-        "{table}"
-    );
-
-    let unreachable = "https://127.0.0.1:1";
-    let both = format!("{},{unreachable}", member.url());
-    for (endpoints, code) in [(both.as_str(), 1), (unreachable, 7)] {
-        let output = member.run_cli(&["status", "--endpoints", endpoints]);
-        assert_eq!(output.status.code(), Some(code), "{}", text(&output));
-    }
-}

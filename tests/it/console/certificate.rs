@@ -177,7 +177,7 @@ fn wait_for_new_root(member: &Member, cookie: &str, ca: &Value) {
 
         // Otherwise the rotation waits for possible copies of the admin certificate.
         if now["rotation"]["stage"] == "client_grace_period" && !forced {
-            let force = json!({"confirm": ca["domain"], "force": true});
+            let force = json!({"confirm": ca["domain"], "end_grace": true});
             let response = post(&browser, "/admin/v1/ca/rotate", cookie, &force);
             assert_eq!(response.status, 200, "{}", response.body);
             forced = true;

@@ -7,7 +7,7 @@ use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use super::{Browser, PASSWORD, admin_socket_request, code_of, member_with_login};
+use super::{Browser, PASSWORD, code_of, create_link, member_with_login};
 use crate::support::compare::{delete, get, put};
 
 /// Starts three members, each with one optional extra flag.
@@ -26,11 +26,8 @@ fn resume(member: &Member, cookie: &str) -> Browser {
 /// Sets the password of root.
 pub(super) fn sign_up(member: &Member) -> Browser {
     let code = until(|| {
-        let response = admin_socket_request(&member.data_dir, &json!({"do": "login_link"}));
-        response["link"]["url"]
-            .as_str()
-            .map(code_of)
-            .ok_or(response)
+        let response = create_link(member, &json!({})).body;
+        response["url"].as_str().map(code_of).ok_or(response)
     });
     let mut browser = Browser::new(member);
     let setup = json!({"code": code, "password": PASSWORD});

@@ -6,9 +6,9 @@ use kvorum_tests::cli::{run_cli, text, token_of};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{admin_socket_request, is_stored};
+use super::is_stored;
 
 const SECRET: &str = "canary-8f3a";
 
@@ -18,8 +18,8 @@ fn config(member: &Member) -> Value {
 
 /// Returns the quota that a member enforces.
 fn quota(member: &Member) -> Option<u64> {
-    let response = admin_socket_request(&member.data_dir, &json!({"do": "status"}));
-    response["status"]["now"]["store"]["quota_bytes"].as_u64()
+    let response = member.admin("GET /admin/v1/overview", None);
+    response.body["now"]["store"]["quota_bytes"].as_u64()
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::{ApiError, get, post};
 
 /// Returns each member's version and uptime.
 pub(crate) async fn member_processes() -> Result<Vec<MemberReport<MemberProcess>>, ApiError> {
-    get("/admin/v1/members").await
+    get("/admin/v1/members/processes").await
 }
 
 /// Returns each member's effective settings.

@@ -1,7 +1,7 @@
 //! Rolling upgrade requests.
 
 use kvorum_admin_api::Empty;
-use kvorum_admin_api::upgrade::{RestartMemberRequest, UpgradePlan};
+use kvorum_admin_api::upgrade::{FinalizedUpgrade, RestartMemberRequest, UpgradePlan};
 
 use super::{ApiError, get, post};
 
@@ -16,6 +16,6 @@ pub(crate) async fn restart(request: &RestartMemberRequest) -> Result<Empty, Api
 }
 
 /// Raises the feature level, after which members cannot be downgraded.
-pub(crate) async fn finalize() -> Result<Empty, ApiError> {
+pub(crate) async fn finalize() -> Result<FinalizedUpgrade, ApiError> {
     post("/admin/v1/upgrade/finalize", &Empty {}).await
 }

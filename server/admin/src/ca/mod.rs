@@ -2,18 +2,26 @@
 
 mod status;
 
+use bytes::Bytes;
 use kvorum_admin_api::{
-    CreateJoinTokenRequest, CreateJoinTokenResponse, ErrorCode, RevocationTarget, RotateCaRequest,
-    Secret,
+    CreateJoinTokenRequest, CreateJoinTokenResponse, ErrorCode, IssueCertificateRequest,
+    IssuedCertificate, RevocationList, RevocationTarget, RotateCaRequest, RotationStage, Secret,
+    base64,
 };
+use kvorum_core::ca::CaError;
 use kvorum_member::Error;
 use kvorum_member::ca::{CaChange, CaRequestError};
 use kvorum_pki::Serial;
-use kvorum_proto::kvorumpb::{TokenCreateRequest, TokenCreateResponse, revocation::Subject};
+use kvorum_proto::AuditOperation;
+use kvorum_proto::kvorumpb::{
+    CertificateIssueRequest, CertificateKind, TokenCreateRequest, TokenCreateResponse,
+    revocation::Subject,
+};
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
 use crate::error::AdminError;
+use crate::members::parse_id;
 
 pub use status::status;
 
@@ -23,11 +31,12 @@ pub async fn create_token(
     actor: Actor,
     request: CreateJoinTokenRequest,
 ) -> Result<CreateJoinTokenResponse, AdminError> {
+    let member_id = request.member_id.as_deref().map(parse_id).transpose()?;
     let request = TokenCreateRequest {
         role: status::token_role(request.role).into(),
         name: request.name,
         ttl_s: request.ttl_s,
-        ..TokenCreateRequest::default()
+        member_id: member_id.map_or(0, |id| id.0),
     };
 
     let created = change(admin, actor, CaChange::CreateToken(request)).await?;
@@ -69,13 +78,69 @@ pub async fn unrevoke(
 }
 
 fn subject(target: RevocationTarget) -> Result<Subject, AdminError> {
-    match target {
-        RevocationTarget::User(user) => Ok(Subject::User(user)),
-        RevocationTarget::Serial(serial) => match serial.parse::<Serial>() {
-            Ok(serial) => Ok(Subject::Serial(serial.as_bytes().to_vec().into())),
-            Err(error) => Err(AdminError::unprocessable(error.to_string())),
-        },
+    Ok(match target {
+        RevocationTarget::User(user) => Subject::User(user),
+        RevocationTarget::Serial(serial) => Subject::Serial(parse_serial(&serial)?),
+    })
+}
+
+fn parse_serial(hex: &str) -> Result<Bytes, AdminError> {
+    match hex.parse::<Serial>() {
+        Ok(serial) => Ok(Bytes::copy_from_slice(serial.as_bytes())),
+        Err(error) => Err(AdminError::unprocessable(error.to_string())),
     }
+}
+
+/// Issues a client certificate. The caller must allow `managed_dir` only to users of this host.
+pub async fn issue(
+    admin: Admin,
+    actor: Actor,
+    request: IssueCertificateRequest,
+) -> Result<IssuedCertificate, AdminError> {
+    let csr = base64::decode(&request.csr)
+        .ok_or_else(|| AdminError::unprocessable("csr is not base64"))?;
+    let replaces = request.replaces.as_deref().map(parse_serial).transpose()?;
+    let (kind, holder) = match (request.is_admin, &replaces) {
+        (true, _) => (CertificateKind::Admin, "administrator"),
+        // The replaced certificate determines the kind.
+        (false, Some(_)) => (CertificateKind::Unspecified, "user"),
+        (false, None) => (CertificateKind::Client, "client"),
+    };
+    let attempt = AuditRecord {
+        operation: AuditOperation::CertificateIssued,
+        detail: format!("for {holder} {}", request.user),
+    };
+    let request = CertificateIssueRequest {
+        csr_der: csr.into(),
+        kind: kind.into(),
+        user: request.user,
+        ttl_s: request.ttl_s,
+        replaces: replaces.unwrap_or_default(),
+        no_renewal: request.no_renewal,
+        managed_dir: request.managed_dir.unwrap_or_default(),
+    };
+
+    run_to_completion(async move {
+        let issued = admin
+            .member
+            .ca()
+            .issue_certificate(&actor.name, &request)
+            .await;
+        actor.record(&admin.member, attempt, &issued).await;
+
+        let issued = issued?;
+        Ok(IssuedCertificate {
+            chain_pem: status::to_pem(&issued.chain_der),
+            roots_pem: status::to_pem(&issued.bundle_der),
+        })
+    })
+    .await
+}
+
+/// Returns the revocation list for external verifiers. `ttl_s` is the time until the next one is due; 0 for a week.
+pub async fn revocation_list(admin: &Admin, ttl_s: i64) -> Result<RevocationList, AdminError> {
+    let pem = admin.member.ca().revocation_list(ttl_s).await?;
+    Ok(RevocationList { pem })
 }
 
 /// Starts a root CA rotation, or forces a blocked one to continue.
@@ -84,23 +149,45 @@ pub async fn rotate(
     actor: Actor,
     request: RotateCaRequest,
 ) -> Result<(), AdminError> {
-    let status = status(&admin.member)
-        .ok_or_else(|| AdminError::unprocessable("this cluster does not use the built-in CA"))?;
+    let status = status(&admin)
+        .await
+        .ok_or(CaRequestError::from(CaError::NotInitialized))?;
     if request.confirm != status.domain {
         return Err(AdminError::unprocessable(
             "confirm must be this cluster's trust domain; this prevents rotating the wrong cluster's root CA",
         ));
     }
+    if let Some(rotation) = status.rotation.filter(|_| request.end_grace) {
+        check_can_end_grace(rotation.stage)?;
+    }
 
-    let rotation = if request.force {
+    let rotation = if request.skip_unreachable || request.end_grace {
         CaChange::ForceRotation {
-            without_members: true,
-            end_grace: true,
+            without_members: request.skip_unreachable,
+            end_grace: request.end_grace,
         }
     } else {
-        CaChange::Rotate { grace_s: 0 }
+        CaChange::Rotate {
+            grace_s: request.grace_s,
+        }
     };
     change(admin, actor, rotation).await.map(drop)
+}
+
+/// Rejects ending the grace period before it has begun. Clients cannot renew until then, so all would be locked out.
+fn check_can_end_grace(stage: RotationStage) -> Result<(), AdminError> {
+    let step = match stage {
+        RotationStage::DistributeRoot => 1,
+        RotationStage::SwitchIssuer => 2,
+        RotationStage::ReissueMembers => 3,
+        RotationStage::ClientGracePeriod | RotationStage::RemoveOldRoot => return Ok(()),
+    };
+    let message = format!(
+        "cannot end the grace period: the rotation is in step {step} of 5, but clients can only renew their certificates \
+         in step 4, so all of them would be rejected; nothing was changed. Retry once `kvorum ca status` shows step 4. If \
+         the rotation is waiting for unreachable members, run `kvorum ca rotate --skip-unreachable`"
+    );
+    Err(AdminError::new(ErrorCode::Conflict, message))
 }
 
 /// Applies a change and audits the result. Returns the join token, if one was created.

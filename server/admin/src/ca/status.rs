@@ -1,16 +1,21 @@
 //! Status of the cluster CA.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
 use kvorum_admin_api::{
-    CertificateKind, CertificateSummary, ClusterCaStatus, JoinTokenRole, JoinTokenSummary,
-    Revocation, RevocationTarget, RootCertificate, RotationStage, RotationStatus, TokenState,
+    CertificateKind, CertificateState, CertificateSummary, ClusterCaStatus, JoinTokenRole,
+    JoinTokenSummary, OldCertificate, Revocation, RevocationTarget, RootCertificate, RotationStage,
+    RotationStatus, TokenState,
 };
 use kvorum_core::ca::{self, CaState};
 use kvorum_member::MemberHandle;
-use kvorum_pki::{Serial, Validity, fingerprint};
+use kvorum_pki::{Serial, Validity, certificates_to_pem, fingerprint};
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{self, JoinToken, RootCaRecord, TokenRole, revocation::Subject};
 use rustls::pki_types::CertificateDer;
 
+use crate::context::Admin;
 use crate::time::unix_s;
 
 /// Join token roles in the API and their equivalents in the Raft log.
@@ -28,16 +33,26 @@ pub(super) fn token_role(api_role: JoinTokenRole) -> TokenRole {
     role.map(|role| role.1).unwrap_or_default()
 }
 
-/// Returns the CA status as known to this member, or `None` if the cluster has no CA.
-#[must_use]
-pub fn status(handle: &MemberHandle) -> Option<ClusterCaStatus> {
+/// Returns the CA status, or `None` if the cluster has no CA. Without a quorum, it is the last known one.
+pub async fn status(admin: &Admin) -> Option<ClusterCaStatus> {
+    let handle = &admin.member;
+    handle.ca().wait_created().await;
+    let is_stale = !admin.catch_up().await;
+
     let ca_state = handle.ca().state();
     ca_state
         .is_initialized()
-        .then(|| describe(handle, &ca_state))
+        .then(|| describe(handle, &ca_state, is_stale))
 }
 
-fn describe(handle: &MemberHandle, ca_state: &CaState) -> ClusterCaStatus {
+pub(super) fn to_pem(certificates: &[Bytes]) -> String {
+    let certificates = certificates
+        .iter()
+        .map(|der| CertificateDer::from(&der[..]));
+    certificates_to_pem(&certificates.collect::<Vec<_>>())
+}
+
+fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> ClusterCaStatus {
     let members = handle.members();
     let mut tokens: Vec<&JoinToken> = ca_state.tokens.values().collect();
     tokens.sort_by_key(|token| std::cmp::Reverse(token.created_unix_s));
@@ -47,13 +62,22 @@ fn describe(handle: &MemberHandle, ca_state: &CaState) -> ClusterCaStatus {
         .collect();
     revocations.sort_by_key(|revocation| std::cmp::Reverse(revocation.since_unix_s));
 
+    let statuses = ca_state.member_statuses.values();
+    let missing_roots =
+        statuses.filter(|status| status.bundle_version != ca_state.bundle_version());
+    let certificates = certificates(ca_state, &members, handle.time().now_s());
+
     ClusterCaStatus {
         domain: format!("{:x}", ca_state.trust_domain()),
         roots: roots(ca_state),
-        certificates: certificates(ca_state, &members),
         tokens: tokens.into_iter().map(token).collect(),
         revocations: revocations.into_iter().filter_map(revocation).collect(),
-        rotation: rotation(handle, ca_state, &members),
+        rotation: rotation(handle, ca_state, &members, &certificates),
+        certificates,
+        members_missing_roots: missing_roots
+            .map(|status| format!("{:x}", status.member_id))
+            .collect(),
+        is_stale,
     }
 }
 
@@ -61,7 +85,7 @@ fn describe(handle: &MemberHandle, ca_state: &CaState) -> ClusterCaStatus {
 fn member_name(members: &[Member], id: u64) -> String {
     let mut members = members.iter();
     let member = members.find(|member| member.id == id && !member.name.is_empty());
-    member.map_or_else(|| format!("{id:016x}"), |member| member.name.clone())
+    member.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
 }
 
 fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
@@ -70,6 +94,7 @@ fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
         let der = CertificateDer::from(root.der.to_vec());
         RootCertificate {
             fingerprint: fingerprint(&der),
+            pem: to_pem(std::slice::from_ref(&root.der)),
             added_unix_s: root.added_unix_s,
             not_after_unix_s: Validity::from_certificate(&der)
                 .map_or(0, |validity| validity.not_after_unix),
@@ -79,11 +104,32 @@ fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
     ca_state.roots.values().map(row).collect()
 }
 
-fn certificates(ca_state: &CaState, members: &[Member]) -> Vec<CertificateSummary> {
+fn certificates(ca_state: &CaState, members: &[Member], now_s: i64) -> Vec<CertificateSummary> {
     let new_root = ca_state.rotation().map(|rotation| rotation.new_root);
-    let summary = |serial: &[u8], root: u64, not_after_unix_s| CertificateSummary {
+    let replaced: BTreeSet<&Bytes> = ca_state
+        .certificates
+        .values()
+        .flat_map(|entry| &entry.replaces)
+        .collect();
+    let revoked_by: BTreeMap<&Bytes, &str> = ca_state
+        .revoked_serials()
+        .filter_map(|revocation| match revocation.subject.as_ref()? {
+            Subject::Serial(serial) => Some((serial, &*revocation.revoked_by)),
+            Subject::User(_) => None,
+        })
+        .collect();
+    let state = |serial: &Bytes, root: u64, not_after_unix_s: i64| match revoked_by.get(serial) {
+        Some(&ca::REVOKED_BY_REMOVAL) => CertificateState::MemberRemoved,
+        Some(_) => CertificateState::Revoked,
+        None if not_after_unix_s <= now_s => CertificateState::Expired,
+        // The root is 0 for a member that has not reported its certificate.
+        None if root != 0 && !ca_state.roots.contains_key(&root) => CertificateState::RootRemoved,
+        None if replaced.contains(serial) => CertificateState::Replaced,
+        None => CertificateState::Valid,
+    };
+    let summary = |serial: &Bytes, root: u64, not_after_unix_s| CertificateSummary {
         serial: Serial::from_bytes(serial).to_string(),
-        is_revoked: ca_state.is_serial_revoked(serial),
+        state: state(serial, root, not_after_unix_s),
         not_after_unix_s,
         is_from_latest_root: new_root.is_none_or(|new_root| new_root == root),
         ..CertificateSummary::default()
@@ -95,7 +141,7 @@ fn certificates(ca_state: &CaState, members: &[Member]) -> Vec<CertificateSummar
         .map(|status| CertificateSummary {
             kind: CertificateKind::Member,
             subject: member_name(members, status.member_id),
-            member_id: Some(format!("{:016x}", status.member_id)),
+            member_id: Some(format!("{:x}", status.member_id)),
             ..summary(&status.serial, status.root, status.not_after_unix_s)
         });
 
@@ -111,7 +157,11 @@ fn certificates(ca_state: &CaState, members: &[Member]) -> Vec<CertificateSummar
             },
             subject: entry.subject.clone(),
             issued_by: entry.issued_by.clone(),
-            is_revoked: summary.is_revoked || ca_state.is_user_revoked(&entry.subject),
+            state: if ca_state.is_user_revoked(&entry.subject) {
+                CertificateState::Revoked
+            } else {
+                summary.state
+            },
             ..summary
         }
     });
@@ -134,6 +184,8 @@ fn token(token: &JoinToken) -> JoinTokenSummary {
         name: token.name.clone(),
         created_by: token.created_by.clone(),
         state,
+        used_unix_s: Some(token.used_unix_s).filter(|time| *time > 0),
+        member_id: (token.member_id != 0).then(|| format!("{:x}", token.member_id)),
         expires_unix_s: token.expires_unix_s,
     }
 }
@@ -154,6 +206,7 @@ fn rotation(
     handle: &MemberHandle,
     ca_state: &CaState,
     members: &[Member],
+    certificates: &[CertificateSummary],
 ) -> Option<RotationStatus> {
     let rotation = ca_state.rotation()?;
     let progress = handle.ca().rotation_progress();
@@ -175,7 +228,23 @@ fn rotation(
         .map(|id| id.0);
     let unreachable_members =
         unreachable_members.filter(|id| !rotation.without_members.contains(id));
+
+    let old_certificates = progress.old_certificates.iter().filter_map(|old| {
+        let entry = old.certificate.as_ref()?;
+        let serial = Serial::from_bytes(&entry.serial).to_string();
+        Some(OldCertificate {
+            certificate: certificates
+                .iter()
+                .find(|listed| listed.serial == serial)?
+                .clone(),
+            is_member_issued: ca::self_issuer(entry).is_some(),
+            last_used_unix_s: Some(entry.seen_unix_s).filter(|time| *time > 0),
+            wait_until_unix_s: Some(old.until_unix_s).filter(|time| *time > 0),
+        })
+    });
+
     Some(RotationStatus {
+        old_certificates: old_certificates.collect(),
         stage,
         started_by: rotation.started_by.clone(),
         started_unix_s: rotation.started_unix_s,

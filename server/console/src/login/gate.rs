@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use axum::http::{HeaderMap, HeaderValue};
 use kvorum_admin::Actor;
 use kvorum_core::auth::AuthInfo;
-use kvorum_member::{ConnectionInfo, MemberHandle};
+use kvorum_member::{Administrator, ConnectionInfo, MemberHandle};
 
 use super::cookie::Cookie;
 use super::session::{LoginMethod, Session, SessionSigner};
@@ -27,9 +27,6 @@ pub enum Login {
 /// Maximum number of ended sessions that are remembered in memory.
 const ENDED_MAX: usize = 256;
 
-/// Name of [`Caller::Local`] in the audit log.
-pub(crate) const LOCAL_USER: &str = "root (admin socket)";
-
 /// Login state of a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Caller {
@@ -39,8 +36,8 @@ pub(crate) enum Caller {
     Anonymous,
     /// Signed in.
     SignedIn(SignedIn),
-    /// A process on the admin socket. It has all rights, even before the user `root` exists.
-    Local,
+    /// Client of the admin socket or the client port. It has no session, and all rights.
+    Administrator(Administrator, AuthInfo),
 }
 
 /// Signed-in user of a request.
@@ -56,16 +53,16 @@ impl Caller {
     pub(crate) fn user(&self) -> Option<&str> {
         match self {
             Self::SignedIn(user) => Some(&user.session.user),
-            Self::Local => Some(LOCAL_USER),
+            Self::Administrator(administrator, _) => Some(administrator.name()),
             Self::AuthDisabled | Self::Anonymous => None,
         }
     }
 
-    /// Returns `true` for a signed-in user with the root role, and on the admin socket.
+    /// Returns `true` for a signed-in user with the root role, and for an administrator.
     pub(crate) const fn is_root(&self) -> bool {
         matches!(
             self,
-            Self::Local | Self::SignedIn(SignedIn { is_root: true, .. })
+            Self::Administrator(..) | Self::SignedIn(SignedIn { is_root: true, .. })
         )
     }
 
@@ -88,7 +85,7 @@ impl Caller {
     pub(crate) fn auth_info(&self) -> AuthInfo {
         match self {
             Self::SignedIn(user) => user.auth_info.clone(),
-            Self::Local => AuthInfo::internal(),
+            Self::Administrator(_, auth_info) => auth_info.clone(),
             Self::AuthDisabled | Self::Anonymous => AuthInfo::anonymous(),
         }
     }
@@ -154,6 +151,18 @@ impl Gate {
         session.map_or(Caller::Anonymous, |session| self.signed_in(session))
     }
 
+    /// Returns the caller for an administrator whom a listener has verified.
+    pub(crate) fn administrator(&self, administrator: Administrator) -> Caller {
+        let auth_info = match &administrator {
+            // These have all rights even if no such user exists: either could issue a certificate for root.
+            Administrator::Local | Administrator::Certificate(_) => AuthInfo::internal(),
+            Administrator::RootRole(user) => {
+                AuthInfo::console_user(&**user, self.member.auth().store().revision())
+            }
+        };
+        Caller::Administrator(administrator, auth_info)
+    }
+
     pub(crate) fn signed_in(&self, session: Session) -> Caller {
         let users = self.member.auth().store();
         Caller::SignedIn(SignedIn {
@@ -204,7 +213,11 @@ impl Gate {
         match caller {
             Caller::AuthDisabled => self.login == Login::Off,
             Caller::Anonymous => false,
-            Caller::Local => true,
+            Caller::Administrator(Administrator::RootRole(user), _) => {
+                self.member.auth().store().is_root(user)
+            }
+            // The listener closes the connection when its certificate is revoked.
+            Caller::Administrator(..) => true,
             Caller::SignedIn(user) => self.is_live(&user.session, peer),
         }
     }
@@ -213,7 +226,7 @@ impl Gate {
     pub(crate) fn should_continue(&self, caller: &Caller, peer: &ConnectionInfo) -> bool {
         match caller {
             Caller::SignedIn(user) => self.is_valid(&user.session, peer),
-            Caller::AuthDisabled | Caller::Anonymous | Caller::Local => {
+            Caller::AuthDisabled | Caller::Anonymous | Caller::Administrator(..) => {
                 self.may_stream(caller, peer)
             }
         }

@@ -9,6 +9,6 @@ mod password;
 mod session;
 
 pub use gate::Login;
-pub(crate) use gate::{Caller, Gate, LOCAL_USER};
+pub(crate) use gate::{Caller, Gate};
 pub(crate) use password::{Password, check as check_password};
 pub(crate) use session::Session;

@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use kvorum_admin::queries::{ClusterQueries, MemberQuery};
+use kvorum_admin::queries::MemberQuery;
 use kvorum_admin::time::unix_ms;
 use kvorum_admin_api::{
     DiskReport, ErrorCode, HistoryPoint, HistoryResponse, LeaderChange, LeaderChangeCause,
@@ -23,8 +23,6 @@ use crate::web::response::{json_response, parameters};
 
 /// Longest recorded span, in seconds.
 const SPAN_MAX_S: u64 = 14 * 86_400;
-/// Span that is sure to contain at least one point from every member, in seconds.
-const LATEST_SPAN_S: u64 = 3;
 
 /// Parameters of `/admin/v1/metrics/history`.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -83,22 +81,6 @@ pub(crate) async fn history(
     let copies = peer_copies::fetch(&console.admin.queries, &response, span_s, since_unix_s).await;
     peer_copies::merge(&mut response, copies);
     Ok(json_response(&response))
-}
-
-/// Returns each member's latest one-second metrics.
-pub(crate) async fn latest_metrics(members: &ClusterQueries) -> Vec<MemberReport<HistoryPoint>> {
-    let query = MemberQuery::History {
-        end_unix_s: unix_ms() / 1000,
-        span_s: LATEST_SPAN_S,
-        since_unix_s: 0,
-    };
-    let reports: Vec<MemberReport<(u32, Vec<HistoryPoint>)>> = members.query_all(query).await;
-    let latest = |(_, mut points): (u32, Vec<HistoryPoint>)| points.pop().unwrap_or_default();
-
-    reports
-        .into_iter()
-        .map(|report| report.map(latest))
-        .collect()
 }
 
 /// Returns the leader changes recorded by any member, newest first. Only users who may read all keys see who requested

@@ -1,4 +1,4 @@
-//! Middleware that checks every request (host, origin, session, access rule) and sets the security headers.
+//! Middleware of the console's port: checks every request (host, origin, session, access rule) and sets the security headers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,18 +8,21 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, header};
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
+use axum::routing::get;
 use kvorum_admin::time::unix_s;
 use kvorum_admin_api::ErrorCode;
 use kvorum_member::ConnectionInfo;
 use kvorum_pki::acme::AcmeStatus;
 use tokio::sync::watch;
 
+use super::access::{authorize, method_not_allowed};
+use super::{static_files, table};
 use crate::error::ApiError;
-use crate::login::{Caller, Gate};
+use crate::login::Gate;
 use crate::options::ConsoleOptions;
-use crate::routes::table::{self, RouteDecision};
+use crate::state::ConsoleState;
 use crate::web::json_body::is_json;
 
 /// Permits only the console's own scripts, styles and connections, and the compilation of its WebAssembly.
@@ -97,29 +100,17 @@ struct RequestGuard {
     public: Option<watch::Receiver<AcmeStatus>>,
 }
 
-/// Adds the guard to all routes.
-pub(crate) fn with_guard(router: Router, gate: Arc<Gate>, options: ConsoleOptions) -> Router {
+/// Returns the router for browsers: the API behind the guard, and the static files.
+pub(crate) fn router(console: Arc<ConsoleState>, options: ConsoleOptions) -> Router {
     let guard = RequestGuard {
         hosts: AllowedHosts::new(&options),
-        gate,
+        gate: Arc::clone(&console.gate),
         https: options.https,
         public: options.public,
     };
-    router.layer(from_fn_with_state(Arc::new(guard), guard_request))
-}
-
-/// Serves all routes as [`Caller::Local`]. Only for connections whose user the admin socket has verified.
-pub(crate) fn as_local_root(router: Router) -> Router {
-    router.layer(from_fn(async |mut request: Request, next: Next| {
-        request.extensions_mut().insert(ConnectionInfo::default());
-        request.extensions_mut().insert(Caller::Local);
-
-        let mut response = next.run(request).await;
-        match response.extensions_mut().remove::<ApiError>() {
-            Some(error) => error.with_request_id("local"),
-            None => response,
-        }
-    }))
+    table::router(console)
+        .fallback_service(get(static_files::serve))
+        .layer(from_fn_with_state(Arc::new(guard), guard_request))
 }
 
 async fn guard_request(
@@ -174,33 +165,7 @@ impl RequestGuard {
         }
 
         let caller = self.gate.caller(request.headers(), &peer);
-        match table::authorize_route(request.method(), path, &caller) {
-            RouteDecision::Allow => {}
-            RouteDecision::SignInRequired => {
-                return Err(ApiError::new(ErrorCode::SignInRequired, "sign in first"));
-            }
-            RouteDecision::LoginDisabled => {
-                return Err(ApiError::new(
-                    ErrorCode::Forbidden,
-                    "this requires a user, but the console has no login: enable it (--console-login required), or use \
-                     the kvorum or etcdctl command",
-                ));
-            }
-            RouteDecision::RootOnly => {
-                return Err(ApiError::new(
-                    ErrorCode::Forbidden,
-                    "the root role is required: ask an administrator",
-                ));
-            }
-            RouteDecision::NoRoute => {
-                return Err(ApiError::new(
-                    ErrorCode::NotFound,
-                    "no such route; the API is under /admin/v1",
-                ));
-            }
-            RouteDecision::MethodNotAllowed(methods) => return Err(method_not_allowed(methods)),
-        }
-
+        authorize(request.method(), path, &caller)?;
         if !request.method().is_safe() {
             self.check_csrf(request.headers(), &authority)?;
         }
@@ -306,14 +271,6 @@ fn check_static_request(method: &Method) -> Result<(), ApiError> {
     } else {
         Err(method_not_allowed("GET, HEAD"))
     }
-}
-
-/// Returns a 405 error that lists the allowed `methods`.
-fn method_not_allowed(methods: &'static str) -> ApiError {
-    let text = format!("method not allowed; use {methods}");
-    let mut error = ApiError::new(ErrorCode::MethodNotAllowed, text);
-    error.header = Some((header::ALLOW, HeaderValue::from_static(methods)));
-    error
 }
 
 fn add_security_headers(headers: &mut HeaderMap, request_id: &str) {

@@ -1,5 +1,7 @@
 //! Route table, and the checks in front of it. Start reading at [`table`].
 
+pub(crate) mod access;
+pub(crate) mod administrator_guard;
 pub(crate) mod browser_guard;
 mod docs;
 mod openapi;

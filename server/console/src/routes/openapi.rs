@@ -17,8 +17,11 @@ use utoipa::{PartialSchema, ToSchema};
 use crate::routes::docs::{RouteDocs, Schemas};
 use crate::routes::rule::{RouteAccess, RouteRule};
 
-const DESCRIPTION: &str = "The API behind the console. Requests carry the session cookie from a login. Changes also \
-    require the headers `X-Kvorum`, `Origin` and `Content-Type: application/json`, regardless of the body.
+const DESCRIPTION: &str = "The API behind the console and the kvorum command. The member's Unix socket `admin.sock` \
+    serves it to root and the member's user. The client port serves it to an administrator certificate, or to the token \
+    of a user with the root role in `Authorization`. On the console's port, requests carry the session cookie from a \
+    login, and changes also require the headers `X-Kvorum`, `Origin` and `Content-Type: application/json`, regardless \
+    of the body.
 
 Keys and prefixes in a query string are text, as in `prefix=app/`. For binary data, append `64` to the parameter name \
     and use base64, as in `prefix64=YXBwLw==`. In bodies they are always base64.
@@ -73,14 +76,24 @@ fn csrf_headers() -> [Parameter; 2] {
             .build()
     };
     [
-        header("X-Kvorum", "Always 1", text().enum_values(Some(["1"]))),
-        header("Origin", "URL of the console, without a path", text()),
+        header(
+            "X-Kvorum",
+            "Always 1. Only on the console's port",
+            text().enum_values(Some(["1"])),
+        ),
+        header(
+            "Origin",
+            "URL of the console, without a path. Only on the console's port",
+            text(),
+        ),
     ]
 }
 
 fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathItem {
     let access = match rule.access {
-        RouteAccess::Public => "No login required.",
+        RouteAccess::Public => "Only on the console's port. No login required.",
+        RouteAccess::Session => "Only on the console's port. Requires a session.",
+        RouteAccess::Administrator => "Only on the Unix socket and the client port.",
         RouteAccess::SignedIn => {
             "Requires a session if login is enabled. Responses that contain keys require read permission for them."
         }
@@ -111,6 +124,11 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathI
     let mut operation = OperationBuilder::new()
         .summary(Some(docs.summary))
         .description(Some(access))
+        .extensions(Some(
+            [("x-access", serde_json::json!(rule.access))]
+                .into_iter()
+                .collect(),
+        ))
         .parameters(Some(docs.parameters))
         .request_body(body)
         .response("200", ok.content(media_type, response).build())

@@ -4,15 +4,20 @@ use std::sync::Arc;
 
 use axum::http::Method;
 use axum::routing::MethodRouter;
+use serde::Serialize;
 
 use crate::routes::docs::RouteDocs;
 use crate::state::ConsoleState;
 
-/// Clients that a route accepts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Clients that a route accepts. An administrator on the admin socket or the client port may use every route, except
+/// those of the console's sessions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum RouteAccess {
-    /// Any client. Only for the login routes.
+    /// Any client of the console. Only for the login routes.
     Public,
+    /// Signed-in clients of the console, for their own session.
+    Session,
     /// Signed-in clients, or any client if login is disabled.
     SignedIn,
     /// Signed-in users. The handler passes `Caller::auth_info` to the store, which checks their permissions. Rejected
@@ -20,6 +25,8 @@ pub(crate) enum RouteAccess {
     User,
     /// Signed-in users with the root role.
     Root,
+    /// No client of the console.
+    Administrator,
 }
 
 /// Route with its access rule.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::Method;
 use axum::response::Response;
 use axum::routing::{get, post};
 use kvorum_admin_api::applications::{
@@ -16,32 +15,35 @@ use kvorum_admin_api::backups::{
     BackupViewStatus, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
 };
 use kvorum_admin_api::health::{DismissAdviceRequest, HealthCheck};
+use kvorum_admin_api::members::{
+    AddMemberRequest, AddedMember, MemberAddress, MemberUrlsRequest, Membership, RelocateRequest,
+};
 use kvorum_admin_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
 use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_admin_api::settings::{ClusterConfig, UpdateConfigRequest};
-use kvorum_admin_api::upgrade::{RestartMemberRequest, UpgradePlan};
+use kvorum_admin_api::upgrade::{FinalizedUpgrade, RestartMemberRequest, UpgradePlan};
 use kvorum_admin_api::{
     AccessResponse, Alarm, AuditPage, BackupReport, BulkChange, BulkChangeRequest, CaResponse,
     CancelWatchRequest, ChangeMemberRequest, ChangePasswordRequest, CompactRequest, CompactionPlan,
-    CreateJoinTokenRequest, CreateJoinTokenResponse, DeleteKeyRequest, DiskReport, Empty,
-    GrantLeaseRequest, HistoryResponse, KeyChangeResponse, KeyDetail, KeyHistory, KeyListing,
-    KeyOutline, KeySearchPage, LeaderChange, LeaseRef, LeaseReport, LockReport, LogPage,
-    LoginRequest, MemberProcess, MemberReport, Overview, OverviewEvent, PrefixDeletion,
-    PrefixUsage, PutKeyRequest, RevisionTime, RevocationTarget, RevokeJoinTokenRequest,
-    RotateCaRequest, SessionState, SettingReport, SetupLinkCheckRequest, SetupLinkCheckResponse,
-    SetupRequest, SlowRequest, SnapshotSummary, StopBulkChangeRequest, TailMessage, TrafficReport,
-    UserChange, UsersResponse, WatchReport,
+    CreateJoinTokenRequest, CreateJoinTokenResponse, CreateSetupLinkRequest, DeleteKeyRequest,
+    DiskReport, Empty, GrantLeaseRequest, HistoryResponse, IssueCertificateRequest,
+    IssuedCertificate, KeyChangeResponse, KeyDetail, KeyHistory, KeyListing, KeyOutline,
+    KeySearchPage, LeaderChange, LeaseRef, LeaseReport, LockReport, LogPage, LoginRequest,
+    MemberProcess, MemberReport, Overview, OverviewEvent, PrefixDeletion, PrefixUsage,
+    PutKeyRequest, RevisionTime, RevocationList, RevocationTarget, RevokeJoinTokenRequest,
+    RotateCaRequest, SessionState, SettingReport, SetupLink, SetupLinkCheckRequest,
+    SetupLinkCheckResponse, SetupRequest, SlowRequest, SnapshotSummary, StatusReport,
+    StopBulkChangeRequest, TailMessage, TrafficReport, UserChange, UsersResponse, WatchReport,
 };
 
 use super::docs::{events, file, json};
+use super::openapi;
 use super::rule::{RouteAccess, RouteRule, changes, reads};
-use super::{openapi, static_files};
 use crate::applications::handlers as applications;
 use crate::audit_log::{self, AuditQuery};
 use crate::keys::revisions::{self, RevisionQuery};
 use crate::keys::{bulk, changes, deletions, export, import, reads, search};
 use crate::leases::LeasesQuery;
-use crate::login::Caller;
 use crate::maintenance::handlers::PlansQuery;
 use crate::maintenance::{self, snapshots};
 use crate::metrics::history::{self, HistoryQuery};
@@ -55,15 +57,15 @@ use crate::web::query::{
 };
 use crate::web::response::json_response;
 use crate::{backups, ca, health, leases, members, notifications, sessions, settings, users};
-use RouteAccess::{Public, Root, SignedIn, User};
+use RouteAccess::{Administrator, Public, Root, Session, SignedIn, User};
 
-pub(crate) fn router(console: Arc<ConsoleState>) -> Router {
+/// Returns the routes of the API, without the check of their access rules.
+pub(super) fn router(console: Arc<ConsoleState>) -> Router {
     let mut api = Router::new();
     for rule in RULES {
         api = api.route(rule.path, (rule.handler)());
     }
-    api.fallback_service(get(static_files::serve))
-        .with_state(console)
+    api.with_state(console)
 }
 
 fn openapi_document(console: &ConsoleState) -> Response {
@@ -115,6 +117,15 @@ pub(crate) const RULES: &[RouteRule] = &[
         },
     ),
     changes(
+        "/admin/v1/setup/links",
+        Administrator,
+        || post(sessions::create_setup_link),
+        || {
+            json::<SetupLink>("Creates a link that sets a console password")
+                .body::<CreateSetupLinkRequest>()
+        },
+    ),
+    changes(
         "/admin/v1/logout",
         Public,
         || post(sessions::sign_out),
@@ -122,7 +133,7 @@ pub(crate) const RULES: &[RouteRule] = &[
     ),
     changes(
         "/admin/v1/password",
-        SignedIn,
+        Session,
         || post(sessions::change_password),
         || {
             json::<SessionState>("Changes the current user's password")
@@ -160,6 +171,21 @@ pub(crate) const RULES: &[RouteRule] = &[
         || json::<Empty>("Revokes a join token").body::<RevokeJoinTokenRequest>(),
     ),
     changes(
+        "/admin/v1/ca/certificates",
+        Root,
+        || post(ca::issue),
+        || {
+            json::<IssuedCertificate>("Issues a client certificate")
+                .body::<IssueCertificateRequest>()
+        },
+    ),
+    reads(
+        "/admin/v1/ca/crl",
+        Root,
+        || get(ca::revocation_list),
+        || json::<RevocationList>("Certificate revocation list").query::<ca::CrlQuery>(),
+    ),
+    changes(
         "/admin/v1/ca/revoke",
         Root,
         || post(ca::revoke),
@@ -179,6 +205,12 @@ pub(crate) const RULES: &[RouteRule] = &[
         Root,
         || post(ca::rotate),
         || json::<Empty>("Rotates the root CA").body::<RotateCaRequest>(),
+    ),
+    reads(
+        "/admin/v1/status",
+        Root,
+        || get(health::status),
+        || json::<StatusReport>("Overview, backups and newly evaluated health checks"),
     ),
     reads(
         "/admin/v1/overview",
@@ -242,9 +274,48 @@ pub(crate) const RULES: &[RouteRule] = &[
     ),
     reads(
         "/admin/v1/members",
+        Root,
+        || get(members::list),
+        || json::<Membership>("Members of the cluster"),
+    ),
+    reads(
+        "/admin/v1/members/processes",
         SignedIn,
         || get(members::processes),
         || json::<Vec<MemberReport<MemberProcess>>>("Version and uptime of all members"),
+    ),
+    changes(
+        "/admin/v1/members/add",
+        Root,
+        || post(members::add),
+        || {
+            json::<AddedMember>("Adds a member to a cluster without the cluster CA")
+                .body::<AddMemberRequest>()
+        },
+    ),
+    changes(
+        "/admin/v1/members/replace",
+        Root,
+        || post(members::replace),
+        || {
+            json::<AddedMember>("Replaces a member of a cluster without the cluster CA")
+                .body::<MemberUrlsRequest>()
+        },
+    ),
+    changes(
+        "/admin/v1/members/update",
+        Root,
+        || post(members::update),
+        || json::<Empty>("Sets the peer URLs of a member").body::<MemberUrlsRequest>(),
+    ),
+    changes(
+        "/admin/v1/members/relocate",
+        Root,
+        || post(members::relocate),
+        || {
+            json::<Vec<MemberAddress>>("Connects to members at new addresses, without a quorum")
+                .body::<RelocateRequest>()
+        },
     ),
     changes(
         "/admin/v1/members/promote",
@@ -283,7 +354,10 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/upgrade/finalize",
         Root,
         || post(members::finalize_upgrade),
-        || json::<Empty>("Raises the feature level, which prevents a rollback").body::<Empty>(),
+        || {
+            json::<FinalizedUpgrade>("Raises the feature level, which prevents a rollback")
+                .body::<Empty>()
+        },
     ),
     reads(
         "/admin/v1/config",
@@ -712,49 +786,3 @@ pub(crate) const RULES: &[RouteRule] = &[
         || events::<TailMessage>("Live changes to a key or prefix").query::<TailQuery>(),
     ),
 ];
-
-/// Result of checking a request against the route table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RouteDecision {
-    /// Permitted.
-    Allow,
-    /// A session is required. Also returned for unknown routes.
-    SignInRequired,
-    /// A user is required, but the console has no login.
-    LoginDisabled,
-    /// The root role is required.
-    RootOnly,
-    /// Unknown route.
-    NoRoute,
-    /// The route supports only these methods.
-    MethodNotAllowed(&'static str),
-}
-
-/// Checks a request to the API against the rules.
-pub(crate) fn authorize_route(method: &Method, path: &str, caller: &Caller) -> RouteDecision {
-    let access = |method: Method| {
-        let mut rules = RULES.iter();
-        let rule = rules.find(|rule| rule.path == path && rule.method == method);
-        rule.map(|rule| rule.access)
-    };
-    let get = access(Method::GET);
-    let post = access(Method::POST);
-
-    let required = match *method {
-        Method::GET | Method::HEAD => get,
-        Method::POST => post,
-        _ => None,
-    };
-    let is_public = required.or(get).or(post) == Some(Public);
-    match (required, get, post) {
-        _ if matches!(caller, Caller::Anonymous) && !is_public => RouteDecision::SignInRequired,
-        (Some(Public | SignedIn), ..) => RouteDecision::Allow,
-        (Some(_), ..) if caller.user().is_none() => RouteDecision::LoginDisabled,
-        (Some(Root), ..) if !caller.is_root() => RouteDecision::RootOnly,
-        (Some(_), ..) => RouteDecision::Allow,
-        (None, Some(_), Some(_)) => RouteDecision::MethodNotAllowed("GET, HEAD, POST"),
-        (None, Some(_), None) => RouteDecision::MethodNotAllowed("GET, HEAD"),
-        (None, None, Some(_)) => RouteDecision::MethodNotAllowed("POST"),
-        (None, None, None) => RouteDecision::NoRoute,
-    }
-}

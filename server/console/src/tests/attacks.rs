@@ -31,8 +31,9 @@ use super::harness::{PASSWORD, TestConsole, TestMember};
 use super::login::{CODE, assert_error};
 use crate::ConsoleOptions;
 use crate::login::Caller;
+use crate::routes::access::authorize;
 use crate::routes::rule::{RouteAccess, RouteRule};
-use crate::routes::table::{RULES, RouteDecision, authorize_route};
+use crate::routes::table::RULES;
 
 /// Sends a login request with the headers of the console's page, replaced or removed as listed in `changed`.
 async fn sign_in_with(
@@ -226,10 +227,10 @@ async fn enforces_access_rule_of_every_route() {
 #[test]
 fn rejects_unlisted_route() {
     let method = axum::http::Method::GET;
-    let decision = authorize_route(&method, "/admin/v1/backdoor", &Caller::Anonymous);
-    assert_eq!(decision, RouteDecision::SignInRequired);
-    let decision = authorize_route(&method, "/admin/v1/backdoor", &Caller::AuthDisabled);
-    assert_eq!(decision, RouteDecision::NoRoute);
+    let code =
+        |caller| authorize(&method, "/admin/v1/backdoor", &caller).map_err(|error| error.code);
+    assert_eq!(code(Caller::Anonymous), Err(ErrorCode::SignInRequired));
+    assert_eq!(code(Caller::AuthDisabled), Err(ErrorCode::NotFound));
 }
 
 #[tokio::test]

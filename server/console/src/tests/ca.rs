@@ -8,6 +8,7 @@ use kvorum_admin_api::{
     AuditPage, CaResponse, ClusterCaStatus, CreateJoinTokenResponse, ErrorCode, JoinTokenRole,
     RevocationTarget,
 };
+use kvorum_core::ca::RotationStage;
 use kvorum_member::ca::{CaOptions, CertificateLifetimes, CertificateManager, create_ca};
 use kvorum_member::peer::{PeerListener, PeerOptions};
 use kvorum_member::{AuthInfo, MemberOptions, WallClock, planned_identity};
@@ -148,12 +149,17 @@ async fn applies_and_audits_ca_changes() {
     let ca = change(ROTATE, json!({"confirm": domain}), StatusCode::OK).await;
     assert_eq!(ca.rotation.expect("a rotation").started_by, "ada");
 
-    change(
-        ROTATE,
-        json!({"confirm": domain, "force": true}),
-        StatusCode::OK,
-    )
+    // No client could renew yet, so all of them would be locked out.
+    let end_grace = json!({"confirm": domain, "end_grace": true});
+    change(ROTATE, end_grace.clone(), StatusCode::CONFLICT).await;
+
+    let skip = json!({"confirm": domain, "skip_unreachable": true});
+    change(ROTATE, skip, StatusCode::OK).await;
+    wait_until("the grace period begins", async || {
+        console.member.handle.ca().rotation_progress().stage() == RotationStage::ClientGracePeriod
+    })
     .await;
+    change(ROTATE, end_grace, StatusCode::OK).await;
     wait_until("the rotation finishes", async || {
         console.member.handle.ca().state().rotation().is_none()
     })
@@ -210,7 +216,7 @@ async fn ca_routes_require_signed_in_user() {
             ("/admin/v1/ca/revoke", json!({"user": "eve"})),
             ("/admin/v1/ca/unrevoke", json!({"serial": "0a"})),
             (ROTATE, json!({"confirm": domain})),
-            (ROTATE, json!({"confirm": domain, "force": true})),
+            (ROTATE, json!({"confirm": domain, "skip_unreachable": true})),
         ] {
             assert_error(&browser.post(path, body).await, code, word);
         }
@@ -225,12 +231,12 @@ async fn rotation_requires_trust_domain() {
     for (body, status) in [
         (json!({"confirm": ""}), StatusCode::UNPROCESSABLE_ENTITY),
         (
-            json!({"confirm": "yes", "force": true}),
+            json!({"confirm": "yes", "skip_unreachable": true}),
             StatusCode::UNPROCESSABLE_ENTITY,
         ),
         (json!({}), StatusCode::BAD_REQUEST),
         (
-            json!({"confirm": trust_domain(&console.member), "grace_s": 0}),
+            json!({"confirm": trust_domain(&console.member), "force": true}),
             StatusCode::BAD_REQUEST,
         ),
     ] {

@@ -24,8 +24,9 @@ use kvorum_proto::prefix_range_end;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::routes::browser_guard;
 use crate::state::ConsoleState;
-use crate::{ConsoleOptions, Login, guarded_router};
+use crate::{ConsoleOptions, Login};
 
 pub(super) const PASSWORD: &str = "vier gelbe Kähne";
 /// Far longer than any step takes, even on a loaded host.
@@ -317,7 +318,7 @@ impl TestConsole {
     pub(super) fn with_options(member: TestMember, options: ConsoleOptions) -> Self {
         let state = ConsoleState::new(member.admin.clone(), &options);
         Self {
-            router: guarded_router(Arc::clone(&state), options),
+            router: browser_guard::router(Arc::clone(&state), options),
             member,
             state,
         }

@@ -27,7 +27,8 @@ async fn changes_members_or_explains_obstacle() {
     }
 
     let mut browser = console.sign_up_ada().await;
-    let processes: Vec<MemberReport<MemberProcess>> = browser.get("/admin/v1/members").await.json();
+    let processes: Vec<MemberReport<MemberProcess>> =
+        browser.get("/admin/v1/members/processes").await.json();
     let responded: Vec<bool> = processes
         .iter()
         .map(|process| process.report().is_some())

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    CaRotation, MemberCaStatus, RootCaRecord, RotateCaResponse, RotationBegin, RotationForce,
+    CaRotation, MemberCaStatus, RootCaRecord, RotationBegin, RotationForce, RotationProgress,
     RotationStage,
 };
 
@@ -38,9 +38,9 @@ impl CaState {
         &self,
         members: &ClusterMembership,
         now_unix_s: i64,
-    ) -> RotateCaResponse {
+    ) -> RotationProgress {
         let Some(rotation) = self.rotation() else {
-            return RotateCaResponse::default();
+            return RotationProgress::default();
         };
 
         let pending = |is_done: &dyn Fn(&MemberCaStatus) -> bool| -> Vec<u64> {
@@ -51,10 +51,10 @@ impl CaState {
             required.filter(is_pending).collect()
         };
 
-        let progress = |stage: RotationStage, waiting_members| RotateCaResponse {
+        let progress = |stage: RotationStage, waiting_members| RotationProgress {
             stage: stage.into(),
             waiting_members,
-            ..RotateCaResponse::default()
+            ..RotationProgress::default()
         };
         let issuer = self.issuer().filter(|i| i.root == rotation.new_root);
         let Some(issuer) = issuer else {
@@ -91,7 +91,7 @@ impl CaState {
             RotationStage::ClientGracePeriod
         };
 
-        RotateCaResponse {
+        RotationProgress {
             old_users: users.into_iter().cloned().collect(),
             old_certificates,
             grace_until_unix_s,

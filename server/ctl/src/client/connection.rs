@@ -6,12 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::uri::{Authority, Scheme, Uri};
 use http::{HeaderValue, Request, Response};
-use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use kvorum_pki::local_socket;
@@ -39,10 +36,6 @@ const WINDOW_BYTES: u32 = 16 << 20;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Shortest ping interval that servers accept from a client.
 const MIN_PING_INTERVAL: Duration = Duration::from_secs(10);
-
-/// A TCP or TLS stream.
-trait HttpStream: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> HttpStream for S {}
 
 /// Connection to a member.
 #[derive(Clone)]
@@ -161,7 +154,7 @@ impl Service<Request<Body>> for Transport {
 
 /// Describes the root cause of a connection failure. It may be a TLS error: with TLS 1.3, the member rejects a client
 /// certificate only after the client has completed the handshake.
-fn root_cause(error: &(dyn Error + 'static), offered: Offered) -> String {
+pub(super) fn root_cause(error: &(dyn Error + 'static), offered: Offered) -> String {
     let mut deepest = error;
     loop {
         if let Some(error) = deepest.downcast_ref::<io::Error>() {
@@ -175,32 +168,6 @@ fn root_cause(error: &(dyn Error + 'static), offered: Offered) -> String {
 }
 
 impl Endpoint {
-    /// Sends an HTTP GET request for a path such as `/metrics` and returns the body.
-    pub(crate) async fn get(&self, path: &str) -> Result<String, ConnectError> {
-        let (use_tls, authority) = self.authority();
-        let stream = self.dial().await?;
-        let stream: Box<dyn HttpStream> = if use_tls {
-            Box::new(self.tls_handshake(authority, stream, b"http/1.1").await?)
-        } else {
-            Box::new(stream)
-        };
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
-
-        let request = Request::get(path).header("host", authority);
-        let request = request.body(Empty::<Bytes>::new())?;
-        let response = sender.send_request(request).await?;
-        if !response.status().is_success() {
-            return Err(ConnectError::HttpStatus {
-                url: format!("{authority}{path}"),
-                status: response.status(),
-            });
-        }
-
-        let body = response.into_body().collect().await?;
-        Ok(String::from_utf8_lossy(&body.to_bytes()).into_owned())
-    }
-
     /// Connects to the member, preferring its Unix socket if it runs on this host.
     pub(crate) async fn connect(&self) -> Result<Connection, ConnectError> {
         let local = self.data_dir.as_ref().map(|dir| {
@@ -221,7 +188,7 @@ impl Endpoint {
         }
     }
 
-    async fn dial(&self) -> Result<TcpStream, ConnectError> {
+    pub(super) async fn dial(&self) -> Result<TcpStream, ConnectError> {
         let (_, authority) = self.authority();
         let connect = async {
             let stream = TcpStream::connect(authority).await?;
@@ -235,7 +202,7 @@ impl Endpoint {
         }
     }
 
-    async fn tls_handshake(
+    pub(super) async fn tls_handshake(
         &self,
         authority: &str,
         stream: TcpStream,

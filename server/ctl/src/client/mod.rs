@@ -5,5 +5,6 @@
 pub(crate) mod connection;
 pub(crate) mod endpoint;
 pub(crate) mod error;
+pub(crate) mod http;
 pub(crate) mod tls;
 pub(crate) mod tls_error;

@@ -287,6 +287,17 @@ const STATUS_COLUMNS: [&str; 16] = [
     "downgrade enabled",
 ];
 
+/// Prints the responses of `endpoint status`, each with its endpoint, as a table or as JSON.
+///
+/// # Errors
+/// Returns an error if standard output cannot be written.
+pub fn print_status(results: &[(String, StatusResponse)], is_json: bool) -> Result<(), Failure> {
+    show_status(
+        Printer::new(if is_json { "json" } else { "table" }, false)?,
+        results,
+    )
+}
+
 fn show_status(printer: Printer, results: &[(String, StatusResponse)]) -> Result<(), Failure> {
     show_each(
         printer,

@@ -1,36 +1,46 @@
-//! `kvorum admin`: recovers console access through the member's admin socket.
+//! `kvorum admin`: recovers console access.
 
 use anyhow::Result;
 use clap::Subcommand;
-use kvorum_console::admin_socket;
+use kvorum_admin_api::{CreateSetupLinkRequest, SetupLink};
 
-use super::endpoint::LocalMember;
+use super::client::{AdminClient, ClientError, EndpointArgs, rename_user_flag};
 use crate::commands::output::time;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdminCommand {
     /// Print a single-use console login link, valid for 15 minutes
+    #[command(mut_arg("login", rename_user_flag))]
     LoginLink {
         /// User whose password the link resets [default: root]
         #[arg(long, value_name = "NAME")]
         user: Option<String>,
         #[command(flatten)]
-        member: LocalMember,
+        cluster: EndpointArgs,
     },
     /// Revoke all console sessions and print a link to reset the root password
-    Reset(LocalMember),
+    Reset(EndpointArgs),
 }
 
 impl AdminCommand {
     pub(super) fn run(self) -> Result<String> {
-        let link = match self {
-            Self::LoginLink { user, member } => {
-                admin_socket::login_link(&member.data_dir(), user.as_deref())?
-            }
-            Self::Reset(member) => admin_socket::reset(&member.data_dir())?,
+        let (cluster, user, end_sessions) = match self {
+            Self::LoginLink { user, cluster } => (cluster, user, false),
+            Self::Reset(cluster) => (cluster, None, true),
         };
+        let link = setup_link(
+            &cluster.client()?,
+            &CreateSetupLinkRequest { user, end_sessions },
+        )?;
 
         let expiry = time::format_utc(link.expires_unix_ms / 1000);
-        Ok(format!("{}\nsingle use, expires {expiry}\n", link.url))
+        Ok(format!("{}\nsingle use, expires {expiry}\n", link.url.0))
     }
+}
+
+pub(super) fn setup_link(
+    client: &AdminClient,
+    request: &CreateSetupLinkRequest,
+) -> Result<SetupLink, ClientError> {
+    client.post("/admin/v1/setup/links", request)
 }

@@ -6,16 +6,12 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use kvorum_admin_api::{CertificateKind, ClusterCaStatus, Empty, RevocationList, RotateCaRequest};
 use kvorum_pki::secret_files::CA_PEM;
-use kvorum_pki::{TrustDomain, Validity, certificates_to_pem};
-use kvorum_proto::kvorumpb::{
-    CaStatusRequest, CaStatusResponse, RevocationListRequest, RotateAction, RotateCaRequest,
-    RotationStage,
-};
 
-use super::cert::{certificates, write_public};
-use super::endpoint::{EndpointArgs, warn_if_stale};
-use super::{block_on, read_settings};
+use super::cert::write_public;
+use super::client::{AdminClient, EndpointArgs, ca_status};
+use super::read_settings;
 use crate::cli_flags::SettingFlags;
 use crate::commands::output::time;
 use crate::config::Config;
@@ -86,10 +82,10 @@ pub(crate) struct CrlArgs {
 impl CaCommand {
     pub(super) fn run(self) -> Result<String> {
         match self {
-            Self::Status(cluster) => block_on(show(&cluster)),
-            Self::Rotate(args) => block_on(rotate(&args)),
-            Self::Export(cluster) => block_on(export(&cluster)),
-            Self::Crl(args) => block_on(revocation_list(&args)),
+            Self::Status(cluster) => show(&cluster.client()?),
+            Self::Rotate(args) => rotate(&args),
+            Self::Export(cluster) => export(&cluster),
+            Self::Crl(args) => revocation_list(&args),
             Self::Create(settings) => create(&read_settings(&settings.flags)?),
         }
     }
@@ -107,107 +103,72 @@ fn create(settings: &Config) -> Result<String> {
     ))
 }
 
-async fn status(cluster: &EndpointArgs) -> Result<CaStatusResponse> {
-    let status = cluster
-        .call(async |client| client.trust().trust_status(CaStatusRequest {}).await)
-        .await?;
-    warn_if_stale(status.is_stale);
-    Ok(status)
-}
-
-async fn export(cluster: &EndpointArgs) -> Result<String> {
-    match status(cluster).await {
-        Ok(status) => Ok(certificates_to_pem(&certificates(status.bundle_der))),
+fn export(cluster: &EndpointArgs) -> Result<String> {
+    match ca_status(&cluster.client()?) {
+        Ok(status) => Ok(status.roots.into_iter().map(|root| root.pem).collect()),
         // The local member may be stopped; fall back to its copy of the roots.
-        Err(error) if cluster.endpoints.is_none() => {
+        Err(error) if cluster.is_local()? => {
             std::fs::read_to_string(cluster.data_dir().join(PKI).join(CA_PEM)).map_err(|_| error)
         }
         Err(error) => Err(error),
     }
 }
 
-async fn revocation_list(args: &CrlArgs) -> Result<String> {
-    let lifetime_s = args.ttl;
-    let request = RevocationListRequest { lifetime_s };
-    let response = args
-        .cluster
-        .call(async |client| client.trust().revocation_list(request).await)
-        .await?;
+fn revocation_list(args: &CrlArgs) -> Result<String> {
+    let path = format!("/admin/v1/ca/crl?ttl_s={}", args.ttl);
+    let RevocationList { pem } = args.cluster.client()?.get(&path)?;
 
     match &args.out {
-        None => Ok(response.pem),
+        None => Ok(pem),
         Some(out) => {
-            write_public(out, response.pem.as_bytes())?;
+            write_public(out, pem.as_bytes())?;
             Ok(String::new())
         }
     }
 }
 
-async fn show(cluster: &EndpointArgs) -> Result<String> {
-    let status = status(cluster).await?;
-    let request = RotateCaRequest {
-        action: RotateAction::Status.into(),
-        ..RotateCaRequest::default()
-    };
-    let rotation = cluster
-        .call(async |client| client.trust().rotate_ca(request).await)
-        .await?;
-
-    Ok(format_status(&status) + &rotation_status::format_status(&rotation))
+fn show(client: &AdminClient) -> Result<String> {
+    let status = ca_status(client)?;
+    Ok(format_status(&status) + &rotation_status::format_status(status.rotation.as_ref()))
 }
 
-async fn rotate(args: &RotateArgs) -> Result<String> {
-    if args.end_grace {
-        rotation_status::check_can_end_grace(status(&args.cluster).await?.stage())?;
-    }
-
-    let action = if args.skip_unreachable || args.end_grace {
-        RotateAction::Force
-    } else {
-        RotateAction::Start
-    };
+fn rotate(args: &RotateArgs) -> Result<String> {
+    let client = args.cluster.client()?;
     let request = RotateCaRequest {
-        action: action.into(),
         grace_s: args.grace.unwrap_or_default(),
-        without_members: args.skip_unreachable,
+        skip_unreachable: args.skip_unreachable,
         end_grace: args.end_grace,
+        confirm: ca_status(&client)?.domain,
     };
-    let response = args
-        .cluster
-        .call(async |client| client.trust().rotate_ca(request).await)
-        .await?;
-    Ok(rotation_status::format_status(&response))
+    let Empty {} = client.post("/admin/v1/ca/rotate", &request)?;
+
+    // Ending the grace period may lock out this command's own certificate, which does not make it a failure.
+    Ok(match ca_status(&client) {
+        Ok(status) => rotation_status::format_status(status.rotation.as_ref()),
+        Err(error) => format!("request accepted; failed to get the progress: {error}\n"),
+    })
 }
 
-fn format_status(status: &CaStatusResponse) -> String {
-    let domain = <[u8; 16]>::try_from(&status.domain[..]).map(TrustDomain);
-    let domain = domain.map_or_else(|_| "invalid".to_owned(), |domain| domain.to_string());
-    let mut lines = format!("trust domain {domain}\n");
-    for root in certificates(status.bundle_der.clone()) {
-        let validity = Validity::from_certificate(&root);
-        let expiry = validity.map_or_else(
-            |error| error.to_string(),
-            |validity| time::format_expiry(validity.not_after_unix),
-        );
-        lines.push_str(&format!("root, {expiry}\n"));
+fn format_status(status: &ClusterCaStatus) -> String {
+    let mut lines = format!("trust domain {}\n", status.domain);
+    for root in &status.roots {
+        lines += &format!("root, {}\n", time::format_expiry(root.not_after_unix_s));
     }
 
-    for member in &status.members {
-        lines.push_str(&format!(
-            "member {:x}, expires {}{}\n",
-            member.member_id,
-            time::format_utc(member.not_after_unix_s),
-            match (member.bundle_version == status.bundle, status.stage()) {
-                (true, _) => String::new(),
-                // No rotation will deliver the missing root, and the member cannot connect to request it.
-                (false, RotationStage::None) => format!(
-                    ", does not trust all roots: if this persists for a minute, run `kvorum token create --role \
-                     rejoin --member {:x}` and use the token with `kvorum rejoin` on that member",
-                    member.member_id
-                ),
-                (false, _) => ", does not trust all roots yet".to_owned(),
-            }
-        ));
+    let members = status.certificates.iter();
+    for member in members.filter(|certificate| certificate.kind == CertificateKind::Member) {
+        let id = member.member_id.clone().unwrap_or_default();
+        let problem = match (status.members_missing_roots.contains(&id), &status.rotation) {
+            (false, _) => String::new(),
+            // No rotation will deliver the missing root, and the member cannot connect to request it.
+            (true, None) => format!(
+                ", does not trust all roots: if this persists for a minute, run `kvorum token create --role rejoin \
+                 --member {id}` and use the token with `kvorum rejoin` on that member"
+            ),
+            (true, Some(_)) => ", does not trust all roots yet".to_owned(),
+        };
+        let expiry = time::format_utc(member.not_after_unix_s);
+        lines += &format!("member {id}, expires {expiry}{problem}\n");
     }
 
     lines

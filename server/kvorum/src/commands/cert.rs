@@ -5,24 +5,22 @@ mod output_files;
 mod ownership;
 mod renew;
 mod revoke_check;
-mod status;
 mod usage_hint;
 
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::{Args, Subcommand};
-use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, Serial, csr};
-use kvorum_proto::kvorumpb::{
-    CaStatusRequest, CertificateEntry, CertificateIssueRequest, CertificateKind,
-    CertificateListRequest, RevokeCertificateRequest, revocation, revoke_certificate_request,
+use kvorum_admin_api::members::Membership;
+use kvorum_admin_api::{
+    CertificateKind, CertificateState, CertificateSummary, Empty, IssueCertificateRequest,
+    IssuedCertificate, MemberRole, RevocationTarget, base64,
 };
+use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, Serial, certificates_from_pem, csr};
 use rustls::pki_types::CertificateDer;
 use serde_json::{Value, json};
 
-use super::block_on;
-use super::endpoint::{EndpointArgs, warn_if_stale};
-use super::member::client_urls;
+use super::client::{AdminClient, EndpointArgs, ca_status, rename_user_flag};
 use super::status::columns;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
@@ -32,7 +30,6 @@ use crate::host::sudo;
 pub(super) use enroll::enroll;
 use output_files::{CreatedDirs, OutputFiles};
 pub(super) use output_files::{check_file_name, write_public};
-use status::CertificateStatuses;
 pub(super) use usage_hint::operand;
 
 const CLIENT_HELP: &str = "\
@@ -108,7 +105,7 @@ struct IssueArgs {
     /// Output directory for NAME.key, NAME.crt and ca.crt
     #[arg(long, value_name = "DIR", default_value = ".")]
     out_dir: PathBuf,
-    /// Grant CA administration rights (tokens, certificates, revocation, rotation)
+    /// Grant an administrator's rights, which allow every kvorum command
     #[arg(long)]
     admin: bool,
     /// Certificate lifetime [default: that of the replaced certificate, or the cluster default]
@@ -119,6 +116,7 @@ struct IssueArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("login", rename_user_flag))]
 pub(crate) struct RevokeArgs {
     /// Certificate serial number, as shown by `kvorum cert list`
     serial: Option<String>,
@@ -142,23 +140,23 @@ impl CertCommand {
                         &args.issue.cluster.explicit_urls(),
                     )
                 }
-                None => block_on(create(&args)),
+                None => create(&args),
             },
             Self::Renew(args) => match &args.name {
-                Some(user) if renew::is_by_administrator(&args.issue, user) => {
-                    block_on(replace(&args, user))
+                Some(user) if renew::is_by_administrator(&args.issue, user)? => {
+                    replace(&args, user)
                 }
                 _ => renew::run(&args),
             },
-            Self::List { json, cluster } => block_on(list(&cluster, json)),
-            Self::Revoke { unlisted, args } => block_on(revoke(&args, unlisted)),
-            Self::Unrevoke(args) => block_on(unrevoke(&args)),
+            Self::List { json, cluster } => list(&cluster.client()?, json),
+            Self::Revoke { unlisted, args } => revoke(&args, unlisted),
+            Self::Unrevoke(args) => unrevoke(&args),
         }
     }
 }
 
 /// Generates a key and obtains its first certificate.
-async fn create(args: &ClientArgs) -> Result<String> {
+fn create(args: &ClientArgs) -> Result<String> {
     let user = &args.name;
     let cluster = &args.issue.cluster;
     let owner = args.owner.as_deref().map(ownership::parse).transpose()?;
@@ -175,10 +173,9 @@ async fn create(args: &ClientArgs) -> Result<String> {
         );
     }
 
-    let mut request = CertificateIssueRequest {
-        kind: CertificateKind::Client.into(),
+    let mut request = IssueCertificateRequest {
         no_renewal: args.no_renewal,
-        ..CertificateIssueRequest::default()
+        ..IssueCertificateRequest::default()
     };
     if args.managed {
         ownership::share_with_member(&output.dir, &cluster.data_dir())?;
@@ -186,15 +183,16 @@ async fn create(args: &ClientArgs) -> Result<String> {
             .dir
             .to_str()
             .context("--out-dir: the path is not valid UTF-8")?;
-        request.managed_dir = dir.to_owned();
+        request.managed_dir = Some(dir.to_owned());
     }
 
-    let bundle = issue(&args.issue, &output, KeyPair::generate()?, request).await?;
+    let client = cluster.client()?;
+    let bundle = issue(&client, &args.issue, &output, KeyPair::generate()?, request)?;
     if let Some(owner) = owner {
         ownership::set(&[&output.key, &output.cert], owner)?;
     }
 
-    let addresses = addresses(cluster).await?;
+    let addresses = addresses(&client, cluster)?;
     let renewal = if args.managed {
         "\nThe local member renews the certificate until it is revoked or its key is deleted.\n"
             .to_owned()
@@ -208,18 +206,17 @@ async fn create(args: &ClientArgs) -> Result<String> {
 }
 
 /// Replaces a certificate using administrator credentials.
-async fn replace(args: &RenewArgs, user: &str) -> Result<String> {
+fn replace(args: &RenewArgs, user: &str) -> Result<String> {
     let _cleanup = CreatedDirs::before(&args.issue.out_dir);
     let output = OutputFiles::new(&args.issue.out_dir, user)?;
     let key = renew::next_key(args, &output)?;
 
-    let request = CertificateIssueRequest {
-        // Keep the kind of the replaced certificate.
-        kind: CertificateKind::Unspecified.into(),
-        replaces: output.serial().into(),
-        ..CertificateIssueRequest::default()
+    let request = IssueCertificateRequest {
+        replaces: output.serial().map(|serial| serial.to_string()),
+        ..IssueCertificateRequest::default()
     };
-    let bundle = issue(&args.issue, &output, key, request).await.map_err(|error| {
+    let client = args.issue.cluster.client()?;
+    let bundle = issue(&client, &args.issue, &output, key, request).map_err(|error| {
         anyhow!(
             "{}\nIf `kvorum cert list` does not show the certificate, issue a new one with `kvorum cert client {}`",
             error_chain(&error),
@@ -227,49 +224,54 @@ async fn replace(args: &RenewArgs, user: &str) -> Result<String> {
         )
     })?;
 
-    let addresses = addresses(&args.issue.cluster).await?;
+    let addresses = addresses(&client, &args.issue.cluster)?;
     Ok(usage_hint::usage_hint(&output, user, &bundle, &addresses))
 }
 
 /// Completes the request from the arguments, sends it and writes the files.
-async fn issue(
+fn issue(
+    client: &AdminClient,
     args: &IssueArgs,
     output: &OutputFiles,
     key: KeyPair,
-    mut request: CertificateIssueRequest,
+    mut request: IssueCertificateRequest,
 ) -> Result<KeyPairChain> {
-    request.csr_der = csr::create(&key)?.into();
+    request.csr = base64::encode(&csr::create(&key)?);
     request.user.clone_from(&output.user);
     request.ttl_s = args.ttl.unwrap_or_default();
-    if args.admin {
-        request.set_kind(CertificateKind::Admin);
-    }
+    request.is_admin = args.admin;
 
-    let issued = args
-        .cluster
-        .call(async |client| client.trust().certificate_issue(request).await)
-        .await?;
-    let chain = CertificateChain::new(certificates(issued.chain_der))?;
+    let issued: IssuedCertificate = client.post("/admin/v1/ca/certificates", &request)?;
+    let chain = CertificateChain::from_pem(issued.chain_pem.as_bytes())?;
     let bundle = KeyPairChain::new(key, chain)?;
-    output.write(&bundle, &certificates(issued.bundle_der))?;
+    output.write(
+        &bundle,
+        &certificates_from_pem(issued.roots_pem.as_bytes())?,
+    )?;
     Ok(bundle)
 }
 
-/// Returns the client URLs to print: those in `--endpoints`, or else those of all voters.
-async fn addresses(cluster: &EndpointArgs) -> Result<Vec<String>> {
-    let endpoints = cluster.resolve()?.into_iter();
-    let configured = endpoints.map(|endpoint| endpoint.address).collect();
-    if cluster.has_endpoints() {
-        return Ok(configured);
+/// Returns the client URLs to print: those that the user has specified, or else those of all voters.
+fn addresses(client: &AdminClient, cluster: &EndpointArgs) -> Result<Vec<String>> {
+    let specified = cluster.options()?.endpoints;
+    if !specified.is_empty() {
+        return Ok(specified);
     }
 
     // The certificate has already been issued, so this lookup must not fail the command.
-    let advertised = client_urls(cluster).await.unwrap_or_default();
-    let urls = if advertised.is_empty() {
-        configured
-    } else {
-        advertised
-    };
+    let Membership { members, .. } = client.get("/admin/v1/members").unwrap_or_default();
+    let voters = members
+        .into_iter()
+        .filter(|member| member.role != MemberRole::Learner);
+    let mut urls: Vec<_> = voters.flat_map(|member| member.client_urls).collect();
+    if urls.is_empty() {
+        urls.extend(
+            cluster
+                .resolve()?
+                .into_iter()
+                .map(|endpoint| endpoint.address),
+        );
+    }
     Ok(usage_hint::prefer_remote(urls))
 }
 
@@ -279,33 +281,19 @@ pub(super) fn certificates(der: Vec<impl Into<Vec<u8>>>) -> Vec<CertificateDer<'
         .collect()
 }
 
-async fn list(cluster: &EndpointArgs, is_json: bool) -> Result<String> {
-    let list = cluster
-        .call(async |client| {
-            client
-                .trust()
-                .certificate_list(CertificateListRequest {})
-                .await
-        })
-        .await?;
-    let status = cluster
-        .call(async |client| client.trust().trust_status(CaStatusRequest {}).await)
-        .await?;
-    warn_if_stale(list.is_stale);
-
-    let statuses = CertificateStatuses::new(&list, status.stage(), time::now());
-    let entries = list.certificates.iter();
-    let entries = entries.map(|certificate| (certificate, statuses.describe(certificate)));
-    let revoked_users = list
+fn list(client: &AdminClient, is_json: bool) -> Result<String> {
+    let status = ca_status(client)?;
+    let entries = status.certificates.iter();
+    let revoked_users = status
         .revocations
         .iter()
-        .filter_map(|entry| match &entry.subject {
-            Some(revocation::Subject::User(user)) => Some((
+        .filter_map(|entry| match &entry.target {
+            RevocationTarget::User(user) => Some((
                 user,
                 time::format_utc(entry.since_unix_s),
                 &entry.revoked_by,
             )),
-            _ => None,
+            RevocationTarget::Serial(_) => None,
         });
 
     if is_json {
@@ -336,78 +324,79 @@ async fn list(cluster: &EndpointArgs, is_json: bool) -> Result<String> {
     Ok(text)
 }
 
-fn kind_name(certificate: &CertificateEntry) -> &'static str {
-    match certificate.kind() {
-        CertificateKind::Node => "member",
+const fn kind_name(certificate: &CertificateSummary) -> &'static str {
+    match certificate.kind {
+        CertificateKind::Member => "member",
         CertificateKind::Client => "client",
         CertificateKind::Admin => "admin",
-        CertificateKind::Unspecified => "unknown",
     }
 }
 
-fn entry_row((certificate, status): (&CertificateEntry, &str)) -> [String; 6] {
+const fn state_name(certificate: &CertificateSummary) -> &'static str {
+    match certificate.state {
+        CertificateState::Valid => "valid",
+        CertificateState::Replaced => "replaced",
+        CertificateState::Expired => "expired",
+        CertificateState::RootRemoved => "issued by a removed root, not accepted",
+        CertificateState::Revoked => "revoked",
+        CertificateState::MemberRemoved => "revoked (its member was removed)",
+    }
+}
+
+/// Returns the user's name or the member's ID.
+fn subject(certificate: &CertificateSummary) -> &str {
+    certificate
+        .member_id
+        .as_ref()
+        .unwrap_or(&certificate.subject)
+}
+
+fn entry_row(certificate: &CertificateSummary) -> [String; 6] {
     [
-        Serial::from_bytes(&certificate.serial).to_string(),
+        certificate.serial.clone(),
         kind_name(certificate).to_owned(),
-        escape_for_terminal(&certificate.subject),
-        status.to_owned(),
+        escape_for_terminal(subject(certificate)),
+        state_name(certificate).to_owned(),
         time::format_utc(certificate.not_after_unix_s),
         escape_for_terminal(&certificate.issued_by),
     ]
 }
 
-fn entry_json((certificate, status): (&CertificateEntry, &str)) -> Value {
+fn entry_json(certificate: &CertificateSummary) -> Value {
     json!({
-        "serial": Serial::from_bytes(&certificate.serial).to_string(),
+        "serial": certificate.serial,
         "type": kind_name(certificate),
-        "subject": certificate.subject,
-        "status": status,
+        "subject": subject(certificate),
+        "status": state_name(certificate),
         "expires": time::format_utc(certificate.not_after_unix_s),
         "issued_by": certificate.issued_by,
     })
 }
 
-async fn revoke(args: &RevokeArgs, allow_unlisted: bool) -> Result<String> {
-    let (subject, name) = revocation_subject(args)?;
+fn revoke(args: &RevokeArgs, allow_unlisted: bool) -> Result<String> {
+    let (target, name) = revocation_target(args)?;
+    let client = args.cluster.client()?;
     if !allow_unlisted {
-        let list = args
-            .cluster
-            .call(async |client| {
-                client
-                    .trust()
-                    .certificate_list(CertificateListRequest {})
-                    .await
-            })
-            .await?;
-        revoke_check::check(&subject, &list.certificates)?;
+        revoke_check::check(&target, &ca_status(&client)?.certificates)?;
     }
 
-    let request = RevokeCertificateRequest {
-        subject: Some(subject),
-    };
-    args.cluster
-        .call(async |client| client.trust().revoke(request).await)
-        .await?;
+    let Empty {} = client.post("/admin/v1/ca/revoke", &target)?;
     Ok(format!("{name} is revoked on all members\n"))
 }
 
-async fn unrevoke(args: &RevokeArgs) -> Result<String> {
-    let (subject, name) = revocation_subject(args)?;
-    let request = RevokeCertificateRequest {
-        subject: Some(subject),
-    };
-    args.cluster
-        .call(async |client| client.trust().unrevoke(request).await)
-        .await?;
+fn unrevoke(args: &RevokeArgs) -> Result<String> {
+    let (target, name) = revocation_target(args)?;
+    let Empty {} = args
+        .cluster
+        .client()?
+        .post("/admin/v1/ca/unrevoke", &target)?;
     Ok(format!("{name} is accepted again\n"))
 }
 
 /// Returns the selected user or certificate and its name for the output.
-fn revocation_subject(args: &RevokeArgs) -> Result<(revoke_certificate_request::Subject, String)> {
-    use revoke_certificate_request::Subject;
-
+fn revocation_target(args: &RevokeArgs) -> Result<(RevocationTarget, String)> {
     if let Some(user) = args.user.as_ref().filter(|user| !user.is_empty()) {
-        return Ok((Subject::User(user.clone()), format!("user {user}")));
+        return Ok((RevocationTarget::User(user.clone()), format!("user {user}")));
     }
 
     let serial = args.serial.as_ref().filter(|serial| !serial.is_empty());
@@ -415,7 +404,7 @@ fn revocation_subject(args: &RevokeArgs) -> Result<(revoke_certificate_request::
         .context("specify a serial number or --user")?
         .parse()?;
     Ok((
-        Subject::Serial(serial.as_bytes().to_vec().into()),
+        RevocationTarget::Serial(serial.to_string()),
         format!("certificate {serial}"),
     ))
 }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::Command;
 use kvorum_shadow::ShadowCommand;
 
-use super::endpoint::find_endpoints;
+use super::client::find_endpoints;
 use crate::error_chain::error_chain;
 
 /// When invoked under this name, the binary behaves as etcdctl.

@@ -2,10 +2,12 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
-use kvorum_console::admin_socket;
+use kvorum_admin_api::CreateSetupLinkRequest;
 use kvorum_pki::secret_files;
 
 use super::service;
+use crate::commands::admin::setup_link;
+use crate::commands::client::AdminClient;
 use crate::config::{self, Config, Flags, SingleAddress};
 use crate::data_dir::files::{MEMBER, PKI};
 use crate::data_dir::owner;
@@ -66,7 +68,11 @@ fn init(flags: Flags) -> Result<String> {
     })?;
 
     let started = service::start(&settings, |_| true)?;
-    let link = admin_socket::login_link(data_dir, None).ok();
+    let link = setup_link(
+        &AdminClient::local(data_dir),
+        &CreateSetupLinkRequest::default(),
+    )
+    .ok();
     let urls = AdvertisedUrls::unbound(&settings);
     let addresses = match &settings.advertise {
         Some(address) => format!(

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use kvorum_admin_api::MemberRole;
-use kvorum_console::admin_socket::StatusReport;
+use kvorum_admin_api::StatusReport;
 use kvorum_member::ca::{self, JoinError, JoinOptions, JoinedMember};
 use kvorum_pki::{JoinToken, shell_quote};
 

@@ -2,18 +2,18 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use kvorum_console::admin_socket;
+use kvorum_admin_api::members::{
+    AddMemberRequest, AddedMember, MemberAddress, MemberUrlsRequest, Membership, NewMemberRole,
+    RelocateRequest,
+};
+use kvorum_admin_api::{
+    ChangeMemberRequest, Empty, MemberRole, MemberStatus, Overview, parse_hex_id,
+};
 use kvorum_pki::shell_quote;
-use kvorum_proto::etcdserverpb::{
-    Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
-    MemberUpdateRequest,
-};
-use kvorum_proto::kvorumpb::{
-    AddArbiterRequest, CaStatusRequest, ListArbitersRequest, ReplaceMemberRequest,
-};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::endpoint::{EndpointArgs, LocalMember, split_list, warn_if_stale};
+use super::client::{AdminClient, EndpointArgs, split_list, warn_if_stale};
 use super::output::escape::escape_for_terminal;
 use super::status::columns;
 
@@ -23,7 +23,7 @@ automatically once it has caught up. It may reuse the old member's address. The 
 arbiter is an arbiter.";
 
 const RELOCATE_HELP: &str = "\
-Run on the host of any one member while the members are running. Not needed if at least one member
+Run against any one member while the members are running. Not needed if at least one member
 is still at its old address, or if the members use DNS names.";
 
 #[derive(Debug, Subcommand)]
@@ -60,7 +60,7 @@ pub(crate) enum MemberCommand {
         #[arg(value_name = "NAME=HOST", required = true, value_parser = parse_move)]
         moves: Vec<(String, String)>,
         #[command(flatten)]
-        member: LocalMember,
+        cluster: EndpointArgs,
     },
 }
 
@@ -108,28 +108,29 @@ fn parse_move(text: &str) -> Result<(String, String)> {
     Ok((name.to_owned(), host.to_owned()))
 }
 
-/// Returns the ID of the member with this name or ID.
-pub(super) async fn resolve_id(cluster: &EndpointArgs, name_or_id: &str) -> Result<u64> {
-    // The local view is also available without a quorum.
-    find_id(&members(cluster, false).await?, name_or_id)
+/// Returns the hexadecimal ID of the member with this name or ID.
+pub(super) fn resolve_id(client: &AdminClient, name_or_id: &str) -> Result<String> {
+    // The member's own view is also available without a quorum.
+    let Overview { members, .. } = client.get("/admin/v1/overview")?;
+    find_id(&members, name_or_id)
 }
 
-fn find_id(members: &[Member], name_or_id: &str) -> Result<u64> {
-    let id = u64::from_str_radix(name_or_id, 16).ok();
+fn find_id(members: &[MemberStatus], name_or_id: &str) -> Result<String> {
+    let id = parse_hex_id(name_or_id).map(|id| format!("{id:x}"));
     // A member that has not started yet has an empty name.
-    let has_name = |member: &Member| !member.name.is_empty() && member.name == name_or_id;
+    let has_name = |member: &MemberStatus| !member.name.is_empty() && member.name == name_or_id;
     let mut found = members
         .iter()
-        .filter(|member| has_name(member) || Some(member.id) == id);
+        .filter(|member| has_name(member) || Some(&member.id) == id.as_ref());
 
     match (found.next(), found.next()) {
-        (Some(member), None) => Ok(member.id),
+        (Some(member), None) => Ok(member.id.clone()),
         (Some(first), Some(second)) => bail!(
-            "{name_or_id:?} matches members {:x} and {:x}; specify the ID",
+            "{name_or_id:?} matches members {} and {}; specify the ID",
             first.id,
             second.id
         ),
-        // The local view may lack a new member, so the cluster decides about an unknown ID.
+        // That view may lack a new member, so the cluster decides about an unknown ID.
         (None, _) => id.with_context(|| {
             format!("unknown member {name_or_id:?}\n`kvorum member list` shows the names and IDs")
         }),
@@ -137,200 +138,131 @@ fn find_id(members: &[Member], name_or_id: &str) -> Result<u64> {
 }
 
 impl MemberCommand {
-    pub(super) async fn run(self) -> Result<String> {
+    pub(super) fn run(self) -> Result<String> {
         match self {
-            Self::List { json, cluster } => list(&cluster, json).await,
-            Self::Add(args) => add(&args).await,
-            Self::Replace(args) => replace(&args).await,
-            Self::Remove(Target { member, cluster }) => {
-                let id = resolve_id(&cluster, &member).await?;
-                let request = MemberRemoveRequest { id };
-                cluster
-                    .call(async |client| client.cluster().member_remove(request).await)
-                    .await?;
+            Self::List { json, cluster } => {
+                let Membership { members, is_stale } =
+                    cluster.client()?.get("/admin/v1/members")?;
+                warn_if_stale(is_stale);
+                Ok(if json {
+                    format_json(&members)
+                } else {
+                    format_table(&members)
+                })
+            }
+            Self::Add(args) => add(&args),
+            Self::Replace(args) => replace(&args),
+            Self::Remove(target) => {
+                let id = target.change("/admin/v1/members/remove")?;
                 Ok(format!(
-                    "member {id:x} is removed permanently and stops automatically\n"
+                    "member {id} is removed permanently and stops automatically\n"
                 ))
             }
-            Self::Promote(Target { member, cluster }) => {
-                let id = resolve_id(&cluster, &member).await?;
-                let request = MemberPromoteRequest { id };
-                cluster
-                    .call(async |client| client.cluster().member_promote(request).await)
-                    .await?;
-                Ok(format!("member {id:x} is now a voter\n"))
+            Self::Promote(target) => {
+                let id = target.change("/admin/v1/members/promote")?;
+                Ok(format!("member {id} is now a voter\n"))
             }
             Self::Update { peer_urls, target } => {
-                update(&target, split_list(&peer_urls, ',')).await
+                let (id, Empty {}) = target.set_urls("/admin/v1/members/update", &peer_urls)?;
+                let urls = split_list(&peer_urls, ',').join(",");
+                Ok(format!("member {id} now has peer URLs {urls}\n"))
             }
-            Self::Relocate { moves, member } => {
-                let members = admin_socket::relocate(&member.data_dir(), moves)?.into_iter();
-                Ok(members
-                    .map(|(name, urls)| {
-                        format!("member {name} now has peer URLs {}\n", urls.join(","))
-                    })
-                    .collect())
+            Self::Relocate { moves, cluster } => {
+                let request = RelocateRequest {
+                    hosts: moves.into_iter().collect(),
+                };
+                let members: Vec<MemberAddress> = cluster
+                    .client()?
+                    .post("/admin/v1/members/relocate", &request)?;
+                let line = |member: &MemberAddress| {
+                    format!(
+                        "member {} now has peer URLs {}\n",
+                        member.name,
+                        member.peer_urls.join(",")
+                    )
+                };
+                Ok(members.iter().map(line).collect())
             }
         }
     }
 }
 
-async fn list(cluster: &EndpointArgs, is_json: bool) -> Result<String> {
-    // Without a quorum, fall back to the member's local view.
-    let members = match members(cluster, true).await {
-        Ok(members) => members,
-        Err(_) => members(cluster, false)
-            .await
-            .inspect(|_| warn_if_stale(true))?,
-    };
-
-    let arbiters = arbiters(cluster).await;
-    Ok(if is_json {
-        format_json(&members, &arbiters)
-    } else {
-        format_table(&members, &arbiters)
-    })
-}
-
-/// Returns the IDs of the arbiters. etcd has none, and responds with an error.
-async fn arbiters(cluster: &EndpointArgs) -> Vec<u64> {
-    let response = cluster
-        .call(async |client| {
-            client
-                .membership()
-                .list_arbiters(ListArbitersRequest {})
-                .await
-        })
-        .await;
-    response.map(|response| response.ids).unwrap_or_default()
-}
-
-async fn members(cluster: &EndpointArgs, linearizable: bool) -> Result<Vec<Member>> {
-    let request = MemberListRequest { linearizable };
-    let response = cluster
-        .call(async |client| client.cluster().member_list(request).await)
-        .await?;
-    Ok(response.members)
-}
-
-/// Returns the client URLs of all voters.
-pub(super) async fn client_urls(cluster: &EndpointArgs) -> Result<Vec<String>> {
-    let members = members(cluster, true).await?;
-    let voters = members.into_iter().filter(|member| !member.is_learner);
-    Ok(voters.flat_map(|member| member.client_ur_ls).collect())
-}
-
-/// Fails if the cluster uses its own CA: a member added without `kvorum join` would have no certificate.
-async fn check_no_cluster_ca(cluster: &EndpointArgs, alternative: &str) -> Result<()> {
-    // A cluster without a CA responds with an error.
-    let status = cluster
-        .call(async |client| client.trust().trust_status(CaStatusRequest {}).await)
-        .await;
-    if status.is_ok_and(|status| !status.domain.is_empty() && !status.members.is_empty()) {
-        bail!(
-            "this cluster uses its own CA, so a new member must join with a token to get its certificate: \
-             {alternative}. If the members use your own certificates (--peer-cert-file), use `etcdctl member add`"
-        );
-    }
-    Ok(())
-}
-
-const fn token_command(is_arbiter: bool) -> &'static str {
-    if is_arbiter {
-        "kvorum token create --role arbiter"
-    } else {
-        "kvorum token create"
-    }
-}
-
-async fn add(args: &AddArgs) -> Result<String> {
-    let cluster = &args.cluster;
-    let alternative = format!(
-        "`{}` prints the command to run on the new host",
-        token_command(args.arbiter)
-    );
-    check_no_cluster_ca(cluster, &alternative).await?;
-
-    let peer_urls = split_list(&args.peer_urls, ',');
-    let response = if args.arbiter {
-        let request = AddArbiterRequest { peer_urls };
-        cluster
-            .call(async |client| client.membership().add_arbiter(request).await)
-            .await?
-    } else {
-        let request = MemberAddRequest {
-            peer_ur_ls: peer_urls,
-            is_learner: args.learner,
+impl Target {
+    /// Posts the member's ID to `path`, and returns it.
+    fn change(&self, path: &str) -> Result<String> {
+        let client = self.cluster.client()?;
+        let request = ChangeMemberRequest {
+            member_id: resolve_id(&client, &self.member)?,
         };
-        cluster
-            .call(async |client| client.cluster().member_add(request).await)
-            .await?
-    };
+        let Empty {} = client.post(path, &request)?;
+        Ok(request.member_id)
+    }
 
-    let id = response.member.map(|member| member.id).unwrap_or_default();
-    let instructions = start_instructions(&args.name, id, &response.members);
-    Ok(format!("member {id:x} is added\n{instructions}"))
+    /// Posts the member's ID and comma-separated peer URLs to `path`. Returns the ID and the response.
+    fn set_urls<T: DeserializeOwned>(&self, path: &str, peer_urls: &str) -> Result<(String, T)> {
+        let client = self.cluster.client()?;
+        let request = MemberUrlsRequest {
+            member_id: resolve_id(&client, &self.member)?,
+            peer_urls: split_list(peer_urls, ','),
+        };
+        let response = client.post(path, &request)?;
+        Ok((request.member_id, response))
+    }
 }
 
-async fn replace(args: &ReplaceArgs) -> Result<String> {
-    let cluster = &args.old.cluster;
-    let old = resolve_id(cluster, &args.old.member).await?;
-    let create = token_command(arbiters(cluster).await.contains(&old));
-    let alternative = format!(
-        "run `kvorum member remove {old:x}`, then `{create}`, which prints the command to run on the new host"
-    );
-    check_no_cluster_ca(cluster, &alternative).await?;
-
-    let request = ReplaceMemberRequest {
-        old_member: old,
+fn add(args: &AddArgs) -> Result<String> {
+    let request = AddMemberRequest {
         peer_urls: split_list(&args.peer_urls, ','),
+        role: match (args.arbiter, args.learner) {
+            (true, _) => NewMemberRole::Arbiter,
+            (_, true) => NewMemberRole::Learner,
+            _ => NewMemberRole::Voter,
+        },
     };
-    let response = cluster
-        .call(async |client| client.membership().replace(request).await)
-        .await?;
-
-    let id = response.member.map(|member| member.id).unwrap_or_default();
-    let instructions = start_instructions(&args.name, id, &response.members);
+    let added: AddedMember = args
+        .cluster
+        .client()?
+        .post("/admin/v1/members/add", &request)?;
     Ok(format!(
-        "member {id:x} replaces {old:x}; it becomes a voter automatically once it has caught up\n{instructions}"
+        "member {} is added\n{}",
+        added.id,
+        start_instructions(&args.name, &added)
     ))
 }
 
-async fn update(target: &Target, peer_urls: Vec<String>) -> Result<String> {
-    let id = resolve_id(&target.cluster, &target.member).await?;
-    let output = format!("member {id:x} now has peer URLs {}\n", peer_urls.join(","));
-    let request = MemberUpdateRequest {
-        id,
-        peer_ur_ls: peer_urls,
-    };
-    target
-        .cluster
-        .call(async |client| client.cluster().member_update(request).await)
-        .await?;
-    Ok(output)
+fn replace(args: &ReplaceArgs) -> Result<String> {
+    let (old, added): (_, AddedMember) = args
+        .old
+        .set_urls("/admin/v1/members/replace", &args.peer_urls)?;
+    Ok(format!(
+        "member {} replaces {old}; it becomes a voter automatically once it has caught up\n{}",
+        added.id,
+        start_instructions(&args.name, &added)
+    ))
 }
 
-fn format_table(members: &[Member], arbiters: &[u64]) -> String {
+fn format_table(members: &[MemberStatus]) -> String {
     let cell = |text: &str| escape_for_terminal(if text.is_empty() { "-" } else { text });
-    let row = |member: &Member| {
+    let row = |member: &MemberStatus| {
+        let is_learner = member.role == MemberRole::Learner;
         let status = if member.name.is_empty() {
             "unstarted"
         } else {
             "started"
         };
-        let role = match (arbiters.contains(&member.id), member.is_learner) {
+        let role = match (member.is_arbiter, is_learner) {
             (false, false) => "voter",
             (false, true) => "learner",
             (true, false) => "arbiter",
             (true, true) => "arbiter (learner)",
         };
         [
-            format!("{:x}", member.id),
+            member.id.clone(),
             cell(&member.name),
             status.to_owned(),
-            cell(&member.peer_ur_ls.join(",")),
-            cell(&member.client_ur_ls.join(",")),
-            member.is_learner.to_string(),
+            cell(&member.peer_urls.join(",")),
+            cell(&member.client_urls.join(",")),
+            is_learner.to_string(),
             role.to_owned(),
         ]
     };
@@ -350,36 +282,36 @@ fn format_table(members: &[Member], arbiters: &[u64]) -> String {
     columns(&rows)
 }
 
-fn format_json(members: &[Member], arbiters: &[u64]) -> String {
-    let entry = |member: &Member| {
+fn format_json(members: &[MemberStatus]) -> String {
+    let entry = |member: &MemberStatus| {
         json!({
-            "id": format!("{:x}", member.id),
+            "id": member.id,
             "name": member.name,
-            "peer_urls": member.peer_ur_ls,
-            "client_urls": member.client_ur_ls,
-            "is_learner": member.is_learner,
-            "is_arbiter": arbiters.contains(&member.id),
+            "peer_urls": member.peer_urls,
+            "client_urls": member.client_urls,
+            "is_learner": member.role == MemberRole::Learner,
+            "is_arbiter": member.is_arbiter,
         })
     };
     let members: Vec<Value> = members.iter().map(entry).collect();
     format!("{:#}\n", json!({ "members": members }))
 }
 
-fn start_instructions(name: &str, id: u64, members: &[Member]) -> String {
-    let own = members.iter().find(|member| member.id == id);
+fn start_instructions(name: &str, AddedMember { id, members }: &AddedMember) -> String {
+    let own = members.iter().find(|member| member.id == *id);
     let own_urls = own
-        .map(|member| member.peer_ur_ls.join(","))
+        .map(|member| member.peer_urls.join(","))
         .unwrap_or_default();
-    let name_of = |member: &Member| match (member.id == id, member.name.is_empty()) {
+    let name_of = |member: &MemberAddress| match (member.id == *id, member.name.is_empty()) {
         (true, _) => name.to_owned(),
         // The member has not started yet and is identified by its URLs, so any name works.
-        (_, true) => format!("{:x}", member.id),
+        (_, true) => member.id.clone(),
         _ => member.name.clone(),
     };
     let entries = members.iter().flat_map(|member| {
         let name = name_of(member);
         member
-            .peer_ur_ls
+            .peer_urls
             .iter()
             .map(move |url| format!("{name}={url}"))
     });
@@ -399,24 +331,39 @@ mod tests {
 
     #[test]
     fn prints_start_settings() {
-        let member = |id, name: &str, url: &str| Member {
-            id,
+        let member = |id: &str, name: &str| MemberAddress {
+            id: id.into(),
             name: name.into(),
-            peer_ur_ls: vec![url.into()],
-            ..Default::default()
+            peer_urls: vec![format!("https://{id}:2380")],
         };
-        let members = [
-            member(10, "a", "https://a:2380"),
-            member(11, "", "https://b:2380"),
-            member(12, "", "https://c:2380"),
-        ];
-        let output = start_instructions("b", 11, &members);
+        let added = AddedMember {
+            id: "b".into(),
+            members: vec![member("a", "a"), member("b", ""), member("c", "")],
+        };
+        let output = start_instructions("b", &added);
 
         let expected = "--initial-cluster a=https://a:2380,b=https://b:2380,c=https://c:2380\n";
         assert!(output.contains(expected), "{output}");
         assert!(output.contains("--initial-advertise-peer-urls https://b:2380\n"));
+    }
+
+    fn member(id: &str, name: &str) -> MemberStatus {
+        MemberStatus {
+            id: id.into(),
+            name: name.into(),
+            peer_urls: vec![format!("https://{id}:2380")],
+            ..MemberStatus::default()
+        }
+    }
+
+    #[test]
+    fn lists_members_with_roles() {
+        let arbiter = MemberStatus {
+            is_arbiter: true,
+            ..member("b", "")
+        };
         assert_eq!(
-            format_table(&members[..2], &[11]),
+            format_table(&[member("a", "a"), arbiter]),
             "ID  NAME  STATUS     PEER URLS       CLIENT URLS  IS LEARNER  ROLE\n\
              a   a     started    https://a:2380  -            false       voter\n\
              b   -     unstarted  https://b:2380  -            false       arbiter\n"
@@ -425,21 +372,21 @@ mod tests {
 
     #[test]
     fn finds_member_by_name_or_id() {
-        let members =
-            [(0x1f, "web"), (0x2f, "db"), (0x3f, "1f"), (0x4f, "")].map(|(id, name)| Member {
-                id,
-                name: name.into(),
-                ..Default::default()
-            });
+        let members = [
+            member("1f", "web"),
+            member("2f", "db"),
+            member("3f", "1f"),
+            member("4f", ""),
+        ];
         for (text, expected) in [
-            ("web", Some(0x1f)),
-            ("db", Some(0x2f)),
-            ("4f", Some(0x4f)),
+            ("web", Some("1f")),
+            ("db", Some("2f")),
+            ("004F", Some("4f")),
             ("1f", None),
             ("xyz", None),
             ("", None),
         ] {
-            assert_eq!(find_id(&members, text).ok(), expected, "{text}");
+            assert_eq!(find_id(&members, text).ok().as_deref(), expected, "{text}");
         }
     }
 }

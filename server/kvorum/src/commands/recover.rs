@@ -8,9 +8,8 @@ use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_backup::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, force_new_cluster, inspect,
 };
-use kvorum_console::admin_socket::{self, AdminSocketError};
 
-use super::endpoint::data_dir_or_default;
+use super::client::{ClientError, EndpointArgs};
 use super::output::escape::escape_for_terminal;
 use super::{member_dir_parser, service};
 use crate::config::DATA_DIR_DEFAULT;
@@ -29,14 +28,16 @@ index), passing the output of the others with --other-survivors.";
 pub(crate) struct RecoverArgs {
     #[command(subcommand)]
     command: Option<RecoverCommand>,
-    /// Ask the running local member what to do, without changing anything
+    /// Ask a running member what to do, without changing anything
     #[arg(long, conflicts_with_all = ["_force_single", "other_survivors", "sole_survivor", "bump_revision"])]
     plan: bool,
-    /// Data directory of the stopped member or, with --plan, of the running one
-    #[arg(long, value_name = "DIR", required_unless_present = "plan", value_parser = member_dir_parser())]
-    data_dir: Option<PathBuf>,
-    /// Form a new single-member cluster from this member's data
-    #[arg(long = "force-single", required_unless_present = "plan")]
+    /// Form a new single-member cluster from the data of the stopped member in --data-dir
+    #[arg(
+        long = "force-single",
+        required_unless_present = "plan",
+        requires = "data_dir"
+    )]
+    #[arg(conflicts_with_all = ["endpoints", "cacert", "cert", "key", "login"])]
     _force_single: bool,
     /// Last log position of another survivor: INDEX.TERM, the output of `inspect`, or its data directory
     #[arg(long, value_name = "INDEX.TERM", num_args = 1..)]
@@ -48,6 +49,8 @@ pub(crate) struct RecoverArgs {
     #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
     #[arg(value_parser = value_parser!(i64).range(0..=i64::MAX))]
     bump_revision: i64,
+    #[command(flatten)]
+    cluster: EndpointArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -67,10 +70,10 @@ impl RecoverArgs {
         }
 
         if self.plan {
-            return plan(&data_dir_or_default(self.data_dir.as_ref()));
+            return plan(&self.cluster);
         }
 
-        let data_dir = self.data_dir.context("--data-dir is required")?;
+        let data_dir = self.cluster.data_dir.context("--data-dir is required")?;
         let known: Vec<SurvivorLog> = self
             .other_survivors
             .iter()
@@ -90,9 +93,9 @@ impl RecoverArgs {
     }
 }
 
-fn plan(data_dir: &Path) -> Result<String> {
-    match admin_socket::get::<RecoveryPlan>(data_dir, "/admin/v1/recovery") {
-        Err(error @ AdminSocketError::NotRunning { .. }) => {
+fn plan(cluster: &EndpointArgs) -> Result<String> {
+    match cluster.client()?.get::<RecoveryPlan>("/admin/v1/recovery") {
+        Err(error @ ClientError::NotRunning { .. }) => {
             bail!(
                 "{error}\nIf no member can run, see `kvorum recover --help` and `kvorum restore --help`"
             )

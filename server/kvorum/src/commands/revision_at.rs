@@ -4,9 +4,8 @@ use anyhow::Result;
 use clap::Args;
 use kvorum_admin_api::RevisionTime;
 use kvorum_backup::parse_time;
-use kvorum_console::admin_socket;
 
-use super::endpoint::LocalMember;
+use super::client::EndpointArgs;
 
 #[derive(Debug, Args)]
 pub(crate) struct RevisionAtArgs {
@@ -14,14 +13,14 @@ pub(crate) struct RevisionAtArgs {
     #[arg(value_name = "TIME", value_parser = parse_time)]
     unix_ms: i64,
     #[command(flatten)]
-    member: LocalMember,
+    cluster: EndpointArgs,
 }
 
 impl RevisionAtArgs {
     pub(super) fn run(self) -> Result<String> {
         let unix_s = (self.unix_ms / 1000).clamp(0, u32::MAX.into());
         let path = format!("/admin/v1/keys/revision?unix_s={unix_s}");
-        let found: RevisionTime = admin_socket::get(&self.member.data_dir(), &path)?;
+        let found: RevisionTime = self.cluster.client()?.get(&path)?;
         Ok(format!("{}\n", found.revision))
     }
 }

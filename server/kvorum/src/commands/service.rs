@@ -9,11 +9,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use kvorum_admin_api::StatusReport;
 use kvorum_backup::check_empty;
-use kvorum_console::admin_socket::{self, StatusReport};
 use kvorum_pki::shell_quote;
 use kvorum_settings::{CONFIG, SettingDefinition, host_settings};
 
+use crate::commands::client::AdminClient;
 use crate::commands::output::progress::Progress;
 use crate::config::{self, Config, DATA_DIR, Flags};
 use crate::host::file_owner::{ids, user};
@@ -194,7 +195,7 @@ pub(super) fn start(
             );
         }
         if unit.is("active")
-            && let Ok(report) = admin_socket::status(&settings.data_dir)
+            && let Ok(report) = AdminClient::local(&settings.data_dir).status()
             && is_ready(&report)
         {
             return Ok(report);

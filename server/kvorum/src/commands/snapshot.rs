@@ -13,7 +13,7 @@ use kvorum_ctl::{Endpoint, save_snapshot};
 use kvorum_pki::shell_quote;
 
 use super::block_on;
-use super::endpoint::EndpointArgs;
+use super::client::EndpointArgs;
 use crate::commands::output::snapshot_format::{OutputFormat, show};
 use crate::config;
 use crate::data_dir::owner;
@@ -115,12 +115,7 @@ impl SnapshotCommand {
 
 impl SaveArgs {
     pub(super) fn run(self) -> Result<String> {
-        if self
-            .cluster
-            .endpoints
-            .as_ref()
-            .is_some_and(|urls| urls.contains(','))
-        {
+        if self.cluster.explicit_urls().len() > 1 {
             bail!("--endpoints: a snapshot is taken from one member; specify a single URL");
         }
 
@@ -130,11 +125,20 @@ impl SaveArgs {
             ..endpoint.context("--endpoints: specify the URL of a running member")?
         };
 
+        let credentials = self.cluster.credentials()?;
+        let (user, password) = credentials.unzip();
+
         let start = Instant::now();
         let version = block_on(async {
-            save_snapshot(&endpoint, None, None, &self.file, check_snapshot)
-                .await
-                .map_err(|error| anyhow!(error))
+            save_snapshot(
+                &endpoint,
+                user.as_deref(),
+                password.as_deref(),
+                &self.file,
+                check_snapshot,
+            )
+            .await
+            .map_err(|error| anyhow!(error))
         })?;
 
         let seconds = start.elapsed().as_secs_f64();

@@ -1,28 +1,28 @@
-//! `kvorum status`: cluster and member health as seen by the local member, or the status of remote endpoints.
+//! `kvorum status`: cluster and member health, as one member sees it.
 
-mod remote;
-
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use kvorum_admin_api::health::{
     CheckSeverity, HealthCheck, Severity, member_label, needing_attention,
 };
 use kvorum_admin_api::{
-    BackupReport, MemberRole, MemberStatus, Overview, RaftStatus, StoreStatus, format,
+    BackupReport, ErrorCode, MemberRole, MemberStatus, Overview, RaftStatus, StatusReport,
+    StoreStatus, format,
 };
 use kvorum_backup::format_time;
-use kvorum_console::admin_socket::{self, StatusReport};
+use kvorum_pki::{CertificateChain, claims_cluster_identity};
+use kvorum_proto::etcdserverpb::StatusRequest;
 
-use super::endpoint::EndpointArgs;
-use super::{block_on, print, service};
+use super::client::{AdminClient, ClientError, EndpointArgs};
+use super::{print, service};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::exit::ProcessExit;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit code: 0 if healthy or there is only advice, 1 on a warning or critical check, 7 if the local member is unreachable.\n\n\
-                  With --endpoints, shows the role, size, quota and alarms of each endpoint instead of the health checks.\n\
-                  Exit code: 1 if an endpoint fails, has no leader or reports an alarm, 7 if all requests fail."
+    after_help = "Exit code: 0 if healthy or there is only advice, 1 on a warning or critical check, 7 if no member is reachable.\n\n\
+                  Without an administrator's rights, shows what etcd's API reports about each endpoint instead of the health\n\
+                  checks. The exit code is then 1 if an endpoint fails, has no leader or reports an alarm."
 )]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
@@ -34,17 +34,27 @@ pub(crate) struct StatusArgs {
 
 impl StatusArgs {
     pub(super) fn run(self) -> Result<ProcessExit> {
-        if self.cluster.has_endpoints() {
-            return block_on(remote::run(&self.cluster, self.json));
-        }
-
-        let report = match admin_socket::status(&self.cluster.data_dir()) {
-            Ok(report) => report,
-            // A failed service explains more than the socket error does.
-            Err(error) => match service::failure() {
-                Some(failure) => bail!(failure),
-                None => return Err(error.into()),
-            },
+        let report = if self.cluster.is_local()? {
+            // Not the other members: their view would hide that this one is down. A failed service explains more than
+            // the socket error does.
+            let status = AdminClient::local(&self.cluster.data_dir()).status();
+            status.map_err(|error| {
+                service::failure().map_or_else(|| error.into(), |failure| anyhow!(failure))
+            })?
+        } else {
+            let client = self.cluster.client()?;
+            match client.status() {
+                Err(
+                    error @ (ClientError::Rejected {
+                        code: ErrorCode::Forbidden,
+                        ..
+                    }
+                    | ClientError::NoAdminApi(_)),
+                ) => {
+                    return self.show_endpoints(&client, error);
+                }
+                status => status?,
+            }
         };
 
         if self.json {
@@ -56,6 +66,48 @@ impl StatusArgs {
         Ok(match report.health.severity {
             Severity::Good => ProcessExit::Success,
             Severity::Warning | Severity::Critical => ProcessExit::CheckFailed,
+        })
+    }
+
+    /// Prints `etcdctl endpoint status`, for a caller who may not see the health checks because of `denial`.
+    fn show_endpoints(&self, client: &AdminClient, denial: ClientError) -> Result<ProcessExit> {
+        let mut statuses = Vec::new();
+        let mut is_healthy = true;
+        for endpoint in self.cluster.resolve()? {
+            match client.call(&endpoint, async |client| {
+                client.maintenance().status(StatusRequest {}).await
+            }) {
+                Ok(status) => {
+                    is_healthy &= status.errors.is_empty();
+                    statuses.push((endpoint.address, status));
+                }
+                Err(error) => {
+                    is_healthy = false;
+                    eprintln!("kvorum: {}", escape_for_terminal(&error.to_string()));
+                }
+            }
+        }
+        if statuses.is_empty() {
+            bail!(denial);
+        }
+        kvorum_ctl::print_status(&statuses, self.json).map_err(|failure| anyhow!(failure.text))?;
+
+        // The cluster CA issues administrator certificates, so a monitor with another one is misconfigured.
+        let cert = self
+            .cluster
+            .options()?
+            .cert
+            .and_then(|path| std::fs::read(path).ok());
+        let chain = cert.and_then(|pem| CertificateChain::from_pem(&pem).ok());
+        if chain.is_some_and(|chain| claims_cluster_identity(&chain.certificates[0])) {
+            bail!(denial);
+        }
+
+        eprintln!("note: health checks are not shown: {denial}");
+        Ok(if is_healthy {
+            ProcessExit::Success
+        } else {
+            ProcessExit::CheckFailed
         })
     }
 }

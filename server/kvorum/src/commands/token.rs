@@ -2,12 +2,13 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use kvorum_proto::kvorumpb::{
-    JoinToken, TokenCreateRequest, TokenListRequest, TokenRevokeRequest, TokenRole,
+use kvorum_admin_api::{
+    CreateJoinTokenRequest, CreateJoinTokenResponse, Empty, JoinTokenRole, JoinTokenSummary,
+    RevokeJoinTokenRequest, TokenState,
 };
 
 use super::cert::check_file_name;
-use super::endpoint::{EndpointArgs, warn_if_stale};
+use super::client::{EndpointArgs, ca_status};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
 
@@ -56,113 +57,86 @@ enum Role {
     Rejoin,
     /// Client certificate for the user in --name
     Client,
-    /// Client certificate with CA administration rights
+    /// Client certificate with an administrator's rights
     Admin,
 }
 
 impl Role {
-    fn to_proto(self) -> TokenRole {
+    fn to_api(self) -> JoinTokenRole {
         match self {
-            Self::Member => TokenRole::Voter,
-            Self::Learner => TokenRole::Learner,
-            Self::Arbiter => TokenRole::Arbiter,
-            Self::Rejoin => TokenRole::Rejoin,
-            Self::Client => TokenRole::Client,
-            Self::Admin => TokenRole::Admin,
-        }
-    }
-
-    /// Returns the command that redeems a token of this role.
-    fn redeem_command(self) -> &'static str {
-        match self {
-            Self::Member | Self::Learner | Self::Arbiter => "kvorum join",
-            Self::Rejoin => "kvorum rejoin",
-            Self::Client | Self::Admin => "kvorum join --out-dir .",
+            Self::Member => JoinTokenRole::Voter,
+            Self::Learner => JoinTokenRole::Learner,
+            Self::Arbiter => JoinTokenRole::Arbiter,
+            Self::Rejoin => JoinTokenRole::Rejoin,
+            Self::Client => JoinTokenRole::Client,
+            Self::Admin => JoinTokenRole::Admin,
         }
     }
 }
 
 impl TokenCommand {
-    pub(super) async fn run(self) -> Result<String> {
+    pub(super) fn run(self) -> Result<String> {
         match self {
-            Self::Create(args) => create(args).await,
-            Self::List(cluster) => list(&cluster).await,
+            Self::Create(args) => create(args),
+            Self::List(cluster) => {
+                let status = ca_status(&cluster.client()?)?;
+                Ok(status.tokens.iter().map(format_token).collect())
+            }
             Self::Revoke { id, cluster } => {
-                let request = TokenRevokeRequest { id: id.clone() };
-                cluster
-                    .call(async |client| client.trust().token_revoke(request).await)
-                    .await?;
-                Ok(format!("token {id} is revoked\n"))
+                let request = RevokeJoinTokenRequest { id };
+                let Empty {} = cluster
+                    .client()?
+                    .post("/admin/v1/ca/tokens/revoke", &request)?;
+                Ok(format!("token {} is revoked\n", request.id))
             }
         }
     }
 }
 
-async fn create(args: CreateArgs) -> Result<String> {
+fn create(args: CreateArgs) -> Result<String> {
+    let role = args.role.to_api();
     let name = args.name.unwrap_or_default();
-    if matches!(args.role, Role::Client | Role::Admin) {
+    if role.is_user_role() {
         check_file_name(&name)?;
     }
 
-    let member_id = match &args.member {
-        Some(member) => super::member::resolve_id(&args.cluster, member).await?,
-        None => 0,
-    };
-    let request = TokenCreateRequest {
-        role: args.role.to_proto().into(),
+    let client = args.cluster.client()?;
+    let member_id = args
+        .member
+        .map(|member| super::member::resolve_id(&client, &member));
+    let request = CreateJoinTokenRequest {
+        role,
         name,
         ttl_s: args.ttl.unwrap_or_default(),
-        member_id,
+        member_id: member_id.transpose()?,
     };
-    let response = args
-        .cluster
-        .call(async |client| client.trust().token_create(request).await)
-        .await?;
-    Ok(format!(
-        "{} {}\n",
-        args.role.redeem_command(),
-        response.token
-    ))
+    let created: CreateJoinTokenResponse = client.post("/admin/v1/ca/tokens", &request)?;
+    Ok(format!("{} {}\n", role.join_command(), created.token.0))
 }
 
-async fn list(cluster: &EndpointArgs) -> Result<String> {
-    let response = cluster
-        .call(async |client| client.trust().token_list(TokenListRequest {}).await)
-        .await?;
-    warn_if_stale(response.is_stale);
-
-    let now = time::now();
-    Ok(response
-        .tokens
-        .iter()
-        .map(|token| format_token(token, now))
-        .collect())
-}
-
-fn format_token(token: &JoinToken, now: i64) -> String {
+fn format_token(token: &JoinTokenSummary) -> String {
     let role = Role::value_variants()
         .iter()
-        .find(|role| role.to_proto() == token.role())
+        .find(|role| role.to_api() == token.role)
         .and_then(Role::to_possible_value);
-    let state = if token.used_unix_s > 0 {
-        format!("used {}", time::format_utc(token.used_unix_s))
-    } else if token.expires_unix_s <= now {
-        "expired".to_owned()
-    } else {
-        "open".to_owned()
+    let state = match token.state {
+        TokenState::Used => format!(
+            "used {}",
+            time::format_utc(token.used_unix_s.unwrap_or_default())
+        ),
+        TokenState::Expired => "expired".to_owned(),
+        TokenState::Active => "open".to_owned(),
     };
 
-    let member = match token.member_id {
-        0 => String::new(),
-        id => format!(", member {id:x}"),
-    };
+    let member = token.member_id.as_ref().map(|id| format!(", member {id}"));
     format!(
-        "{}, {}, {}, {state}, {}, {}{member}\n",
+        "{}, {}, {}, {state}, {}, {}{}\n",
         token.id,
         role.as_ref().map_or("unknown", |role| role.get_name()),
         escape_for_terminal(&token.name),
         time::format_utc(token.expires_unix_s),
         escape_for_terminal(&token.created_by),
+        member.unwrap_or_default(),
     )
 }
 
@@ -172,9 +146,9 @@ mod tests {
 
     #[test]
     fn formats_token_without_secret() {
-        let token = JoinToken {
+        let token = JoinTokenSummary {
             id: "0".repeat(16),
-            role: TokenRole::Voter.into(),
+            role: JoinTokenRole::Voter,
             name: "b".into(),
             expires_unix_s: 100,
             created_by: "root".into(),
@@ -183,17 +157,17 @@ mod tests {
         let id = &token.id.clone();
         let expiry = "1970-01-01T00:01:40Z";
         assert_eq!(
-            format_token(&token, 99),
+            format_token(&token),
             format!("{id}, member, b, open, {expiry}, root\n")
         );
-        assert!(format_token(&token, 100).contains(", expired, "));
 
-        let used = JoinToken {
-            used_unix_s: 50,
-            member_id: 255,
+        let used = JoinTokenSummary {
+            state: TokenState::Used,
+            used_unix_s: Some(50),
+            member_id: Some("ff".into()),
             ..token
         };
-        let output = format_token(&used, 100);
+        let output = format_token(&used);
         assert!(output.contains("used 1970-01-01T00:00:50Z"), "{output}");
         assert!(output.ends_with(", member ff\n"), "{output}");
     }

@@ -3,16 +3,16 @@
 mod clients;
 
 use std::io::{self, IsTerminal as _, Write as _};
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, value_parser};
 use kvorum_admin_api::health::member_label;
-use kvorum_admin_api::{HistoryPoint, MemberStatus, RequestRates, format};
-use kvorum_console::admin_socket::{self, AdminSocketError};
+use kvorum_admin_api::{
+    HistoryPoint, HistoryResponse, MemberStatus, Overview, RequestRates, format,
+};
 
-use super::endpoint::LocalMember;
+use super::client::{AdminClient, ClientError, EndpointArgs};
 use super::status::{columns, role};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::exit::ProcessExit;
@@ -47,7 +47,7 @@ Latency is the time from receiving a request to responding to it. CPU is in perc
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct TopArgs {
     #[command(flatten)]
-    member: LocalMember,
+    cluster: EndpointArgs,
     /// Show the busiest clients and key prefixes of the last minute
     #[arg(long)]
     clients: bool,
@@ -58,7 +58,7 @@ pub(crate) struct TopArgs {
 
 impl TopArgs {
     pub(super) fn run(self) -> Result<ProcessExit> {
-        let data_dir = self.member.data_dir();
+        let client = self.cluster.client()?;
         let clear = if io::stdout().is_terminal() {
             CLEAR
         } else {
@@ -71,7 +71,7 @@ impl TopArgs {
             }
 
             let render = if self.clients { clients::tables } else { table };
-            let output = format!("{clear}{}", render(&data_dir)?);
+            let output = format!("{clear}{}", render(&client)?);
             // Stop when the reader closes the pipe.
             if io::stdout().write_all(output.as_bytes()).is_err() {
                 break;
@@ -82,15 +82,19 @@ impl TopArgs {
     }
 }
 
-fn table(data_dir: &Path) -> Result<String, AdminSocketError> {
-    let members = admin_socket::status(data_dir)?.overview.members;
-    let metrics = admin_socket::metrics(data_dir)?;
+fn table(client: &AdminClient) -> Result<String, ClientError> {
+    let Overview { members, .. } = client.get("/admin/v1/overview")?;
+    // Three seconds are sure to contain a point of every member.
+    let history: HistoryResponse = client.get("/admin/v1/metrics/history?span_s=3")?;
     let mut rows = vec![HEADER.map(str::to_owned)];
     let mut errors = String::new();
     for member in &members {
         let is_same = |id: &str| id.trim_start_matches('0') == member.id.trim_start_matches('0');
-        let report = metrics.iter().find(|report| is_same(&report.member_id));
-        let point = report.and_then(|report| report.report());
+        let report = history
+            .members
+            .iter()
+            .find(|report| is_same(&report.member_id));
+        let point = report.and_then(|report| report.report()?.last());
         rows.push(row(member, point));
         errors.extend(point.and_then(|point| error_line(member, point)));
     }

@@ -212,11 +212,23 @@ impl Collected {
     }
 }
 
-/// Returns `true` for `KVORUM_…` variables that are not settings: those that Kubernetes injects for a Service named
-/// `kvorum`, and those used by tests.
+/// Variables with the connection details of commands.
+pub(crate) const CLIENT_VARIABLES: [&str; 7] = [
+    "KVORUM_CLIENT_CONFIG",
+    "KVORUM_ENDPOINTS",
+    "KVORUM_CACERT",
+    "KVORUM_CERT",
+    "KVORUM_KEY",
+    "KVORUM_USER",
+    "KVORUM_PASSWORD",
+];
+
+/// Returns `true` for `KVORUM_…` variables that are not settings: those of the commands, those that Kubernetes injects for a
+/// Service named `kvorum`, and those used by tests.
 fn is_unrelated_variable(variable: &str) -> bool {
     let name = variable.trim_start_matches(VARIABLE_PREFIX);
-    name.starts_with("TEST_")
+    CLIENT_VARIABLES.contains(&variable)
+        || name.starts_with("TEST_")
         || name == "PORT"
         || name.starts_with("PORT_")
         || name.starts_with("SERVICE_")

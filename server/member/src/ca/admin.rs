@@ -13,7 +13,7 @@ use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
     CertificateEntry, CertificateIssueRequest, CertificateIssueResponse, CertificateKind,
-    JoinToken as StoredToken, ManagedCertificate, Revocation, RotateCaResponse, RotationForce,
+    JoinToken as StoredToken, ManagedCertificate, Revocation, RotationForce, RotationProgress,
     TokenCreateRequest, TokenCreateResponse, TokenRole, ca_op::Op, revocation::Subject,
 };
 use sha2::{Digest as _, Sha256};
@@ -30,8 +30,6 @@ use crate::handle::CaHandle;
 const DAY_S: i64 = 24 * 3600;
 /// How long to wait for a new cluster's CA to be committed after the first election.
 const CA_INIT_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a listing waits for a quorum before it falls back to the last known state.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 /// Default TTLs of a join token and of an administrator token.
 const TOKEN_TTL_S: i64 = 30 * 60;
 const ADMIN_TOKEN_TTL_S: i64 = 10 * 60;
@@ -255,7 +253,6 @@ impl CaHandle<'_> {
             .await?;
 
         Ok(TokenCreateResponse {
-            header: None,
             token: token.to_text().to_string(),
             id: token.id,
             expires_unix_s,
@@ -298,21 +295,14 @@ impl CaHandle<'_> {
 
     /// Returns the CA state after a read barrier. In a new cluster, waits briefly for the CA to be created.
     pub async fn latest_state(self) -> Result<Arc<CaState>, Error> {
-        // Ignore the error: a cluster without a CA still has a state.
-        let _ = self.keys().await;
+        self.wait_created().await;
         self.handle.read_barrier().await?;
         Ok(self.state())
     }
 
-    /// Returns the latest CA state, or the last known state if there is no quorum. The flag is `true` if it may be
-    /// stale.
-    pub async fn last_known_state(self) -> (Arc<CaState>, bool) {
+    /// Waits briefly for the CA of a new cluster to be created. Returns immediately if the cluster uses none.
+    pub async fn wait_created(self) {
         let _ = self.keys().await;
-        let is_current = matches!(
-            timeout(QUORUM_TIMEOUT, self.handle.read_barrier()).await,
-            Ok(Ok(()))
-        );
-        (self.state(), !is_current)
     }
 
     /// Returns the CA keys. In a new cluster, waits briefly for the CA to be created.
@@ -378,7 +368,6 @@ impl CaHandle<'_> {
         };
 
         Ok(CertificateIssueResponse {
-            header: None,
             chain_der: to_bytes(&chain.certificates),
             bundle_der: ca_state
                 .roots
@@ -433,7 +422,7 @@ impl CaHandle<'_> {
 
     /// Returns the progress of a root CA rotation.
     #[must_use]
-    pub fn rotation_progress(self) -> RotateCaResponse {
+    pub fn rotation_progress(self) -> RotationProgress {
         self.state().rotation_progress(
             &self.handle.cluster().member_table(),
             self.handle.time().settled_s(),

@@ -11,6 +11,28 @@ pub struct AdminIdentity {
     pub serial: String,
 }
 
+/// Client with all rights, as verified by the listener; attached to its requests to the admin API.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Administrator {
+    /// Root or the member's user, on a Unix socket.
+    Local,
+    /// User with an administrator certificate from the cluster CA. The user need not exist.
+    Certificate(String),
+    /// Authenticated user with the role `root`.
+    RootRole(String),
+}
+
+impl Administrator {
+    /// Returns the name for the audit log.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Local => "root (admin socket)",
+            Self::Certificate(user) | Self::RootRole(user) => user,
+        }
+    }
+}
+
 /// Client of a connection; attached to every request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionInfo {

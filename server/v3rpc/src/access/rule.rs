@@ -3,14 +3,14 @@
 //! There is no default rule. A table entry without one does not compile, and a path without an entry has no handler.
 
 use bytes::Bytes;
-use kvorum_core::{Error, auth::required_permissions};
+use kvorum_core::auth::required_permissions;
 use kvorum_member::{AuthInfo, MemberHandle, RequiredPermission};
 
 use crate::error::Status;
 use crate::message_codec::decode;
 
 /// Permission that a call requires while authentication is enabled. While it is disabled every call is allowed, except
-/// for [`AccessRule::CaAdmin`] and [`AccessRule::RootOrCaAdmin`].
+/// for [`AccessRule::RootOrAdministrator`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AccessRule {
     /// No authentication: health probes, scrapers and `Authenticate` itself.
@@ -23,9 +23,9 @@ pub(crate) enum AccessRule {
     AuthenticatedWithLeaseKeys,
     /// The role `root`.
     Root,
-    /// The role `root`. That role may also manage the cluster CA, so while authentication is disabled and the listener
-    /// verifies cluster certificates, only CA administrators may make these calls.
-    RootOrCaAdmin,
+    /// The role `root`. That role may also use the admin API, so while authentication is disabled and the listener
+    /// verifies cluster certificates, only administrators may make these calls.
+    RootOrAdministrator,
     /// The role `root`, except for reading, which any authenticated user may do.
     RootExceptGet,
     /// Permission for the keys in the request. The member checks it when it receives the request and again when it
@@ -35,8 +35,6 @@ pub(crate) enum AccessRule {
     SelfOrRoot,
     /// The role that the request names, or the role `root`. Checked by the member.
     RoleHolderOrRoot,
-    /// An administrator of the cluster CA, even while authentication is disabled; see `ca_admin`.
-    CaAdmin,
 }
 
 impl AccessRule {
@@ -55,13 +53,11 @@ impl AccessRule {
             | Self::RoleHolderOrRoot => {
                 return Ok(());
             }
-            // `check` gets no certificate; `ca_admin` handles this rule.
-            Self::CaAdmin => return Err(Error::PermissionDenied.into()),
             _ if !handle.auth().is_enabled() => return Ok(()),
             Self::Authenticated | Self::AuthenticatedWithLeaseKeys => {
                 RequiredPermission::Authenticated
             }
-            Self::Root | Self::RootOrCaAdmin => RequiredPermission::RootRole,
+            Self::Root | Self::RootOrAdministrator => RequiredPermission::RootRole,
             Self::RootExceptGet => required_permissions::alarm(&decode(message.clone())?),
         };
         Ok(handle.authorize(auth_info, &[required])?)

@@ -15,7 +15,7 @@ use kvorum_core::Error;
 use kvorum_member::AuthInfo;
 use tokio::{sync::SemaphorePermit, time::Sleep};
 
-use crate::access::ca_admin;
+use crate::access::administrator;
 use crate::access::client_identity::ClientIdentity;
 use crate::access::credentials::Credentials;
 use crate::access::rule::AccessRule;
@@ -115,7 +115,6 @@ async fn identify(
         admin_name: None,
         from: *from,
         cert_user: identity.user().filter(|_| !is_kv).cloned(),
-        is_local: identity.is_local(),
         stream_guard: None,
     };
 
@@ -242,7 +241,7 @@ async fn handle_call<'a>(
     result.map(|response| (response, permit))
 }
 
-/// Checks the access rule of a call. Sets the name of the CA administrator if the rule requires one.
+/// Checks the access rule of a call. Sets the name of the administrator if the rule requires one.
 fn check_access(
     cx: &IoContext,
     route: &Route,
@@ -250,21 +249,18 @@ fn check_access(
     caller: &mut Caller,
     message: &Bytes,
 ) -> Result<(), Status> {
-    let needs_ca_admin = match route.rule {
-        AccessRule::CaAdmin => true,
-        AccessRule::RootOrCaAdmin => {
-            !cx.handle.auth().is_enabled() && cx.cert_connections.has_cluster_ca()
-        }
-        _ => false,
-    };
-    if !needs_ca_admin {
+    let needs_administrator = route.rule == AccessRule::RootOrAdministrator
+        && !cx.handle.auth().is_enabled()
+        && cx.cert_connections.has_cluster_ca();
+    if !needs_administrator {
         return route.rule.check(&cx.handle, &caller.auth_info, message);
     }
 
     let identity = &call_head.connection.identity;
     let headers = call_head.headers;
-    let name = ca_admin::admin_name(&cx.handle, &caller.auth_info, identity, headers);
-    caller.admin_name = Some(name?);
+    let administrator =
+        administrator::identify(&cx.handle, &caller.auth_info, identity, headers, true)?;
+    caller.admin_name = Some(administrator.name().to_owned());
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! etcd's `Host` and `Origin` checks: DNS rebinding protection and CORS.
 
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header, uri::Authority,
+    HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri, header, uri::Authority,
 };
 
 use super::reply::{self, ReplyBody};
@@ -9,7 +9,7 @@ use crate::options::{ANY, Access};
 
 impl Access {
     /// Returns a rejection if the request's host is not on the whitelist, which indicates a DNS rebinding attack.
-    pub(super) fn reject_host(&self, request: &Request<()>) -> Option<Response<ReplyBody>> {
+    pub(super) fn reject_host<B>(&self, request: &Request<B>) -> Option<Response<ReplyBody>> {
         let host = host_name(request);
         if allows(&self.hosts, &host) {
             return None;
@@ -21,6 +21,16 @@ impl Access {
         );
         let text = misdirected(&host);
         Some(reply::text(StatusCode::MISDIRECTED_REQUEST, &text))
+    }
+
+    /// Returns `true` if `--cors` names the request's origin. The default, `*`, names none.
+    pub(super) fn lists_origin(&self, headers: &HeaderMap) -> bool {
+        let origin = headers.get(header::ORIGIN);
+        origin.is_some_and(|origin| {
+            self.origins
+                .iter()
+                .any(|listed| listed != ANY && origin == listed)
+        })
     }
 
     /// Returns the CORS headers for the request's origin, if it is allowed.
@@ -45,6 +55,25 @@ impl Access {
     }
 }
 
+/// Returns `true` if a browser sent the request for a page of another origin.
+pub(super) fn is_cross_site(is_tls: bool, uri: &Uri, headers: &HeaderMap) -> bool {
+    let host = headers
+        .get(header::HOST)
+        .and_then(|host| host.to_str().ok());
+    let host = uri.authority().map(Authority::as_str).or(host);
+    let scheme = if is_tls { "https" } else { "http" };
+    let own = host.map(|host| format!("{scheme}://{host}"));
+    let is_own = |origin: &HeaderValue| {
+        own.as_ref()
+            .is_some_and(|own| origin.as_bytes().eq_ignore_ascii_case(own.as_bytes()))
+    };
+
+    // Browsers omit `Origin` from navigations and simple GET requests, but mark them with this header.
+    let site = headers.get("sec-fetch-site").map(HeaderValue::as_bytes);
+    matches!(site, Some(b"cross-site" | b"same-site"))
+        || !headers.get_all(header::ORIGIN).iter().all(is_own)
+}
+
 /// Rejects a client whose certificate has a user name, which the gateway would ignore. The text is etcd's.
 pub(super) fn reject_common_name() -> Response<ReplyBody> {
     let text = "CommonName of client sending a request against gateway will be ignored and not used as expected";
@@ -56,7 +85,7 @@ fn allows(list: &[String], value: &str) -> bool {
 }
 
 /// Returns the request's host without the port.
-fn host_name(request: &Request<()>) -> String {
+fn host_name<B>(request: &Request<B>) -> String {
     let header = request.headers().get(header::HOST);
     let header = header.and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let authority = request.uri().authority().or(header.as_ref());

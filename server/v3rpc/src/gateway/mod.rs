@@ -5,6 +5,7 @@
 //! `max-concurrent-streams`.
 
 mod access;
+mod admin;
 mod call;
 mod json_body;
 mod reply;
@@ -18,9 +19,11 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
 use tokio::time::timeout;
 
-pub(crate) use json_body::HttpBody;
+pub(crate) use admin::is_admin_path;
+use json_body::HttpBody;
 pub(crate) use reply::ReplyBody;
 
 use crate::access::client_identity::ClientIdentity;
@@ -33,6 +36,8 @@ use crate::options::ListenerScope;
 /// Path of the `Authenticate` RPC.
 const AUTHENTICATE: &str = "/v3/auth/authenticate";
 
+const CROSS_SITE_TEXT: &str =
+    "kvorum: a client certificate does not authorize cross-site requests: add the origin to --cors";
 const TOO_MANY_REQUESTS_TEXT: &str =
     "kvorum: too many pending requests from this address: reduce the request rate";
 
@@ -40,15 +45,15 @@ const TOO_MANY_REQUESTS_TEXT: &str =
 const DRAINED_BYTES_MAX: usize = 1024 * 1024;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Handles a non-gRPC HTTP request: checks its origin, then dispatches it to the gateway or the HTTP endpoints.
+/// Handles a non-gRPC HTTP request: checks its origin, then dispatches it to the gateway, the admin API or the
+/// HTTP endpoints.
 pub(crate) async fn respond(
     cx: &Rc<IoContext>,
     info: &ConnectionInfo,
-    request: Request<()>,
-    body: HttpBody,
+    request: Request<Incoming>,
 ) -> Response<ReplyBody> {
     if info.scope == ListenerScope::Metrics {
-        return serve_endpoint(cx, info, &request).await;
+        return serve_endpoint(cx, info, &request.map(drop)).await;
     }
     if let Err(error) = cx.cert_connections.check(&info.identity) {
         return reply::error(&error);
@@ -61,7 +66,21 @@ pub(crate) async fn respond(
         return rejection;
     }
 
+    if let Some(api) = &cx.options.admin_api
+        && is_admin_path(request.uri().path())
+    {
+        return admin::respond(cx, info, api, request).await;
+    }
+
+    let (head, body) = request.into_parts();
+    let request = Request::from_parts(head, ());
+    let body: HttpBody = Box::pin(body.map_err(Into::into));
+
     let path = gateway_path(request.uri().path()).filter(|_| access.gateway);
+    if path.is_some() && borrows_certificate(cx, info, &request) {
+        drain(body).await;
+        return reply::text(StatusCode::FORBIDDEN, CROSS_SITE_TEXT);
+    }
     if path
         .as_ref()
         .is_some_and(|path| relies_on_common_name(cx, info, &request, path))
@@ -94,6 +113,16 @@ pub(crate) async fn respond(
     };
     response.headers_mut().extend(cors.into_iter().flatten());
     response
+}
+
+/// Returns `true` if a foreign page uses the browser's certificate from the cluster CA. Administrators install one for
+/// the console, and while authentication is disabled it alone gives access to all keys. CORS would only hide the
+/// response. With other certificates, the gateway behaves as etcd's does.
+fn borrows_certificate(cx: &IoContext, info: &ConnectionInfo, request: &Request<()>) -> bool {
+    cx.cert_connections.has_cluster_ca()
+        && info.identity.certificate().is_some()
+        && access::is_cross_site(info.is_tls, request.uri(), request.headers())
+        && !cx.options.access.lists_origin(request.headers())
 }
 
 /// Returns `true` if the client appears to expect its certificate to authenticate it, which the gateway does not

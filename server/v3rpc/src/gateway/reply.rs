@@ -6,6 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
+use axum::BoxError;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use futures_util::{
@@ -14,7 +15,7 @@ use futures_util::{
     stream::{self, Stream},
 };
 use http::{HeaderValue, Response, StatusCode, header};
-use http_body_util::{Full, StreamBody};
+use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::{Body, Frame, SizeHint};
 use kvorum_member::MemoryReservation;
 use serde_json::json;
@@ -29,15 +30,16 @@ const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Response body. Dropping it cancels the call.
 pub(crate) struct ReplyBody {
-    content: Pin<Box<dyn Body<Data = Bytes, Error = Infallible>>>,
+    content: Pin<Box<dyn Body<Data = Bytes, Error = BoxError>>>,
     /// Protocol upgrade: a future that runs on the connection after the HTTP response.
     upgrade: Option<LocalBoxFuture<'static, ()>>,
 }
 
 impl ReplyBody {
-    fn new(content: impl Body<Data = Bytes, Error = Infallible> + 'static) -> Self {
+    /// An error of `content` aborts the response, so that the client does not take it for complete.
+    pub(super) fn new(content: impl Body<Data = Bytes, Error: Into<BoxError>> + 'static) -> Self {
         Self {
-            content: Box::pin(content),
+            content: Box::pin(content.map_err(Into::into)),
             upgrade: None,
         }
     }
@@ -47,7 +49,9 @@ impl ReplyBody {
     }
 
     pub(crate) fn streaming(chunks: impl Stream<Item = Bytes> + 'static) -> Self {
-        Self::new(StreamBody::new(chunks.map(|chunk| Ok(Frame::data(chunk)))))
+        Self::new(StreamBody::new(
+            chunks.map(|chunk| Ok::<_, Infallible>(Frame::data(chunk))),
+        ))
     }
 
     pub(crate) fn upgrade(run: impl Future<Output = ()> + 'static) -> Self {
@@ -64,12 +68,12 @@ impl ReplyBody {
 
 impl Body for ReplyBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = BoxError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         task: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         self.content.as_mut().poll_frame(task)
     }
 

@@ -154,7 +154,7 @@ impl Body for CallBody {
                 let hold_open = |message| FrameBuf::Holding { message, _held };
                 let frame = frame.map(|frame| match frame {
                     Ok(frame) => Ok(frame.map_data(hold_open)),
-                    Err(never) => match never {},
+                    Err(_) => Err(h2::Reason::INTERNAL_ERROR.into()),
                 });
                 return Poll::Ready(frame);
             }

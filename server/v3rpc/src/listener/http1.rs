@@ -5,7 +5,7 @@ use std::{
 };
 
 use axum::Router;
-use http::{Request, Response};
+use http::{Method, Request, Response};
 use http_body_util::BodyExt as _;
 use hyper::{
     body::{Body, Incoming},
@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::watch,
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tokio_util::io::InspectReader;
 use tower::ServiceExt as _;
@@ -24,7 +24,8 @@ use tower::ServiceExt as _;
 use crate::access::client_identity::ClientIdentity;
 use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
-use crate::gateway::{self, HttpBody};
+use crate::gateway::{self};
+use crate::listener::http2::REVOKED_DRAIN_TIMEOUT;
 use crate::options::{ListenerScope, ServerOptions};
 use crate::shutdown::ShutdownSignal;
 
@@ -53,20 +54,31 @@ pub(crate) async fn serve_gateway(
     let upgrade = Rc::new(Cell::new(None));
     let service_upgrade = Rc::clone(&upgrade);
 
+    // An administrator who revokes their own certificate must still get the response. No later request is served.
+    let is_change = Rc::new(Cell::new(false));
+    let service_is_change = Rc::clone(&is_change);
+    let revoked = async {
+        identity.wait_revoked().await;
+        if is_change.get() {
+            sleep(REVOKED_DRAIN_TIMEOUT).await;
+        }
+    };
+
     let service = service_fn(move |request: Request<Incoming>| {
+        let is_change = Rc::clone(&service_is_change);
         let cx = Rc::clone(&cx);
         let upgrade = Rc::clone(&service_upgrade);
         let info = Rc::clone(&info);
         async move {
-            let (head, body) = request.into_parts();
-            let body: HttpBody = Box::pin(body.map_err(Into::into));
-            let request = Request::from_parts(head, ());
-            let mut response = gateway::respond(&cx, &info, request, body).await;
+            is_change.set(
+                request.method() == Method::POST && gateway::is_admin_path(request.uri().path()),
+            );
+            let mut response = gateway::respond(&cx, &info, request).await;
             upgrade.set(response.body_mut().take_upgrade());
             Ok::<_, Infallible>(response)
         }
     });
-    serve(socket, service, &options, &identity, idle_timeout, stop).await?;
+    serve(socket, service, &options, revoked, idle_timeout, stop).await?;
 
     if let Some(after_http) = upgrade.take() {
         tokio::select! {
@@ -92,16 +104,24 @@ pub(crate) async fn serve_router(
         request.extensions_mut().insert(client.clone());
         router.clone().oneshot(request)
     });
-    serve(socket, service, options, identity, SHORT_IDLE_TIMEOUT, stop).await
+    serve(
+        socket,
+        service,
+        options,
+        identity.wait_revoked(),
+        SHORT_IDLE_TIMEOUT,
+        stop,
+    )
+    .await
 }
 
-/// Serves a connection until it closes or its client is revoked. When the listener stops, the request in flight may
+/// Serves a connection until it closes or `revoked` completes. When the listener stops, the request in flight may
 /// complete within the drain timeout.
 async fn serve<S, B>(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     service: S,
     options: &ServerOptions,
-    identity: &ClientIdentity,
+    revoked: impl Future,
     idle_timeout: Duration,
     mut stop: ShutdownSignal,
 ) -> io::Result<()>
@@ -145,7 +165,7 @@ where
     let served = tokio::select! {
         biased;
         // HTTP/1 has no message for closing the connection.
-        _ = identity.wait_revoked() => return Ok(()),
+        _ = revoked => return Ok(()),
         served = connection.as_mut() => served,
         () = phase.timed_out(options.header_timeout, idle_timeout) => return Err(io::ErrorKind::TimedOut.into()),
         () = stop.wait() => {

@@ -15,7 +15,6 @@ use std::{
 
 use bytes::Bytes;
 use http::{Request, Response};
-use http_body_util::BodyExt as _;
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::TokioIo;
 use tokio::{
@@ -64,7 +63,7 @@ const PASS_READ_BYTES: usize = 64 * 1024;
 const LINGER: Duration = Duration::from_millis(100);
 
 /// Time that running calls may take after the certificate of their client has been revoked.
-const REVOKED_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const REVOKED_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time that a connection may take to send the reason before it closes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -373,10 +372,7 @@ fn respond(
     if info.scope != ListenerScope::Client || !is_call {
         let open = OpenCall::new(unary_calls);
         return Box::pin(async move {
-            let (head, body) = request.into_parts();
-            let body = Box::pin(body.map_err(Into::into));
-            let request = Request::from_parts(head, ());
-            let response = gateway::respond(&cx, &info, request, body).await;
+            let response = gateway::respond(&cx, &info, request).await;
             Ok(response.map(|body| CallBody::http(body, open)))
         });
     }

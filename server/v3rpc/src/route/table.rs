@@ -4,8 +4,8 @@ use kvorum_proto::Method;
 
 use super::{Rpc, Stream, Unary};
 use crate::access::rule::AccessRule::{
-    self, Authenticated, AuthenticatedWithLeaseKeys, CaAdmin, KeyPermissions, OptionalToken,
-    Public, RoleHolderOrRoot, Root, RootExceptGet, RootOrCaAdmin, SelfOrRoot,
+    self, Authenticated, AuthenticatedWithLeaseKeys, KeyPermissions, OptionalToken, Public,
+    RoleHolderOrRoot, Root, RootExceptGet, RootOrAdministrator, SelfOrRoot,
 };
 
 const KV: &str = "etcdserverpb.KV";
@@ -17,8 +17,6 @@ const AUTH: &str = "etcdserverpb.Auth";
 pub(super) const LOCK: &str = "v3lockpb.Lock";
 pub(super) const ELECTION: &str = "v3electionpb.Election";
 const HEALTH: &str = "grpc.health.v1.Health";
-const MEMBERSHIP: &str = "kvorumpb.Membership";
-const TRUST: &str = "kvorumpb.Trust";
 
 pub(super) const APPLICATION_SERVICES: [&str; 5] = [KV, WATCH, LEASE, LOCK, ELECTION];
 
@@ -87,23 +85,23 @@ pub(super) const RPCS: &[Entry] = &[
     entry(MAINTENANCE, "Snapshot", "/v3/maintenance/snapshot", Rpc::Stream(Stream::Snapshot), Root),
     entry(MAINTENANCE, "MoveLeader", "/v3/maintenance/transfer-leadership", SERVICE, Root),
     entry(MAINTENANCE, "Downgrade", "/v3/maintenance/downgrade", SERVICE, Root),
-    entry(AUTH, "AuthEnable", "/v3/auth/enable", SERVICE, RootOrCaAdmin),
-    entry(AUTH, "AuthDisable", "/v3/auth/disable", SERVICE, RootOrCaAdmin),
+    entry(AUTH, "AuthEnable", "/v3/auth/enable", SERVICE, RootOrAdministrator),
+    entry(AUTH, "AuthDisable", "/v3/auth/disable", SERVICE, RootOrAdministrator),
     entry(AUTH, "AuthStatus", "/v3/auth/status", SERVICE, OptionalToken),
     entry(AUTH, "Authenticate", "/v3/auth/authenticate", SERVICE, Public),
-    entry(AUTH, "UserAdd", "/v3/auth/user/add", SERVICE, RootOrCaAdmin),
+    entry(AUTH, "UserAdd", "/v3/auth/user/add", SERVICE, RootOrAdministrator),
     entry(AUTH, "UserGet", "/v3/auth/user/get", SERVICE, SelfOrRoot),
     entry(AUTH, "UserList", "/v3/auth/user/list", SERVICE, Root),
-    entry(AUTH, "UserDelete", "/v3/auth/user/delete", SERVICE, RootOrCaAdmin),
-    entry(AUTH, "UserChangePassword", "/v3/auth/user/changepw", SERVICE, RootOrCaAdmin),
-    entry(AUTH, "UserGrantRole", "/v3/auth/user/grant", SERVICE, RootOrCaAdmin),
-    entry(AUTH, "UserRevokeRole", "/v3/auth/user/revoke", SERVICE, RootOrCaAdmin),
-    entry(AUTH, "RoleAdd", "/v3/auth/role/add", SERVICE, RootOrCaAdmin),
+    entry(AUTH, "UserDelete", "/v3/auth/user/delete", SERVICE, RootOrAdministrator),
+    entry(AUTH, "UserChangePassword", "/v3/auth/user/changepw", SERVICE, RootOrAdministrator),
+    entry(AUTH, "UserGrantRole", "/v3/auth/user/grant", SERVICE, RootOrAdministrator),
+    entry(AUTH, "UserRevokeRole", "/v3/auth/user/revoke", SERVICE, RootOrAdministrator),
+    entry(AUTH, "RoleAdd", "/v3/auth/role/add", SERVICE, RootOrAdministrator),
     entry(AUTH, "RoleGet", "/v3/auth/role/get", SERVICE, RoleHolderOrRoot),
     entry(AUTH, "RoleList", "/v3/auth/role/list", SERVICE, Root),
-    entry(AUTH, "RoleDelete", "/v3/auth/role/delete", SERVICE, RootOrCaAdmin),
-    entry(AUTH, "RoleGrantPermission", "/v3/auth/role/grant", SERVICE, RootOrCaAdmin),
-    entry(AUTH, "RoleRevokePermission", "/v3/auth/role/revoke", SERVICE, RootOrCaAdmin),
+    entry(AUTH, "RoleDelete", "/v3/auth/role/delete", SERVICE, RootOrAdministrator),
+    entry(AUTH, "RoleGrantPermission", "/v3/auth/role/grant", SERVICE, RootOrAdministrator),
+    entry(AUTH, "RoleRevokePermission", "/v3/auth/role/revoke", SERVICE, RootOrAdministrator),
     entry(LOCK, "Lock", "/v3/lock/lock", Rpc::Unary(Unary::Blocking), KeyPermissions),
     entry(LOCK, "Unlock", "/v3/lock/unlock", SERVICE, KeyPermissions),
     entry(ELECTION, "Campaign", "/v3/election/campaign", Rpc::Unary(Unary::Blocking), KeyPermissions),
@@ -114,18 +112,4 @@ pub(super) const RPCS: &[Entry] = &[
     entry(HEALTH, "Check", NONE, SERVICE, Public),
     entry(HEALTH, "List", NONE, SERVICE, Public),
     entry(HEALTH, "Watch", NONE, Rpc::Stream(Stream::HealthWatch), Public),
-    entry(MEMBERSHIP, "Replace", NONE, SERVICE, Root),
-    entry(MEMBERSHIP, "RaiseFeatureLevel", NONE, SERVICE, Root),
-    entry(MEMBERSHIP, "AddArbiter", NONE, SERVICE, Root),
-    entry(MEMBERSHIP, "ListArbiters", NONE, SERVICE, Authenticated),
-    entry(TRUST, "TokenCreate", NONE, SERVICE, CaAdmin),
-    entry(TRUST, "TokenList", NONE, SERVICE, CaAdmin),
-    entry(TRUST, "TokenRevoke", NONE, SERVICE, CaAdmin),
-    entry(TRUST, "CertificateIssue", NONE, SERVICE, CaAdmin),
-    entry(TRUST, "CertificateList", NONE, SERVICE, CaAdmin),
-    entry(TRUST, "Revoke", NONE, SERVICE, CaAdmin),
-    entry(TRUST, "Unrevoke", NONE, SERVICE, CaAdmin),
-    entry(TRUST, "RotateCa", NONE, SERVICE, CaAdmin),
-    entry(TRUST, "TrustStatus", NONE, SERVICE, CaAdmin),
-    entry(TRUST, "RevocationList", NONE, SERVICE, CaAdmin),
 ];

@@ -19,14 +19,12 @@ pub(crate) struct Caller {
     pub(crate) auth_info: AuthInfo,
     /// For calls that check the user again later. `None` if that is not needed.
     pub(crate) credentials: Option<Box<Credentials>>,
-    /// Name of the CA administrator, for calls that require one.
+    /// Name of the administrator, for calls that require one.
     pub(crate) admin_name: Option<String>,
     /// Client address. `None` for calls from within this process.
     pub(crate) from: Option<IpAddr>,
     /// User from the certificate of the connection. `None` for calls of the KV service.
     pub(crate) cert_user: Option<Arc<str>>,
-    /// Whether the call arrived on the Unix socket.
-    pub(crate) is_local: bool,
     /// Counts a blocking call against the client's stream limit.
     pub(crate) stream_guard: Option<Arc<OpenStreamGuard<Arc<ClientLimiter>>>>,
 }

@@ -1,13 +1,11 @@
 //! Cluster service: lists and changes the members.
 
 use kvorum_core::MemberId;
-use kvorum_member::Replacement;
-use kvorum_proto::{etcdserverpb::*, kvorumpb};
+use kvorum_proto::etcdserverpb::*;
 use tonic::{Request, Response};
 
 use crate::generated::etcdserverpb::cluster_server::Cluster;
-use crate::generated::kvorumpb::membership_server::Membership;
-use crate::services::caller::{Reply, to_reply, to_status, unpack};
+use crate::services::caller::{Reply, to_status, unpack};
 use crate::services::service_context::ServiceContext;
 
 impl ServiceContext {
@@ -91,89 +89,6 @@ impl Cluster for ServiceContext {
         Ok(Response::new(MemberPromoteResponse {
             members: promoting.await.map_err(to_status)?,
             header: self.bare_header(),
-        }))
-    }
-}
-
-#[tonic::async_trait]
-impl Membership for ServiceContext {
-    async fn add_arbiter(
-        &self,
-        request: Request<kvorumpb::AddArbiterRequest>,
-    ) -> Reply<MemberAddResponse> {
-        let (caller, request) = unpack(request)?;
-        let adding = self
-            .handle
-            .cluster()
-            .member_add_arbiter(&caller.auth_info, &request.peer_urls);
-        let added = adding.await.map_err(to_status)?;
-
-        Ok(Response::new(MemberAddResponse {
-            header: self.bare_header(),
-            member: Some(added.member),
-            members: added.members,
-        }))
-    }
-
-    async fn list_arbiters(
-        &self,
-        request: Request<kvorumpb::ListArbitersRequest>,
-    ) -> Reply<kvorumpb::ListArbitersResponse> {
-        let (caller, _) = unpack(request)?;
-        let listing = self.handle.cluster().member_list(&caller.auth_info, false);
-        let ids = listing
-            .await
-            .map_err(to_status)?
-            .into_iter()
-            .map(|member| member.id);
-
-        Ok(Response::new(kvorumpb::ListArbitersResponse {
-            header: self.bare_header(),
-            ids: ids
-                .filter(|id| self.handle.is_arbiter(MemberId(*id)))
-                .collect(),
-        }))
-    }
-
-    async fn raise_feature_level(
-        &self,
-        request: Request<kvorumpb::RaiseFeatureLevelRequest>,
-    ) -> Reply<kvorumpb::RaiseFeatureLevelResponse> {
-        let (caller, _) = unpack(request)?;
-        let raised = self
-            .handle
-            .cluster()
-            .raise_feature_level(&caller.auth_info)
-            .await;
-        to_reply(
-            raised.map(|(previous, level)| kvorumpb::RaiseFeatureLevelResponse {
-                header: self.bare_header(),
-                previous_level: previous.0,
-                level: level.0,
-            }),
-        )
-    }
-
-    async fn replace(
-        &self,
-        request: Request<kvorumpb::ReplaceMemberRequest>,
-    ) -> Reply<kvorumpb::ReplaceMemberResponse> {
-        let (caller, request) = unpack(request)?;
-        let replacement = Replacement {
-            old: MemberId(request.old_member),
-            peer_urls: request.peer_urls,
-            attempt: 0,
-        };
-        let replacing = self
-            .handle
-            .cluster()
-            .member_replace(&caller.auth_info, replacement);
-        let added = replacing.await.map_err(to_status)?;
-
-        Ok(Response::new(kvorumpb::ReplaceMemberResponse {
-            header: self.bare_header(),
-            member: Some(added.member),
-            members: added.members,
         }))
     }
 }

@@ -18,8 +18,6 @@ use crate::generated::etcdserverpb::cluster_server::ClusterServer;
 use crate::generated::etcdserverpb::lease_server::LeaseServer;
 use crate::generated::etcdserverpb::maintenance_server::MaintenanceServer;
 use crate::generated::healthpb::health_server::HealthServer;
-use crate::generated::kvorumpb::membership_server::MembershipServer;
-use crate::generated::kvorumpb::trust_server::TrustServer;
 use crate::generated::v3electionpb::election_server::ElectionServer;
 use crate::generated::v3lockpb::lock_server::LockServer;
 use crate::grpc::framing;
@@ -44,10 +42,8 @@ impl Services {
         let election = ElectionServer::from_arc(context()).max_decoding_message_size(usize::MAX);
         let routes = Routes::new(AuthServer::from_arc(context()))
             .add_service(ClusterServer::from_arc(context()))
-            .add_service(MembershipServer::from_arc(context()))
             .add_service(LeaseServer::from_arc(context()))
             .add_service(MaintenanceServer::from_arc(context()))
-            .add_service(TrustServer::from_arc(context()))
             .add_service(LockServer::from_arc(context()))
             .add_service(election)
             .add_service(HealthServer::new(HealthService));

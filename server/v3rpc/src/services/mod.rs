@@ -3,7 +3,6 @@
 //! Start reading at [`kv`]; [`dispatch`] lists the services that tonic serves.
 
 pub(crate) mod auth;
-pub(crate) mod ca;
 pub(crate) mod caller;
 pub(crate) mod cluster;
 pub(crate) mod detached_tasks;

@@ -1,6 +1,6 @@
 //! State shared by the tonic services: the member, detached tasks, and the audit log.
 //!
-//! Changes to the cluster CA, users or roles are audited. The records never contain secrets. Calls that an access rule
+//! Changes to users or roles are audited. The records never contain secrets. Calls that an access rule
 //! denies are not recorded, because unauthenticated clients could otherwise fill the audit log.
 
 use kvorum_core::Error;

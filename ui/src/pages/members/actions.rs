@@ -53,7 +53,7 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
     let blocker = move |action: MemberAction| {
         context.live.with(|live| {
             let member = id.with_value(|id| find_member(live, id))?;
-            action.blocker(live.overview.as_ref()?, member)
+            action.console_blocker(live.overview.as_ref()?, member)
         })
     };
 

@@ -59,7 +59,7 @@ fn Removal(id: String, confirm: ConfirmContext) -> impl IntoView {
             let overview = live.overview.as_ref()?;
             Some((
                 describe_replacement(&overview.members, member),
-                MemberAction::Remove.blocker(overview, member),
+                MemberAction::Remove.console_blocker(overview, member),
                 member.unreachable_since_unix_ms.is_none(),
             ))
         })

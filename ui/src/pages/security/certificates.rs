@@ -2,7 +2,8 @@
 
 use kvorum_admin_api::format;
 use kvorum_admin_api::{
-    CertificateKind, CertificateSummary, ClusterCaStatus, Revocation, RevocationTarget,
+    CertificateKind, CertificateState, CertificateSummary, ClusterCaStatus, Revocation,
+    RevocationTarget,
 };
 use leptos::prelude::*;
 
@@ -78,8 +79,9 @@ fn certificate_row(
     let unix_ms = certificate.not_after_unix_s.saturating_mul(1000);
     let left_ms = unix_ms.unsigned_abs().saturating_sub(now_ms);
     let (level, status) = match left_ms {
-        _ if certificate.is_revoked => ("critical", "Revoked"),
+        _ if certificate.state.is_revoked() => ("critical", "Revoked"),
         0 => ("critical", "Expired"),
+        _ if certificate.state == CertificateState::RootRemoved => ("critical", "Root removed"),
         _ if ca.rotation.is_some() && !certificate.is_from_latest_root => ("warning", "Old root"),
         1..EXPIRY_WARNING_MS => ("warning", "Expires soon"),
         _ => ("good", "Valid"),
@@ -109,7 +111,7 @@ fn certificate_row(
                 &certificate.issued_by
             }),
         ],
-        actions: if certificate.is_revoked {
+        actions: if certificate.state.is_revoked() {
             Vec::new()
         } else {
             vec![("Revoke", revoke.into())]

@@ -1,6 +1,6 @@
 //! Confirmations for cluster CA actions.
 
-use kvorum_admin_api::{Empty, RevocationTarget};
+use kvorum_admin_api::{Empty, RevocationTarget, RotateCaRequest};
 
 use crate::api::{self, ApiError};
 use crate::components::Confirmation;
@@ -19,8 +19,8 @@ pub(super) enum CaAction {
     RevokeToken(String),
     /// Start a root CA rotation in this trust domain.
     Rotate(String),
-    /// Continue the rotation without unreachable members.
-    Force(String),
+    /// Continue the rotation without unreachable members. The flag also ends the grace period.
+    Force(String, bool),
 }
 
 impl CaAction {
@@ -30,7 +30,7 @@ impl CaAction {
             Self::Allow(_, name) => format!("Reinstate {name}?"),
             Self::RevokeToken(_) => "Revoke token?".to_owned(),
             Self::Rotate(_) => "Rotate root CA?".to_owned(),
-            Self::Force(_) => "Force rotation?".to_owned(),
+            Self::Force(..) => "Force rotation?".to_owned(),
         }
     }
 
@@ -51,7 +51,10 @@ impl CaAction {
                 "Members add a new root CA, reissue their certificates, and remove the old root once no valid \
                  certificate depends on it, including client certificates. There is no downtime."
             }
-            Self::Force(_) => {
+            Self::Force(_, false) => {
+                "The rotation skips unreachable members. They will need new certificates to rejoin the cluster."
+            }
+            Self::Force(_, true) => {
                 "The rotation skips unreachable members and ends the grace period. Those members and all listed \
                  clients will need new certificates."
             }
@@ -64,7 +67,7 @@ impl CaAction {
             Self::Allow(..) => "Reinstate",
             Self::RevokeToken(_) => "Revoke",
             Self::Rotate(_) => "Rotate root CA",
-            Self::Force(_) => "Force rotation",
+            Self::Force(..) => "Force rotation",
         }
     }
 
@@ -79,14 +82,15 @@ impl CaAction {
             Self::Allow(target, _) => cert_command("unrevoke", target),
             Self::RevokeToken(id) => format!("kvorum token revoke {id}"),
             Self::Rotate(_) => "kvorum ca rotate".to_owned(),
-            Self::Force(_) => "kvorum ca rotate --force".to_owned(),
+            Self::Force(_, false) => "kvorum ca rotate --skip-unreachable".to_owned(),
+            Self::Force(_, true) => "kvorum ca rotate --skip-unreachable --end-grace".to_owned(),
         }
     }
 
     /// Returns the text that must be typed, if any.
     fn required_text(&self) -> Option<String> {
         match self {
-            Self::Rotate(domain) | Self::Force(domain) => {
+            Self::Rotate(domain) | Self::Force(domain, _) => {
                 Some(domain.chars().take(CHALLENGE_LEN).collect())
             }
             _ => None,
@@ -98,8 +102,22 @@ impl CaAction {
             Self::Revoke(target, ..) => api::revoke(&target).await,
             Self::Allow(target, _) => api::unrevoke(&target).await,
             Self::RevokeToken(id) => api::revoke_token(&id).await,
-            Self::Rotate(domain) => api::rotate(&domain, false).await,
-            Self::Force(domain) => api::rotate(&domain, true).await,
+            Self::Rotate(confirm) => {
+                let request = RotateCaRequest {
+                    confirm,
+                    ..RotateCaRequest::default()
+                };
+                api::rotate(&request).await
+            }
+            Self::Force(confirm, end_grace) => {
+                let request = RotateCaRequest {
+                    confirm,
+                    skip_unreachable: true,
+                    end_grace,
+                    grace_s: 0,
+                };
+                api::rotate(&request).await
+            }
         }
     }
 }

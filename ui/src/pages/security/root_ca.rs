@@ -95,7 +95,8 @@ fn Progress(rotation: RotationStatus, domain: String, confirm: ConfirmContext) -
         view! { <li data-state=state>{text}<span class="sr-only">{status}</span></li> }
     };
 
-    let force = move |_| confirm.open(CaAction::Force(domain.clone()));
+    let end_grace = current >= RotationStage::ClientGracePeriod;
+    let force = move |_| confirm.open(CaAction::Force(domain.clone(), end_grace));
     let list = |label: &'static str, names: &[String]| {
         let names = names.join(", ");
         (!names.is_empty()).then(|| view! { <div><dt>{label}</dt><dd>{names}</dd></div> })

@@ -105,7 +105,7 @@ async fn create(values: FormValues) -> Result<FormOutcome, ApiError> {
     let request = CreateJoinTokenRequest {
         role,
         name: values.get("name").trim().to_owned(),
-        ttl_s: 0,
+        ..CreateJoinTokenRequest::default()
     };
     let created = api::create_token(&request).await?;
 

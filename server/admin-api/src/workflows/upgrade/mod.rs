@@ -7,7 +7,7 @@
 mod plan;
 mod rolling;
 
-pub use plan::{BinaryState, RestartMemberRequest, UpgradeMember, UpgradePlan};
+pub use plan::{BinaryState, FinalizedUpgrade, RestartMemberRequest, UpgradeMember, UpgradePlan};
 pub use rolling::{RollingUpgrade, UpgradeClient, UpgradeError, UpgradeOutcome};
 
 #[cfg(test)]

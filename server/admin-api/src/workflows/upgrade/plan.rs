@@ -171,3 +171,13 @@ pub struct RestartMemberRequest {
     #[serde(default)]
     pub allow_downtime: bool,
 }
+
+/// Response of `POST /admin/v1/upgrade/finalize`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct FinalizedUpgrade {
+    /// Feature level before the request.
+    pub previous_level: u32,
+    /// Feature level now: the highest that all members support.
+    pub level: u32,
+}

@@ -14,10 +14,9 @@ use kvorum_admin_api::backups::{
 };
 use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, Empty, Secret, base64, format};
 use kvorum_backup::parse_time;
-use kvorum_console::admin_socket::{get, post};
 
 use super::POLL_INTERVAL;
-use crate::commands::endpoint::LocalMember;
+use crate::commands::client::{AdminClient, EndpointArgs};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::print;
 
@@ -39,12 +38,12 @@ struct PointArgs {
     #[arg(long, value_name = "FILE")]
     private_key: Option<PathBuf>,
     #[command(flatten)]
-    member: LocalMember,
+    cluster: EndpointArgs,
 }
 
-/// Backup that is open on the local member. Dropping it closes the backup.
+/// Backup that is open on a member. Dropping it closes the backup.
 struct View {
-    data_dir: PathBuf,
+    client: AdminClient,
     id: String,
     revision: i64,
 }
@@ -61,17 +60,17 @@ impl PointArgs {
             private_key: key.transpose()?.map(Secret),
         };
 
-        let data_dir = self.member.data_dir();
-        let opened: BackupViewRef = post(&data_dir, "/admin/v1/backups/view", &request)?;
+        let client = self.cluster.client()?;
+        let opened: BackupViewRef = client.post("/admin/v1/backups/view", &request)?;
         let mut view = View {
-            data_dir,
+            client,
             id: opened.view,
             revision: 0,
         };
 
         let url = format!("/admin/v1/backups/view?view={}", view.id);
         view.revision = loop {
-            let status: BackupViewStatus = get(&view.data_dir, &url)?;
+            let status: BackupViewStatus = view.client.get(&url)?;
             match (status.revision, status.error) {
                 (Some(revision), _) => break revision,
                 (_, Some(error)) => {
@@ -88,11 +87,9 @@ impl Drop for View {
     fn drop(&mut self) {
         let view = self.id.clone();
         // The member also closes it once it is idle.
-        let _ = post::<Empty>(
-            &self.data_dir,
-            "/admin/v1/backups/view/close",
-            &BackupViewRef { view },
-        );
+        let _ = self
+            .client
+            .post::<Empty>("/admin/v1/backups/view/close", &BackupViewRef { view });
     }
 }
 
@@ -124,7 +121,7 @@ impl BrowseArgs {
                 "/admin/v1/backups/keys?view={}&prefix64={prefix}&cursor={from}",
                 view.id
             );
-            let page: BackupListing = get(&view.data_dir, &url)?;
+            let page: BackupListing = view.client.get(&url)?;
             print(&page.entries.iter().map(describe_entry).collect::<String>());
 
             before_deletion = before_deletion.or(page.before_deletion);
@@ -175,11 +172,9 @@ impl RestoreKeysArgs {
             is_prefix: self.prefix,
             expected_revision: 0,
         };
-        let preview: RestorePreview = post(
-            &view.data_dir,
-            "/admin/v1/backups/restore/preview",
-            &request,
-        )?;
+        let preview: RestorePreview = view
+            .client
+            .post("/admin/v1/backups/restore/preview", &request)?;
         print(&describe_preview(&preview, view.revision)?);
 
         if preview.create + preview.overwrite == 0 {
@@ -195,9 +190,9 @@ impl RestoreKeysArgs {
         }
 
         request.expected_revision = preview.expected_revision;
-        let started: BulkChange = post(&view.data_dir, "/admin/v1/backups/restore", &request)?;
+        let started: BulkChange = view.client.post("/admin/v1/backups/restore", &request)?;
         loop {
-            let change: BulkChange = get(&view.data_dir, "/admin/v1/keys/bulk")?;
+            let change: BulkChange = view.client.get("/admin/v1/keys/bulk")?;
             ensure!(
                 change.number == started.number,
                 "the restore has ended; the audit log has its result"

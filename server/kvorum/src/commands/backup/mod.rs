@@ -4,7 +4,6 @@ mod keys;
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,10 +13,9 @@ use clap::Subcommand;
 use kvorum_admin_api::backups::{BackupOverview, BackupState, BackupTestRequest, BackupTestResult};
 use kvorum_admin_api::{Empty, format};
 use kvorum_backup::format_time;
-use kvorum_console::admin_socket;
 use kvorum_settings::BACKUP_TARGET;
 
-use super::endpoint::LocalMember;
+use super::client::{AdminClient, EndpointArgs};
 use super::output::escape::escape_for_terminal;
 
 /// Interval between requests for the progress of an operation.
@@ -26,11 +24,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
     /// Show the restorable time range and the snapshots
-    List(LocalMember),
+    List(EndpointArgs),
     /// Take a snapshot now, and wait until it is verified
-    Now(LocalMember),
+    Now(EndpointArgs),
     /// Write, read and delete a file in the backup target on every member that may take backups
-    Test(LocalMember),
+    Test(EndpointArgs),
     /// Copy a snapshot from the backup target; an encrypted one stays encrypted
     Download {
         /// Name from `kvorum backup list`
@@ -38,7 +36,7 @@ pub(crate) enum BackupCommand {
         /// Output file; must not exist
         file: PathBuf,
         #[command(flatten)]
-        member: LocalMember,
+        cluster: EndpointArgs,
     },
     /// List the folders and keys at any time or revision in the backups
     Browse(keys::BrowseArgs),
@@ -49,14 +47,14 @@ pub(crate) enum BackupCommand {
 impl BackupCommand {
     pub(super) fn run(self) -> Result<String> {
         match self {
-            Self::List(member) => list(&member.data_dir()),
-            Self::Now(member) => back_up(&member.data_dir()),
-            Self::Test(member) => test(&member.data_dir()),
+            Self::List(cluster) => list(&cluster.client()?),
+            Self::Now(cluster) => back_up(&cluster.client()?),
+            Self::Test(cluster) => test(&cluster.client()?),
             Self::Download {
                 snapshot,
                 file,
-                member,
-            } => download(&member.data_dir(), &snapshot, &file),
+                cluster,
+            } => download(&cluster.client()?, &snapshot, &file),
             Self::Browse(args) => args.run(),
             Self::RestoreKeys(args) => args.run(),
         }
@@ -64,8 +62,8 @@ impl BackupCommand {
 }
 
 /// Returns the member that reports on the backups, and their state.
-fn state(data_dir: &Path) -> Result<(String, BackupState)> {
-    let overview: BackupOverview = admin_socket::get(data_dir, "/admin/v1/backups/overview")?;
+fn state(client: &AdminClient) -> Result<(String, BackupState)> {
+    let overview: BackupOverview = client.get("/admin/v1/backups/overview")?;
     let is_configured = overview.setting(BACKUP_TARGET).is_some();
 
     match overview.state {
@@ -79,8 +77,8 @@ fn state(data_dir: &Path) -> Result<(String, BackupState)> {
     }
 }
 
-fn list(data_dir: &Path) -> Result<String> {
-    let (member, state) = state(data_dir)?;
+fn list(client: &AdminClient) -> Result<String> {
+    let (member, state) = state(client)?;
     let problem = state.report.last_error.as_deref().map(escape_for_terminal);
     let Some(inventory) = &state.inventory else {
         let problem = problem.as_deref().unwrap_or("not connected yet; try again");
@@ -136,12 +134,12 @@ fn list(data_dir: &Path) -> Result<String> {
     Ok(text)
 }
 
-pub(super) fn back_up(data_dir: &Path) -> Result<String> {
-    let (_, before) = state(data_dir)?;
-    let Empty {} = admin_socket::post(data_dir, "/admin/v1/backups/snapshot", &Empty {})?;
+pub(super) fn back_up(client: &AdminClient) -> Result<String> {
+    let (_, before) = state(client)?;
+    let Empty {} = client.post("/admin/v1/backups/snapshot", &Empty {})?;
 
     let after = loop {
-        let (_, state) = state(data_dir)?;
+        let (_, state) = state(client)?;
         if !state.is_saving {
             break state;
         }
@@ -157,10 +155,9 @@ pub(super) fn back_up(data_dir: &Path) -> Result<String> {
     }
 }
 
-fn test(data_dir: &Path) -> Result<String> {
+fn test(client: &AdminClient) -> Result<String> {
     let request = BackupTestRequest::default();
-    let results: Vec<BackupTestResult> =
-        admin_socket::post(data_dir, "/admin/v1/backups/test", &request)?;
+    let results: Vec<BackupTestResult> = client.post("/admin/v1/backups/test", &request)?;
 
     let mut text = String::new();
     for result in &results {
@@ -185,8 +182,8 @@ fn test(data_dir: &Path) -> Result<String> {
     Ok(text)
 }
 
-fn download(data_dir: &Path, name: &str, path: &Path) -> Result<String> {
-    let (_, state) = state(data_dir)?;
+fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {
+    let (_, state) = state(client)?;
     let snapshot = state
         .snapshots()
         .iter()
@@ -199,7 +196,8 @@ fn download(data_dir: &Path, name: &str, path: &Path) -> Result<String> {
 
     let mut copy = || {
         let url = format!("/admin/v1/backups/download?name={name}");
-        let bytes = io::copy(&mut admin_socket::get_file(data_dir, &url)?, &mut file)?;
+        client.download(&url, &mut file)?;
+        let bytes = file.metadata()?.len();
         ensure!(
             snapshot.bytes.is_none_or(|size| size == bytes),
             "the download was interrupted"

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use kvorum_pki::secret_files::{self, PUBLIC_MODE, SECRET_MODE};
-use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, certificates_to_pem};
+use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, Serial, certificates_to_pem};
 use rustls::pki_types::CertificateDer;
 
 /// File that lists the members' client URLs, one per line, for renewals.
@@ -81,10 +81,10 @@ impl OutputFiles {
     }
 
     /// Returns the serial number of the existing certificate, or an empty vector if it is missing or invalid.
-    pub(super) fn serial(&self) -> Vec<u8> {
+    pub(super) fn serial(&self) -> Option<Serial> {
         let chain = fs::read(&self.cert).ok();
         let chain = chain.and_then(|text| CertificateChain::from_pem(&text).ok());
-        chain.map_or_else(Vec::new, |chain| chain.serial.as_bytes().to_vec())
+        chain.map(|chain| chain.serial)
     }
 
     /// Returns the saved client URLs, or an empty list if the file cannot be read.

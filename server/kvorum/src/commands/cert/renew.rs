@@ -22,13 +22,13 @@ use crate::error_chain::error_chain;
 const EXTRA_ENDPOINTS_MAX: usize = 3;
 
 /// Returns `true` if administrator credentials are available or required for renewing the certificate of `user`.
-pub(super) fn is_by_administrator(args: &IssueArgs, user: &str) -> bool {
+pub(super) fn is_by_administrator(args: &IssueArgs, user: &str) -> Result<bool> {
     let own_cert = args.out_dir.join(format!("{user}.crt")).canonicalize().ok();
-    let has_other_identity = match &args.cluster.cert {
+    let has_other_identity = match args.cluster.options()?.cert {
         Some(cert) => cert.canonicalize().ok() != own_cert,
         None => args.cluster.data_dir().join(PKI).join(ADMIN_KEY).exists(),
     };
-    has_other_identity || args.admin || args.ttl.is_some()
+    Ok(has_other_identity || args.admin || args.ttl.is_some())
 }
 
 /// Renews the named certificate, or all certificates in the directory that are due. Continues after a failure.

@@ -1,16 +1,14 @@
 //! Checks that the certificate or user to revoke exists, so that a typo does not look like success.
 
 use anyhow::{Result, bail};
-use kvorum_pki::Serial;
-use kvorum_proto::kvorumpb::revoke_certificate_request::Subject;
-use kvorum_proto::kvorumpb::{CertificateEntry, CertificateKind};
+use kvorum_admin_api::{CertificateKind, CertificateSummary, RevocationTarget};
 
 /// Fails unless `subject` matches a listed certificate.
-pub(super) fn check(subject: &Subject, listed: &[CertificateEntry]) -> Result<()> {
-    let is_match = |certificate: &CertificateEntry| match subject {
-        Subject::Serial(serial) => certificate.serial == *serial,
-        Subject::User(user) => {
-            certificate.kind() != CertificateKind::Node && certificate.subject == *user
+pub(super) fn check(subject: &RevocationTarget, listed: &[CertificateSummary]) -> Result<()> {
+    let is_match = |certificate: &CertificateSummary| match subject {
+        RevocationTarget::Serial(serial) => certificate.serial == *serial,
+        RevocationTarget::User(user) => {
+            certificate.kind != CertificateKind::Member && certificate.subject == *user
         }
     };
     if listed.iter().any(is_match) {
@@ -18,12 +16,11 @@ pub(super) fn check(subject: &Subject, listed: &[CertificateEntry]) -> Result<()
     }
 
     match subject {
-        Subject::Serial(serial) => bail!(
-            "no certificate with serial number {} found; nothing was revoked. Check `kvorum cert list`, or use \
-             --unlisted to revoke it anyway",
-            Serial::from_bytes(serial)
+        RevocationTarget::Serial(serial) => bail!(
+            "no certificate with serial number {serial} found; nothing was revoked. Check `kvorum cert list`, or use \
+             --unlisted to revoke it anyway"
         ),
-        Subject::User(user) => bail!(
+        RevocationTarget::User(user) => bail!(
             "no certificate for user {user:?} found; nothing was revoked. Check `kvorum cert list`, or use --unlisted \
              to revoke a user who only has a password"
         ),
@@ -34,24 +31,24 @@ pub(super) fn check(subject: &Subject, listed: &[CertificateEntry]) -> Result<()
 mod tests {
     use super::*;
 
-    fn listed(serial: u8, kind: CertificateKind, subject: &str) -> CertificateEntry {
-        CertificateEntry {
-            serial: vec![serial; 16].into(),
-            kind: kind.into(),
+    fn listed(serial: u8, kind: CertificateKind, subject: &str) -> CertificateSummary {
+        CertificateSummary {
+            serial: serial.to_string(),
+            kind,
             subject: subject.to_owned(),
-            ..CertificateEntry::default()
+            ..CertificateSummary::default()
         }
     }
 
     #[test]
     fn rejects_unlisted_subjects() {
         let all = [
-            listed(1, CertificateKind::Node, "ff"),
+            listed(1, CertificateKind::Member, "ff"),
             listed(2, CertificateKind::Client, "app"),
             listed(3, CertificateKind::Admin, "boss"),
         ];
-        let serial = |byte: u8| Subject::Serial(vec![byte; 16].into());
-        let user = |name: &str| Subject::User(name.to_owned());
+        let serial = |byte: u8| RevocationTarget::Serial(byte.to_string());
+        let user = |name: &str| RevocationTarget::User(name.to_owned());
         for known in [serial(1), serial(2), serial(3), user("app"), user("boss")] {
             check(&known, &all).expect("is listed");
         }

@@ -3,7 +3,6 @@
 mod assignments;
 
 use std::fmt::Write as _;
-use std::path::Path;
 
 use anyhow::{Result, bail};
 use clap::Subcommand;
@@ -11,10 +10,9 @@ use kvorum_admin_api::settings::{
     ClusterConfig, ClusterSetting, SettingChanges, UpdateConfigRequest,
 };
 use kvorum_admin_api::{Empty, MemberResponse};
-use kvorum_console::admin_socket;
 use kvorum_member::settings::SettingsError;
 
-use super::endpoint::LocalMember;
+use super::client::{AdminClient, EndpointArgs};
 use super::output::escape::escape_for_terminal;
 use super::status::columns;
 
@@ -30,14 +28,14 @@ pub(crate) enum ConfigCommand {
         #[arg(long)]
         json: bool,
         #[command(flatten)]
-        member: LocalMember,
+        cluster: EndpointArgs,
     },
     /// Print the cluster's value of a setting, or its default
     Get {
         /// Name of the setting
         name: String,
         #[command(flatten)]
-        member: LocalMember,
+        cluster: EndpointArgs,
     },
     /// Change settings on all members, without a restart
     #[command(
@@ -51,7 +49,7 @@ pub(crate) enum ConfigCommand {
         #[arg(long, value_name = "NAME=FILE")]
         from_file: Vec<String>,
         #[command(flatten)]
-        member: LocalMember,
+        cluster: EndpointArgs,
     },
     /// Reset settings to their defaults
     Unset {
@@ -59,33 +57,33 @@ pub(crate) enum ConfigCommand {
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
         #[command(flatten)]
-        member: LocalMember,
+        cluster: EndpointArgs,
     },
 }
 
 impl ConfigCommand {
     pub(super) fn run(self) -> Result<String> {
         match self {
-            Self::List { json, member } => {
-                let config: ClusterConfig = admin_socket::get(&member.data_dir(), PATH)?;
+            Self::List { json, cluster } => {
+                let config: ClusterConfig = cluster.client()?.get(PATH)?;
                 Ok(if json {
                     serde_json::to_string_pretty(&config)? + "\n"
                 } else {
                     list(&config)
                 })
             }
-            Self::Get { name, member } => get(&admin_socket::get(&member.data_dir(), PATH)?, &name),
+            Self::Get { name, cluster } => get(&cluster.client()?.get(PATH)?, &name),
             Self::Set {
                 assignments,
                 from_file,
-                member,
+                cluster,
             } => update(
-                &member.data_dir(),
+                &cluster.client()?,
                 assignments::parse(&assignments, &from_file)?,
             ),
-            Self::Unset { names, member } => {
+            Self::Unset { names, cluster } => {
                 let changes = names.into_iter().map(|name| (name, None)).collect();
-                update(&member.data_dir(), SettingChanges(changes))
+                update(&cluster.client()?, SettingChanges(changes))
             }
         }
     }
@@ -179,12 +177,12 @@ fn get(config: &ClusterConfig, name: &str) -> Result<String> {
     }
 }
 
-fn update(data_dir: &Path, changes: SettingChanges) -> Result<String> {
+fn update(client: &AdminClient, changes: SettingChanges) -> Result<String> {
     let request = UpdateConfigRequest { changes };
-    let Empty {} = admin_socket::post(data_dir, PATH, &request)?;
+    let Empty {} = client.post(PATH, &request)?;
 
     // The change is committed, so a failure to read the overrides is not an error.
-    let config: Option<ClusterConfig> = admin_socket::get(data_dir, PATH).ok();
+    let config: Option<ClusterConfig> = client.get(PATH).ok();
     let mut text = String::new();
     for (name, value) in &request.changes.0 {
         let _ = writeln!(

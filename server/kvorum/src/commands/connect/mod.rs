@@ -11,10 +11,9 @@ use kvorum_admin_api::applications::{
     DeleteApplicationRequest, ReissueCredentialsRequest,
 };
 use kvorum_admin_api::{Empty, GrantedAccess};
-use kvorum_console::admin_socket;
 use kvorum_pki::shell_quote;
 
-use super::endpoint::LocalMember;
+use super::client::EndpointArgs;
 use super::output::escape::escape_for_terminal;
 use super::output::time;
 use files::OutputDir;
@@ -61,19 +60,18 @@ pub(crate) struct ConnectArgs {
     #[arg(long, value_name = "DIR", conflicts_with_all = ["delete", "list"])]
     out_dir: Option<PathBuf>,
     #[command(flatten)]
-    member: LocalMember,
+    cluster: EndpointArgs,
 }
 
 impl ConnectArgs {
     pub(super) fn run(self) -> Result<String> {
-        let data_dir = self.member.data_dir();
+        let client = self.cluster.client()?;
         let Some(name) = self.name else {
-            return Ok(format_list(&admin_socket::get(&data_dir, APPLICATIONS)?));
+            return Ok(format_list(&client.get(APPLICATIONS)?));
         };
         if self.delete {
             let request = DeleteApplicationRequest { name };
-            let Empty {} =
-                admin_socket::post(&data_dir, &format!("{APPLICATIONS}/delete"), &request)?;
+            let Empty {} = client.post(&format!("{APPLICATIONS}/delete"), &request)?;
             return Ok(format!("application {} is deleted\n", request.name));
         }
 
@@ -87,14 +85,14 @@ impl ConnectArgs {
                     ttl_s: self.ttl,
                     enable_auth: self.enable_auth,
                 };
-                admin_socket::post(&data_dir, APPLICATIONS, &request)?
+                client.post(APPLICATIONS, &request)?
             }
             None => {
                 let request = ReissueCredentialsRequest {
                     name,
                     ttl_s: self.ttl,
                 };
-                admin_socket::post(&data_dir, &format!("{APPLICATIONS}/credentials"), &request)?
+                client.post(&format!("{APPLICATIONS}/credentials"), &request)?
             }
         };
         output.write(&credentials)?;

@@ -12,9 +12,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
-use kvorum_console::admin_socket;
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::io::AsyncWriteExt as _;
+
+use crate::commands::client::AdminClient;
 
 const NAMES: [&str; 3] = ["demo-1", "demo-2", "demo-3"];
 /// Timeout for each step of the startup.
@@ -58,7 +59,7 @@ impl Cluster {
 
             self.spawn(name, &flags)?;
             self.retry(async || {
-                let raft = admin_socket::status(data_dir)?.overview.raft;
+                let raft = AdminClient::local(data_dir).status()?.overview.raft;
                 ensure!(
                     raft.voters == voters && !raft.leader_name.is_empty(),
                     "{name} has not become a voter"

@@ -9,11 +9,13 @@ use std::ffi::OsString;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use kvorum_console::admin_socket;
+use kvorum_admin_api::CreateSetupLinkRequest;
 use kvorum_pki::shell_quote;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{block_on, print};
+use crate::commands::admin::setup_link;
+use crate::commands::client::AdminClient;
 use crate::welcome;
 use cluster::Cluster;
 
@@ -71,7 +73,12 @@ async fn serve(cluster: &mut Cluster) -> Result<()> {
         .await
         .context("failed to write the sample data")?;
 
-    let link = admin_socket::login_link(&first, None)?.url;
+    let link = setup_link(
+        &AdminClient::local(&first),
+        &CreateSetupLinkRequest::default(),
+    )?
+    .url
+    .0;
     let program = welcome::program();
     let data_dir = shell_quote(&first.to_string_lossy());
     print(&format!(

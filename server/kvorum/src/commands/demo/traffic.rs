@@ -14,7 +14,7 @@ use kvorum_proto::etcdserverpb::{
 };
 use tokio_stream::StreamExt as _;
 
-use crate::commands::endpoint::find_endpoints;
+use crate::commands::client::find_endpoints;
 
 const SAMPLE_DATA: [(&str, &str); 9] = [
     ("/config/api/rate-limit", "500"),

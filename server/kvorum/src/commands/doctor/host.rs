@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
 use kvorum_admin_api::BackupReport;
+use kvorum_admin_api::StatusReport;
 use kvorum_admin_api::health::{CheckSeverity, Severity, needing_attention};
-use kvorum_console::admin_socket::{self, AdminSocketError, StatusReport};
 
 use super::finding::{Finding, Verdict, advise, skip};
+use crate::commands::client::{AdminClient, ClientError};
 use crate::commands::service::{check_ports, failure};
 use crate::commands::status::describe_check;
 use crate::config::Config;
@@ -33,7 +34,7 @@ pub(super) fn check(settings: &Config) -> Vec<Finding> {
         finding("clock", clock()),
     ];
 
-    match admin_socket::status(&settings.data_dir) {
+    match AdminClient::local(&settings.data_dir).status() {
         Ok(report) => {
             findings.extend(cluster(&report));
             findings.extend(
@@ -42,7 +43,7 @@ pub(super) fn check(settings: &Config) -> Vec<Finding> {
                     .map(|report| finding("backups", backups(&report))),
             );
         }
-        Err(AdminSocketError::NotRunning { .. }) => {
+        Err(ClientError::NotRunning { .. }) => {
             let ports =
                 check_ports(settings).map(|()| "available; no member is running".to_owned());
             findings.push(finding("ports", ports));

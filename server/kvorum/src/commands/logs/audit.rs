@@ -3,10 +3,9 @@
 use anyhow::Result;
 use clap::Args;
 use kvorum_admin_api::{AuditEvent, AuditPage, format};
-use kvorum_console::admin_socket;
 
 use super::encode;
-use crate::commands::endpoint::LocalMember;
+use crate::commands::client::EndpointArgs;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
 
@@ -30,7 +29,7 @@ pub(crate) struct AuditArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    member: LocalMember,
+    cluster: EndpointArgs,
 }
 
 impl AuditArgs {
@@ -43,11 +42,11 @@ impl AuditArgs {
             path += &format!("&max_age_s={}", since_s.min(u32::MAX.into()));
         }
 
-        let data_dir = self.member.data_dir();
-        let mut page: AuditPage = admin_socket::get(&data_dir, &path)?;
+        let client = self.cluster.client()?;
+        let mut page: AuditPage = client.get(&path)?;
         let mut events = page.events;
         while let Some(before) = page.next {
-            page = admin_socket::get(&data_dir, &format!("{path}&before={before}"))?;
+            page = client.get(&format!("{path}&before={before}"))?;
             events.append(&mut page.events);
         }
 

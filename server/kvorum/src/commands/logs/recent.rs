@@ -7,10 +7,9 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use kvorum_admin_api::{LogPage, MemberReport, MemberResponse};
-use kvorum_console::admin_socket;
 
 use super::encode;
-use crate::commands::endpoint::LocalMember;
+use crate::commands::client::EndpointArgs;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::exit::ProcessExit;
 
@@ -33,12 +32,12 @@ pub(crate) struct LogsArgs {
     #[arg(long, short)]
     follow: bool,
     #[command(flatten)]
-    member: LocalMember,
+    cluster: EndpointArgs,
 }
 
 impl LogsArgs {
     pub(crate) fn run(self) -> Result<ProcessExit> {
-        let data_dir = self.member.data_dir();
+        let client = self.cluster.client()?;
         let path = format!(
             "/admin/v1/logs?level={}&text={}",
             self.level,
@@ -46,8 +45,7 @@ impl LogsArgs {
         );
         let mut reader = Reader::default();
         loop {
-            let reports =
-                admin_socket::get(&data_dir, &format!("{path}&after={}", reader.after()))?;
+            let reports = client.get(&format!("{path}&after={}", reader.after()))?;
 
             // A write fails when the reading end of a pipe has been closed.
             let written = io::stdout().write_all(reader.merge(reports).as_bytes());

@@ -10,9 +10,8 @@ use kvorum_admin_api::notifications::{
     NotificationsResponse, SaveChannelRequest, SmtpSecurity,
 };
 use kvorum_admin_api::{Empty, Secret, format};
-use kvorum_console::admin_socket;
 
-use super::endpoint::LocalMember;
+use super::client::EndpointArgs;
 use crate::commands::output::escape::escape_for_terminal;
 
 const API: &str = "/admin/v1/notifications";
@@ -36,7 +35,7 @@ pub(crate) struct ChannelArgs {
     /// Channel name
     name: String,
     #[command(flatten)]
-    member: LocalMember,
+    cluster: EndpointArgs,
 }
 
 #[derive(Debug, Args)]
@@ -45,7 +44,7 @@ pub(crate) struct ListArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    member: LocalMember,
+    cluster: EndpointArgs,
 }
 
 #[derive(Debug, Args)]
@@ -93,7 +92,7 @@ pub(crate) struct AddArgs {
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
-    member: LocalMember,
+    cluster: EndpointArgs,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -108,8 +107,7 @@ impl NotifyCommand {
         match self {
             Self::Add(args) => {
                 let path = format!("{API}/channels");
-                let Empty {} =
-                    admin_socket::post(&args.member.data_dir(), &path, &args.request()?)?;
+                let Empty {} = args.cluster.client()?.post(&path, &args.request()?)?;
                 let name = &args.name;
                 Ok(format!(
                     "channel {name} is saved; test it with `kvorum notify test {name:?}`\n"
@@ -141,14 +139,14 @@ impl ChannelArgs {
     fn post(self, action: &str) -> Result<String> {
         let channel = ChannelRef { name: self.name };
         let path = format!("{API}/channels/{action}");
-        let Empty {} = admin_socket::post(&self.member.data_dir(), &path, &channel)?;
+        let Empty {} = self.cluster.client()?.post(&path, &channel)?;
         Ok(channel.name)
     }
 }
 
 impl ListArgs {
     fn fetch(&self) -> Result<NotificationsResponse> {
-        Ok(admin_socket::get(&self.member.data_dir(), API)?)
+        Ok(self.cluster.client()?.get(API)?)
     }
 }
 

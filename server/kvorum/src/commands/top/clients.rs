@@ -1,10 +1,8 @@
 //! `kvorum top --clients`: the busiest clients and prefixes of the last minute.
 
-use std::path::Path;
-
 use kvorum_admin_api::{TrafficEntry, TrafficReport, format};
-use kvorum_console::admin_socket::{self, AdminSocketError};
 
+use crate::commands::client::{AdminClient, ClientError};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::status::columns;
 
@@ -13,8 +11,8 @@ const ROWS: usize = 10;
 /// Longer prefixes are cut, because binary keys would make the table wider than a screen.
 const PREFIX_CHARS_MAX: usize = 40;
 
-pub(super) fn tables(data_dir: &Path) -> Result<String, AdminSocketError> {
-    let report: TrafficReport = admin_socket::get(data_dir, "/admin/v1/traffic?span_s=60")?;
+pub(super) fn tables(admin: &AdminClient) -> Result<String, ClientError> {
+    let report: TrafficReport = admin.get("/admin/v1/traffic?span_s=60")?;
 
     let mut output = table(["CLIENT", "PREFIX"], &report.clients, [client, prefix]);
     output.push('\n');

@@ -4,19 +4,18 @@ mod rolling;
 
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context as _, Result};
 use clap::Args;
 use kvorum_admin::BuildInfo;
-use kvorum_admin_api::upgrade::RollingUpgrade;
-use kvorum_proto::kvorumpb::{RaiseFeatureLevelRequest, RaiseFeatureLevelResponse};
+use kvorum_admin_api::Empty;
+use kvorum_admin_api::upgrade::{FinalizedUpgrade, RollingUpgrade};
 
 use super::block_on;
-use super::endpoint::EndpointArgs;
-use crate::error_chain::error_chain;
+use super::client::{AdminClient, EndpointArgs};
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Install the new package on every host first; nothing is downloaded. Then run this on any member's host. \
+    after_help = "Install the new package on every host first; nothing is downloaded. Then run this once. \
 It restarts one member at a time, the leader last. Run it again to resume."
 )]
 pub(crate) struct UpgradeArgs {
@@ -44,43 +43,31 @@ impl UpgradeArgs {
         if self.describe_binary {
             return Ok(serde_json::to_string(&BuildInfo::this_build())? + "\n");
         }
+
+        let client = self.cluster.client()?;
         if self.finalize {
-            return block_on(self.raise_feature_level());
+            return finalize(&client);
         }
 
-        ensure!(
-            !self.cluster.has_endpoints(),
-            "--endpoints works only with --finalize: run a rolling upgrade on a member's host"
-        );
         let upgrade = RollingUpgrade {
             allow_downtime: self.allow_downtime,
             back_up: !self.skip_backup,
             timeout: Duration::from_secs(self.timeout),
         };
-        block_on(rolling::run(&self.cluster.data_dir(), upgrade))
+        block_on(rolling::run(&client, upgrade))
     }
+}
 
-    async fn raise_feature_level(self) -> Result<String> {
-        let response = self
-            .cluster
-            .call(async |client| {
-                client
-                    .membership()
-                    .raise_feature_level(RaiseFeatureLevelRequest {})
-                    .await
-            })
-            .await;
-        let RaiseFeatureLevelResponse { previous_level, level, .. } = response.map_err(|error| {
-            anyhow!(
-                "failed to raise the feature level: {}\nAll members must be connected; `kvorum status` lists them.",
-                error_chain(&error)
-            )
-        })?;
+fn finalize(client: &AdminClient) -> Result<String> {
+    let response = client.post("/admin/v1/upgrade/finalize", &Empty {});
+    let FinalizedUpgrade {
+        previous_level,
+        level,
+    } = response.context("failed to raise the feature level")?;
 
-        Ok(if level > previous_level {
-            format!("Raised the feature level from {previous_level} to {level}.\n")
-        } else {
-            format!("The feature level is already {level}, the highest that all members support.\n")
-        })
-    }
+    Ok(if level > previous_level {
+        format!("Raised the feature level from {previous_level} to {level}.\n")
+    } else {
+        format!("The feature level is already {level}, the highest that all members support.\n")
+    })
 }

@@ -1,7 +1,6 @@
-//! Runs a rolling upgrade through the local member's admin socket, and prints its progress.
+//! Runs a rolling upgrade through the admin API, and prints its progress.
 
 use std::fmt::Write as _;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
@@ -10,10 +9,10 @@ use kvorum_admin_api::backups::BackupOverview;
 use kvorum_admin_api::upgrade::{
     RestartMemberRequest, RollingUpgrade, UpgradeClient, UpgradeError, UpgradeOutcome, UpgradePlan,
 };
-use kvorum_console::admin_socket::{self, AdminSocketError};
 use kvorum_settings::BACKUP_TARGET;
 
 use crate::commands::backup::back_up;
+use crate::commands::client::{AdminClient, ClientError};
 use crate::commands::print;
 use crate::error_chain::error_chain;
 
@@ -25,14 +24,14 @@ const NEXT_STEPS: &str = "No further member was restarted. Check `kvorum status`
     upgrade` again.";
 
 /// Restarts all members that do not run their installed binary. Takes no backup if backups are not configured.
-pub(super) async fn run(data_dir: &Path, mut upgrade: RollingUpgrade) -> Result<String> {
-    upgrade.back_up &= has_backups(data_dir)?;
+pub(super) async fn run(client: &AdminClient, mut upgrade: RollingUpgrade) -> Result<String> {
+    upgrade.back_up &= has_backups(client)?;
 
-    let client = SocketClient {
-        data_dir,
+    let blocking = BlockingClient {
+        client,
         start: Instant::now(),
     };
-    let (outcome, plan) = upgrade.run(&client).await.map_err(|error| match error {
+    let (outcome, plan) = upgrade.run(&blocking).await.map_err(|error| match error {
         UpgradeError::Blocked(reason) => anyhow!("cannot start the upgrade: {reason}"),
         UpgradeError::Backup(reason) => anyhow!(
             "the backup failed, so no member was restarted (--skip-backup skips it): {reason}"
@@ -44,37 +43,42 @@ pub(super) async fn run(data_dir: &Path, mut upgrade: RollingUpgrade) -> Result<
     Ok(summary(outcome, &plan))
 }
 
-/// Returns `true` if backups are configured. Fails if there is no local member.
-fn has_backups(data_dir: &Path) -> Result<bool> {
-    if admin_socket::status(data_dir)?.backups.is_some() {
+/// Returns `true` if backups are configured. Fails if no member is reachable.
+fn has_backups(client: &AdminClient) -> Result<bool> {
+    if client.status()?.backups.is_some() {
         return Ok(true);
     }
 
     // No member reports backups just after a leader change.
-    let overview = admin_socket::get::<BackupOverview>(data_dir, "/admin/v1/backups/overview");
+    let overview = client.get::<BackupOverview>("/admin/v1/backups/overview");
     Ok(overview.is_ok_and(|overview| overview.setting(BACKUP_TARGET).is_some()))
 }
 
-/// Client of the admin socket. Its requests block, because nothing else runs in this process.
-struct SocketClient<'a> {
-    data_dir: &'a Path,
+/// Client whose requests block, because nothing else runs in this process.
+struct BlockingClient<'a> {
+    client: &'a AdminClient,
     start: Instant,
 }
 
-impl UpgradeClient for SocketClient<'_> {
+impl UpgradeClient for BlockingClient<'_> {
     async fn plan(&self) -> Result<UpgradePlan, String> {
-        admin_socket::get(self.data_dir, "/admin/v1/upgrade").map_err(|error| error.to_string())
+        self.client
+            .get("/admin/v1/upgrade")
+            .map_err(|error| error.to_string())
     }
 
     async fn restart(&self, request: RestartMemberRequest) -> Result<(), String> {
-        match admin_socket::post::<Empty>(self.data_dir, "/admin/v1/upgrade/restart", &request) {
-            Ok(_) | Err(AdminSocketError::NoResponse(_)) => Ok(()),
+        match self
+            .client
+            .post::<Empty>("/admin/v1/upgrade/restart", &request)
+        {
+            Ok(_) | Err(ClientError::NoResponse(_)) => Ok(()),
             Err(error) => Err(error_chain(&error.into())),
         }
     }
 
     async fn back_up(&self) -> Result<String, String> {
-        back_up(self.data_dir).map_err(|error| error_chain(&error))
+        back_up(self.client).map_err(|error| error_chain(&error))
     }
 
     async fn next_poll(&self) {

@@ -13,11 +13,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use kvorum_admin_api::StatusReport;
 use kvorum_admin_api::{LogPage, MemberReport, SettingReport};
-use kvorum_console::admin_socket::{self, StatusReport};
 use kvorum_pki::local_socket::{self, CLIENT_SOCKET};
 use serde_json::{Map, Value, json};
 
+use crate::commands::client::AdminClient;
 use crate::commands::output::time;
 use crate::config::Config;
 pub(super) use allowlist::filter_finding;
@@ -29,7 +30,7 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) fn write(path: &Path, settings: &Config, findings: String) -> Result<Vec<&'static str>> {
     let data_dir = &settings.data_dir;
     let version = format!("kvorum {}\n", env!("CARGO_PKG_VERSION"));
-    let report = admin_socket::status(data_dir).ok();
+    let report = AdminClient::local(data_dir).status().ok();
     let report = report.as_ref();
     let json = |value: Value| format!("{value:#}\n");
 
@@ -169,7 +170,7 @@ fn health(report: &StatusReport) -> Value {
 /// Returns the effective settings of each member, or null for one that did not respond.
 fn member_settings(data_dir: &Path) -> Result<Value> {
     let reports: Vec<MemberReport<Vec<SettingReport>>> =
-        admin_socket::get(data_dir, "/admin/v1/settings")?;
+        AdminClient::local(data_dir).get("/admin/v1/settings")?;
     let members = reports.iter().map(|member| {
         let settings = member.report().map(|settings| setting_values(settings));
         json!({ "member": member.member_name, "settings": settings })
@@ -205,7 +206,7 @@ fn metrics(data_dir: &Path) -> Result<String> {
 /// Returns the recent log lines of all members, oldest first.
 fn log(data_dir: &Path) -> Result<String> {
     let reports: Vec<MemberReport<LogPage>> =
-        admin_socket::get(data_dir, "/admin/v1/logs?level=debug&text=&after=")?;
+        AdminClient::local(data_dir).get("/admin/v1/logs?level=debug&text=&after=")?;
 
     let mut lines = Vec::new();
     for member in &reports {

@@ -1,15 +1,19 @@
-//! Resolves the endpoints and certificates that a command uses, from its flags or the local member's files.
+//! Resolves the endpoints and certificates that a command uses, from its flags, the workstation's profile or
+//! the local member's files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, bail};
-use clap::Args;
-use kvorum_ctl::{CallError, Client, Endpoint, EndpointOptions, RpcResult};
+use anyhow::{Result, anyhow, bail};
+use clap::{Arg, Args};
+use kvorum_ctl::extension::{Credentials, credentials};
+use kvorum_ctl::{Endpoint, EndpointOptions};
 use kvorum_pki::secret_files::{ADMIN_CRT, ADMIN_KEY, CA_PEM};
 
-use super::member_dir_parser;
+use super::admin::AdminClient;
+use super::profile::Profile;
+use crate::commands::member_dir_parser;
 use crate::config::default_data_dir;
 use crate::data_dir::etcd::member_data_dir;
 use crate::data_dir::files::PKI;
@@ -19,86 +23,97 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 const DATA_DIR_VARIABLE: &str = "KVORUM_DATA_DIR";
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 
-/// Selects the member that runs on this host.
-#[derive(Debug, Args)]
-pub(crate) struct LocalMember {
-    /// Data directory of the local member [default: $KVORUM_DATA_DIR, ~/.local/state/kvorum or /var/lib/kvorum]
-    #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
-    data_dir: Option<PathBuf>,
-}
-
-impl LocalMember {
-    pub(super) fn data_dir(&self) -> PathBuf {
-        data_dir_or_default(self.data_dir.as_ref())
-    }
-}
-
 /// Connection flags of the commands that send requests to a cluster.
 #[derive(Debug, Args)]
+#[command(next_help_heading = "Connection")]
 pub(crate) struct EndpointArgs {
-    /// Comma-separated client URLs; the first reachable one is used [default: those of the local member]
+    /// Comma-separated client URLs; the first reachable one is used [default: $KVORUM_ENDPOINTS,
+    /// ~/.config/kvorum/client.toml, or the local member's Unix socket]
     #[arg(long, value_name = "URLS")]
-    pub(super) endpoints: Option<String>,
-    /// Data directory of the local member, whose admin certificate is used unless one is specified [default:
-    /// $KVORUM_DATA_DIR, ~/.local/state/kvorum or /var/lib/kvorum]
+    endpoints: Option<String>,
+    /// Data directory of the local member [default: $KVORUM_DATA_DIR, ~/.local/state/kvorum or /var/lib/kvorum]
     #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
-    data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
     /// CA certificates for verifying the members (PEM)
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// Client certificate (PEM)
+    /// Administrator certificate (PEM)
     #[arg(long, value_name = "FILE")]
-    pub(super) cert: Option<PathBuf>,
-    /// Client private key (PEM)
+    cert: Option<PathBuf>,
+    /// Private key of the certificate (PEM)
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
+    /// Log in as this user, who must have the root role. The password is $KVORUM_PASSWORD, or is prompted for
+    #[arg(long = "user", value_name = "NAME[:PASSWORD]")]
+    login: Option<String>,
 }
 
 impl EndpointArgs {
-    pub(super) fn data_dir(&self) -> PathBuf {
+    pub(crate) fn data_dir(&self) -> PathBuf {
         data_dir_or_default(self.data_dir.as_ref())
     }
 
-    pub(super) fn has_endpoints(&self) -> bool {
-        self.endpoints.as_ref().is_some_and(|urls| !urls.is_empty())
+    /// Returns the flags, completed from the workstation's profile.
+    pub(crate) fn options(&self) -> Result<EndpointOptions> {
+        with_profile(&self.flags())
     }
 
-    /// Returns the URLs in `--endpoints`.
-    pub(super) fn explicit_urls(&self) -> Vec<String> {
-        split_list(self.endpoints.as_deref().unwrap_or_default(), ',')
-    }
-
-    /// Returns all endpoints with their certificates.
-    pub(super) fn resolve(&self) -> Result<Vec<Endpoint>> {
-        find_endpoints(&EndpointOptions {
+    fn flags(&self) -> EndpointOptions {
+        EndpointOptions {
             endpoints: self.explicit_urls(),
             data_dir: self.data_dir.clone(),
             trusted_ca: self.cacert.clone(),
             cert: self.cert.clone(),
             key: self.key.clone(),
-        })
+        }
     }
 
-    /// Sends a request to the first reachable member. A failed request is not retried on another member, because it may
-    /// have been applied.
-    pub(super) async fn call<T>(&self, rpc: impl AsyncFnOnce(Client) -> RpcResult<T>) -> Result<T> {
-        let endpoints = self.resolve()?;
-        if endpoints.is_empty() {
-            bail!("--endpoints: specify the URL of a running member");
+    /// Returns `true` if the command goes to the local member's Unix socket.
+    pub(crate) fn is_local(&self) -> Result<bool> {
+        let options = self.options()?;
+        Ok(options.endpoints.is_empty() && !has_files(&options))
+    }
+
+    /// Returns the URLs in `--endpoints`.
+    pub(crate) fn explicit_urls(&self) -> Vec<String> {
+        split_list(self.endpoints.as_deref().unwrap_or_default(), ',')
+    }
+
+    /// Returns all endpoints with their certificates.
+    pub(crate) fn resolve(&self) -> Result<Vec<Endpoint>> {
+        find_endpoints(&self.flags())
+    }
+
+    /// Returns the user's name and password, which may be prompted for.
+    pub(crate) fn credentials(&self) -> Result<Option<Credentials>> {
+        let profile = read_profile(self.data_dir.as_deref())?;
+        let user = self.login.clone().or(profile.user);
+        let password = profile
+            .password
+            .filter(|_| user.as_ref().is_some_and(|user| !user.contains(':')));
+        credentials(user.as_deref(), password.as_deref(), "Password: ")
+            .map_err(|failure| anyhow!(failure.text))
+    }
+
+    /// Returns a client of the admin API.
+    pub(crate) fn client(&self) -> Result<AdminClient> {
+        if !self.is_local()? {
+            return Ok(AdminClient::new(None, self.resolve()?, self.credentials()?));
         }
 
-        match kvorum_ctl::call(&endpoints, rpc).await {
-            Err(error @ CallError::Unreachable(_)) if !self.has_endpoints() => bail!(
-                "{error}\nIs a member running on this host? Start it, or specify --endpoints. If its data directory \
-                 is not {}, specify --data-dir",
-                self.data_dir().display()
-            ),
-            result => Ok(result?),
-        }
+        // While the local member is down, its certificate still reaches the others. Errors concern only that fallback.
+        let mut others = self.resolve().unwrap_or_default();
+        others.retain(|endpoint| endpoint.cert.is_some());
+        Ok(AdminClient::new(Some(self.data_dir()), others, None))
     }
 }
 
-pub(super) fn data_dir_or_default(explicit: Option<&PathBuf>) -> PathBuf {
+/// Renames the connection flag `--user` to `--login`, for a command that has a `--user` of its own.
+pub(crate) fn rename_user_flag(flag: Arg) -> Arg {
+    flag.long("login")
+}
+
+fn data_dir_or_default(explicit: Option<&PathBuf>) -> PathBuf {
     let variable = || std::env::var_os(DATA_DIR_VARIABLE).filter(|dir| !dir.is_empty());
     explicit
         .map(|dir| member_data_dir(dir))
@@ -107,19 +122,45 @@ pub(super) fn data_dir_or_default(explicit: Option<&PathBuf>) -> PathBuf {
 }
 
 /// Warns if a response shows the last known state of a member without a quorum.
-pub(super) fn warn_if_stale(is_stale: bool) {
+pub(crate) fn warn_if_stale(is_stale: bool) {
     if is_stale {
         eprintln!("warning: no quorum; this is the member's last known state");
     }
 }
 
-/// Fills in the endpoints and certificates that the user did not specify from the local member's files.
-pub(super) fn find_endpoints(access: &EndpointOptions) -> Result<Vec<Endpoint>> {
-    let has_files = [&access.trusted_ca, &access.cert, &access.key]
-        .into_iter()
-        .any(Option::is_some);
+/// Reads the workstation's profile. `--data-dir` selects a local member, which may be of another cluster, so it disables
+/// the profile.
+fn read_profile(data_dir: Option<&Path>) -> Result<Profile> {
+    match data_dir {
+        Some(_) => Ok(Profile::default()),
+        None => Profile::read(|name| std::env::var_os(name)),
+    }
+}
 
-    // For backward compatibility, an address without https:// means plaintext unless certificate files are specified.
+fn with_profile(flags: &EndpointOptions) -> Result<EndpointOptions> {
+    let profile = read_profile(flags.data_dir.as_deref())?;
+    let mut options = flags.clone();
+    if options.endpoints.is_empty() {
+        options.endpoints = split_list(&profile.endpoints.unwrap_or_default(), ',');
+    }
+    options.trusted_ca = options.trusted_ca.or(profile.cacert);
+    if options.cert.is_none() && options.key.is_none() {
+        (options.cert, options.key) = (profile.cert, profile.key);
+    }
+    Ok(options)
+}
+
+fn has_files(options: &EndpointOptions) -> bool {
+    options.trusted_ca.is_some() || options.cert.is_some() || options.key.is_some()
+}
+
+/// Fills in the endpoints and certificates that the user did not specify, from the workstation's profile or else the
+/// local member's files.
+pub(crate) fn find_endpoints(flags: &EndpointOptions) -> Result<Vec<Endpoint>> {
+    let access = &with_profile(flags)?;
+    let has_files = has_files(access);
+
+    // As in etcdctl, an address without https:// means plaintext unless certificate files are specified.
     let is_plain = !access.endpoints.is_empty()
         && !access
             .endpoints
@@ -178,7 +219,7 @@ fn check_exists(explicit: Option<&Path>) -> Result<()> {
 }
 
 /// Splits a list, skipping empty items.
-pub(super) fn split_list(text: &str, separator: char) -> Vec<String> {
+pub(crate) fn split_list(text: &str, separator: char) -> Vec<String> {
     let parts = text.split(separator).map(str::trim);
     parts
         .filter(|part| !part.is_empty())

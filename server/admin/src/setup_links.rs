@@ -1,0 +1,95 @@
+//! Single-use links that set a console password: for the first administrator, and after a password is lost.
+
+use kvorum_admin_api::{CreateSetupLinkRequest, ErrorCode, Secret, SetupLink};
+use kvorum_core::auth::ROOT_USER;
+use kvorum_member::MemberHandle;
+use kvorum_member::console_changes::ConsoleRequestError;
+
+use crate::audit::Actor;
+use crate::context::Admin;
+use crate::error::AdminError;
+
+/// Creates a link to this member's console.
+///
+/// # Errors
+/// Returns an error if the console has no login, the user does not exist, or there is no quorum.
+pub async fn create(
+    admin: &Admin,
+    actor: &Actor,
+    request: CreateSetupLinkRequest,
+) -> Result<SetupLink, AdminError> {
+    let Some(console_url) = &admin.process.login_url else {
+        let message = "console login is not enabled on this member: start it with --listen-console-url and \
+            --console-login required";
+        return Err(AdminError::new(ErrorCode::Conflict, message));
+    };
+
+    if request.end_sessions {
+        let ended = admin
+            .member
+            .inspector()
+            .end_console_sessions(&actor.name)
+            .await;
+        ended.map_err(|error| {
+            AdminError::new(
+                ErrorCode::Unavailable,
+                format!("failed to invalidate sessions: {error}"),
+            )
+        })?;
+    }
+
+    let user = request.user.as_deref().unwrap_or(ROOT_USER);
+    let created = new_link(&admin.member, console_url, false, user, &actor.name).await;
+    created.map_err(|error| match error {
+        ConsoleRequestError::Rejected(error) => {
+            AdminError::unprocessable(format!("{user:?}: {error}"))
+        }
+        error => AdminError::new(
+            ErrorCode::Unavailable,
+            format!("failed to create setup link: {error}"),
+        ),
+    })
+}
+
+/// Returns a link that sets the root password, or `None` if an administrator already exists. Call this once the member
+/// is ready.
+///
+/// # Errors
+/// Returns an error if there is no quorum, or if an administrator was created concurrently.
+pub async fn first(
+    member: &MemberHandle,
+    console_url: &str,
+) -> Result<Option<SetupLink>, ConsoleRequestError> {
+    member.create_session_key().await?;
+    if member.auth().store().has_administrator() {
+        return Ok(None);
+    }
+
+    new_link(member, console_url, true, ROOT_USER, "member startup")
+        .await
+        .map(Some)
+}
+
+async fn new_link(
+    member: &MemberHandle,
+    console_url: &str,
+    first_run: bool,
+    user: &str,
+    by: &str,
+) -> Result<SetupLink, ConsoleRequestError> {
+    let link = member
+        .inspector()
+        .create_setup_link(first_run, user, by)
+        .await?;
+
+    // The code follows `#`, which browsers do not send to the server.
+    let url = format!(
+        "{}/setup#{}",
+        console_url.trim_end_matches('/'),
+        &*link.code
+    );
+    Ok(SetupLink {
+        url: Secret(url),
+        expires_unix_ms: link.expires_unix_ms,
+    })
+}

@@ -1,0 +1,55 @@
+//! Status of the cluster and its backups. Needs no quorum.
+
+use kvorum_admin_api::health::summarize;
+use kvorum_admin_api::{BackupReport, MemberReport, SettingReport, StatusReport};
+use kvorum_settings::BACKUP_TARGET;
+
+use crate::context::Admin;
+use crate::queries::{ClusterQueries, MemberQuery};
+
+/// Evaluates the health checks again, and returns them with the overview and the state of the backups.
+pub async fn report(admin: &Admin) -> StatusReport {
+    // Concurrently, because each query to an unresponsive member takes the full timeout.
+    let (responses, ()) = tokio::join!(
+        admin
+            .queries
+            .query_all::<Vec<BackupReport>>(MemberQuery::Backups),
+        admin.process.health.refresh()
+    );
+    let reports = responses.iter().filter_map(MemberReport::report).flatten();
+    let backups = match reports.max_by_key(|report| report.verified_unix_ms) {
+        Some(latest) => Some(latest.clone()),
+        None => missing_backups(&admin.queries).await,
+    };
+
+    let overview = admin.overview();
+    StatusReport {
+        health: summarize(&overview),
+        backups,
+        overview,
+    }
+}
+
+/// Returns a report for backups that are configured but that no reachable member is taking.
+async fn missing_backups(members: &ClusterQueries) -> Option<BackupReport> {
+    let responses = members
+        .query_all::<Vec<SettingReport>>(MemberQuery::Settings)
+        .await;
+    let mut settings = responses.iter().filter_map(MemberReport::report).flatten();
+    let target = settings.find_map(|setting| {
+        setting
+            .value
+            .as_ref()
+            .filter(|_| setting.name == BACKUP_TARGET)
+    })?;
+    let problem = "no running member is taking backups: set backup-target on all members, and check the name in \
+        backup-member";
+
+    Some(BackupReport {
+        target: target.clone(),
+        is_stale: true,
+        is_paused: true,
+        last_error: Some(problem.to_owned()),
+        ..BackupReport::default()
+    })
+}

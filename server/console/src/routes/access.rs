@@ -1,0 +1,63 @@
+//! Checks a request against the access rule of its route. The same for all listeners.
+
+use axum::http::{HeaderValue, Method, header};
+use kvorum_admin_api::ErrorCode;
+
+use super::rule::RouteAccess::{Administrator, Public, Root, Session, SignedIn, User};
+use super::table::RULES;
+use crate::error::ApiError;
+use crate::login::Caller;
+
+/// Returns an error unless the route table has this route, and `caller` may use it.
+pub(crate) fn authorize(method: &Method, path: &str, caller: &Caller) -> Result<(), ApiError> {
+    let access = |method: Method| {
+        let mut rules = RULES.iter();
+        let rule = rules.find(|rule| rule.path == path && rule.method == method);
+        rule.map(|rule| rule.access)
+    };
+    let (get, post) = (access(Method::GET), access(Method::POST));
+    let required = match *method {
+        Method::GET | Method::HEAD => get,
+        Method::POST => post,
+        _ => None,
+    };
+
+    // An anonymous client does not learn which routes exist.
+    if matches!(caller, Caller::Anonymous) && required.or(get).or(post) != Some(Public) {
+        return Err(ApiError::new(ErrorCode::SignInRequired, "sign in first"));
+    }
+    let Some(required) = required else {
+        return Err(match (get, post) {
+            (Some(_), Some(_)) => method_not_allowed("GET, HEAD, POST"),
+            (Some(_), None) => method_not_allowed("GET, HEAD"),
+            (None, Some(_)) => method_not_allowed("POST"),
+            (None, None) => ApiError::new(
+                ErrorCode::NotFound,
+                "no such route; the API is under /admin/v1",
+            ),
+        });
+    };
+
+    let denial = match (required, caller) {
+        (Public | Session, Caller::Administrator(..)) => {
+            "sessions exist only on the console's port"
+        }
+        (_, Caller::Administrator(..)) | (Public | SignedIn, _) => return Ok(()),
+        (Administrator, _) => "this is not available in the console: use the kvorum command",
+        (_, Caller::AuthDisabled | Caller::Anonymous) => {
+            "this requires a user, but the console has no login: enable it (--console-login required), or use \
+             the kvorum or etcdctl command"
+        }
+        (Root, _) if !caller.is_root() => "the root role is required: ask an administrator",
+        (Session | User | Root, Caller::SignedIn(_)) => return Ok(()),
+    };
+    Err(ApiError::new(ErrorCode::Forbidden, denial))
+}
+
+/// Returns a 405 error that lists the allowed `methods`.
+pub(super) fn method_not_allowed(methods: &'static str) -> ApiError {
+    let text = format!("method not allowed; use {methods}");
+    let mut error = ApiError::new(ErrorCode::MethodNotAllowed, text);
+    error.header = Some((header::ALLOW, HeaderValue::from_static(methods)));
+    error
+}

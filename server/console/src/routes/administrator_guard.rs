@@ -1,0 +1,49 @@
+//! Middleware of the admin socket and the client port, whose listeners identify the administrator.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use kvorum_admin_api::ErrorCode;
+use kvorum_member::Administrator;
+
+use super::access::authorize;
+use super::table;
+use crate::error::ApiError;
+use crate::login::Gate;
+use crate::state::ConsoleState;
+
+/// Returns the router for administrators. It ignores cookies.
+pub(crate) fn router(console: Arc<ConsoleState>) -> Router {
+    let gate = Arc::clone(&console.gate);
+    table::router(console).layer(from_fn_with_state(gate, guard_request))
+}
+
+async fn guard_request(
+    State(gate): State<Arc<Gate>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    if let Err(error) = admit(&gate, &mut request) {
+        return error.with_request_id("");
+    }
+
+    let mut response = next.run(request).await;
+    match response.extensions_mut().remove::<ApiError>() {
+        Some(error) => error.with_request_id(""),
+        None => response,
+    }
+}
+
+fn admit(gate: &Gate, request: &mut Request) -> Result<(), ApiError> {
+    let administrator = request.extensions_mut().remove::<Administrator>();
+    let administrator = administrator
+        .ok_or_else(|| ApiError::new(ErrorCode::Forbidden, "only administrators may do this"))?;
+
+    let caller = gate.administrator(administrator);
+    authorize(request.method(), request.uri().path(), &caller)?;
+    request.extensions_mut().insert(caller);
+    Ok(())
+}

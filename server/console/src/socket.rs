@@ -1,0 +1,41 @@
+//! The admin API on a Unix socket in the data directory.
+//!
+//! No password or certificate is required, because a process that can open the socket can also read and replace all of
+//! the member's files. So the socket works without TLS, with a wrong clock, and without a quorum.
+
+use std::io;
+use std::path::Path;
+
+use axum::{Extension, Router};
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use kvorum_member::{Administrator, ConnectionInfo};
+use kvorum_pki::local_socket::{self, ADMIN_SOCKET};
+use tokio::net::UnixListener;
+
+/// Binds the socket in `data_dir`, and returns a future that serves `router` on it until it is dropped. The caller must
+/// have locked the directory.
+///
+/// # Errors
+/// Returns an error if the socket cannot be created.
+pub fn serve(data_dir: &Path, router: Router) -> io::Result<impl Future<Output = ()> + use<>> {
+    let mut listener = UnixListener::from_std(local_socket::listen(data_dir, ADMIN_SOCKET)?)?;
+    let router = router
+        .layer(Extension(Administrator::Local))
+        .layer(Extension(ConnectionInfo::default()));
+
+    Ok(async move {
+        loop {
+            // axum's `accept` retries after errors.
+            let (socket, _) = axum::serve::Listener::accept(&mut listener).await;
+            if socket
+                .peer_cred()
+                .is_ok_and(|peer| local_socket::is_trusted(peer.uid()))
+            {
+                let service = TowerToHyperService::new(router.clone());
+                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
+            }
+        }
+    })
+}

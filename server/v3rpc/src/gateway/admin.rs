@@ -1,0 +1,115 @@
+//! The admin API on the client port: admits administrators, and passes their requests to its router.
+//!
+//! All other requests are rejected here, on the I/O thread, so that they cannot load the thread of the control plane.
+
+use std::net::Ipv4Addr;
+
+use axum::body::Body;
+use futures_util::{StreamExt as _, stream};
+use http::{Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::Incoming;
+use kvorum_member::Administrator;
+use serde_json::json;
+use tokio::sync::mpsc;
+use tower::ServiceExt as _;
+
+use super::access::is_cross_site;
+use super::reply::ReplyBody;
+use crate::access::administrator;
+use crate::access::credentials::Credentials;
+use crate::connection::info::ConnectionInfo;
+use crate::context::IoContext;
+use crate::error::{Code, Status};
+use crate::options::AdminApi;
+
+/// Returns `true` for the paths of the admin API.
+pub(crate) fn is_admin_path(path: &str) -> bool {
+    path.starts_with("/admin/")
+}
+
+pub(super) async fn respond(
+    cx: &IoContext,
+    info: &ConnectionInfo,
+    api: &AdminApi,
+    request: Request<Incoming>,
+) -> Response<ReplyBody> {
+    let (mut head, body) = request.into_parts();
+    let administrator = match admit(cx, info, &head).await {
+        Ok(administrator) => administrator,
+        Err(status) => {
+            super::drain(Box::pin(body.map_err(Into::into))).await;
+            return error(&status);
+        }
+    };
+
+    head.extensions.insert(administrator);
+    head.extensions.insert(kvorum_member::ConnectionInfo {
+        address: info.from.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+        ..kvorum_member::ConnectionInfo::default()
+    });
+    let request = Request::from_parts(head, Body::new(body));
+
+    match api.runtime.spawn(serve(api.clone(), request)).await {
+        Ok(response) => response,
+        Err(_) => return error(&Status::new(Code::Unavailable, "the member is stopping")),
+    }
+    .map(ReplyBody::new)
+}
+
+async fn admit(
+    cx: &IoContext,
+    info: &ConnectionInfo,
+    head: &http::request::Parts,
+) -> Result<Administrator, Status> {
+    // A browser sends its certificate with the requests of any page. `--cors` does not apply: it is meant for etcd's API.
+    if is_cross_site(info.is_tls, &head.uri, &head.headers) {
+        let text = "cross-site requests are not allowed";
+        return Err(Status::new(Code::PermissionDenied, text));
+    }
+
+    let (identity, headers) = (&info.identity, &head.headers);
+    let credentials = Credentials::read(&cx.options, identity, headers);
+    let auth_info = credentials.auth_info(&cx.handle).await?;
+    let has_cluster_ca = cx.cert_connections.has_cluster_ca();
+    administrator::identify(&cx.handle, &auth_info, identity, headers, has_cluster_ca)
+}
+
+/// Runs on the thread of the control plane. The body is produced there too, so that an export delays no client.
+async fn serve(api: AdminApi, request: Request<Body>) -> Response<Body> {
+    let router = api.router.wait().await.clone();
+    let Ok(response) = router.oneshot(request).await;
+
+    response.map(|mut body| {
+        let (sender, mut receiver) = mpsc::channel(1);
+        tokio::spawn(async move {
+            // Also ends an idle event stream when its client disconnects.
+            while let Some(frame) = tokio::select! {
+                frame = body.frame() => frame,
+                () = sender.closed() => None,
+            } {
+                let _ = sender.send(frame).await;
+            }
+        });
+        Body::new(StreamBody::new(
+            stream::poll_fn(move |task| receiver.poll_recv(task)).fuse(),
+        ))
+    })
+}
+
+/// Returns a rejection in the error format of the admin API.
+fn error(status: &Status) -> Response<ReplyBody> {
+    let (http_status, code) = match status.code {
+        Code::PermissionDenied => (StatusCode::FORBIDDEN, "forbidden"),
+        Code::Unauthenticated => (StatusCode::UNAUTHORIZED, "invalid_credentials"),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+    };
+    let message = status.message.trim_start_matches("kvorum: ");
+    let body = json!({ "code": code, "message": message, "request_id": "" });
+
+    let mut response = Response::new(ReplyBody::full(body.to_string()));
+    *response.status_mut() = http_status;
+    let json = header::HeaderValue::from_static("application/json");
+    response.headers_mut().insert(header::CONTENT_TYPE, json);
+    response
+}

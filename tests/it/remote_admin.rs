@@ -1,0 +1,559 @@
+//! The admin API from other hosts: every command, and who is admitted on which listener.
+
+use std::fs;
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::process::Output;
+
+use kvorum_tests::cli::{Host, output, succeeded, text};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::http::{self, Response};
+use kvorum_tests::member::Member;
+use kvorum_tests::network::Network;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::tls::Files;
+use kvorum_tests::until::until;
+use serde_json::{Value, json};
+
+/// Commands that work on the files of their own host, or that belong to etcdctl and so use etcd's API.
+const NOT_ADMINISTRATIVE: &str = "serve, init, join, rejoin, demo, doctor, verify, restore, import, convert-to-etcd, \
+    backup-key, snapshot, ca create, recover inspect, ctl, get, put, del, watch, shadow, completions, man, help";
+
+/// A host that has only a certificate and `client.toml`.
+struct Workstation {
+    host: Host,
+    dir: TestDir,
+}
+
+impl Workstation {
+    fn new(host: Host, cluster: &Cluster, user: &str, flags: &[&str]) -> Self {
+        let dir = TestDir::new("workstation");
+        let config = dir.path().join(".config/kvorum");
+        cluster.members[0].issue(&config, user, flags);
+        let profile = format!(
+            "endpoints = {:?}\ncacert = 'ca.crt'\ncert = '{user}.crt'\nkey = '{user}.key'\n",
+            cluster.urls()
+        );
+        fs::write(config.join("client.toml"), profile).expect("written");
+        Self { host, dir }
+    }
+
+    fn run(&self, line: &str) -> Output {
+        let mut command = self.host.kvorum(&line.split(' ').collect::<Vec<_>>());
+        command
+            .env_remove("KVORUM_CLIENT_CONFIG")
+            .env_remove("XDG_CONFIG_HOME");
+        output(
+            command
+                .env("HOME", self.dir.path())
+                .current_dir(self.dir.path()),
+        )
+    }
+}
+
+/// Runs each command as an application, which is denied, and then as an administrator.
+struct Session {
+    administrator: Workstation,
+    application: Workstation,
+    lines: Vec<String>,
+}
+
+impl Session {
+    #[track_caller]
+    fn run(&mut self, line: &str) -> Output {
+        let denied = self.application.run(line);
+        let is_denied = !denied.status.success() && text(&denied).contains("permission denied");
+        assert!(is_denied, "{line}: {}", text(&denied));
+
+        self.lines.push(line.to_owned());
+        self.administrator.run(line)
+    }
+
+    /// Returns the output of a command that must succeed.
+    #[track_caller]
+    fn ok(&mut self, line: &str) -> String {
+        let output = succeeded(&self.run(line));
+        output.unwrap_or_else(|error| panic!("{line}: {error}"))
+    }
+
+    /// Runs a command that the cluster rejects for a reason of its own, which shows that it has been admitted.
+    #[track_caller]
+    fn rejected(&mut self, line: &str, reason: &str) {
+        let error = succeeded(&self.run(line)).expect_err(line);
+        assert!(error.contains(reason), "{line}: {error}");
+    }
+
+    /// Like [`ok`](Self::ok), for a command that fails until the cluster has settled.
+    #[track_caller]
+    fn eventually(&mut self, line: &str) -> String {
+        until(|| succeeded(&self.run(line)))
+    }
+}
+
+/// Returns the commands of `kvorum` below `path`, from its help.
+fn commands(path: &[&str]) -> Vec<String> {
+    let help = text(&output(Host::LOCAL.kvorum(path).arg("--help")));
+    let sections = help
+        .split("\n\n")
+        .filter(|section| section.starts_with(|first: char| first.is_uppercase()));
+    let rows = sections.flat_map(|section| section.lines().skip(1));
+    let names = rows.filter_map(|row| row.strip_prefix("  ")?.split_once("  "));
+    let names = names.map(|(name, _)| name).filter(|name| {
+        let is_word =
+            name.starts_with(|first: char| first.is_ascii_lowercase()) && !name.contains(' ');
+        is_word && *name != "help"
+    });
+
+    let children: Vec<_> = names.map(|name| [path, &[name]].concat()).collect();
+    if children.is_empty() {
+        return vec![path.join(" ")];
+    }
+
+    let is_administrative = |child: &&Vec<&str>| {
+        !NOT_ADMINISTRATIVE
+            .split(", ")
+            .any(|name| name == child.join(" "))
+    };
+    children
+        .iter()
+        .filter(is_administrative)
+        .flat_map(|child| commands(child))
+        .collect()
+}
+
+/// Returns the first word of the line that contains `part`.
+fn first_word(output: &str, part: &str) -> String {
+    let line = output.lines().find(|line| line.contains(part));
+    let word = line.and_then(|line| line.split([' ', ',']).find(|word| !word.is_empty()));
+    word.unwrap_or_else(|| panic!("no {part:?} in {output}"))
+        .to_owned()
+}
+
+#[test]
+fn every_command_works_from_another_host() {
+    let Some(network) = Network::new() else {
+        return;
+    };
+    let dir = TestDir::new("remote-admin");
+    let mut cluster = Cluster::on_hosts(&dir, &network, 3, &["--listen-console-url=none"]);
+    let mut session = Session {
+        administrator: Workstation::new(network.host(4), &cluster, "boss", &["--admin"]),
+        application: Workstation::new(network.host(4), &cluster, "shop", &[]),
+        lines: Vec::new(),
+    };
+
+    for line in [
+        "member list",
+        "config list",
+        "cert list",
+        "ca status",
+        "ca export",
+    ] {
+        assert_eq!(
+            session.ok(line),
+            cluster.members[0].run_ok(&line.split(' ').collect::<Vec<_>>()),
+            "{line}"
+        );
+    }
+    assert!(
+        session
+            .eventually("status")
+            .contains("running, this member")
+    );
+    for line in [
+        "top -n 1",
+        "top -n 1 --clients",
+        "logs",
+        "recover --plan",
+        "upgrade --finalize",
+        "ca crl",
+    ] {
+        session.ok(line);
+    }
+    assert!(session.eventually("upgrade").contains("Nothing to upgrade"));
+
+    manage_access(&mut session);
+    manage_backups(&mut session, &cluster, dir.path());
+    manage_notifications(&mut session);
+    manage_members(&mut session, &mut cluster);
+
+    let audit = session.ok("audit");
+    let removal = audit
+        .lines()
+        .find(|line| line.contains("member removed") && line.contains(" ok"));
+    assert!(
+        removal.is_some_and(|line| line.contains("boss") && line.contains("10.77.0.4")),
+        "{audit}"
+    );
+    session.ok("ca rotate");
+
+    let all = commands(&[]);
+    assert!(all.len() > 30, "{all:?}");
+    for command in all {
+        let is_tested = session.lines.iter().any(|line| line.starts_with(&command));
+        assert!(is_tested, "add `kvorum {command}` to this test");
+    }
+
+    // Also without a quorum.
+    cluster.kill(1);
+    until(|| {
+        let status = session.administrator.run("status");
+        (status.status.code() == Some(1) && text(&status).contains("unreachable"))
+            .then_some(())
+            .ok_or(text(&status))
+    });
+}
+
+fn manage_access(session: &mut Session) {
+    session.ok("token create --role learner --name spare");
+    let id = first_word(&session.ok("token list"), "spare");
+    session.ok(&format!("token revoke {id}"));
+
+    session.ok("cert client till --out-dir till");
+    // Otherwise the application would fail on its missing key, before it asks the cluster.
+    let key = |workstation: &Workstation| workstation.dir.path().join("till/till.key");
+    fs::create_dir(session.application.dir.path().join("till")).expect("created");
+    fs::copy(key(&session.administrator), key(&session.application)).expect("copied");
+    session.ok("cert renew till --out-dir till --ttl 1h");
+    session.ok("cert revoke --user till");
+    session.ok("cert unrevoke --user till");
+
+    session.ok("connect orders --prefix /orders/");
+    assert!(session.ok("connect --list").contains("/orders/"));
+
+    session.rejected("admin login-link", "console login is not enabled");
+    session.rejected("admin reset", "console login is not enabled");
+}
+
+fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
+    let target = dir.join("backups").display().to_string();
+    session.ok(&format!("config set backup-target={target}"));
+    assert_eq!(session.ok("config get backup-target").trim(), target);
+    session.ok("backup test");
+
+    cluster.members[0].run_ok(&["put", "motd", "hello"]);
+    session.eventually("backup now");
+    let list = session.ok("backup list");
+    let snapshot = list
+        .split_whitespace()
+        .find(|word| word.contains("snapshot-") || word.ends_with(".db"));
+    session.ok(&format!(
+        "backup download {} copy.db",
+        snapshot.expect(&list)
+    ));
+    assert!(session.ok("backup browse").contains("motd"));
+    session.ok("backup restore-keys motd --yes");
+    session.ok("config unset backup-target");
+
+    session.ok("revision-at 2100-01-01T00:00Z");
+}
+
+fn manage_notifications(session: &mut Session) {
+    session.ok("notify add pager --webhook http://127.0.0.1:1/hook");
+    assert!(session.ok("notify list").contains("pager"));
+    session.rejected("notify test pager", "test failed");
+    session.ok("notify history");
+    session.ok("notify remove pager");
+}
+
+fn manage_members(session: &mut Session, cluster: &mut Cluster) {
+    let url = cluster.members[2].peer_url();
+    session.ok(&format!("member update m3 --peer-urls {url}"));
+    session.ok("member relocate m2=10.77.0.2");
+    session.rejected("member promote m2", "already a voter");
+    session.rejected(
+        "member add m4 --peer-urls https://10.77.0.4:2380",
+        "must join with a token",
+    );
+    session.rejected(
+        "member replace m3 --name m4 --peer-urls https://10.77.0.4:2380",
+        "must join with a token",
+    );
+
+    session.eventually("member remove m3");
+    cluster.wait_exit(2);
+}
+
+/// The member that serves the request stops as its result.
+#[test]
+fn member_removes_itself() {
+    let dir = TestDir::new("remove-self");
+    let mut cluster = Cluster::with_ca(&dir, 3, &[]);
+    let removed = until(|| {
+        let removed = succeeded(&cluster.members[0].run_cli(&["member", "remove", "a"]));
+        removed.inspect_err(|error| assert!(error.contains("wait"), "{error}"))
+    });
+    assert!(removed.contains("is removed permanently"), "{removed}");
+
+    cluster.wait_exit(0);
+    cluster.wait_output(1, &["audit"], |audit| {
+        audit
+            .lines()
+            .any(|line| line.contains("member removal requested"))
+    });
+}
+
+fn is_denied(response: &Response) -> bool {
+    [401, 403].contains(&response.status)
+}
+
+fn plain_request(address: SocketAddr, request: &str, headers: &[&str], body: &str) -> Response {
+    let stream = TcpStream::connect(address).expect("the member listens");
+    http::request(stream, request, headers, body).expect("a response")
+}
+
+#[test]
+fn every_route_has_an_access_rule_on_every_listener() {
+    let dir = TestDir::new("access-rules");
+    let console_flags = [
+        "--listen-console-url=http://127.0.0.1:0",
+        "--console-allow-plaintext=true",
+        "--console-login=required",
+    ];
+    let member = Member::with_ca(&dir, "a").flags(console_flags).started();
+    member.wait_for_ca();
+    let administrator = member.issue(&dir.path().join("boss"), "boss", &["--admin"]);
+    // The name alone gives no rights while authentication is disabled.
+    let application = member.issue(&dir.path().join("app"), "root", &[]);
+
+    let url = member.console_url();
+    let console = url
+        .trim_start_matches("http://")
+        .parse()
+        .expect("an address");
+    let [host, origin] = [format!("Host: {console}"), format!("Origin: {url}")];
+    let browser = [
+        &*host,
+        &origin,
+        "X-Kvorum: 1",
+        "Content-Type: application/json",
+    ];
+    let link = member
+        .admin("POST /admin/v1/setup/links", Some(&json!({})))
+        .body;
+    let code = link["url"]
+        .as_str()
+        .and_then(|url| url.split_once('#'))
+        .expect("a link")
+        .1;
+    let setup = json!({"code": code, "password": "vier gelbe Kähne"}).to_string();
+    let session = plain_request(console, "POST /admin/v1/setup", &browser, &setup);
+    let cookie = format!("Cookie: {}", session.cookie().expect("a session"));
+    let root = [&browser[..], &[&cookie]].concat();
+
+    let document = member.admin("GET /admin/v1/openapi.json", None).body;
+    let paths = document["paths"].as_object().expect("paths");
+    assert!(paths.len() > 80, "{}", paths.len());
+    for (path, operations) in paths {
+        for (method, operation) in operations.as_object().expect("operations") {
+            // HEAD ends streams, and the invalid body keeps an admitted request from changing anything.
+            let (request, body) = match &**method {
+                "get" => (format!("HEAD {path}"), ""),
+                _ => (format!("POST {path}"), "["),
+            };
+            let (anonymous_allowed, session_allowed, administrator_allowed) =
+                match operation["x-access"].as_str() {
+                    Some("public") => (true, true, false),
+                    Some("session") => (false, true, false),
+                    Some("signed_in" | "user" | "root") => (false, true, true),
+                    Some("administrator") => (false, false, true),
+                    other => panic!("{request} has no known access rule: {other:?}"),
+                };
+
+            let socket =
+                http::request(member.admin_socket(), &request, &[], body).expect("a response");
+            let on_client_port = |files: &Files, headers| {
+                files
+                    .request(member.address(), &request, headers, body)
+                    .expect("a response")
+            };
+            let foreign = ["Origin: https://evil.example"];
+            for (client, response, is_allowed) in [
+                ("the socket", socket, administrator_allowed),
+                (
+                    "an administrator",
+                    on_client_port(&administrator, &[]),
+                    administrator_allowed,
+                ),
+                (
+                    "a foreign page",
+                    on_client_port(&administrator, &foreign),
+                    false,
+                ),
+                (
+                    "a foreign link",
+                    on_client_port(&administrator, &["Sec-Fetch-Site: cross-site"]),
+                    false,
+                ),
+                (
+                    "a proxy",
+                    on_client_port(&administrator, &["Grpcgateway-Accept: */*"]),
+                    false,
+                ),
+                ("an application", on_client_port(&application, &[]), false),
+                (
+                    "a cookie on the client port",
+                    on_client_port(&application, &[&cookie]),
+                    false,
+                ),
+                (
+                    "a browser",
+                    plain_request(console, &request, &browser, body),
+                    anonymous_allowed,
+                ),
+                (
+                    "root's browser",
+                    plain_request(console, &request, &root, body),
+                    session_allowed,
+                ),
+            ] {
+                assert_eq!(
+                    is_denied(&response),
+                    !is_allowed,
+                    "{request} from {client}: {response:?}"
+                );
+            }
+        }
+    }
+}
+
+/// While authentication is disabled, a certificate in a browser is all that protects the keys.
+#[test]
+fn foreign_page_cannot_use_certificate_on_gateway() {
+    let dir = TestDir::new("gateway-origin");
+    let member = Member::with_ca(&dir, "a")
+        .flag("--cors=*,https://app.example")
+        .started();
+    member.wait_for_ca();
+
+    let files = member.admin_files();
+    let put = |headers: &[&str]| {
+        files
+            .request(
+                member.address(),
+                "POST /v3/kv/put",
+                headers,
+                r#"{"key":"YQ=="}"#,
+            )
+            .expect("a response")
+            .status
+    };
+    assert_eq!(put(&["Origin: https://evil.example"]), 403);
+    assert_eq!(put(&["Origin: https://app.example"]), 200);
+    assert_eq!(put(&["Origin: https://localhost"]), 200);
+    assert_eq!(put(&[]), 200);
+}
+
+fn enable_auth(member: &Member) {
+    for line in [
+        "user add root:root",
+        "user add ann:ann",
+        "user grant-role root root",
+        "auth enable",
+    ] {
+        member.run_ok(&line.split(' ').collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn token_overrides_certificate_and_needs_root_role() {
+    let dir = TestDir::new("admin-tokens");
+    let member = Member::with_ca(&dir, "a").started();
+    member.wait_for_ca();
+    let [boss, root, ann] = [("boss", &["--admin"][..]), ("root", &[]), ("ann", &[])]
+        .map(|(user, flags)| member.issue(&dir.path().join(user), user, flags));
+    enable_auth(&member);
+
+    let token = |user: &str| {
+        let login = json!({"name": user, "password": user}).to_string();
+        let response = ann
+            .request(member.address(), "POST /v3/auth/authenticate", &[], &login)
+            .expect("a response");
+        format!(
+            "Authorization: {}",
+            response.body["token"].as_str().expect("a token")
+        )
+    };
+    let status = |files: &Files, headers: &[&str]| {
+        files
+            .request(member.address(), "GET /admin/v1/users", headers, "")
+            .expect("a response")
+            .status
+    };
+
+    assert_eq!(
+        status(&boss, &[]),
+        200,
+        "an administrator certificate needs no user"
+    );
+    assert_eq!(status(&root, &[]), 200, "its user has the root role");
+    assert_eq!(status(&ann, &[]), 403);
+    assert_eq!(status(&ann, &[&token("root")]), 200);
+    // So a proxy does not lend its own privileges to the requests that it forwards.
+    assert_eq!(status(&boss, &[&token("ann")]), 403);
+    assert_eq!(status(&boss, &["Authorization: aaaaaaaaaaaaaaaa.1"]), 401);
+}
+
+#[test]
+fn administrator_revokes_own_certificate_but_not_root() {
+    let dir = TestDir::new("revoke-own");
+    let cluster = Cluster::with_ca(&dir, 1, &[]);
+    let boss = Workstation::new(Host::LOCAL, &cluster, "boss", &["--admin"]);
+
+    let error = succeeded(&boss.run("cert revoke --user root")).expect_err("nobody could undo it");
+    assert!(error.contains("serial number"), "{error}");
+    succeeded(&boss.run("cert revoke --user boss")).expect("the response precedes the disconnect");
+    succeeded(&boss.run("cert list")).expect_err("revoked");
+}
+
+#[test]
+fn without_cluster_ca_remote_administration_needs_root_role() {
+    let dir = TestDir::new("remote-plain");
+    let member = Member::plain(&dir).started();
+    let run = |args: &[&str], variables: &[(&str, &str)]| {
+        output(
+            Host::LOCAL
+                .kvorum(args)
+                .env("KVORUM_ENDPOINTS", member.url())
+                .envs(variables.iter().copied()),
+        )
+    };
+    let assert_denied = |args: &[&str], advice: &str| {
+        let error = succeeded(&run(args, &[])).expect_err("denied");
+        assert!(
+            error.contains("permission denied") && error.contains(advice),
+            "{error}"
+        );
+    };
+
+    assert_denied(&["config", "list"], "enable authentication");
+    assert_denied(
+        &["config", "list", "--user=root:root"],
+        "enable authentication",
+    );
+    let status = succeeded(&run(&["status", "--json"], &[])).expect("etcd's API is open");
+    let status: Value = serde_json::from_str(&status).expect("JSON");
+    assert_eq!(status[0]["Endpoint"], member.url(), "{status}");
+    let both = format!("--endpoints={},http://127.0.0.1:1", member.url());
+    assert_eq!(run(&["status", &both], &[]).status.code(), Some(1));
+    assert_eq!(
+        run(&["status", "--endpoints=127.0.0.1:1"], &[])
+            .status
+            .code(),
+        Some(7)
+    );
+
+    enable_auth(&member);
+    assert_denied(&["config", "list"], "--user");
+    assert_denied(
+        &["config", "list", "--user=ann:ann"],
+        "\"ann\" has neither the root role",
+    );
+    let status =
+        succeeded(&run(&["status", "--user=ann:ann"], &[])).expect("any user may ask etcd's API");
+    assert!(status.contains("IS LEADER"), "{status}");
+
+    let root = [("KVORUM_USER", "root"), ("KVORUM_PASSWORD", "root")];
+    succeeded(&run(&["config", "set", "cluster-name=shop"], &root)).expect("root may");
+    assert_eq!(member.run_ok(&["config", "get", "cluster-name"]), "shop\n");
+}
