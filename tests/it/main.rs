@@ -1,7 +1,7 @@
 //! Process tests: the kvorum binary on loopback with real clients, often compared with a real etcd.
 //!
-//! There is one module per feature. `support` has the shared gRPC client and helpers, and `kvorum_tests::process`
-//! starts the servers. For a small example, start with `bad_input`.
+//! There is one module per feature. The library `kvorum_tests` runs the members and has their clients, and `support`
+//! compares kvorum with etcd. For a small example, start with `bad_input`.
 #![allow(clippy::print_stdout, reason = "tests print what they have measured")]
 
 mod arbiter;

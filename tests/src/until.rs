@@ -52,3 +52,33 @@ pub async fn within_async<T, E>(
         }
     }
 }
+
+/// Creates something that expires after `ttl` without use, and renews it for twice that long. Panics if that fails.
+///
+/// The TTL can be short: if a busy host delays a renewal until an expiry would be correct, the attempt is repeated.
+pub async fn outlive_ttl<T, E: Debug>(
+    ttl: Duration,
+    mut create: impl AsyncFnMut() -> T,
+    mut renew: impl AsyncFnMut(&T) -> Result<(), E>,
+) {
+    until_async(async || {
+        let mut last_sent = Instant::now();
+        let subject = create().await;
+
+        let created = Instant::now();
+        while last_sent < created + 2 * ttl {
+            tokio::time::sleep(ttl / 10).await;
+            let sent = Instant::now();
+            let renewal = renew(&subject).await;
+            if last_sent.elapsed() >= ttl {
+                return Err("the time between two renewals exceeded the TTL");
+            }
+
+            renewal.expect("a renewal resets the TTL");
+            last_sent = sent;
+        }
+
+        Ok(())
+    })
+    .await;
+}

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::rpc::{Duplex, Rpc};
-use kvorum_tests::until::WAIT_TIMEOUT;
+use kvorum_tests::until::{WAIT_TIMEOUT, outlive_ttl};
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::{AuthTestServer, ROOT, add_user, enable_auth, log_in, with_token};
@@ -66,20 +66,17 @@ async fn auth_changes_invalidate_tokens() {
 
 #[tokio::test]
 async fn unused_token_expires() {
-    // Much longer than a thread may be descheduled between two uses.
-    const TTL: Duration = Duration::from_secs(15);
-
-    let member = AuthTestServer::start("auth-ttl", &["--auth-token-ttl", "15"]);
+    let member = AuthTestServer::start("auth-ttl", &["--auth-token-ttl=1"]);
     let rpc = member.certified("").await;
     enable_auth(&rpc).await;
-    let used = log_in(&rpc, "user").await;
     let unused = log_in(&rpc, "user").await;
 
-    // Keep using one token for twice the TTL.
-    for _ in 0..30 {
-        tokio::time::sleep(TTL / 15).await;
-        get(&rpc, &used).await.expect("use renews the token");
-    }
+    outlive_ttl(
+        Duration::from_secs(1),
+        async || log_in(&rpc, "user").await,
+        async |used| get(&rpc, used).await.map(drop),
+    )
+    .await;
 
     assert_invalid_token(get(&rpc, &unused).await);
 }

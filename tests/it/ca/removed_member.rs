@@ -250,15 +250,17 @@ async fn removal_revokes_admin_certificate() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
 async fn copied_admin_certificate_survives_rotation_while_used() {
+    // The idle timeout is a tenth of this. It must remain well above one second, the resolution of the last use.
+    const GRACE: Duration = Duration::from_secs(50);
+
     let dir = TestDir::new("copied-admin");
     let member = Member::with_ca(&dir, "a").started();
     let copy = copy_admin_files(&member, &dir.path().join("laptop"));
     let own = member.admin_files();
     let at = member.address();
 
-    // The idle timeout is a tenth of the grace period: ten seconds.
-    member.run_ok(&["ca", "rotate", "--grace", "100s"]);
     let started = Instant::now();
+    member.run_ok(&["ca", "rotate", &format!("--grace={}s", GRACE.as_secs())]);
     wait_for_ca_status(&member, "step 4 of 5").await;
 
     let laptop = Files {
@@ -267,10 +269,9 @@ async fn copied_admin_certificate_survives_rotation_while_used() {
         ..copy
     };
     let used = Instant::now();
-    let mut calls = 0;
 
     // Twice the idle timeout.
-    while used.elapsed() < Duration::from_secs(20) {
+    while used.elapsed() < GRACE / 5 {
         let rpc = laptop
             .connect(at)
             .await
@@ -278,7 +279,6 @@ async fn copied_admin_certificate_survives_rotation_while_used() {
         rpc.call(get("k"))
             .await
             .expect("served during the grace period");
-        calls += 1;
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 
@@ -287,10 +287,11 @@ async fn copied_admin_certificate_survives_rotation_while_used() {
 
     // The copy is idle from here on.
     wait_for_ca_status(&member, "no rotation in progress").await;
-    println!(
-        "a copy was used {calls} times for 20 s of a grace period of 100 s; the rotation ended after {:?}",
-        started.elapsed()
+    assert!(
+        started.elapsed() < GRACE,
+        "the rotation waited for the copy"
     );
+
     wait_until_rejected(at, &laptop).await;
     let rpc = own
         .connect(at)

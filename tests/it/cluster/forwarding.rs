@@ -6,16 +6,12 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::cluster::{Cluster, call};
 use kvorum_tests::proxy::MemberIndex;
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::until::WAIT_TIMEOUT;
-use tokio::time::sleep;
+use kvorum_tests::until::{WAIT_TIMEOUT, outlive_ttl};
 use tonic::Code;
 
 use super::load::{Load, LoadOptions};
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{assert_rejected, get, put};
-
-/// Lease TTL in seconds. Much longer than a thread may be descheduled between two renewals.
-const TTL: i64 = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn move_leader_transfers_leadership() {
@@ -84,9 +80,33 @@ async fn followers_forward_requests() {
     }
 
     leases_through_followers(&all).await;
+    renewals_through_followers(&all[1..]).await;
+}
+
+async fn renewals_through_followers(followers: &[Rpc]) {
+    // The minimum with the default election timeout.
+    const TTL: i64 = 2;
+
+    let grant = async || {
+        let granted = followers[0].call(pb::LeaseGrantRequest { ttl: TTL, id: 0 });
+        granted.await.expect("a grant through a follower").id
+    };
+
+    let mut alternating = followers.iter().cycle();
+    let renew = async |id: &i64| {
+        let follower = alternating.next().expect("there are followers");
+        let mut stream = follower.open::<pb::LeaseKeepAliveRequest>();
+        stream.send(pb::LeaseKeepAliveRequest { id: *id }).await;
+        let renewal = stream.next().await.expect("a response");
+        (renewal.ttl == TTL).then_some(()).ok_or(renewal)
+    };
+
+    outlive_ttl(Duration::from_secs(TTL.unsigned_abs()), grant, renew).await;
 }
 
 async fn leases_through_followers(all: &[Rpc]) {
+    const TTL: i64 = 600;
+
     let grant = pb::LeaseGrantRequest { ttl: TTL, id: 0 };
     let granted = all[1]
         .call(grant)
@@ -98,14 +118,6 @@ async fn leases_through_followers(all: &[Rpc]) {
         ..put("leased", "v")
     };
     all[2].call(leased).await.expect("a put through the other");
-
-    // Keep the lease alive for twice its TTL, renewing through alternating followers.
-    for turn in 0..2 * TTL as usize {
-        sleep(Duration::from_secs(1)).await;
-        let mut stream = all[1 + turn % 2].open::<pb::LeaseKeepAliveRequest>();
-        stream.send(pb::LeaseKeepAliveRequest { id }).await;
-        assert_eq!(stream.next().await.expect("a renewal").ttl, TTL);
-    }
 
     for rpc in all {
         let request = pb::LeaseTimeToLiveRequest { id, keys: true };
