@@ -223,12 +223,12 @@ impl KeysUrl {
 
     /// Returns the page that starts at row `position`.
     pub(crate) fn jump_to_row(&self, position: u64, outline: &KeyOutline) -> Self {
-        let distance = outline.distance.max(1);
-        let mark = usize::try_from(position / distance).unwrap_or(usize::MAX);
-        match outline.marks.get(mark) {
-            Some(mark) if position > 0 => Self {
-                cursor: Some(mark.clone()),
-                after: position % distance,
+        let step = outline.lines_per_cursor.max(1);
+        let index = usize::try_from(position / step).unwrap_or(usize::MAX);
+        match outline.cursors.get(index) {
+            Some(cursor) if position > 0 => Self {
+                cursor: Some(cursor.clone()),
+                after: position % step,
                 skipped: position,
                 revision: Some(outline.revision),
                 ..self.clone()
@@ -390,8 +390,8 @@ mod tests {
         let outline = KeyOutline {
             revision: 9,
             lines: 250,
-            marks: vec!["a".into(), "b".into(), "c".into()],
-            distance: 100,
+            cursors: vec!["a".into(), "b".into(), "c".into()],
+            lines_per_cursor: 100,
             ..KeyOutline::default()
         };
         let page = listing.jump_to_row(230, &outline);
