@@ -502,7 +502,10 @@ impl ReplicaThread {
             .skips_read_index
             .store(can_skip_read_index, Ordering::SeqCst);
 
-        let is_ready = replica.has_caught_up() && machine.cluster_version().is_some();
+        // As in etcd, a member that is ready is listed with its name.
+        let is_ready = replica.has_caught_up()
+            && machine.cluster_version().is_some()
+            && (machine.members().get(replica.id())).is_some_and(|own| !own.name.is_empty());
         self.shared
             .ready
             .send_if_modified(|was| is_ready && !std::mem::replace(was, true));
