@@ -32,8 +32,9 @@ const BACKUP_TIMEOUT: Duration = Duration::from_secs(300);
 pub(crate) enum ClientError {
     #[error(
         "no member is running on {}: start it, pass the data directory of the running member with --data-dir, or \
-         specify --endpoints ({source})",
-        data_dir.display()
+         specify --endpoints ({})",
+        data_dir.display(),
+        if data_dir.exists() { source.to_string() } else { "no such directory".into() }
     )]
     NotRunning {
         data_dir: PathBuf,
