@@ -142,7 +142,8 @@ async fn restores_snapshots_without_their_ca() {
         let file = dir.path().join(file).display().to_string();
 
         if has_ca {
-            let keep_ca = ["snapshot", "restore", &file, "--pki-dir", "pki"];
+            let pki_dir = dir.path().join("data").display().to_string();
+            let keep_ca = ["snapshot", "restore", &file, "--pki-dir", &pki_dir];
             let output = text(&run_cli(&member.data_dir, &keep_ca));
             assert!(output.contains("omit this option"), "{output}");
         }

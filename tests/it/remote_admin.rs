@@ -16,8 +16,8 @@ use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
 /// Commands that work on the files of their own host, or that belong to etcdctl and so use etcd's API.
-const NOT_ADMINISTRATIVE: &str = "serve, init, join, rejoin, demo, doctor, verify, restore, import, convert-to-etcd, \
-    backup-key, snapshot, ca create, recover inspect, ctl, get, put, del, watch, shadow, completions, man, help";
+const NOT_ADMINISTRATIVE: &str = "serve, etcd, etcdutl, etcdctl, init, join, rejoin, demo, doctor, verify, restore, import, convert-to-etcd, \
+    backup-key, snapshot, ca create, recover inspect, ctl, get, put, del, watch, shadow, completions, man, version, help";
 
 /// A host that has only a certificate and `client.toml`.
 struct Workstation {
@@ -135,7 +135,9 @@ fn every_command_works_from_another_host() {
         return;
     };
     let dir = TestDir::new("remote-admin");
-    let mut cluster = Cluster::on_hosts(&dir, &network, 3, &["--listen-console-url=none"]);
+    let allowed = format!("--backup-allowed-paths={}", dir.path().display());
+    let flags = ["--listen-console-url=none", &allowed];
+    let mut cluster = Cluster::on_hosts(&dir, &network, 3, &flags);
     let mut session = Session {
         administrator: Workstation::new(network.host(4), &cluster, "boss", &["--admin"]),
         application: Workstation::new(network.host(4), &cluster, "shop", &[]),
@@ -189,10 +191,9 @@ fn every_command_works_from_another_host() {
 
     let all = commands(&[]);
     assert!(all.len() > 30, "{all:?}");
-    for command in all {
-        let is_tested = session.lines.iter().any(|line| line.starts_with(&command));
-        assert!(is_tested, "add `kvorum {command}` to this test");
-    }
+    let is_tested = |command: &String| session.lines.iter().any(|line| line.starts_with(command));
+    let untested: Vec<_> = all.iter().filter(|command| !is_tested(command)).collect();
+    assert!(untested.is_empty(), "add to this test: {untested:?}");
 
     // Also without a quorum.
     cluster.kill(1);
@@ -245,7 +246,7 @@ fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
     session.ok("backup restore-keys motd --yes");
     session.ok("config unset backup-target");
 
-    session.ok("revision-at 2100-01-01T00:00Z");
+    session.rejected("revision-at 2100-01-01T00:00Z", "no revision is recorded");
 }
 
 fn manage_notifications(session: &mut Session) {

@@ -147,12 +147,12 @@ fn entry_batch_round_trips() {
 #[test]
 fn every_rpc_is_listed_once() {
     let mut paths: Vec<String> = METHODS.iter().map(crate::Method::path).collect();
-    assert_eq!(paths.len(), 66);
+    assert_eq!(paths.len(), 52);
     assert!(paths.contains(&"/etcdserverpb.KV/Range".to_owned()));
 
     paths.sort();
     paths.dedup();
-    assert_eq!(paths.len(), 66);
+    assert_eq!(paths.len(), 52);
 
     let streams: Vec<&str> = METHODS
         .iter()

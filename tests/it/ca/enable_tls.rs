@@ -214,8 +214,8 @@ fn update_peer_urls(members: &[Member], index: usize, tls_port: u16, mode: Trans
 
 /// Switches all members to TLS only.
 async fn disable_plaintext(members: &mut [Member], tls_ports: [u16; 3], written: &str) {
-    for index in 0..3 {
-        update_peer_urls(members, index, tls_ports[index], TransportMode::Tls);
+    for (index, tls_port) in tls_ports.into_iter().enumerate() {
+        update_peer_urls(members, index, tls_port, TransportMode::Tls);
     }
 
     for index in 0..3 {

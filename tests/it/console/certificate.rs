@@ -169,7 +169,7 @@ fn wait_for_new_root(member: &Member, cookie: &str, ca: &Value) {
     let mut forced = false;
     until(|| {
         // Skip verification, because the root changes while polling.
-        let browser = super::https::insecure_client(&address(&member));
+        let browser = super::https::insecure_client(&address(member));
         let now = authority(&browser, cookie);
         if now["rotation"].is_null() && now["roots"] != ca["roots"] {
             return Ok(());

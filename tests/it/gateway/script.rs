@@ -180,9 +180,9 @@ fn normalize(text: &str) -> String {
 
 fn run_step(target: &Member, step: &Step) -> Response {
     let mut response = match step.lines {
-        None => Curl::post(&target, step.path, step.body),
+        None => Curl::post(target, step.path, step.body),
         Some(lines) => {
-            let mut stream = Curl::stream(&target, step.path, step.body);
+            let mut stream = Curl::stream(target, step.path, step.body);
             let mut response = stream.head();
             for _ in 0..lines {
                 response.body += &stream.line().unwrap_or_default();

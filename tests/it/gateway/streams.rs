@@ -10,7 +10,7 @@ const WATCH: &str = "/v3/watch";
 const CREATE: &str = r#"{"create_request":{"key":"Zm9v"}}"#;
 
 fn watch(target: &Member) -> Stream {
-    let mut stream = Curl::stream(&target, WATCH, CREATE);
+    let mut stream = Curl::stream(target, WATCH, CREATE);
     let head = stream.head();
     assert_eq!(head.status, 200);
     let created = stream.line().expect("a response");
@@ -21,7 +21,7 @@ fn watch(target: &Member) -> Stream {
 
 fn put(target: &Member, value: &str) {
     let response = Curl::post(
-        &target,
+        target,
         "/v3/kv/put",
         &format!(r#"{{"key":"Zm9v","value":"{value}"}}"#),
     );
@@ -96,7 +96,7 @@ fn failed_stream_ends_with_error() {
 
 /// The value of a gauge without labels.
 fn gauge(target: &Member, name: &str) -> Option<f64> {
-    let metrics = Curl::get(&target, "/metrics").body;
+    let metrics = Curl::get(target, "/metrics").body;
     metrics
         .lines()
         .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
