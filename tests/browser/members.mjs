@@ -242,7 +242,7 @@ async function mockCluster(page, own, members, changes) {
   const token = { token: "kv1.mock@a.example:2380", id: "mock", expires_unix_s };
   const handlers = {
     "overview/stream": (route) => route.fulfill(state(own, members())),
-    members: (route) => route.fulfill({ json: members().map(process) }),
+    "members/processes": (route) => route.fulfill({ json: members().map(process) }),
     ca: (route) => route.fulfill({ json: { cluster_ca: authority, public: null } }),
     "ca/tokens": (route) => route.fulfill({ json: token }),
   };

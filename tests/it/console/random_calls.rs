@@ -40,7 +40,7 @@ const NUMBERS: [i64; 9] = [-1, 0, 1, 2, 3, 4, 5, 6, 99_999];
 /// These routes could end the session or lock the user out. They have their own tests.
 const EXCLUDED_ROUTES: [&str; 4] = ["/login", "/logout", "/password", "/setup"];
 /// Cluster-wide metrics. They are open to all users and vary with time and host.
-const METRIC_ROUTES: [&str; 7] = [
+const METRIC_ROUTES: [&str; 8] = [
     "overview",
     "health",
     "metrics/history",
@@ -48,6 +48,7 @@ const METRIC_ROUTES: [&str; 7] = [
     "slow-requests",
     "disk",
     "members",
+    "members/processes",
 ];
 
 /// Seeded random numbers.

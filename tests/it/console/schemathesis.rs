@@ -39,8 +39,8 @@ fn api_matches_openapi_document() {
 
     // Root is last, as it may delete the others.
     for (browser, routes) in [
-        (&anonymous, r#"/description == "No login required.""#),
-        (&bob, r#"/description != "Requires the root role.""#),
+        (&anonymous, r#"/x-access == "public""#),
+        (&bob, r#"/x-access != "root""#),
         (&root, r#"/description != """#),
     ] {
         let url = format!("http://{}", browser.host);
