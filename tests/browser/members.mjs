@@ -223,6 +223,8 @@ async function mockCluster(page, own, members, changes) {
     tokens: [],
     revocations: [],
     rotation: null,
+    members_missing_roots: [],
+    is_stale: false,
   };
   const process = ({ id, name, is_self }) => {
     const report = { version: "9.8.7", uptime_s: 90_000 };
