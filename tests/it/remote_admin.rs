@@ -195,6 +195,11 @@ fn every_command_works_from_another_host() {
     let untested: Vec<_> = all.iter().filter(|command| !is_tested(command)).collect();
     assert!(untested.is_empty(), "add to this test: {untested:?}");
 
+    // etcd's API does not know the user of this certificate.
+    cluster.members[0].run_ok(&["user", "add", "root", "--no-password"]);
+    cluster.members[0].run_ok(&["auth", "enable"]);
+    session.ok("snapshot save copy.snapshot");
+
     // Also without a quorum.
     cluster.kill(1);
     until(|| {

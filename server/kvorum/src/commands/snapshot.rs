@@ -1,7 +1,9 @@
 //! `kvorum snapshot`: saves, inspects and restores snapshots.
 
+use std::fs::{self, File};
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -13,7 +15,7 @@ use kvorum_ctl::{Endpoint, save_snapshot};
 use kvorum_pki::shell_quote;
 
 use super::block_on;
-use super::client::EndpointArgs;
+use super::client::{AdminClient, EndpointArgs};
 use crate::commands::output::snapshot_format::{OutputFormat, show};
 use crate::config;
 use crate::data_dir::owner;
@@ -129,7 +131,7 @@ impl SaveArgs {
         let (user, password) = credentials.unzip();
 
         let start = Instant::now();
-        let version = block_on(async {
+        let saved = block_on(async {
             save_snapshot(
                 &endpoint,
                 user.as_deref(),
@@ -139,7 +141,17 @@ impl SaveArgs {
             )
             .await
             .map_err(|error| anyhow!(error))
-        })?;
+        });
+
+        // etcd's API knows no administrator certificates, and was tried on the first endpoint only.
+        let version = match saved {
+            Err(error) if !self.cluster.is_local()? => {
+                let client = AdminClient::new(None, self.cluster.resolve()?, user.zip(password));
+                download(&client, &self.file).map_err(|_| error)?;
+                String::new()
+            }
+            saved => saved?,
+        };
 
         let seconds = start.elapsed().as_secs_f64();
         let mut text = format!(
@@ -152,6 +164,25 @@ impl SaveArgs {
 
         Ok(text)
     }
+}
+
+/// Saves a snapshot from the admin API. `path` is replaced only by a complete one.
+fn download(client: &AdminClient, path: &Path) -> Result<()> {
+    let part = path.with_added_extension("part");
+    let mut options = File::options();
+    let mut file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&part)?;
+
+    let mut save = || {
+        client.download("/admin/v1/snapshot", &mut file)?;
+        file.sync_all()?;
+        check_snapshot(&part).map_err(|error| anyhow!(error))?;
+        Ok(fs::rename(&part, path)?)
+    };
+    save().inspect_err(|_| drop(fs::remove_file(&part)))
 }
 
 impl StatusArgs {

@@ -76,7 +76,7 @@ pub(crate) struct AdminClient {
 }
 
 impl AdminClient {
-    pub(super) fn new(
+    pub(crate) fn new(
         data_dir: Option<PathBuf>,
         endpoints: Vec<Endpoint>,
         credentials: Option<Credentials>,
