@@ -54,7 +54,7 @@ pub enum TargetError {
     CorruptAccess(String),
     /// The folder holds the backups of a build from before the first release.
     #[error(
-        "{0} was written by a development build of kvorum, and this version cannot read it; nothing was changed\n\
+        "{0} was written by a development build of kvorum, and this version cannot read it; nothing was changed. \
          To keep the data, restore it with that build, start the member, and run that build's `kvorum snapshot save \
          FILE --data-dir DIR`. Then create a new cluster with this version: `kvorum snapshot restore FILE --data-dir \
          NEW_DIR`. Move the folder away before a cluster of this version saves backups there"

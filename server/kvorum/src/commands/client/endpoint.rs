@@ -129,12 +129,13 @@ pub(crate) fn warn_if_stale(is_stale: bool) {
 }
 
 /// Reads the workstation's profile. `--data-dir` selects a local member, which may be of another cluster, so it disables
-/// the profile.
+/// the profile. So does its variable, unless another one names endpoints.
 fn read_profile(data_dir: Option<&Path>) -> Result<Profile> {
-    match data_dir {
-        Some(_) => Ok(Profile::default()),
-        None => Profile::read(|name| std::env::var_os(name)),
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    if data_dir.is_some() || (is_set(DATA_DIR_VARIABLE) && !is_set("KVORUM_ENDPOINTS")) {
+        return Ok(Profile::default());
     }
+    Profile::read(|name| std::env::var_os(name))
 }
 
 fn with_profile(flags: &EndpointOptions) -> Result<EndpointOptions> {

@@ -21,7 +21,7 @@ pub(super) fn parse(assignments: &[String], files: &[String]) -> Result<SettingC
         let name = pair.map_or(argument.as_str(), |(name, _)| name);
         if catalog::cluster_setting(name).is_some_and(|definition| definition.is_secret) {
             bail!(
-                "{name} is a secret, and other users can see command lines: use --from-file {name}=FILE, or {name}=- for standard input"
+                "{name} is a secret, and other users can see command lines: use --from-file {name}=FILE, or --from-file {name}=- for standard input"
             );
         }
 

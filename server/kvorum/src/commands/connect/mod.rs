@@ -21,9 +21,9 @@ use files::OutputDir;
 const APPLICATIONS: &str = "/admin/v1/applications";
 
 const AFTER_HELP: &str = "\
-Run on a member's host, as root or the service user. The command creates the user NAME and the role
-app:NAME, and writes the credentials and a README.md with examples for etcdctl, Go, Python, Java and
-kube-apiserver. Without the cluster CA, the application gets a password instead of a certificate.
+The command creates the user NAME and the role app:NAME, and writes the credentials and a README.md
+with examples for etcdctl, Go, Python, Java and kube-apiserver. Without the cluster CA, the
+application gets a password instead of a certificate.
 
 Turning on authentication locks out all clients without a user and a role. `kvorum connect --list`
 names the affected certificates.";
