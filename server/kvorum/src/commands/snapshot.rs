@@ -15,7 +15,7 @@ use kvorum_ctl::{Endpoint, save_snapshot};
 use kvorum_pki::shell_quote;
 
 use super::block_on;
-use super::client::{AdminClient, EndpointArgs};
+use super::client::{AdminClient, ClientError, EndpointArgs};
 use crate::commands::output::snapshot_format::{OutputFormat, show};
 use crate::config;
 use crate::data_dir::owner;
@@ -147,7 +147,12 @@ impl SaveArgs {
         let version = match saved {
             Err(error) if !self.cluster.is_local()? => {
                 let client = AdminClient::new(None, self.cluster.resolve()?, user.zip(password));
-                download(&client, &self.file).map_err(|_| error)?;
+                download(&client, &self.file).map_err(|fallback| {
+                    match fallback.downcast_ref() {
+                        Some(ClientError::Rejected { .. }) => fallback,
+                        _ => error,
+                    }
+                })?;
                 String::new()
             }
             saved => saved?,
