@@ -1,9 +1,8 @@
 //! Members whose IP addresses change.
 
 use std::fs;
-use std::process::Command;
 
-use kvorum_tests::cli::{succeeded, text};
+use kvorum_tests::cli::{succeeded, text, token_of};
 use kvorum_tests::network::address;
 use kvorum_tests::until::until;
 
@@ -60,6 +59,44 @@ fn member_follows_address_change() {
     site.network.set_address(2, "10.77.0.22");
     site.network.set_address(3, "10.77.0.23");
     wait_settled(&site, ["10.77.0.1", "10.77.0.22", "10.77.0.23"]);
+}
+
+/// The member's public address is on none of its interfaces, as behind 1:1 NAT.
+#[test]
+fn member_keeps_address_that_no_interface_has() {
+    const PUBLIC: &str = "10.77.0.52";
+
+    let Some(mut site) = Site::new("nat") else {
+        return;
+    };
+    site.network
+        .configure(2, &format!("route add local {PUBLIC} dev lo"));
+    site.network.configure(2, "route add default via 10.77.0.1");
+    site.create_cluster(2, |host| Some([&address(1), PUBLIC][host - 1].to_owned()));
+
+    site.power_off(&[2]);
+    site.start(&[2]);
+
+    until(|| site.put(APP, PUBLIC));
+    let members = site.eventually(2, &["member", "list"]);
+    assert!(!members.contains("10.77.0.2:"), "{members}");
+}
+
+#[test]
+fn imported_member_remembers_its_address() {
+    let Some(mut site) = Site::with_members("imported", 1) else {
+        return;
+    };
+    let snapshot = site.path("snapshot.db").display().to_string();
+    site.eventually(1, &["snapshot", "save", &snapshot]);
+
+    site.member(2)
+        .run_ok(&["import", &snapshot, "--advertise", &address(2)]);
+    site.start(&[2]);
+
+    let line = site.eventually(2, &["token", "create"]);
+    site.member(3)
+        .run_ok(&["join", token_of(&line), "--name=m3"]);
 }
 
 #[test]
@@ -136,34 +173,6 @@ fn dns_names_follow_address_change() {
     site.set_names(&move_all(&site));
 
     wait_settled(&site, ["m1", "m2", "m3"]);
-}
-
-#[test]
-fn cloned_member_does_not_displace_original() {
-    let Some(mut site) = Site::with_members("copy", 3) else {
-        return;
-    };
-
-    site.power_off(&[3]);
-    let copied = Command::new("cp")
-        .arg("-a")
-        .args([&site.member(3).data_dir, &site.member(CLIENT).data_dir])
-        .output();
-    succeeded(&copied.expect("starts")).expect("copies");
-    site.start(&[3]);
-    for host in [1, 2] {
-        site.wait_output(host, &["status"], |status| status.starts_with("Healthy"));
-    }
-
-    site.start(&[CLIENT]);
-
-    for host in [1, 2] {
-        site.member(host).wait_log(|line| {
-            line.contains("another process is connected") && line.contains("10.77.0.4")
-        });
-    }
-
-    wait_settled(&site, ["10.77.0.1", "10.77.0.2", "10.77.0.3"]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use kvorum_settings as catalog;
 
 use super::error::InvalidValue;
 use super::parser::{ConfigParser, split};
-use super::url::{self, ListenUrl, Scheme};
+use super::url::{self, ClientAddress, ListenUrl, Scheme};
 
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
@@ -51,20 +51,33 @@ impl AdvertiseAddress {
         self.bound.iter().map(|ip| https(*ip, PEER_PORT)).collect()
     }
 
-    /// Returns the advertised client URLs.
-    pub(super) fn client_urls(&self) -> Vec<String> {
-        self.urls(CLIENT_PORT)
+    /// Returns the advertised client URLs: these hosts, with the scheme and port of the listener that serves each.
+    pub(super) fn client_urls(&self, listeners: &[ClientAddress]) -> Vec<String> {
+        let url = |host: &String| {
+            let ip = host.trim_matches(['[', ']']).parse::<IpAddr>().ok();
+            let rank = |url: &&ClientAddress| {
+                let bound = url.address.ip();
+                let serves_host = Some(bound) == ip || bound.is_unspecified();
+                (!serves_host, bound.is_loopback(), !url.tls)
+            };
+            match listeners
+                .iter()
+                .filter(|url| url.address.port() != 0)
+                .min_by_key(rank)
+            {
+                Some(url) if !url.tls => format!("http://{host}:{}", url.address.port()),
+                Some(url) => format!("https://{host}:{}", url.address.port()),
+                None => format!("https://{host}:{CLIENT_PORT}"),
+            }
+        };
+        self.hosts.iter().map(url).collect()
     }
 
     /// Returns the advertised peer URLs.
     pub(super) fn peer_urls(&self) -> Vec<String> {
-        self.urls(PEER_PORT)
-    }
-
-    fn urls(&self, port: u16) -> Vec<String> {
         self.hosts
             .iter()
-            .map(|host| format!("https://{host}:{port}"))
+            .map(|host| format!("https://{host}:{PEER_PORT}"))
             .collect()
     }
 }

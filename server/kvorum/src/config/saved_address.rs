@@ -99,8 +99,9 @@ impl SingleAddress {
     ) -> Self {
         let fallback = match in_use {
             Some(name) => Fallback::Interface(name),
-            // No interface is saved if none had the address.
-            None if self.is_auto || home.is_none() => Fallback::Any,
+            None if self.is_auto => Fallback::Any,
+            // No interface is saved if none has ever had the address, as behind NAT. The operator's choice then stands.
+            None if home.is_none() => return self,
             None => Fallback::None,
         };
         let ip = network

@@ -249,7 +249,8 @@ fn advertise_client_urls(
 
     match advertised {
         Some(advertised) if !uses_listeners && !parser.is_set(catalog::ADVERTISE_CLIENT_URLS) => {
-            Some(advertised.client_urls())
+            let listeners = listen.map_or(&[][..], |listen| &listen.clients);
+            Some(advertised.client_urls(listeners))
         }
         _ => parser.advertise_urls(catalog::ADVERTISE_CLIENT_URLS),
     }

@@ -287,6 +287,15 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
+fn advertises_the_port_that_it_listens_on() {
+    let settings = parse_valid(&[
+        ("advertise", "127.0.0.9"),
+        ("listen-client-urls", "https://127.0.0.9:3379"),
+    ]);
+    assert_eq!(settings.advertise_client_urls, ["https://127.0.0.9:3379"]);
+}
+
+#[test]
 fn rejects_invalid_values() {
     for (key, value, part) in BAD_VALUES {
         assert_rejected(key, value, part);

@@ -14,11 +14,11 @@ use crate::host::network::HostNetwork;
 /// Saves the advertised address and its interface for later starts.
 pub(crate) fn save_address(settings: &Config) {
     let dir = &settings.data_dir.join(PKI);
-    if !dir.is_dir() {
+    let advertise = settings.advertise.as_ref();
+    if !dir.is_dir() && (advertise.is_none() || !settings.trust.is_enabled()) {
         return;
     }
 
-    let advertise = settings.advertise.as_ref();
     let single = advertise.and_then(|advertise| SingleAddress::parse(&advertise.value));
     let current = || Some(HostNetwork::read().interface_of(single?.ip)?.to_owned());
 
@@ -26,13 +26,21 @@ pub(crate) fn save_address(settings: &Config) {
     let home = advertise.and_then(|advertise| advertise.followed());
     let home = home.and_then(|_| saved_interface(dir)).or_else(current);
 
-    let saved = save(dir, SAVED_INTERFACE_FILE, home.as_deref()).and_then(|()| {
-        save(
-            dir,
-            SAVED_ADDRESS_FILE,
-            advertise.map(|advertise| advertise.value.as_str()),
-        )
-    });
+    // A restored or imported member creates its CA only at its first start.
+    let created = if dir.is_dir() {
+        Ok(())
+    } else {
+        secret_files::create_dir(dir)
+    };
+    let saved = created
+        .and_then(|()| save(dir, SAVED_INTERFACE_FILE, home.as_deref()))
+        .and_then(|()| {
+            save(
+                dir,
+                SAVED_ADDRESS_FILE,
+                advertise.map(|advertise| advertise.value.as_str()),
+            )
+        });
     if let Err(error) = saved {
         warn!(%error, "failed to save the address of this member; the next start needs --advertise");
     }
