@@ -35,8 +35,10 @@ pub enum CheckName {
     MemberLag,
     /// The members run different versions.
     MixedVersions,
-    /// A member restored a backup automatically.
-    RestoredFromBackup,
+    /// A member has lost writes, or may have.
+    DataLoss,
+    /// A member has replaced its corrupt files.
+    MemberRebuilt,
     /// A clock is wrong.
     ClockOffset,
     /// A member cannot renew the client certificates that it manages.
@@ -57,7 +59,7 @@ pub enum CheckName {
 
 impl CheckName {
     /// All checks, in order.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::Quorum,
         Self::NoLeader,
         Self::Alarm,
@@ -71,7 +73,8 @@ impl CheckName {
         Self::FrequentElections,
         Self::MemberLag,
         Self::MixedVersions,
-        Self::RestoredFromBackup,
+        Self::DataLoss,
+        Self::MemberRebuilt,
         Self::ClockOffset,
         Self::CertificateRenewal,
         Self::ClientCertificate,
@@ -99,7 +102,8 @@ impl CheckName {
             Self::FrequentElections => "frequent-elections",
             Self::MemberLag => "member-lag",
             Self::MixedVersions => "mixed-versions",
-            Self::RestoredFromBackup => "restored-from-backup",
+            Self::DataLoss => "data-loss",
+            Self::MemberRebuilt => "member-rebuilt",
             Self::ClockOffset => "clock-offset",
             Self::CertificateRenewal => "certificate-renewal",
             Self::ClientCertificate => "client-certificate",

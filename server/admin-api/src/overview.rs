@@ -80,8 +80,11 @@ pub struct MemberStatus {
     /// True for the responding member.
     pub is_self: bool,
     /// Time of the last message from the member, in Unix milliseconds, or the start time of the responding member
-    /// if there was none. `None` while the member responds.
+    /// if there was none. `None` while the member responds and follows the same leader.
     pub unreachable_since_unix_ms: Option<u64>,
+    /// True if the member has corrupt files, and waits until a quorum of the others replaces it.
+    #[serde(default)]
+    pub is_awaiting_replacement: bool,
     /// Committed log entries that it has yet to apply; `None` if unknown.
     pub entries_behind: Option<u64>,
     /// Client URLs.

@@ -72,6 +72,7 @@ pub async fn replace(
 
     let detail = format!("id {:x} by {}", old.0, request.peer_urls.join(","));
     let replacement = Replacement {
+        is_automatic: false,
         old,
         peer_urls: request.peer_urls,
         attempt: 0,

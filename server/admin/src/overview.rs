@@ -79,7 +79,7 @@ impl OverviewReader {
         let peers = self.handle.peers();
         let status = |member: pb::Member| {
             let peer = peers.iter().find(|peer| peer.id.0 == member.id);
-            let disconnected = peer.filter(|peer| !peer.is_connected);
+            let offline_since = peer.and_then(|peer| peer.offline_since());
             let build = if member.id == local_id {
                 Some(kvorum_member::own_build())
             } else {
@@ -100,7 +100,8 @@ impl OverviewReader {
                 },
                 is_arbiter: self.handle.is_arbiter(kvorum_core::MemberId(member.id)),
                 is_self: member.id == local_id,
-                unreachable_since_unix_ms: disconnected.map(|peer| self.unix_ms_at(peer.since)),
+                unreachable_since_unix_ms: offline_since.map(|since| self.unix_ms_at(since)),
+                is_awaiting_replacement: peer.is_some_and(|peer| peer.is_awaiting_replacement),
                 entries_behind: if member.id == local_id {
                     Some(0)
                 } else {

@@ -569,7 +569,7 @@ async fn status_change_sends_overview_with_visible_checks() {
     let mut rest = String::new();
     next_event(&mut body, &mut rest).await.expect("the state");
     let notices = console.member.handle.notices();
-    notices.set(NoticeKind::Restored, Some("just now".into()));
+    notices.set(NoticeKind::DataLoss, Some("just now".into()));
     console.member.monitor_health();
 
     // With authentication, an anonymous viewer loses the right to see the check.

@@ -39,6 +39,16 @@ pub enum Mutant {
     StaleCheckpoint,
     /// An entry of a later version is skipped.
     SkippedUnknownCommand,
+    /// A member whose last log frame is invalid votes as if that frame had never been acknowledged.
+    TrustedTornTail,
+    /// A member ignores that a peer has a later membership of another history.
+    UncheckedFork,
+    /// A leader that cannot commit keeps its leadership.
+    StalledLeaderStays,
+    /// A directory that has only the certificates of a member becomes a new cluster.
+    CreatedFromCertificates,
+    /// The request of a corrupt copy replaces the running original.
+    ReplacedWhileConnected,
 }
 
 #[cfg(feature = "mutants")]
@@ -52,7 +62,7 @@ mod selected {
 
     impl Mutant {
         /// All mutants.
-        pub const ALL: [Self; 17] = [
+        pub const ALL: [Self; 22] = [
             Self::ReplyBeforeSync,
             Self::LocalRead,
             Self::DuplicatedProposal,
@@ -70,6 +80,11 @@ mod selected {
             Self::UnconfirmedRenewal,
             Self::StaleCheckpoint,
             Self::SkippedUnknownCommand,
+            Self::TrustedTornTail,
+            Self::UncheckedFork,
+            Self::StalledLeaderStays,
+            Self::CreatedFromCertificates,
+            Self::ReplacedWhileConnected,
         ];
 
         /// Returns the name used on command lines.
@@ -93,6 +108,11 @@ mod selected {
                 Self::UnconfirmedRenewal => "unconfirmed-renewal",
                 Self::StaleCheckpoint => "stale-checkpoint",
                 Self::SkippedUnknownCommand => "skipped-unknown-command",
+                Self::TrustedTornTail => "trusted-torn-tail",
+                Self::UncheckedFork => "unchecked-fork",
+                Self::StalledLeaderStays => "stalled-leader-stays",
+                Self::CreatedFromCertificates => "created-from-certificates",
+                Self::ReplacedWhileConnected => "replaced-while-connected",
             }
         }
     }

@@ -1,5 +1,8 @@
 //! Contents of the Raft log on disk as plain types. `raft_node` converts them to those of the Raft library.
 
+use std::fmt;
+use std::str::FromStr;
+
 use bytes::Bytes;
 
 /// Type of a log entry.
@@ -35,6 +38,77 @@ pub struct HardState {
     pub vote: u64,
     /// Highest index known to be committed.
     pub commit: u64,
+}
+
+/// Position of the last entry of a log. Ordered by term, then index, as in Raft's up-to-date check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogPosition {
+    /// Term of the entry.
+    pub term: u64,
+    /// Index of the entry.
+    pub index: u64,
+}
+
+impl LogPosition {
+    /// Returns a position after every entry of `term`.
+    #[must_use]
+    pub const fn end_of(term: u64) -> Self {
+        Self {
+            term,
+            index: u64::MAX,
+        }
+    }
+}
+
+impl fmt::Display for LogPosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.index, self.term)
+    }
+}
+
+/// Error parsing a [`LogPosition`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not INDEX.TERM, such as 1042.7")]
+pub struct ParseLogPositionError(String);
+
+impl FromStr for LogPosition {
+    type Err = ParseLogPositionError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let numbers = text.split_once('.').and_then(|(index, term)| {
+            Some(Self {
+                index: index.parse().ok()?,
+                term: term.parse().ok()?,
+            })
+        });
+        numbers.ok_or_else(|| ParseLogPositionError(text.to_owned()))
+    }
+}
+
+/// Entries that may be missing from the end of a recovered log, although this member has acknowledged them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogLoss {
+    /// Upper bound for the position of the last missing entry.
+    pub up_to: LogPosition,
+    /// Highest missing index that is known to have been synced. 0 if the damage may be a write that a crash has torn.
+    pub synced_index: u64,
+}
+
+impl LogLoss {
+    /// Returns `true` if synced entries are missing, which no crash can cause.
+    #[must_use]
+    pub const fn is_certain(&self) -> bool {
+        self.synced_index > 0
+    }
+
+    /// Returns a loss that covers both.
+    #[must_use]
+    pub fn merge(first: Option<Self>, second: Option<Self>) -> Option<Self> {
+        first.into_iter().chain(second).reduce(|a, b| Self {
+            up_to: a.up_to.max(b.up_to),
+            synced_index: a.synced_index.max(b.synced_index),
+        })
+    }
 }
 
 /// Entries and hard state of one atomic, synced write.

@@ -12,7 +12,8 @@ use kvorum_console::Login;
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::peer::Peers;
 use kvorum_member::{
-    BootstrapError, Member, MemberHandle, MemberOptions, NoticeKind, StartError, arbiter,
+    BootstrapError, ExitReason, Member, MemberHandle, MemberOptions, NoticeKind, StartError,
+    arbiter, data_loss, self_replacement,
 };
 use kvorum_pki::local_socket;
 use kvorum_v3rpc::{AdminApi, ClientServer, Listener, ServerOptions};
@@ -333,6 +334,7 @@ fn start_member(
         value_cache_bytes: budgets.value_cache_bytes,
         unflushed_bytes_max: budgets.unflushed_bytes_max,
         index_bytes_max: budgets.index_bytes_max,
+        index_bytes_fatal: memory_limits::index_bytes_fatal(memory_limit_bytes),
         large_request_bytes: budgets.large_request_bytes,
         auth: settings.auth.clone(),
         local_settings: settings.local_settings(),
@@ -440,9 +442,13 @@ fn announce(urls: &AdvertisedUrls) {
 }
 
 /// Logs why the member stopped on its own and returns the exit code.
-fn report_exit(reason: kvorum_member::ExitReason, settings: &Config) -> ProcessExit {
-    use kvorum_member::ExitReason;
+fn report_exit(reason: ExitReason, settings: &Config) -> ProcessExit {
     match reason {
+        ExitReason::StateCorrupt(reason) => {
+            process::restart_for_restore(&reason);
+            error!(reason, "disk failure; stopping");
+            ProcessExit::DiskFailed
+        }
         ExitReason::DiskFailed(reason) => {
             error!(reason, "disk failure; stopping");
             ProcessExit::DiskFailed
@@ -455,9 +461,14 @@ fn report_exit(reason: kvorum_member::ExitReason, settings: &Config) -> ProcessE
             );
             ProcessExit::Removed
         }
-        ExitReason::DataDirMismatch(reason) => {
+        ExitReason::Fenced(reason) => {
             error!(reason, "peers rejected this data directory; stopping");
+            systemd::notify(&[NotifyState::Status(&reason)]);
             ProcessExit::DataDirError
+        }
+        ExitReason::LogCorrupt(reason) => {
+            error!(reason, "the log is corrupt; restarting to repair it");
+            process::restart()
         }
         ExitReason::Unsupported(reason) => {
             error!(%reason, "this version is incompatible with the cluster; stopping");
@@ -484,7 +495,7 @@ enum ServerEvent {
     Ready,
     Signal(&'static str),
     Reload,
-    Ended(kvorum_member::ExitReason),
+    Ended(ExitReason),
     /// The host's address or the member's role has changed.
     Restart,
     /// A rolling upgrade has requested a restart into the binary at this path.
@@ -522,7 +533,7 @@ impl RunningServer<'_> {
         let settings = settings.clone();
         let urls = urls.clone();
         tokio::spawn(async move {
-            handle.cluster().commit_own_address().await;
+            handle.cluster().commit_addresses().await;
             match setup_link {
                 setup_link if settings.logging.welcome => {
                     welcome::print(&settings, &urls, &handle, setup_link).await;
@@ -567,7 +578,8 @@ impl RunningServer<'_> {
                     if let Some(validity) = self.live.server_certificate() {
                         handle.ca().set_server_certificate(validity);
                     }
-                    handle.notices().set(NoticeKind::Restored, auto_restore::report(&settings.data_dir));
+                    handle.notices().set(NoticeKind::DataLoss, data_loss::report(&settings.data_dir));
+                    handle.notices().set(NoticeKind::Rebuilt, self_replacement::notice(&settings.data_dir));
                     let has_moved = address.as_mut().is_some_and(AddressMonitor::has_moved);
                     if !has_moved && !save_changed_role(&handle, settings) {
                         continue;
@@ -588,7 +600,13 @@ impl RunningServer<'_> {
                     self.live.reload(&cluster_settings);
                     continue;
                 }
-                ServerEvent::Ended(reason) => return Ok(report_exit(reason, settings)),
+                ServerEvent::Ended(reason) => {
+                    if matches!(reason, ExitReason::LogCorrupt(_)) {
+                        // The flush makes the corrupt entries obsolete.
+                        self.member.stop();
+                    }
+                    return Ok(report_exit(reason, settings));
+                }
                 // Listeners, certificates and the published URLs all derive from the address and the role.
                 ServerEvent::Restart => {
                     return Ok(match self.drain().await {

@@ -25,12 +25,16 @@ pub(crate) fn note_members(own: MemberId, members: &[pb::Member]) {
 /// Why a member stopped on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExitReason {
-    /// The disk failed or its data is corrupt. Nothing more is acknowledged.
+    /// The disk failed. Nothing more is acknowledged.
     DiskFailed(String),
+    /// The state is corrupt, and no peer has a copy.
+    StateCorrupt(String),
     /// The cluster has removed this member. Its data directory is no longer usable.
     Removed,
-    /// The data directory does not match what the peers know: it was wiped, or is an older copy.
-    DataDirMismatch(String),
+    /// The data directory was wiped, is an older copy, or is in use by another process elsewhere. It is unchanged.
+    Fenced(String),
+    /// The log is corrupt. The next start repairs it.
+    LogCorrupt(String),
     /// The state of this member is unreliable and must be rebuilt from the peers.
     RebuildRequired(String),
     /// The cluster uses a feature that this build does not support. The files are intact.
@@ -42,7 +46,8 @@ impl ExitReason {
     pub(crate) fn from_storage_error(error: BackendError, can_rebuild: bool) -> Self {
         match error.kind {
             BackendErrorKind::Corrupt if can_rebuild => Self::RebuildRequired(error.message),
-            BackendErrorKind::Corrupt | BackendErrorKind::Io => Self::DiskFailed(error.message),
+            BackendErrorKind::Corrupt => Self::StateCorrupt(error.message),
+            BackendErrorKind::Io => Self::DiskFailed(error.message),
         }
     }
 }
@@ -113,7 +118,10 @@ mod tests {
             reason(&corrupt, true),
             ExitReason::RebuildRequired(corruption.clone())
         );
-        assert_eq!(reason(&corrupt, false), ExitReason::DiskFailed(corruption));
+        assert_eq!(
+            reason(&corrupt, false),
+            ExitReason::StateCorrupt(corruption)
+        );
         assert_eq!(reason(&failed, true), ExitReason::DiskFailed(failure));
     }
 }

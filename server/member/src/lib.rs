@@ -23,6 +23,7 @@ mod inspect;
 pub mod internals;
 mod kv;
 mod lifecycle;
+mod member_files;
 mod member_status;
 pub mod metric_families;
 mod metrics;
@@ -37,7 +38,7 @@ mod snapshot;
 mod start_error;
 mod version;
 
-pub use crate::cluster::arbiter;
+pub use crate::cluster::{arbiter, data_loss, fence};
 pub use auth::access_rows::AccessRows;
 pub use auth::authentication::AuthenticateError;
 pub use auth::password_hasher::PasswordError;

@@ -7,26 +7,20 @@ use std::thread::JoinHandle;
 
 use kvorum_core::MemberId;
 use kvorum_core::backend::RecoveredState;
-use kvorum_core::feature_level::FeatureLevelState;
-use kvorum_core::mvcc::MvccStore;
-use kvorum_core::raft_node::{RaftNodeOptions, RaftStart};
+use kvorum_core::raft_node::RaftNodeOptions;
 use kvorum_core::replica::{MembershipOptions, Replica, ReplicaOptions, UpgradeOptions};
 use kvorum_core::state_machine::restored_compact_revision;
-use kvorum_storage::{
-    DataDir, RaftLog, RaftLogOptions, StateStore, StateStoreOptions, StorageError, StoredMember,
-    catch_panic,
-};
+use kvorum_storage::DataDir;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::auth::authenticator::Authenticator;
 use crate::auth::shared_store::SharedAuthStore;
 use crate::clocks::monotonic::MonotonicClock;
-use crate::cluster::identity::MemberIdentity;
-use crate::cluster::{initial_state, rejected_data_dir};
 use crate::exit_reason::ExitReason;
 use crate::handle::MemberHandle;
 use crate::inspect::notices::Notices;
+use crate::member_files;
 use crate::metrics::collector::MetricsCollector;
 use crate::metrics::instruments::MemberMetrics;
 use crate::metrics::recorder::Recorder;
@@ -44,7 +38,6 @@ use crate::runtime::state::{
 };
 use crate::runtime::store_thread::StoreThread;
 use crate::runtime::{peer_bridge, store_recovery};
-use crate::self_replacement;
 use crate::settings::state::SettingsState;
 use crate::snapshot::download::SNAPSHOTS_MAX;
 use crate::start_error::StartError;
@@ -61,26 +54,13 @@ pub struct Member {
     _dir: Arc<Mutex<DataDir>>,
 }
 
-/// A member's open files and recovered state.
-struct OpenedStorage {
-    dir: DataDir,
-    identity: MemberIdentity,
-    state: Arc<StateStore>,
-    restored: RecoveredState,
-    store: MvccStore,
-    log: RaftLog,
-    start: RaftStart,
-    /// Members as listed in the data directory.
-    members: Vec<StoredMember>,
-}
-
 impl Member {
     /// Opens the data directory, recovers its state or bootstraps the member, and starts the threads.
     ///
     /// # Errors
     /// Returns an error if the data directory is unusable or its data is corrupt.
     pub fn start(options: MemberOptions, peers: Peers) -> Result<Self, StartError> {
-        let opened = open(&options, &peers)?;
+        let opened = member_files::open(&options, &peers)?;
         peers.clock().load(&options.data_dir);
         let store = opened.store;
         let machine = store_recovery::machine(&store, &opened.restored, &options);
@@ -291,105 +271,4 @@ fn spawn(
             context: "failed to start a thread",
             source,
         })
-}
-
-/// Opens the data directory. If it is corrupt and peers can repair it, the member is replaced with a new ID and state.
-fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, StartError> {
-    rejected_data_dir::check_not_rejected(&options.data_dir)?;
-    loop {
-        self_replacement::resume_rebuild(options, peers)?;
-        let error = match open_files(options, peers) {
-            Err(error) if self_replacement::is_recoverable(options, peers, &error) => {
-                error.to_string()
-            }
-            opened => return opened,
-        };
-        self_replacement::write_rebuild_marker(&options.data_dir, &error).map_err(|source| {
-            StartError::System {
-                context: "failed to mark the data directory as corrupt",
-                source,
-            }
-        })?;
-    }
-}
-
-fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, StartError> {
-    let mut dir = DataDir::open(&options.data_dir)?;
-    for warning in dir.warnings() {
-        tracing::warn!("{warning}");
-    }
-
-    let stored = initial_state::load_or_bootstrap(&mut dir, options, peers)?;
-    let identity = MemberIdentity {
-        cluster_id: stored.cluster_id,
-        member_id: stored.member_id,
-        name: options.name.clone(),
-    };
-
-    let cache = StateStoreOptions {
-        cache_bytes: options.value_cache_bytes / 4,
-    };
-    let disk = dir.state_disk();
-    let state_path = dir.path().join("state.redb");
-    let opened = catch_panic(&state_path, move || StateStore::open(disk, cache));
-    let (state, mut restored) = opened.map_err(storage)?;
-
-    // Check before writing anything, and before reading the log, whose format may also be unknown to this build.
-    supported_levels().check(FeatureLevelState::from_meta(&restored.meta).level)?;
-    let conf_state = initial_state::conf_state(&mut dir, &state, &mut restored)?;
-    let base = state.base().map_err(storage)?;
-    let log_options = RaftLogOptions {
-        segment_bytes: options.log_segment_bytes,
-        seed: random()?,
-        applied: Some(restored.applied.0),
-        base: base.map(|(index, term)| (index.0, term.0)),
-    };
-    let (log, recovered) = RaftLog::open(dir.log_disk(), log_options).map_err(storage)?;
-    state.clear_base(restored.applied).map_err(storage)?;
-
-    if let Some(torn) = &recovered.torn {
-        tracing::warn!(
-            ?torn,
-            "truncated an incomplete write at the end of the log; it was interrupted by a crash before it was \
-             acknowledged, unless the disk has corrupted it since"
-        );
-    }
-
-    tracing::info!(
-        entries = recovered.entries.len(),
-        applied = restored.applied.0,
-        sync_method = ?recovered.sync_method,
-        "recovered the log"
-    );
-
-    let start = RaftStart {
-        conf_state,
-        hard_state: recovered.hard_state,
-        entries: recovered.entries,
-        applied: restored.applied,
-        applied_term: restored.term,
-    };
-
-    let state = Arc::new(state);
-    let state_store = state.clone();
-    let tables = restored.clone();
-    let store_options = options.clone();
-    let store = catch_panic(&state_path, move || {
-        store_recovery::store(&state_store, &tables, &store_options)
-    });
-
-    Ok(OpenedStorage {
-        dir,
-        identity,
-        store: store.map_err(storage)?,
-        state,
-        restored,
-        log,
-        start,
-        members: stored.members,
-    })
-}
-
-fn storage(e: StorageError) -> StartError {
-    StartError::Storage(e)
 }

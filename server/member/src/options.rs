@@ -72,6 +72,8 @@ pub struct MemberOptions {
     pub value_cache_bytes: usize,
     /// Size of the key index at which puts are rejected, in bytes. History is compacted earlier if the policy allows it.
     pub index_bytes_max: usize,
+    /// Size of the key index in bytes above which the member does not start, because the host lacks the memory.
+    pub index_bytes_fatal: usize,
     /// Memory for large responses and for partly received requests, in bytes.
     pub large_request_bytes: usize,
     /// Amount of unflushed data in bytes above which proposals are delayed.
@@ -132,6 +134,7 @@ impl Default for MemberOptions {
             watch_progress_interval: Duration::from_secs(600),
             value_cache_bytes: 128 << 20,
             index_bytes_max: usize::MAX,
+            index_bytes_fatal: usize::MAX,
             large_request_bytes: 1 << 30,
             unflushed_bytes_max: 128 << 20,
             log_segment_bytes: 32 << 20,

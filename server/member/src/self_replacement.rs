@@ -1,5 +1,5 @@
-//! Automatic replacement of a member with corrupt data: quarantines the files, requests a new member ID from a peer,
-//! and rejoins with it.
+//! Automatic replacement of a member with corrupt data: requests a new member ID from a peer, quarantines the files,
+//! and rejoins.
 //!
 //! The member must not return under its old ID, because the lost files may contain entries that it acknowledged. A
 //! marker file records the progress, so that the process resumes after a crash; it is removed once the new identity is
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kvorum_core::membership::peer_urls;
 use kvorum_core::{ClusterId, Error, MemberId};
@@ -105,8 +105,7 @@ impl RebuildMarker {
 
 /// Removes the marker once the member no longer needs it.
 fn remove_marker(dir: &Path) -> Result<(), StartError> {
-    let removed = fs::remove_file(dir.join(MARKER)).and_then(|()| sync(dir));
-    removed.map_err(|e| prepare_error(dir, e))
+    cancel(dir).map_err(|e| prepare_error(dir, e))
 }
 
 fn sync(dir: &Path) -> io::Result<()> {
@@ -141,16 +140,59 @@ pub fn write_rebuild_marker(data_dir: &Path, reason: &str) -> io::Result<()> {
     marker.save(data_dir)
 }
 
-/// Returns `true` if a rebuild from peers would fix this error.
-pub(crate) fn is_recoverable(options: &MemberOptions, peers: &Peers, error: &StartError) -> bool {
-    error.is_corruption()
-        && peers.has_listener
-        && !other_peer_urls(options, stored(&options.data_dir).as_ref()).is_empty()
+/// Returns why the member in a data directory waits for its replacement, or `None` if it does not.
+#[must_use]
+pub fn reason(data_dir: &Path) -> Option<String> {
+    Some(RebuildMarker::load(data_dir).ok()??.reason)
 }
 
-/// Returns the identity in a data directory, if it is readable. The directory is locked only briefly.
-fn stored(data_dir: &Path) -> Option<StoredIdentity> {
-    DataDir::open(data_dir).ok()?.identity().cloned()
+/// Removes the mark for a rebuild, as for a member that has become a cluster of its own.
+///
+/// # Errors
+/// Fails if the marker cannot be removed.
+pub fn cancel(data_dir: &Path) -> io::Result<()> {
+    match fs::remove_file(data_dir.join(MARKER)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| sync(data_dir)),
+    }
+}
+
+/// Returns a notice for as long as the files from before a replacement are kept.
+#[must_use]
+pub fn notice(data_dir: &Path) -> Option<String> {
+    let quarantine = data_dir.join(QUARANTINE_DIR);
+    let certificates = if data_dir.join("pki").exists() {
+        " Its previous pki/admin.crt is revoked, so replace any copies of it."
+    } else {
+        ""
+    };
+    quarantine.is_dir().then(|| {
+        format!(
+            "This member's files were corrupt, and it was rebuilt under a new ID.{certificates} Check the disk, and \
+             then remove {}.",
+            quarantine.display()
+        )
+    })
+}
+
+/// Returns `true` if there is another member from which this one could be rebuilt.
+pub(crate) fn has_peers(
+    options: &MemberOptions,
+    peers: &Peers,
+    stored: Option<&StoredIdentity>,
+) -> bool {
+    peers.has_listener && !other_peer_urls(options, stored).is_empty()
+}
+
+/// Marks the directory as corrupt, and rebuilds this member. The directory must not be open.
+pub(crate) fn rebuild(
+    options: &MemberOptions,
+    peers: &Peers,
+    reason: &str,
+) -> Result<(), StartError> {
+    let dir = &options.data_dir;
+    write_rebuild_marker(dir, reason).map_err(|e| prepare_error(dir, e))?;
+    resume_rebuild(options, peers)
 }
 
 /// Returns the peer URLs of all other members in the directory and the settings.
@@ -189,10 +231,8 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
         return remove_marker(&dir);
     }
 
-    quarantine_files(&dir, &FILES).map_err(|e| prepare_error(&dir, e))?;
     tracing::warn!(
         reason = marker.reason,
-        quarantine_dir = %dir.join(QUARANTINE_DIR).display(),
         "member data is corrupt; requesting a replacement from a peer"
     );
     if is_done(&dir, peers, &marker, stored.as_ref())? {
@@ -226,6 +266,9 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
             request: Some(request),
         },
     )?;
+
+    // Until a quorum has granted the replacement, these files may be the best that the cluster has.
+    quarantine_member(&dir, old, data_dir.identity()).map_err(|e| prepare_error(&dir, e))?;
     let member_id = MemberId(response.member.map_or(0, |member| member.id));
     data_dir.replace_identity(StoredIdentity {
         cluster_id,
@@ -307,6 +350,15 @@ fn open_or_quarantine(path: &Path) -> Result<DataDir, StartError> {
     }
 }
 
+/// Moves the files of member `old` aside. A copy of its identity makes them a data directory for `kvorum recover`.
+fn quarantine_member(dir: &Path, old: MemberId, stored: Option<&StoredIdentity>) -> io::Result<()> {
+    quarantine_files(dir, &FILES)?;
+    if stored.is_some_and(|stored| stored.member_id == old) {
+        fs::copy(dir.join(IDENTITY), dir.join(QUARANTINE_DIR).join(IDENTITY))?;
+    }
+    Ok(())
+}
+
 /// Moves files into the quarantine directory, replacing older ones. Skips missing files and empty directories.
 fn quarantine_files(dir: &Path, names: &[&str]) -> io::Result<()> {
     let quarantine = dir.join(QUARANTINE_DIR);
@@ -341,9 +393,19 @@ fn request_until_accepted<T>(
 ) -> Result<T, StartError> {
     let removed = Error::MemberNotFound.to_string();
     let mut last_logged = String::new();
+    let mut duplicate_since = None;
 
     loop {
-        let reason = match peers.request_blocking(urls, request.clone(), REQUEST_TIMEOUT) {
+        let result = peers.request_blocking(urls, request.clone(), REQUEST_TIMEOUT);
+        let is_duplicate = matches!(result, Err(PeerRequestError::Duplicate));
+        duplicate_since = is_duplicate.then(|| duplicate_since.unwrap_or_else(Instant::now));
+        if duplicate_since.is_some_and(|since| since.elapsed() >= peers.duplicate_timeout()) {
+            return Err(StartError::Recovery(
+                PeerRequestError::Duplicate.to_string(),
+            ));
+        }
+
+        let reason = match result {
             Ok(response) => match parse(response) {
                 Ok(value) => return Ok(value),
                 Err(error) => error.to_string(),
@@ -405,7 +467,10 @@ fn request_replacement(
         member_id: old,
         run_id: random()?,
     };
-    peers.set_local_member(LocalMember::request_only(identity));
+    peers.set_local_member(LocalMember {
+        is_awaiting_replacement: true,
+        ..LocalMember::request_only(identity)
+    });
 
     let lacks_certificate =
         |response: &PeerReplaceResponse| peers.has_own_tls() && response.chain_der.is_empty();

@@ -12,7 +12,8 @@
 //! | `rebuild` | marks the files as unreliable, with the reason; the member then gets its state from its peers |
 //! | `pki/` | keys and certificates, if the cluster has its own CA; not managed by this crate |
 //! | `corrupt/` | the most recently quarantined files |
-//! | `restore-report` | data loss report of an automatic restore; not managed by this crate |
+//! | `data-loss` | report of lost writes; not managed by this crate |
+//! | `fenced` | why this member must not start; not managed by this crate |
 //! | `snapshot-*.spool` | incomplete snapshot for a client, left by a crash; removed at the next start |
 
 mod identity;
@@ -74,12 +75,12 @@ const MEMBER_ENTRIES: [&str; 12] = [
     "acme",
     "backup",
     "converted-at",
+    "data-loss",
+    "fenced",
     IDENTITY,
     LOCK,
     LOG,
     "not-started",
-    "rejected",
-    "restore-report",
     "restored-as",
     STORE,
     "taken-over-at",
@@ -195,7 +196,8 @@ impl DataDir {
                 first_missing: None,
                 reason: format!("the file is missing, but {STORE} exists"),
                 action: "if a restore into this directory was interrupted, run it again; \
-                         otherwise restore the file from a backup, because it identifies this member",
+                         otherwise move this directory aside, and either remove this member from its cluster and \
+                         add it again, or restore a backup".into(),
             }
             .into());
         }
@@ -249,6 +251,16 @@ impl DataDir {
         identity.save(&RealDisk::new(&self.path), IDENTITY)?;
         self.identity = Some(identity);
         Ok(())
+    }
+
+    /// Returns `true` if the log has any file.
+    ///
+    /// # Errors
+    /// Fails if the directory of the log cannot be read.
+    pub fn has_log(&self) -> Result<bool, StorageError> {
+        let path = self.path.join(LOG);
+        let mut files = fs::read_dir(&path).map_err(|e| StorageError::io(&path, "list", e))?;
+        Ok(files.next().is_some())
     }
 
     /// Returns warnings about problems that were repaired or need the operator, one line each.

@@ -1,5 +1,6 @@
 //! Errors of the storage layer. Messages name the file, the position and the recommended action.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,7 +27,7 @@ pub enum StorageError {
         /// In the Raft log: index of the first unreadable entry. All entries before it are intact.
         first_missing: Option<u64>,
         /// Recommended action.
-        action: &'static str,
+        action: Cow<'static, str>,
     },
     /// The file was written by a newer version.
     #[error(
@@ -52,8 +53,8 @@ pub enum StorageError {
     DevelopmentBuild(PathBuf),
     /// The key index of the state store does not fit into the memory limit. The files are intact.
     #[error(
-        "the key index needs about {index_mib} MiB of memory, which exceeds the memory limit: set memory-limit, and \
-         any limit of the container or service, to at least {}MiB; no data is lost",
+        "the key index needs about {index_mib} MiB of memory, which exceeds the available memory: raise the \
+         memory of the host, and any limit of the container or service, to at least {}MiB; no data is lost",
         index_mib * 4 + 16
     )]
     IndexTooLarge { index_mib: usize },
@@ -66,8 +67,8 @@ pub enum StorageError {
 }
 
 /// Recommended action for corruption that a member cannot repair by itself.
-pub(crate) const RESTORE: &str = "the file is corrupt; restore this member from a backup, or remove it from the \
-                                  cluster and add it again";
+pub(crate) const RESTORE: &str = "the file is corrupt; restore this member from a backup, or if its cluster has \
+                                  other members, remove it and add it again";
 
 fn format_offset(offset: Option<u64>) -> String {
     offset.map(|o| format!(" at byte {o}")).unwrap_or_default()
@@ -96,7 +97,7 @@ impl StorageError {
             offset: Some(offset),
             reason: reason.into(),
             first_missing: None,
-            action: RESTORE,
+            action: RESTORE.into(),
         }
     }
 
@@ -107,7 +108,7 @@ impl StorageError {
             offset: None,
             reason: reason.into(),
             first_missing: None,
-            action: RESTORE,
+            action: RESTORE.into(),
         }
     }
 

@@ -25,7 +25,7 @@ pub use data_dir::{DataDir, DataDirError, MemberOrigin, StoredIdentity, StoredMe
 pub use disk::{Disk, DiskFile, FlippedBit, MemDisk, OpenMode, RealDisk, SyncMethod};
 pub use error::StorageError;
 pub use raft_log::{
-    AppendStats, LogReader, RaftLog, RaftLogOptions, RecoveredLog, SegmentRecycler,
+    AppendStats, LogReader, MayLose, RaftLog, RaftLogOptions, RecoveredLog, SegmentRecycler,
 };
 pub use scratch_table::{ScratchTable, ScratchWriter};
 pub use slot_file::{OpenedSlots, SLOT_DATA_BYTES, SlotData, SlotFile};
@@ -33,8 +33,8 @@ pub use state_store::snapshot::{
     SnapshotChunkError, SnapshotHeader, SnapshotReader, SnapshotWriter, StagedDatabase,
 };
 pub use state_store::{
-    DefragStep, Defragmenter, FlushStats, FullDiskWait, StateStore, StateStoreOptions, StateView,
-    catch_panic, panic_as_corruption,
+    DefragStep, Defragmenter, FlushStats, FullDiskWait, LostRecords, StateStore, StateStoreOptions,
+    StateView, catch_panic, panic_as_corruption, salvage,
 };
 pub use verify::{ScrubStats, ScrubStep, Scrubber, VerifyReport, verify, verify_disks};
 

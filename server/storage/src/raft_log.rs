@@ -14,15 +14,18 @@
 //! The first frame of each segment repeats the hard state, so that old segments can be removed without losing it.
 //!
 //! `frame` and `segment` define the file format, `recovery` reads it back at startup, `reset` reconciles the log with
-//! the state store, and `recycler` manages segment files.
+//! the state store, and `recycler` manages segment files. `sync_marker` records how far the log was durable, and
+//! `repair` salvages a corrupt log.
 
 mod frame;
 mod reader;
 mod recovery;
 mod recycler;
+mod repair;
 mod reset;
 mod scrubber;
 mod segment;
+mod sync_marker;
 
 #[cfg(test)]
 mod tests;
@@ -32,12 +35,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kvorum_core::raft_log::{Entry, HardState, LogBatch};
+use kvorum_core::raft_log::{Entry, HardState, LogBatch, LogLoss};
 
 pub use reader::LogReader;
 pub use recovery::TornTail;
 pub(crate) use recovery::{LogReplay, SegmentListing, SegmentReader};
 pub use recycler::SegmentRecycler;
+pub use repair::MayLose;
 pub(crate) use scrubber::SegmentScrubber;
 pub(crate) use segment::is_development_segment;
 
@@ -47,6 +51,7 @@ use crate::error::StorageError;
 
 use frame::{FrameWriter, LastEntry, OVERHEAD, batch_len};
 use segment::{SegmentId, round_up_to_block};
+use sync_marker::{SyncMarker, SyncMarkerFile};
 
 /// Maximum size of a frame with several log batches in bytes. A larger single batch gets a frame of its own.
 const MAX_FRAME: usize = 16 << 20;
@@ -78,6 +83,13 @@ impl Default for RaftLogOptions {
     }
 }
 
+impl RaftLogOptions {
+    fn aligned_segment_bytes(&self) -> u64 {
+        let bytes = round_up_to_block(usize::try_from(self.segment_bytes).unwrap_or(BLOCK));
+        bytes.max(2 * BLOCK) as u64
+    }
+}
+
 /// Content of the log after recovery.
 #[derive(Clone, Debug)]
 pub struct RecoveredLog {
@@ -90,6 +102,10 @@ pub struct RecoveredLog {
     pub was_reset: bool,
     /// Interrupted write that was discarded, if any.
     pub torn: Option<TornTail>,
+    /// Entries that may be missing, also from earlier starts until [`RaftLog::clear_loss`] is called.
+    pub loss: Option<LogLoss>,
+    /// Corruption that was repaired, if any.
+    pub repaired: Option<StorageError>,
     /// How appends become durable on this file system.
     pub sync_method: SyncMethod,
 }
@@ -123,8 +139,7 @@ pub struct RaftLog {
     tail: LastEntry,
     sequence: u64,
     previous_crc: u32,
-    /// True if the last frame is a sync marker, whose loss would be harmless.
-    is_marker_last: bool,
+    marker: SyncMarkerFile,
     /// Set by a failed write or sync. All further writes are rejected.
     poisoned: bool,
 }
@@ -238,9 +253,7 @@ impl RaftLog {
         disk: Arc<dyn Disk>,
         options: RaftLogOptions,
     ) -> Result<(Self, RecoveredLog), StorageError> {
-        let segment_bytes =
-            round_up_to_block(usize::try_from(options.segment_bytes).unwrap_or(BLOCK));
-        let segment_bytes = segment_bytes.max(2 * BLOCK) as u64;
+        let segment_bytes = options.aligned_segment_bytes();
         let mut listing = SegmentListing::read(&*disk)?;
         discard_unfinished(&*disk, &mut listing)?;
 
@@ -264,10 +277,15 @@ impl RaftLog {
         let recycler =
             SegmentRecycler::new(disk.clone(), segment_bytes, seed, next_id, spares, ready);
 
+        // The loss must be durable before the next frame overwrites its evidence.
+        let previous = SyncMarker::read(&*disk)?.unwrap_or_default();
+        let loss = LogLoss::merge(previous.loss, replay.possible_loss());
+        let marker = SyncMarker { loss, ..previous };
+
         let torn = replay.torn.take();
         let entries = std::mem::take(&mut replay.entries);
         let base = (replay.base.index, replay.base.term);
-        let mut log = Self::resume(disk, recycler, replay)?;
+        let mut log = Self::resume(disk, recycler, replay, marker)?;
 
         let mut recovered = RecoveredLog {
             entries: entries.into(),
@@ -275,6 +293,8 @@ impl RaftLog {
             base,
             was_reset: false,
             torn,
+            loss,
+            repaired: None,
             sync_method: log.active.method,
         };
         // Complete a snapshot installation that a crash interrupted before the log was reset.
@@ -293,6 +313,7 @@ impl RaftLog {
         disk: Arc<dyn Disk>,
         recycler: SegmentRecycler,
         mut replay: LogReplay,
+        marker: SyncMarker,
     ) -> Result<Self, StorageError> {
         let active = match replay.highest.pop() {
             Some((file_id, highest)) => {
@@ -320,6 +341,7 @@ impl RaftLog {
 
         let (sequence, previous_crc) = replay.last_frame.unwrap_or_default();
         Ok(Self {
+            marker: SyncMarkerFile::create(disk.clone(), marker)?,
             disk,
             recycler,
             buffer: AlignedBuffer::new(),
@@ -330,7 +352,6 @@ impl RaftLog {
             tail: replay.tail,
             sequence,
             previous_crc,
-            is_marker_last: false,
             poisoned: false,
         })
     }
@@ -353,7 +374,6 @@ impl RaftLog {
             rest = remaining;
             if chunk.iter().any(|g| !g.is_empty()) {
                 self.write_frame(chunk, ExtraRecord::None, bytes, &mut stats)?;
-                self.is_marker_last = false;
             }
         }
 
@@ -384,27 +404,45 @@ impl RaftLog {
         self.released
     }
 
-    /// Writes an empty frame, if the last frame contains data and the segment has space. It proves that the last frame
-    /// was durable, so that recovery reports later corruption to it instead of discarding it as a torn write. Call it
-    /// when the log is idle, and before a clean shutdown.
+    /// Records that all frames are durable, so that recovery reports their loss instead of taking it for a torn write.
+    /// Call it from time to time, and before a clean shutdown.
     ///
     /// # Errors
-    /// Returns the same errors as `append`.
+    /// Returns an error if the disk fails. The log then rejects all further writes.
     pub fn write_sync_marker(&mut self) -> Result<(), StorageError> {
+        self.write_marker(self.marker.written.loss)
+    }
+
+    /// Records that [`RecoveredLog::loss`] is settled.
+    ///
+    /// # Errors
+    /// Returns the same errors as `write_sync_marker`.
+    pub fn clear_loss(&mut self) -> Result<(), StorageError> {
+        self.write_marker(None)
+    }
+
+    /// Returns the number of frames since the last sync marker.
+    #[must_use]
+    pub fn unmarked_frames(&self) -> u64 {
+        self.sequence - self.marker.written.sequence
+    }
+
+    fn write_marker(&mut self, loss: Option<LogLoss>) -> Result<(), StorageError> {
         self.check_usable()?;
-        if self.is_marker_last || self.sequence == 0 || self.active.free_bytes() < BLOCK as u64 {
+        let marker = SyncMarker {
+            sequence: self.sequence,
+            last_index: self.tail.index,
+            term: self.hard_state.term,
+            vote: self.hard_state.vote,
+            loss,
+        };
+        if marker == self.marker.written {
             return Ok(());
         }
 
-        let mut stats = AppendStats::default();
-        let batch = LogBatch {
-            hard_state: Some(self.hard_state),
-            ..LogBatch::default()
-        };
-        let batches = std::slice::from_ref(&batch);
-        self.write_frame(batches, ExtraRecord::None, OVERHEAD, &mut stats)?;
-        self.is_marker_last = true;
-        Ok(())
+        let written = self.marker.write(marker);
+        self.poisoned |= written.is_err();
+        written
     }
 
     /// Returns a handle that creates and recycles segment files, for use on another thread.
@@ -545,6 +583,11 @@ impl RaftLog {
         self.sequence = sequence;
         self.previous_crc = crc;
         self.record_written(batches, extra);
+
+        let marked = self.marker.written;
+        if (marked.term, marked.vote) != (self.hard_state.term, self.hard_state.vote) {
+            self.write_sync_marker()?;
+        }
         Ok(())
     }
 

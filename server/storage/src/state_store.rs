@@ -19,6 +19,7 @@ mod full_disk;
 mod lookup;
 mod panic_context;
 mod read_guard;
+mod salvage;
 pub mod snapshot;
 mod store_metadata;
 mod view;
@@ -56,6 +57,7 @@ pub(crate) use database_file::is_incoming;
 pub use defrag::{DefragStep, Defragmenter};
 pub use full_disk::FullDiskWait;
 pub use panic_context::panic_as_corruption;
+pub use salvage::{LostRecords, salvage};
 pub use view::StateView;
 
 /// Format version that this build writes, and the highest that it can read.

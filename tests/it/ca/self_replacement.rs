@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Instant;
 
 use kvorum_pki::Serial;
-use kvorum_tests::cli::text;
+use kvorum_tests::cli::{run_cli, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::tls::{Files, certificates};
@@ -83,6 +83,18 @@ async fn rebuilt_member_gets_new_certificates() {
         }
     })
     .await;
+
+    cluster.wait_output(0, &["status"], |status| {
+        status.contains("previous pki/admin.crt is revoked")
+    });
+
+    // The files that were moved aside are a data directory of their own.
+    let quarantine = cluster.members[2].data_dir.join("corrupt");
+    let salvaged = run_cli(
+        &quarantine,
+        &["recover", "--force-single", "--sole-survivor"],
+    );
+    assert!(salvaged.status.success(), "{}", text(&salvaged));
 
     let local = own.connect(cluster.members[2].address()).await;
     let found = local.expect("accepted").call(get("k")).await;

@@ -110,13 +110,11 @@ fn restores_backup_only_if_enabled() {
         let kept = fs::read(data_dir.join("corrupt").join(file)).expect("kept");
         assert!(kept[4096.min(intact_bytes)..] == corrupted[4096.min(intact_bytes)..]);
 
-        site.wait_output(1, &["status"], |status| {
-            status.contains("Restored from backup")
-        });
+        site.wait_output(1, &["status"], |status| status.contains("Data loss"));
         site.wait_output(1, &["config", "get", "cluster-name"], |name| {
             name.trim() == "harbor"
         });
-        fs::remove_file(data_dir.join("restore-report")).expect("exists");
+        fs::remove_file(data_dir.join("data-loss")).expect("exists");
 
         until(|| {
             let status = text(&site.member(1).run_cli(&["status"]));

@@ -117,7 +117,10 @@ impl Simulation {
         }
 
         let pauses_unnoticed = self.config.pauses_unnoticed;
-        let running = self.members.values().filter(|m| m.running.is_some());
+        let running = self
+            .members
+            .values()
+            .filter(|m| m.running.is_some() && !m.is_reverted);
         let candidates = running.filter(|m| pauses_unnoticed || !m.paused);
         let mut up: Vec<u64> = candidates.map(|m| m.id).collect();
 

@@ -40,6 +40,16 @@ pub enum Fault {
     FullDisk,
     /// Bits flip in the state store's file.
     BitFlip,
+    /// A bit flips in the log of a stopped member.
+    LogBitFlip,
+    /// The last frames of a stopped member's log read as zeros.
+    ZeroLogTail,
+    /// The first member is reverted to an image from before the others joined.
+    Revert,
+    /// A stopped member loses its state store, its log or all but its certificates, or has an old state store.
+    LoseFiles,
+    /// A corrupt copy of a running member starts elsewhere, and requests its replacement.
+    Copy,
     /// A member's clock rate changes.
     ClockRate,
     /// Leadership is transferred on request.
@@ -64,8 +74,8 @@ pub enum Fault {
     GatedCommand,
 }
 
-/// Faults that are drawn at random: all except `PauseLeader`, which has its own profile.
-pub(crate) const FAULTS: [Fault; 26] = [
+/// Faults that are drawn at random: all except those that have their own profile.
+pub(crate) const FAULTS: [Fault; 28] = [
     Fault::Crash,
     Fault::CrashAll,
     Fault::Kill,
@@ -81,6 +91,8 @@ pub(crate) const FAULTS: [Fault; 26] = [
     Fault::SyncError,
     Fault::FullDisk,
     Fault::BitFlip,
+    Fault::LogBitFlip,
+    Fault::ZeroLogTail,
     Fault::ClockRate,
     Fault::Transfer,
     Fault::AddLearner,
@@ -116,11 +128,19 @@ pub enum Profile {
     Leases,
     /// Rolling upgrades and rollbacks, with pauses and crashes.
     Upgrades,
+    /// Damaged logs, while members lag and crash.
+    Logs,
+    /// A cluster grows from one member, which is then reverted.
+    Reverts,
+    /// Missing and stale files.
+    Files,
+    /// Copies of running members.
+    Copies,
 }
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Self); 9] = [
+    pub const ALL: [(&'static str, Self); 13] = [
         ("swarm", Self::Swarm),
         ("calm", Self::Calm),
         ("disks", Self::Disks),
@@ -130,6 +150,10 @@ impl Profile {
         ("duplicates", Self::Duplicates),
         ("leases", Self::Leases),
         ("upgrades", Self::Upgrades),
+        ("logs", Self::Logs),
+        ("reverts", Self::Reverts),
+        ("files", Self::Files),
+        ("copies", Self::Copies),
     ];
 
     /// Looks up a profile by name.
@@ -189,6 +213,32 @@ impl Profile {
                 F::Isolate,
                 F::Crash,
             ],
+            Self::Logs => &[
+                F::LogBitFlip,
+                F::LogBitFlip,
+                F::ZeroLogTail,
+                F::Isolate,
+                F::Isolate,
+                F::CrashAll,
+            ],
+            Self::Reverts => &[
+                F::Revert,
+                F::Revert,
+                F::AddLearner,
+                F::AddLearner,
+                F::Promote,
+                F::Promote,
+                F::Transfer,
+                F::Crash,
+            ],
+            Self::Files => &[
+                F::LoseFiles,
+                F::LoseFiles,
+                F::Isolate,
+                F::Crash,
+                F::Transfer,
+            ],
+            Self::Copies => &[F::Copy],
             Self::Members => &[
                 F::AddLearner,
                 F::Promote,
@@ -290,6 +340,7 @@ impl SimConfig {
 
         let members = match profile {
             Profile::Swarm => rng.pick(&[1, 3, 3, 3, 3, 3, 3, 5, 5, 5]),
+            Profile::Reverts => 1,
             _ => rng.pick(&[3, 3, 3, 5]),
         };
 
@@ -301,7 +352,7 @@ impl SimConfig {
             watchers: 1 + rng.index(5),
             keys: rng.pick(&[3, 8, 10, 10, 12]),
             think_us: match profile {
-                Profile::Leases => (0, 100_000),
+                Profile::Leases | Profile::Reverts => (0, 100_000),
                 _ => rng.pick(&[(0, 2_000), (0, 20_000), (1_000, 60_000)]),
             },
             timeout_us: rng.pick(&[
@@ -313,6 +364,7 @@ impl SimConfig {
             fault_every_us: match profile {
                 // Checkpoints need a stable leader.
                 Profile::Leases => rng.pick(&[2_000_000, 8_000_000, 8_000_000]),
+                Profile::Reverts => 300_000,
                 _ => rng.pick(&[300_000, 1_000_000, 1_000_000, 3_000_000]),
             },
             delay_us: match profile {
@@ -346,7 +398,7 @@ impl SimConfig {
             digest_interval_ms: rng.pick(&[200, 1_000, 5_000]),
             clock_permille: if calm { 0 } else { rng.pick(&[0, 20, 100]) },
             durable_log: rng.one_in(2),
-            strict: rng.one_in(2),
+            strict: rng.one_in(2) && profile != Profile::Reverts,
             auto_promote: rng.one_in(2),
             pauses_unnoticed: matches!(
                 profile,

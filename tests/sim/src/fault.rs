@@ -1,13 +1,17 @@
 //! Fault injection and recovery. Start at `Simulation::inject_fault`.
 //!
-//! Network, disk and process faults are here. `membership` and `upgrade` contain the operator's actions.
+//! Network, disk and process faults are here. `files` damages files, and `lasting` has the faults that do not
+//! end. `membership` and `upgrade` contain the operator's actions.
 
+mod files;
+mod lasting;
 mod membership;
 pub(crate) mod upgrade;
 
 use crate::check::Checked;
 use crate::client::ClientOp;
 use crate::config::{Fault, Span, within};
+use crate::member::Member;
 use crate::simulation::{Event, MemberEvent, Simulation};
 
 /// The end of a fault.
@@ -36,7 +40,12 @@ impl Simulation {
         self.start_new_members();
 
         let faults = self.config.faults.clone();
-        let fault = self.rng.pick(&faults);
+        let needs_image = faults.contains(&Fault::Revert) && self.stats.faults.is_empty();
+        let fault = if needs_image {
+            Fault::Revert
+        } else {
+            self.rng.pick(&faults)
+        };
         self.stats.fault(fault);
         let ids: Vec<u64> = self
             .members
@@ -76,6 +85,10 @@ impl Simulation {
             | Fault::SyncError
             | Fault::FullDisk
             | Fault::BitFlip => self.inject_disk_fault(fault, id),
+            Fault::LogBitFlip | Fault::ZeroLogTail => return self.damage_log(fault, id),
+            Fault::Revert => self.revert_first_member(),
+            Fault::LoseFiles => self.lose_files(id),
+            Fault::Copy => self.start_copy(id),
             Fault::ClockRate => self.change_clock(id),
             Fault::Transfer
             | Fault::AddLearner
@@ -180,11 +193,7 @@ impl Simulation {
     /// Flips bits in a member's state store, unless that would leave no quorum of intact voters.
     fn flip_bits(&mut self, id: u64) {
         let voters = self.voters();
-        let lost = |v: &&u64| {
-            self.members
-                .get(v)
-                .is_none_or(|m| m.retired || m.bits_flipped)
-        };
+        let lost = |v: &&u64| self.members.get(v).is_none_or(Member::is_damaged);
         let bad = voters.iter().filter(lost).count();
         let allowed = voters.len().saturating_sub(1) / 2;
         let already_corrupt = self.members.get(&id).is_some_and(|m| m.bits_flipped);
@@ -281,6 +290,7 @@ impl Simulation {
         if let Some(member) = self.members.get_mut(&id) {
             member.stalled = false;
             member.full = false;
+            member.has_no_space = false;
             member.slow_us = 0;
             member.disks.clear_faults();
             self.trace_line(id, || "has a healthy disk again");

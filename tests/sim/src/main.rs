@@ -17,7 +17,8 @@ usage: cargo xtask sim [OPTIONS]
   --seed SEED     run only this seed
   --trace         print the events of the run
   --ops N         client requests per seed (10,000)
-  --profile NAME  swarm, calm, disks, partitions, pauses, members, duplicates, leases or upgrades (swarm)
+  --profile NAME  swarm, calm, disks, partitions, pauses, members, duplicates, leases, upgrades, logs,
+                  reverts, files or copies (swarm)
   --mutant NAME   enable this deliberate bug
   --jobs N        number of threads (all cores)
   --keep-going    continue after a failing seed";

@@ -21,16 +21,17 @@ use kvorum_core::replica::{
     META_CONF_STATE, MembershipOptions, Replica, ReplicaOptions, ReplicaOutput, StoreAccess,
     UpgradeOptions,
 };
+use kvorum_core::start_decision::{FileState, IdentityFile, StartDecision, StartEvidence};
 use kvorum_core::state_machine::{
     restored_compact_revision, restored_digest, restored_finished_compaction,
 };
 use kvorum_core::watch::{EventBatch, WatchHub, WatchResponseHeader};
-use kvorum_core::{Index, StateMachine, StateMachineOptions, Term};
+use kvorum_core::{Index, MemberId, StateMachine, StateMachineOptions, Term};
 use kvorum_oracle::generate::SeededRandom;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_storage::{
-    MemDisk, RaftLog, RaftLogOptions, RecoveredLog, StagedDatabase, StateStore, StateStoreOptions,
-    StorageError,
+    MayLose, MemDisk, RaftLog, RaftLogOptions, RecoveredLog, StagedDatabase, StateStore,
+    StateStoreOptions, StorageError,
 };
 use prost::Message as _;
 
@@ -146,6 +147,8 @@ pub(crate) struct Member {
     /// Incremented on every start and stop, so that events for an earlier process are discarded.
     pub(crate) incarnation: u64,
     pub(crate) disks: Disks,
+    /// Stands for the identity file. The certificates are never lost.
+    pub(crate) identity: IdentityFile,
     pub(crate) clock: Clock,
     pub(crate) running: Option<Box<Running>>,
     /// While the member is paused, its events are deferred.
@@ -158,6 +161,18 @@ pub(crate) struct Member {
     pub(crate) wrote_commit: u64,
     /// Bits were flipped, so its files may be rejected.
     pub(crate) bits_flipped: bool,
+    /// Its log was damaged, and it has not caught up since.
+    pub(crate) has_damaged_log: bool,
+    /// It has lost files, so it may be rejected.
+    pub(crate) has_lost_files: bool,
+    /// Its state store cannot be flushed, and it has no memory for unflushed data.
+    pub(crate) has_no_space: bool,
+    /// Copy of its disks from an earlier time.
+    pub(crate) image: Option<Disks>,
+    /// A copy of it has requested its replacement.
+    pub(crate) is_copied: bool,
+    /// It runs on such a copy. Clients avoid it, and it must be fenced.
+    pub(crate) is_reverted: bool,
     /// Removed from the cluster or corrupt; never restarted.
     pub(crate) retired: bool,
     /// Highest feature level of its build, and of all builds that it has had.
@@ -190,6 +205,8 @@ pub(crate) struct Running {
     pub(crate) staged: Option<Box<StagedDatabase>>,
     pub(crate) checked_applied: u64,
     pub(crate) retained_bytes: u64,
+    /// Heartbeats that it has received while serving from a reverted disk.
+    pub(crate) heartbeats_while_reverted: u64,
     /// Pending log read for the store thread.
     pub(crate) log_read: Option<kvorum_core::raft_log::LogRead>,
 }
@@ -214,6 +231,8 @@ pub(crate) enum StartError {
     /// The disk failed during startup.
     Disk(String),
     Corrupt(String),
+    /// It has created a cluster of its own, and starts again.
+    NewCluster,
     /// The build does not support the feature level of the files.
     Unsupported(Unsupported),
 }
@@ -241,6 +260,11 @@ impl Member {
             id,
             incarnation: 0,
             disks: Disks::new(config),
+            identity: if id <= config.members {
+                IdentityFile::Created
+            } else {
+                IdentityFile::Joined
+            },
             clock: Clock::new(permille, rng.below(1 << 40)),
             running: None,
             paused: false,
@@ -249,6 +273,12 @@ impl Member {
             slow_us: 0,
             wrote_commit: 0,
             bits_flipped: false,
+            has_damaged_log: false,
+            has_lost_files: false,
+            has_no_space: false,
+            image: None,
+            is_copied: false,
+            is_reverted: false,
             retired: false,
             level_max: config.level_max,
             level_max_ever: config.level_max,
@@ -295,6 +325,29 @@ impl Member {
         seed: u64,
     ) -> Result<Started, StartError> {
         let (state, restored) = StateStore::open(Arc::new(self.disks.state.clone()), options())?;
+        let presence = |is_missing| {
+            if is_missing {
+                FileState::Missing
+            } else {
+                FileState::Present
+            }
+        };
+        let mut evidence = StartEvidence {
+            identity: self.identity,
+            state: presence(restored.applied == Index(0)),
+            log: presence(self.disks.log.dump().is_empty()),
+            has_cluster_certificates: true,
+            has_peers: true,
+            ..StartEvidence::default()
+        };
+        if evidence.decide() == StartDecision::Bootstrap {
+            drop(state);
+            self.bootstrap(&[self.id], None)?;
+            self.identity = IdentityFile::Created;
+            return Err(StartError::NewCluster);
+        }
+        expect_run(&evidence)?;
+
         let supported = SupportedLevels::new(1, self.level_max);
         let level = FeatureLevelState::from_meta(&restored.meta).level;
         supported.check(level).map_err(StartError::Unsupported)?;
@@ -306,7 +359,9 @@ impl Member {
             applied: Some(restored.applied.0),
             base,
         };
-        let (log, recovered) = RaftLog::open(Arc::new(self.disks.log.clone()), log_options)?;
+        let log_disk = Arc::new(self.disks.log.clone());
+        let (log, recovered) =
+            RaftLog::open_or_repair(log_disk, log_options, restored.term.0, MayLose::Entries)?;
         state.clear_base(restored.applied)?;
 
         let state = Arc::new(state);
@@ -317,7 +372,10 @@ impl Member {
             entries: recovered.entries.clone(),
             applied: restored.applied,
             applied_term: restored.term,
+            loss: recovered.loss,
         };
+        evidence.has_irrecoverable_entries = start.has_irrecoverable_entries(MemberId(self.id));
+        expect_run(&evidence)?;
 
         let options = replica_options(self.id, config, boot, seed, supported);
         let replica = Replica::new(options, start, state_machine)
@@ -343,6 +401,7 @@ impl Member {
             staged: None,
             checked_applied: restored.applied.0,
             retained_bytes: config.retained_segments as u64 * config.segment_bytes,
+            heartbeats_while_reverted: 0,
             log_read: None,
         };
 
@@ -352,9 +411,25 @@ impl Member {
         })
     }
 
+    /// Returns `true` if its files may lack something that it has acknowledged.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.retired
+            || self.bits_flipped
+            || self.has_lost_files
+            || self.has_damaged_log
+            || self.is_reverted
+    }
+
     /// Returns the member's local time.
     pub(crate) fn now_ms(&self, sim_us: u64) -> u64 {
         self.clock.now_ms(sim_us)
+    }
+}
+
+fn expect_run(evidence: &StartEvidence) -> Result<(), StartError> {
+    match evidence.decide() {
+        StartDecision::Run => Ok(()),
+        decision => Err(StartError::Corrupt(format!("{decision:?}"))),
     }
 }
 

@@ -21,6 +21,8 @@ pub(crate) struct SimNetwork {
     lost_ppm: u64,
     late_ppm: u64,
     duplicated_ppm: u64,
+    /// Sender and channel whose messages are all lost, without the sender noticing.
+    pub(crate) blocked: Option<(u64, PeerChannel)>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -41,6 +43,7 @@ impl SimNetwork {
             lost_ppm: config.lost_ppm,
             late_ppm: config.late_ppm,
             duplicated_ppm: config.duplicated_ppm,
+            blocked: None,
         }
     }
 
@@ -65,6 +68,7 @@ impl SimNetwork {
     /// Stops losing, delaying and duplicating messages.
     pub(crate) fn end_faults(&mut self) {
         self.restore_all();
+        self.blocked = None;
         self.lost_ppm = 0;
         self.late_ppm = 0;
         self.duplicated_ppm = 0;
@@ -96,6 +100,9 @@ impl SimNetwork {
         to: u64,
         channel: PeerChannel,
     ) -> DeliveryOutcome {
+        if self.blocked == Some((from, channel)) {
+            return DeliveryOutcome::Lost(false);
+        }
         if !self.passes(from, to) {
             return DeliveryOutcome::Lost(self.rng.one_in(2));
         }

@@ -34,6 +34,14 @@ pub struct RunStats {
     pub cuts: u64,
     /// Members whose files were found to be corrupt.
     pub corrupt_members: u64,
+    /// Logs that were repaired at a start.
+    pub repairs: u64,
+    /// Starts with a log that may have lost entries.
+    pub log_losses: u64,
+    /// Reverted members that were fenced.
+    pub fenced: u64,
+    /// Faults during which the cluster had to make progress.
+    pub lasting_faults: u64,
     /// Requested membership changes.
     pub changes: u64,
     /// Members that learned of their removal.
@@ -86,6 +94,10 @@ impl RunStats {
             (&mut self.starts, other.starts),
             (&mut self.cuts, other.cuts),
             (&mut self.corrupt_members, other.corrupt_members),
+            (&mut self.repairs, other.repairs),
+            (&mut self.log_losses, other.log_losses),
+            (&mut self.fenced, other.fenced),
+            (&mut self.lasting_faults, other.lasting_faults),
             (&mut self.changes, other.changes),
             (&mut self.removed, other.removed),
             (&mut self.snapshots, other.snapshots),
@@ -118,6 +130,7 @@ impl fmt::Display for RunStats {
              {} changes requested, {} removed\n\
              network: {} messages, {} lost, {} partitions, {} rejected\n\
              disks: {} slow, {} stalled, {} sync errors, {} full, {} with flipped bits, {} corrupt members\n\
+             files: {} logs repaired, {} starts with a possible loss, {} members fenced; {} lasting faults\n\
              raft: {} terms with a leader, {} entries applied, {} read back, {} snapshots sent, {} installed\n\
              upgrades: {} upgrades, {} rollbacks, {} level increases, {} exits of outdated builds\n\
              {} keys with an inconclusive linearizability check",
@@ -145,6 +158,10 @@ impl fmt::Display for RunStats {
             of(&[Fault::FullDisk]),
             of(&[Fault::BitFlip]),
             self.corrupt_members,
+            self.repairs,
+            self.log_losses,
+            self.fenced,
+            self.lasting_faults,
             self.elections,
             self.entries,
             self.entries_read,

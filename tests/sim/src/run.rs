@@ -135,6 +135,7 @@ fn simulate(sim: &mut Simulation) -> Checked {
         ));
     }
 
+    sim.check_progress_despite_fault()?;
     sim.quiet = true;
     let until = sim.now_us() + LEASES_US;
     if !sim.run_until(until, Simulation::is_settled)? {
@@ -170,6 +171,9 @@ impl Simulation {
             if member.retired {
                 continue;
             }
+            if member.is_reverted {
+                return format!("one history: reverted member {id} is not fenced");
+            }
             let Some(running) = member.running.as_ref() else {
                 return format!("member {id} is not running");
             };
@@ -194,7 +198,7 @@ impl Simulation {
     }
 
     /// Describes the state of each member that the most advanced one knows.
-    fn describe_members(&self) -> String {
+    pub(crate) fn describe_members(&self) -> String {
         let describe = |id: u64| {
             let Some(running) = self.members.get(&id).and_then(|m| m.running.as_deref()) else {
                 return format!("{id} is not running");

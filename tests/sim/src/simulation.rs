@@ -361,7 +361,7 @@ impl Simulation {
         let up = self
             .members
             .values()
-            .filter(|m| m.running.is_some() && !m.paused);
+            .filter(|m| m.running.is_some() && !m.paused && !m.is_reverted);
         up.map(|m| m.id).collect()
     }
 
@@ -376,6 +376,7 @@ impl Simulation {
 
         self.members
             .values()
+            .filter(|m| !m.is_reverted)
             .filter(leads)
             .max_by_key(term)
             .map(|m| m.id)

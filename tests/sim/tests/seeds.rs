@@ -3,6 +3,7 @@
 //! `KVORUM_TEST_SIM_SEEDS` multiplies the number of seeds of each test.
 
 use std::process::Command;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_sim::{Mutant, Profile, SimRequest, SimResult, run};
 
@@ -54,6 +55,31 @@ fn no_violations_without_mutant() {
         for seed in 1..=scaled(5) {
             let SimResult { violation, .. } = run(params(seed, 1_000, profile), false);
             assert_eq!(violation, None, "{} seed {seed}", profile.name());
+        }
+    }
+}
+
+/// A failure here is a real violation. It prints the command that reproduces it.
+#[test]
+fn no_violations_with_fresh_seeds() {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let first = now.expect("the clock is set").as_secs();
+    eprintln!("fresh seeds from {first}");
+
+    for profile in [
+        Profile::Logs,
+        Profile::Reverts,
+        Profile::Files,
+        Profile::Members,
+        Profile::Partitions,
+    ] {
+        for seed in first..first + scaled(3) {
+            let SimResult { violation, .. } = run(params(seed, 1_000, profile), false);
+            let command = format!(
+                "cargo xtask sim --seed {seed} --ops 1000 --profile {}",
+                profile.name()
+            );
+            assert_eq!(violation, None, "{command}");
         }
     }
 }
@@ -150,4 +176,29 @@ fn detects_stale_checkpoint() {
 #[test]
 fn detects_skipped_unknown_command() {
     assert_detected(Mutant::SkippedUnknownCommand, Profile::Upgrades, 2_000, 200);
+}
+
+#[test]
+fn detects_trusted_torn_tail() {
+    assert_detected(Mutant::TrustedTornTail, Profile::Logs, 2_000, 200);
+}
+
+#[test]
+fn detects_unchecked_fork() {
+    assert_detected(Mutant::UncheckedFork, Profile::Reverts, 2_000, 200);
+}
+
+#[test]
+fn detects_cluster_created_from_certificates() {
+    assert_detected(Mutant::CreatedFromCertificates, Profile::Files, 2_000, 200);
+}
+
+#[test]
+fn detects_replacement_of_connected_member() {
+    assert_detected(Mutant::ReplacedWhileConnected, Profile::Copies, 2_000, 50);
+}
+
+#[test]
+fn detects_stalled_leader() {
+    assert_detected(Mutant::StalledLeaderStays, Profile::Calm, 200, 20);
 }

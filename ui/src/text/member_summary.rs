@@ -70,6 +70,10 @@ fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
     if member.name.is_empty() {
         return (MemberState::New, "Not started".to_owned());
     }
+    if member.is_awaiting_replacement {
+        let status = "Corrupt, waiting for replacement";
+        return (MemberState::Unreachable, status.to_owned());
+    }
     if let Some(since) = member.unreachable_since_unix_ms {
         let downtime_ms = overview.now.unix_ms.saturating_sub(since);
         return (

@@ -7,7 +7,9 @@ use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{MemberRole, MemberStatus, Overview, format};
 
+use super::cluster_input::ClusterInput;
 use super::tracker::{Tracker, link};
+use crate::process::member_health::MemberHealth;
 
 /// Lag in log entries above which the check fails (etcd: SnapshotCatchUpEntries), and above which it keeps failing.
 const LAG_FAIL: u64 = 5000;
@@ -69,6 +71,30 @@ pub(super) fn members_down(overview: &Overview) -> impl Iterator<Item = HealthCh
                 .with_remedy(link("View members", "/members"))
         }
     })
+}
+
+/// Reports the members that cannot reach others which this member can. Its own view alone would count them as online.
+pub(super) fn links_down(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
+    let members = &input.overview.members;
+    let check = |(member, report): (&MemberStatus, &MemberHealth)| {
+        let online = members
+            .iter()
+            .filter(|other| other.unreachable_since_unix_ms.is_none());
+        let cut_off = online.filter(|other| report.unreachable.contains(&other.id));
+        let names: Vec<_> = cut_off.map(member_label).collect();
+        let subject = member_label(member);
+
+        (!names.is_empty()).then(|| {
+            let detail = format!(
+                "{subject} is running, but cannot connect to {}, so fewer failures are tolerated. Check the firewalls \
+                 and routes to the peer ports.",
+                names.join(" and ")
+            );
+            let check = HealthCheck::new(CheckName::MemberDown, Warning, "Link down", detail);
+            check.about(&subject).with_remedy(link("View members", "/members"))
+        })
+    };
+    input.reporting().filter_map(check).collect()
 }
 
 pub(super) fn member_lag(overview: &Overview, tracker: &Tracker) -> Vec<HealthCheck> {

@@ -54,6 +54,7 @@ impl ClusterChecks {
         if Quorum::of(&overview.members).is_met() {
             results.extend(availability::no_leader(overview));
             results.extend(availability::members_down(overview));
+            results.extend(availability::links_down(input));
             results.extend(availability::member_lag(overview, &self.tracker));
             results.extend(availability::mixed_versions(overview, &self.tracker));
             results.extend(space::alarms(input));

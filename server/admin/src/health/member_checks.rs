@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use kvorum_admin_api::health::CheckSeverity::{Critical, Warning};
+use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
 use kvorum_admin_api::{
     CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, format,
@@ -19,6 +19,8 @@ use crate::process::ProcessInfo;
 use crate::process::member_health::{MEMBER_CHECKS, MemberHealth};
 use crate::time::unix_ms;
 
+/// Time without a connection after which a member reports a peer as unreachable.
+const LINK_DOWN_AFTER: Duration = Duration::from_secs(5);
 /// Window of the latency and error checks, in seconds.
 const WINDOW_S: u64 = 60;
 /// Window in which failovers are counted, in milliseconds.
@@ -156,10 +158,18 @@ impl MemberChecks {
             is_quota_locked: settings.is_local(QUOTA_BACKEND_BYTES),
             disk_free_bytes,
             compact_revision,
+            unreachable: self.unreachable(),
             failovers: count_failovers(&inspector.leader_changes(), now_ms),
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),
             backups: self.process.backups.borrow().clone(),
         }
+    }
+
+    fn unreachable(&self) -> Vec<String> {
+        let peers = self.handle.peers().into_iter();
+        let lost =
+            peers.filter(|peer| !peer.is_connected && peer.since.elapsed() >= LINK_DOWN_AFTER);
+        lost.map(|peer| format!("{:x}", peer.id.0)).collect()
     }
 
     /// Evaluates the errors since the last outage, which other checks report.
@@ -284,7 +294,9 @@ impl MemberChecks {
                 CheckName::MemoryLimit,
                 Some(("View storage", "/maintenance")),
             ),
-            (NoticeKind::Restored, CheckName::RestoredFromBackup, None),
+            (NoticeKind::LogDamaged, CheckName::DataLoss, None),
+            (NoticeKind::DataLoss, CheckName::DataLoss, None),
+            (NoticeKind::Rebuilt, CheckName::MemberRebuilt, None),
             (
                 NoticeKind::ManagedCertificates,
                 CheckName::CertificateRenewal,
@@ -299,8 +311,11 @@ impl MemberChecks {
 
         let check = |(kind, name, page): (NoticeKind, CheckName, Option<(&str, &str)>)| {
             let detail = self.handle.notices().get(kind)?;
-            let is_critical = kind == NoticeKind::ServerCertificate;
-            let severity = if is_critical { Critical } else { Warning };
+            let severity = match kind {
+                NoticeKind::ServerCertificate => Critical,
+                NoticeKind::Rebuilt => Advice,
+                _ => Warning,
+            };
             Some(HealthCheck {
                 remedy: page.map(|(label, path)| link(label, path)),
                 ..HealthCheck::new(name, severity, kind.title(), detail)

@@ -329,3 +329,14 @@ fn manual_has_a_section_for_each_check() {
     assert_eq!(sections.collect::<Vec<_>>(), names);
     assert_eq!(serde_json::json!(CheckName::ALL), serde_json::json!(names));
 }
+
+#[test]
+fn link_between_two_other_members_is_reported() {
+    let mut cluster = Cluster::new();
+    cluster.reports[1].unreachable = vec!["c".into()];
+    assert!(cluster.evaluate().concat().contains("Link down"));
+
+    // Then it is only one problem.
+    cluster.set_reachable(2, false);
+    assert!(!cluster.evaluate().concat().contains("Link down"));
+}

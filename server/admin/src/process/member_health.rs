@@ -5,13 +5,14 @@ use kvorum_admin_api::health::{CheckName, HealthCheck};
 use serde::{Deserialize, Serialize};
 
 /// Checks that each member evaluates for itself.
-pub(crate) const MEMBER_CHECKS: [CheckName; 10] = [
+pub(crate) const MEMBER_CHECKS: [CheckName; 11] = [
     CheckName::ServerCertificate,
     CheckName::DiskSpace,
     CheckName::MemoryLimit,
     CheckName::SlowDisk,
     CheckName::ErrorRate,
-    CheckName::RestoredFromBackup,
+    CheckName::DataLoss,
+    CheckName::MemberRebuilt,
     CheckName::CertificateRenewal,
     CheckName::ClientCertificate,
     CheckName::StuckWatcher,
@@ -33,6 +34,8 @@ pub(crate) struct MemberHealth {
     pub(crate) disk_free_bytes: Option<u64>,
     /// Revision of the smallest compaction that resolves the `quota` check; `None` if none does, or none is needed.
     pub(crate) compact_revision: Option<i64>,
+    /// IDs of the members that this one has not reached for some seconds, in hexadecimal.
+    pub(crate) unreachable: Vec<String>,
     /// Number of recent leader changes that a failure caused.
     pub(crate) failovers: usize,
     /// True if a backup target is configured.

@@ -310,7 +310,7 @@ impl ClusterQueries {
             .await;
         let response = response.map_err(|error| match error {
             PeerRequestError::Rejected(reason) => format!("query rejected ({reason})"),
-            PeerRequestError::Unreachable(_) | PeerRequestError::Stopping => error.to_string(),
+            _ => error.to_string(),
         })?;
         serde_json::from_slice::<QueryResult>(&response).map_err(|error| error.to_string())?
     }

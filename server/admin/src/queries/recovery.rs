@@ -2,7 +2,7 @@
 
 use kvorum_admin_api::BackupReport;
 use kvorum_admin_api::recovery::LogStatus;
-use kvorum_member::MemberHandle;
+use kvorum_member::{MemberHandle, NoticeKind};
 use kvorum_proto::etcdserverpb::AlarmType;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,8 @@ use crate::process::host::Launch;
 pub(crate) struct RecoveryReport {
     pub(crate) has_leader: bool,
     pub(crate) is_corrupt: bool,
+    /// True while the member may lack entries that it has acknowledged.
+    pub(crate) has_damaged_log: bool,
     pub(crate) log: LogStatus,
     pub(crate) backup: Option<BackupReport>,
     pub(crate) launch: Launch,
@@ -29,6 +31,7 @@ impl RecoveryReport {
             has_leader: status.leader != 0,
             is_corrupt: alarms
                 .any(|alarm| alarm.member_id == own_id && alarm.alarm() == AlarmType::Corrupt),
+            has_damaged_log: handle.notices().get(NoticeKind::LogDamaged).is_some(),
             log: LogStatus {
                 last_term: status.last_term,
                 last_index: status.last_index,

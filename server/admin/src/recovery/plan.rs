@@ -69,9 +69,11 @@ fn has_leader(situation: &Situation) -> bool {
 fn row(situation: &Situation, member: &Participant) -> RecoveryMember {
     let is_best = situation.best().is_some_and(|best| best.member.is(member));
     let state = match &member.report {
+        None if member.status.is_awaiting_replacement => "corrupt, waiting for replacement",
         None if member.is_reachable() => "no report",
         None => "unreachable",
         Some(report) if report.is_corrupt => "corrupt",
+        Some(report) if report.has_damaged_log && !is_best => "damaged log",
         Some(_) if is_best && !has_leader(situation) => "most recent log",
         Some(_) => "online",
     };

@@ -114,7 +114,7 @@ impl Situation {
             })
     }
 
-    /// Returns when the voter whose failure ended the quorum was last seen, or `None` if a majority is reachable.
+    /// Returns when the voter whose failure ended the quorum was last seen, or `None` if enough are reachable.
     pub(super) fn quorum_lost_unix_ms(&self) -> Option<u64> {
         let voters = self.members.iter().filter(|member| member.is_voter());
         let mut failures: Vec<u64> = voters
@@ -122,8 +122,16 @@ impl Situation {
             .collect();
         failures.sort_unstable();
 
+        // A member with a damaged log may need every other voter to settle what it has lost.
         let quorum = self.quorum();
-        let tolerated = quorum.voters.saturating_sub(quorum.needed());
+        let is_in_doubt = self
+            .survivors()
+            .any(|survivor| survivor.report.has_damaged_log);
+        let tolerated = if is_in_doubt {
+            0
+        } else {
+            quorum.voters.saturating_sub(quorum.needed())
+        };
         failures.get(tolerated).copied()
     }
 }

@@ -2,53 +2,20 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 use std::sync::Arc;
 
 use kvorum_core::backend::RecoveredState;
-use kvorum_core::raft_log::{Entry, HardState};
+use kvorum_core::raft_log::{Entry, HardState, LogLoss, LogPosition};
 use kvorum_core::raft_node::decode_conf_state;
 use kvorum_core::replica::META_CONF_STATE;
 use kvorum_core::state_machine::restored_compact_revision;
 use kvorum_core::{ClusterId, MemberId};
 use kvorum_member::MemberOptions;
 use kvorum_storage::{
-    DataDir, RaftLog, RaftLogOptions, StateStore, StateStoreOptions, StoredIdentity,
+    DataDir, MayLose, RaftLog, RaftLogOptions, StateStore, StateStoreOptions, StoredIdentity,
 };
 
 use super::{OfflineError, random, rejected};
-
-/// Position of the last log entry. Ordered by term, then index, as in Raft's up-to-date check.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogPosition {
-    pub term: u64,
-    pub index: u64,
-}
-
-impl fmt::Display for LogPosition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.index, self.term)
-    }
-}
-
-/// Error parsing a [`LogPosition`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not INDEX.TERM, such as 1042.7")]
-pub struct ParseLogPositionError(String);
-
-impl FromStr for LogPosition {
-    type Err = ParseLogPositionError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let numbers = text.split_once('.').and_then(|(index, term)| {
-            Some(Self {
-                index: index.parse().ok()?,
-                term: term.parse().ok()?,
-            })
-        });
-        numbers.ok_or_else(|| ParseLogPositionError(text.to_owned()))
-    }
-}
 
 /// Summary of a member's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,6 +59,8 @@ pub(crate) struct OfflineMember {
     pub(crate) identity: StoredIdentity,
     pub(crate) state: Arc<StateStore>,
     pub(crate) restored: RecoveredState,
+    pub(crate) log: RaftLog,
+    pub(crate) loss: Option<LogLoss>,
     pub(crate) hard_state: HardState,
     /// Log entries that are not in the state store.
     pub(crate) entries: Vec<Entry>,
@@ -105,6 +74,19 @@ impl OfflineMember {
     /// # Errors
     /// Fails if it holds no member, the member is running, or its files are corrupt.
     pub(crate) fn open(data_dir: &Path) -> Result<Self, OfflineError> {
+        let files = Self::open_damaged(data_dir, MayLose::Vote)?;
+        match files.loss.filter(LogLoss::is_certain) {
+            None => Ok(files),
+            Some(loss) => Err(rejected(format!(
+                "the log is corrupt, and entries up to {} are lost; use another member, or accept the loss with \
+                 `kvorum recover --force-single`",
+                loss.synced_index
+            ))),
+        }
+    }
+
+    /// Like [`open`](Self::open), but accepts a log that has lost entries.
+    pub(crate) fn open_damaged(data_dir: &Path, may_lose: MayLose) -> Result<Self, OfflineError> {
         // Checked first, as opening would create the directory.
         if !data_dir.join("member.json").exists() {
             return Err(rejected(format!(
@@ -124,7 +106,8 @@ impl OfflineMember {
             applied: Some(restored.applied.0),
             base: base.map(|(index, term)| (index.0, term.0)),
         };
-        let (_log, recovered) = RaftLog::open(dir.log_disk(), log_options)?;
+        let (log, recovered) =
+            RaftLog::open_or_repair(dir.log_disk(), log_options, restored.term.0, may_lose)?;
 
         let applied = restored.applied.0;
         let mut entries = recovered.entries;
@@ -145,6 +128,8 @@ impl OfflineMember {
             learners: members(&conf_state.learners),
             identity,
             state: Arc::new(state),
+            log,
+            loss: recovered.loss,
             hard_state: recovered.hard_state,
             entries,
             restored,
@@ -170,7 +155,7 @@ impl OfflineMember {
 /// # Errors
 /// Fails if the directory holds no member, the member is running, or its files are corrupt.
 pub fn inspect(data_dir: &Path) -> Result<MemberFilesSummary, OfflineError> {
-    let files = OfflineMember::open(data_dir)?;
+    let files = OfflineMember::open_damaged(data_dir, MayLose::Entries)?;
     let compact = restored_compact_revision(&files.restored).unwrap_or(0);
     let mut revision = compact.max(1);
 

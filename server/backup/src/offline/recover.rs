@@ -7,18 +7,24 @@
 //! The new identity is written first, then the state in one transaction. After a crash between the two, the member
 //! starts without reachable peers, waits, and can be recovered again.
 
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use kvorum_core::alarm::META_PREFIX as META_ALARM;
 use kvorum_core::backend::MetadataWrite;
-use kvorum_core::raft_log::EntryKind;
+use kvorum_core::raft_log::{EntryKind, LogPosition};
 use kvorum_core::{ClusterId, MemberId, StateMachine};
 use kvorum_member::internals::known_member;
+use kvorum_member::{fence, self_replacement};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_storage::{MemberOrigin, StoredIdentity};
+use kvorum_storage::{
+    DataDir, LostRecords, MayLose, MemberOrigin, RealDisk, StateStore, StateStoreOptions,
+    StoredIdentity, catch_panic, salvage,
+};
 
 use super::initial_state::initial_metadata;
-use super::inspect::{LogPosition, OfflineMember};
+use super::inspect::OfflineMember;
 use super::replay::Replay;
 use super::{OfflineError, random, rejected};
 
@@ -47,22 +53,89 @@ pub struct ForcedCluster {
     pub removed: Vec<MemberId>,
     /// Number of applied log entries that were not known to be committed.
     pub entries_kept: u64,
+    /// Number of log entries that are known to be lost to corruption.
+    pub entries_lost: u64,
+    /// What was unreadable in the state store.
+    pub records_lost: LostRecords,
     /// Latest revision in the recovered data.
     pub revision: i64,
     /// Revision at which the member continues.
     pub next_revision: i64,
 }
 
-/// Makes a survivor the only member of a new cluster, keeping all its data. An arbiter becomes a data member.
+/// Makes a survivor the only member of a new cluster, keeping all its data that is readable. An arbiter becomes a data
+/// member.
 ///
 /// # Errors
 /// Fails if another survivor has a more recent log, the state of the others is unknown, this member is already the only
-/// voter, or the files are corrupt.
+/// voter, or the state store cannot be opened.
 pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedCluster, OfflineError> {
-    let files = OfflineMember::open(&options.data_dir)?;
+    let records_lost = salvage_state(options)?;
+    let files = OfflineMember::open_damaged(&options.data_dir, MayLose::Anything)?;
     check_options(options, &files)?;
 
-    make_sole_member(files, ClusterId(random()?.max(1)), options.bump_revision)
+    let forced = make_sole_member(files, ClusterId(random()?.max(1)), options.bump_revision)?;
+    fence::lift(&options.data_dir)
+        .and_then(|()| self_replacement::cancel(&options.data_dir))
+        .map_err(|error| rejected(format!("failed to lift the fence: {error}")))?;
+    Ok(ForcedCluster {
+        records_lost,
+        ..forced
+    })
+}
+
+/// If the state store is corrupt, replaces it with its readable part, and keeps the original in `corrupt/`.
+fn salvage_state(options: &ForceNewClusterOptions) -> Result<LostRecords, OfflineError> {
+    const FILE: &str = "state.redb";
+
+    let path = &options.data_dir;
+    if !path.join(FILE).exists() {
+        return Ok(LostRecords::default());
+    }
+    let dir = DataDir::open(path)?;
+    let disk = dir.state_disk();
+    let scanned = catch_panic(&path.join(FILE), move || {
+        StateStore::open(disk, StateStoreOptions::default())?
+            .0
+            .scan_all(|_, _, _| {})
+    });
+    match scanned {
+        Err(error) if error.is_corruption() && options.sole_survivor => {}
+        Err(error) if error.is_corruption() => {
+            return Err(rejected(format!(
+                "{error}\nIf there is neither a backup nor another survivor, add --sole-survivor to keep what is readable"
+            )));
+        }
+        scanned => return Ok(scanned.map(|()| LostRecords::default())?),
+    }
+
+    let (kept, staging) = (path.join("corrupt"), path.join("corrupt/salvaged"));
+    let failed = |error| rejected(format!("failed to replace the corrupt {FILE}: {error}"));
+
+    // Left by an interrupted attempt, or by an earlier corruption.
+    for stale in [staging.join(FILE), kept.join(FILE)] {
+        if stale.exists() {
+            fs::remove_file(stale).map_err(failed)?;
+        }
+    }
+    fs::create_dir_all(&staging).map_err(failed)?;
+    fs::copy(path.join(FILE), kept.join(FILE))
+        .and_then(|_| File::open(kept.join(FILE))?.sync_all())
+        .map_err(failed)?;
+
+    let lost = salvage(dir.state_disk(), Arc::new(RealDisk::new(&staging)))?;
+
+    // After a crash, the member must not run on the incomplete state as if nothing had happened.
+    fence::write(
+        path,
+        "`kvorum recover --force-single` was interrupted: run it again",
+    )
+    .and_then(|()| fs::rename(staging.join(FILE), path.join(FILE)))
+    .and_then(|()| File::open(&path)?.sync_all())
+    .and_then(|()| fs::remove_dir(&staging))
+    .map_err(failed)?;
+
+    Ok(lost)
 }
 
 /// Implements etcd's `--force-new-cluster`: removes all other members and keeps the IDs and the revision. Unlike etcd,
@@ -130,6 +203,7 @@ fn make_sole_member(
         .writes
         .extend(sole_member_writes(&files, &replay.machine, &removed));
     files.state.flush(records.into_iter(), &metadata)?;
+    files.log.clear_loss()?;
 
     let dir = files.dir.path();
     kvorum_member::arbiter::set_marked(dir, false).map_err(|error| {
@@ -145,6 +219,10 @@ fn make_sole_member(
         old_cluster_id,
         removed,
         entries_kept: entries_kept as u64,
+        entries_lost: files.loss.map_or(0, |loss| {
+            loss.synced_index.saturating_sub(files.last().index)
+        }),
+        records_lost: LostRecords::default(),
         revision,
         next_revision,
     })
@@ -173,7 +251,9 @@ fn check_options(
         .entries
         .iter()
         .any(|entry| entry.kind != EntryKind::Normal);
-    if files.voters == [files.identity.member_id] && !has_member_changes {
+    let is_fenced = fence::reason(files.dir.path()).is_ok_and(|reason| reason.is_some());
+    let can_start = !is_fenced && !files.loss.is_some_and(|loss| loss.is_certain());
+    if files.voters == [files.identity.member_id] && !has_member_changes && can_start {
         return Err(rejected(
             "this member is the only voter of its cluster: there is nothing to recover; start it normally",
         ));

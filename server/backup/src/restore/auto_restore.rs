@@ -10,7 +10,7 @@
 //! | `corrupt/restoring/` | restore in progress; discarded after a crash |
 //! | `corrupt/restored/` | complete restore, whose files are being swapped in; resumed after a crash |
 //! | `corrupt/` | the corrupt files |
-//! | `restore-report` | what was lost; shown by `kvorum status` until the file is removed |
+//! | `data-loss` | what was lost; shown by `kvorum status` until the file is removed |
 
 mod settings_copy;
 
@@ -20,6 +20,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use kvorum_member::data_loss::FILE as REPORT;
 use kvorum_pki::secret_files;
 use kvorum_storage::data_dir::IDENTITY;
 use rustix::fs::{FlockOperation, flock};
@@ -36,7 +37,6 @@ const SOURCE: &str = "source";
 const CORRUPT: &str = "corrupt";
 const RESTORING: &str = "corrupt/restoring";
 const RESTORED: &str = "corrupt/restored";
-const REPORT: &str = "restore-report";
 /// Entries of the data directory that a restore replaces, besides certificates.
 const REPLACED: [&str; 4] = ["log", "state.redb", IDENTITY, REPORT];
 /// Added to the revision, so that no revision is reused and watchers notice the gap.
@@ -45,17 +45,6 @@ const REVISION_BUMP: i64 = 1_000_000_000;
 /// Returns the backup folder to restore from. It is recorded only while the cluster has a single member.
 pub fn source(data_dir: &Path) -> Option<String> {
     fs::read_to_string(data_dir.join(DIRECTORY).join(SOURCE)).ok()
-}
-
-/// Returns the data loss report of the last automatic restore, until an administrator dismisses it.
-pub fn report(data_dir: &Path) -> Option<String> {
-    let path = data_dir.join(REPORT);
-    let text = fs::read_to_string(&path).ok()?;
-    Some(format!(
-        "{} To dismiss this, remove {}.",
-        text.trim(),
-        path.display()
-    ))
 }
 
 /// Records the backup folder of a single-member cluster. Pass `None` once there are more members.

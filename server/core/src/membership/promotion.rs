@@ -23,6 +23,7 @@ pub fn next_promotion(
         has_started && context.connected.contains(id) && matched.0 + LAG_ENTRIES >= committed.0
     };
     let promotion = |id: crate::types::MemberId| MemberChange {
+        is_automatic: false,
         request_id: 0,
         ops: vec![MemberOp {
             op: Some(Op::Promote(id.0)),

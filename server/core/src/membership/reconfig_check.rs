@@ -7,6 +7,7 @@ use kvorum_proto::kvorumpb::{self, member_op::Op};
 
 use super::cluster_membership::ClusterMembership;
 use crate::error::Error;
+use crate::mutants::{self, Mutant};
 use crate::types::{Index, MemberId};
 
 /// Connectivity and replication progress used by the checks.
@@ -70,6 +71,9 @@ pub fn check(
         let op = op.op.as_ref();
         match op {
             Some(Op::Add(_)) => context.check_started_to_add(&after)?,
+            Some(Op::Remove(id)) if change.is_automatic && context.is_running(MemberId(*id)) => {
+                return Err(Error::Unhealthy);
+            }
             Some(Op::Remove(id)) => context.check_started_without(&after, MemberId(*id))?,
             Some(Op::Promote(id)) => context.check_promote(&after, MemberId(*id))?,
             Some(Op::AddLearner(_)) | None => {}
@@ -100,6 +104,11 @@ fn count_started(members: &ClusterMembership, without: Option<MemberId>) -> (usi
 }
 
 impl ReconfigContext {
+    fn is_running(&self, id: MemberId) -> bool {
+        (id == self.id || self.connected.contains(&id))
+            && !mutants::on(Mutant::ReplacedWhileConnected)
+    }
+
     fn check_started_to_add(&self, members: &ClusterMembership) -> Result<(), Error> {
         let (voters, started) = count_started(members, None);
         // A cluster of one member can always grow; this is how a lost cluster is rebuilt.

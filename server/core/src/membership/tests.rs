@@ -37,6 +37,7 @@ fn cluster(started: u64, voters: u64) -> ClusterMembership {
 fn change(ops: impl IntoIterator<Item = Op>) -> MemberChange {
     let ops = ops.into_iter().map(|op| MemberOp { op: Some(op) });
     MemberChange {
+        is_automatic: false,
         request_id: 7,
         ops: ops.collect(),
         caller: None,
@@ -232,6 +233,7 @@ fn invalid_changes_return_etcd_errors() {
     }
 
     let unknown_kind = MemberChange {
+        is_automatic: false,
         request_id: 1,
         ops: vec![MemberOp { op: None }],
         caller: None,

@@ -52,6 +52,22 @@ impl RaftNode {
         voters.into_iter().map(MemberId).collect()
     }
 
+    /// Returns `true` if the member is a voter, in either half of a joint configuration.
+    #[must_use]
+    pub fn is_voter(&self, id: MemberId) -> bool {
+        self.raw.raft.prs().conf().voters().contains(id.0)
+    }
+
+    /// Forgets which entries a peer has acknowledged, because it may have lost some. Raft then probes its log again.
+    pub fn forget_progress(&mut self, peer: MemberId) {
+        let next = self.raw.raft.raft_log.last_index() + 1;
+        if let Some(progress) = self.raw.raft.mut_prs().get_mut(peer.0) {
+            progress.become_probe();
+            progress.matched = 0;
+            progress.next_idx = next;
+        }
+    }
+
     /// Returns `true` if the members for which `is_available` returns `true` form a quorum, in both halves of a joint
     /// configuration.
     #[must_use]

@@ -10,7 +10,7 @@ use super::convert;
 use super::error::RaftStateError;
 use super::evicted::EvictedEntries;
 use crate::raft_log;
-use crate::types::{Index, Term};
+use crate::types::{Index, MemberId, Term};
 
 /// Recovered state from which a node starts.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +25,24 @@ pub struct RaftStart {
     pub applied: Index,
     /// Term of that entry.
     pub applied_term: Term,
+    /// Entries that may be missing after `entries`.
+    pub loss: Option<raft_log::LogLoss>,
+}
+
+impl RaftStart {
+    /// Returns the index of the last entry in the log or the state.
+    #[must_use]
+    pub fn last_index(&self) -> u64 {
+        let last = self.entries.last().map_or(0, |entry| entry.index);
+        last.max(self.applied.0)
+    }
+
+    /// Returns `true` if synced entries are lost, and `id` is the only voter and so has no peer to get them from.
+    #[must_use]
+    pub fn has_irrecoverable_entries(&self, id: MemberId) -> bool {
+        let synced_index = self.loss.map_or(0, |loss| loss.synced_index);
+        synced_index > self.last_index() && convert::sole_voter(&self.conf_state) == Some(id.0)
+    }
 }
 
 #[derive(Debug)]

@@ -118,17 +118,16 @@ fn check_entries(m: &RaftMessage) -> Result<(), MessageError> {
 /// Checks that the entries agree with those committed here, which never change.
 fn check_committed(raw: &RawNode<MemStorage>, m: &RaftMessage) -> Result<(), MessageError> {
     let log = &raw.raft.raft_log;
-    if m.term < raw.raft.term || m.index >= log.committed {
+    if m.term < raw.raft.term {
         return Ok(());
     }
 
-    let committed = m.entries.iter().take_while(|e| e.index <= log.committed);
-    for entry in committed {
-        if log
-            .term(entry.index)
-            .is_ok_and(|local_term| local_term != 0 && local_term != entry.term)
-        {
-            return Err(MessageError::Conflict { index: entry.index });
+    // Raft does not compare the entry before the new ones if that is committed, but acknowledges it.
+    let entries = m.entries.iter().map(|entry| (entry.index, entry.term));
+    let entries = [(m.index, m.log_term)].into_iter().chain(entries);
+    for (index, term) in entries.take_while(|(index, _)| *index <= log.committed) {
+        if log.term(index).is_ok_and(|own| own != 0 && own != term) {
+            return Err(MessageError::Conflict { index });
         }
     }
 

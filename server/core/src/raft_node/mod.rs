@@ -209,11 +209,10 @@ impl RaftNode {
     /// Advances the time by one tick. A sole voter campaigns immediately. Other members campaign only if `may_campaign`
     /// is set and no snapshot is being installed.
     pub fn tick(&mut self, may_campaign: bool) {
-        let raft = &self.raw.raft;
-        let is_leader = raft.state == StateRole::Leader;
+        let is_leader = self.raw.raft.state == StateRole::Leader;
 
         // A sole voter becomes leader immediately, for which Raft requires a durable log.
-        let durable = raft.raft_log.persisted == raft.raft_log.last_index();
+        let durable = self.is_log_durable();
         if self.is_sole_voter && !is_leader && durable {
             // Fails only if a campaign is already in progress.
             let _campaigning = self.raw.campaign();
@@ -231,6 +230,13 @@ impl RaftNode {
     /// Sends heartbeats without advancing the time, if this member is the leader.
     pub fn send_heartbeats(&mut self) {
         self.raw.ping();
+    }
+
+    /// Returns `true` if all entries of the log are synced.
+    #[must_use]
+    pub fn is_log_durable(&self) -> bool {
+        let log = &self.raw.raft.raft_log;
+        log.persisted == log.last_index()
     }
 
     /// Returns `true` if a quorum has synced entries that this member has not.
@@ -294,6 +300,12 @@ impl RaftNode {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.raw.raft.raft_log.last_index() <= 1
+    }
+
+    /// Returns `true` if the log is not [empty](Self::is_empty), and would not be after a power failure either.
+    #[must_use]
+    pub fn has_synced_entries(&self) -> bool {
+        self.raw.raft.raft_log.persisted > 1
     }
 
     /// Proposes commands in as few entries as possible.

@@ -15,7 +15,7 @@ use crate::types::MemberId;
 impl Replica {
     /// Returns the incarnation to publish, if this member has data but no incarnation.
     pub(super) fn unpublished_incarnation(&self) -> Option<u64> {
-        let is_due = !self.node.is_empty() && self.own_incarnation() == 0;
+        let is_due = self.node.has_synced_entries() && self.own_incarnation() == 0;
         is_due.then_some(self.options.session.max(1))
     }
 
@@ -27,9 +27,14 @@ impl Replica {
             .unwrap_or(0)
     }
 
+    /// Returns `true` if the log is empty, and no known damage explains that.
+    fn is_emptied(&self) -> bool {
+        self.node.is_empty() && !self.has_log_loss()
+    }
+
     pub(super) fn add_incarnation(&self, message: &mut RaftMessage) {
         message.incarnation = self.own_incarnation();
-        message.is_empty = self.node.is_empty();
+        message.is_empty = self.is_emptied();
     }
 
     /// Rejects the message of a peer that has lost its data, and notifies the peer.
@@ -56,7 +61,7 @@ impl Replica {
         from: MemberId,
         expected: u64,
     ) -> Result<(), MessageError> {
-        if has_lost_data(expected, self.own_incarnation(), self.node.is_empty()) {
+        if has_lost_data(expected, self.own_incarnation(), self.is_emptied()) {
             Err(MessageError::OwnDataLost { by: from.0 })
         } else {
             Ok(())

@@ -115,6 +115,7 @@ impl Replica {
 
         self.pending_requests.exclude_pause(pause_ms);
         self.reads.exclude_pause(pause_ms);
+        self.stall.restart();
         self.slow_disk.exclude_pause(pause_ms, now_ms);
         for (_, _, since_ms) in &mut self.transfers {
             *since_ms += pause_ms;

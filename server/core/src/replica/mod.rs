@@ -4,15 +4,18 @@
 //! Call an input method, then `advance` until it returns `false`, and drain `ReplicaOutput` after each call.
 //!
 //! Start reading at [`Replica::advance`]. A write passes through `forwarding`, `leader` and `apply`; a linearizable
-//! read through `read_index`; a lease renewal through `lease_requests`.
+//! read through `read_index`; a lease renewal through `lease_requests`. `log_loss`, `incarnation` and `fork_check`
+//! handle files that are damaged, emptied or reverted.
 
 mod apply;
 mod corruption_check;
 mod elections;
+mod fork_check;
 mod forwarding;
 mod incarnation;
 mod leader;
 mod lease_requests;
+mod log_loss;
 mod membership;
 mod no_leader;
 mod output;
@@ -20,6 +23,7 @@ mod peer_messages;
 mod read_index;
 mod request;
 mod slow_disk;
+mod stalled_leader;
 mod timeouts;
 mod upgrade;
 
@@ -34,8 +38,8 @@ pub use apply::{ApplyError, META_CONF_STATE};
 pub use elections::LeaderElection;
 pub use membership::{MembershipOptions, PeerBuild};
 pub use output::{
-    ApplyObserver, Divergence, OutgoingMessage, PeerChannel, ReplicaOutput, SnapshotRequest,
-    StoreAccess,
+    ApplyObserver, Divergence, LossOutcome, OutgoingMessage, PeerChannel, ReplicaOutput,
+    SnapshotRequest, StoreAccess,
 };
 pub use request::{ReplicaRequest, ReplicaResponse};
 pub use upgrade::UpgradeOptions;
@@ -52,9 +56,11 @@ use corruption_check::CorruptionChecker;
 use elections::ElectionTracker;
 use forwarding::{LeaseRequest, LeaseRequestKind, PendingRequest, PendingRequests};
 use lease_requests::LeaderLeases;
+use log_loss::LossTracker;
 use membership::MembershipController;
 use read_index::{ReadIndexQueue, ReadWaiter};
 use slow_disk::SlowDiskDetector;
+use stalled_leader::StallDetector;
 use timeouts::AdaptiveTimeouts;
 
 /// Number of committed but not applied entries above which proposals are rejected. (etcd:
@@ -94,6 +100,9 @@ pub struct Replica {
     has_caught_up: bool,
     pending_requests: PendingRequests,
     slow_disk: SlowDiskDetector,
+    stall: StallDetector,
+    loss: LossTracker,
+    next_fork_check_ms: u64,
     timeouts: AdaptiveTimeouts,
     corruption_checker: CorruptionChecker,
     membership: MembershipController,
@@ -139,6 +148,7 @@ impl Replica {
     ) -> Result<Self, RaftStateError> {
         let applied = start.applied;
         let applied_term = start.applied_term;
+        let loss = LossTracker::new(start.loss);
         let mut node = RaftNode::new(options.node, start)?;
         node.trim(applied, options.tail_bytes);
         node.set_arbiters(state_machine.members().arbiters());
@@ -155,6 +165,9 @@ impl Replica {
             has_caught_up: false,
             pending_requests: PendingRequests::new(options.session),
             slow_disk: SlowDiskDetector::default(),
+            stall: StallDetector::default(),
+            loss,
+            next_fork_check_ms: 0,
             timeouts: AdaptiveTimeouts::new(options.election_timeout_ms),
             corruption_checker: CorruptionChecker::default(),
             membership: MembershipController::new(
@@ -268,8 +281,10 @@ impl Replica {
     pub fn tick(&mut self, now_ms: u64) {
         self.detect_pause(now_ms);
         let is_stalled = self.check_slow_disk(now_ms);
+        self.check_progress(now_ms);
         if self.timeouts.tick(now_ms) {
-            self.node.tick(!is_stalled);
+            self.node
+                .tick(!is_stalled && !self.stall.is_abstaining(now_ms));
         } else {
             // The followers may have shorter timeouts.
             self.node.send_heartbeats();
@@ -469,6 +484,7 @@ impl Replica {
 
         self.confirm_leadership(now_ms);
         self.serve_reads(now_ms, out);
+        self.settle_loss(out);
         self.complete_transfers(out);
         self.send_responses(out);
         Ok(has_more
@@ -538,6 +554,7 @@ impl Replica {
         for waiter in readable {
             match waiter {
                 ReadWaiter::Startup => self.has_caught_up = true,
+                ReadWaiter::ForkCheck(peer) => self.finish_fork_check(peer, out),
                 ReadWaiter::Client(id) => out.respond(id, ReplicaResponse::ReadReady),
                 ReadWaiter::Lease(requester, request) => {
                     self.decide_lease_request(requester, *request, now_ms, out);

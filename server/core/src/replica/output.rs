@@ -14,6 +14,15 @@ use crate::state_machine::ApplyResult;
 use crate::types::{MemberId, RequestId};
 use crate::watch::EventBatch;
 
+/// How a loss of log entries was settled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LossOutcome {
+    /// This member has every committed entry again.
+    Recovered,
+    /// No voter has the entries up to this index, which were synced here and may have been acknowledged.
+    Lost(u64),
+}
+
 /// Class of the connection that a message is sent on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerChannel {
@@ -87,6 +96,10 @@ pub struct ReplicaOutput {
     pub view_changed: bool,
     /// True if this member was removed from the cluster.
     pub removed: bool,
+    /// The loss with which this member started is settled. Record that with the log.
+    pub loss_outcome: Option<LossOutcome>,
+    /// This peer is a voter of a later membership that this member's history lacks. This member must be fenced.
+    pub forked_from: Option<MemberId>,
     /// Detected difference between the states of the members.
     pub divergence: Option<Divergence>,
 }

@@ -54,6 +54,8 @@ impl Replica {
         for mut raft in messages {
             self.elections.add_report(&mut raft, now_ms);
             self.add_incarnation(&mut raft);
+            self.add_loss_session(&mut raft);
+            self.add_stall_report(&mut raft, now_ms);
             let channel = if raft.kind == MessageType::MsgAppend as i32 {
                 PeerChannel::Append
             } else {
@@ -88,7 +90,7 @@ impl Replica {
 
                 // Read the leader first: a member that receives `MsgTimeoutNow` forgets its leader immediately.
                 let was_leader = self.node.leadership().leader == from.0;
-                self.receive_raft(from, raft, out)?;
+                self.receive_raft(from, raft, now_ms, out)?;
                 let Leadership { leader, term, .. } = self.node.leadership();
                 if was_leader || leader == from.0 {
                     let elected = self
@@ -130,7 +132,8 @@ impl Replica {
     fn receive_raft(
         &mut self,
         from: MemberId,
-        raft: RaftMessage,
+        mut raft: RaftMessage,
+        now_ms: u64,
         out: &mut ReplicaOutput,
     ) -> Result<(), MessageError> {
         if raft.from != from.0 {
@@ -147,6 +150,11 @@ impl Replica {
         }
 
         self.check_incarnation(&raft, out)?;
+        self.stall.record_message(&raft, now_ms);
+        if !self.admit_unknown_voter(&raft, now_ms) || !self.admit_despite_loss(&mut raft) {
+            return Ok(());
+        }
+
         // Drop entries while the state store is too far behind. To the leader this looks like message loss, so it slows
         // down and resends them. Heartbeats still pass, so no election starts.
         if self.has_backpressure

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use super::forwarding::{LeaseRequest, Requester};
 use crate::mutants::{self, Mutant};
-use crate::types::{Index, RequestId};
+use crate::types::{Index, MemberId, RequestId};
 
 /// Time after which a round without a response is abandoned and its reads join the next one, in milliseconds. (etcd:
 /// 500 ms)
@@ -24,6 +24,8 @@ pub(super) enum ReadWaiter {
     Client(RequestId),
     /// Lease request on the leader.
     Lease(Requester, Box<LeaseRequest>),
+    /// Check whether this peer is a voter in this member's history.
+    ForkCheck(MemberId),
     /// First read after startup, which shows that this member has caught up. Never times out.
     Startup,
 }

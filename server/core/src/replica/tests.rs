@@ -453,6 +453,7 @@ fn new_learner() -> MemberOp {
 
 fn change(ops: Vec<MemberOp>) -> MemberChange {
     MemberChange {
+        is_automatic: false,
         request_id: 0,
         ops,
         caller: None,

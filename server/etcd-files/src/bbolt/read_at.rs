@@ -60,7 +60,7 @@ pub(super) fn corrupt(name: &str, reason: impl Into<String>) -> StorageError {
         offset: None,
         first_missing: None,
         reason: reason.into(),
-        action: ADVICE,
+        action: ADVICE.into(),
     }
 }
 

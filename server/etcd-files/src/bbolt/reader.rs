@@ -308,7 +308,7 @@ impl<S: ReadAt> BoltFile<S> {
             offset: id.checked_mul(self.meta.page_bytes),
             first_missing: None,
             reason: format!("page {id} {}", reason.as_ref()),
-            action: ADVICE,
+            action: ADVICE.into(),
         }
     }
 

@@ -21,7 +21,10 @@ and the backups, and prints the commands for each option.
 
 Otherwise, run `kvorum recover inspect` on every member whose disk is still readable. Then run
 `kvorum recover --force-single` on the member with the most recent log (highest term, then highest
-index), passing the output of the others with --other-survivors.";
+index), passing the output of the others with --other-survivors.
+
+`--force-single` also salvages a damaged data directory, or the files that a member has moved to its
+subdirectory `corrupt`: it keeps what is readable, and prints what is missing.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP, subcommand_negates_reqs = true, args_conflicts_with_subcommands = true)]
@@ -199,6 +202,8 @@ fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -
         )
     };
 
+    let lost = describe_losses(recovered);
+
     let dir = data_dir.display();
     let start = if data_dir == Path::new(DATA_DIR_DEFAULT) && service::is_installed() {
         "sudo systemctl start kvorum".to_owned()
@@ -209,7 +214,7 @@ fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -
     format!(
         "member {:x} is now the only member of the new cluster {:x} (previously {:x})\n\
          kept: all data up to revision {}, including {} entries not known to be committed\n\
-         {unknown}next revision: {}; earlier revisions are marked as compacted, so watches must restart\n\
+         {lost}{unknown}next revision: {}; earlier revisions are marked as compacted, so watches must restart\n\
          removed members: {}\n\
          next steps:\n\
          1. start this member: {start}\n\
@@ -225,6 +230,42 @@ fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -
         recovered.next_revision,
         removed.join(", "),
     )
+}
+
+/// Returns one line for each kind of data that corruption has destroyed.
+fn describe_losses(recovered: &ForcedCluster) -> String {
+    let mut lines = Vec::new();
+    if recovered.entries_lost > 0 {
+        let count = recovered.entries_lost;
+        lines.push(format!(
+            "lost: at least {count} entries at the end of the corrupt log\n"
+        ));
+    }
+
+    let records = &recovered.records_lost;
+    if records.count > 0 {
+        let gap = |gap: &(Option<i64>, Option<i64>)| match *gap {
+            (Some(before), Some(after)) => format!(", between revisions {before} and {after}"),
+            (Some(before), None) => format!(", after revision {before}"),
+            (None, Some(after)) => format!(", before revision {after}"),
+            (None, None) => String::new(),
+        };
+        let gaps: String = records.gaps.iter().map(gap).collect();
+        lines.push(format!(
+            "lost: {} records of the corrupt state store{gaps}; keys that changed there are missing or have an older \
+             value, or exist although they were deleted\n",
+            records.count
+        ));
+    }
+
+    if !records.rows.is_empty() {
+        let rows = escape_for_terminal(&records.rows.join(", "));
+        lines.push(format!(
+            "lost: {rows}; check the users, roles and `kvorum auth status` before clients connect\n"
+        ));
+    }
+
+    lines.concat()
 }
 
 #[cfg(test)]

@@ -56,6 +56,7 @@ impl StatusArgs {
                 status => status?,
             }
         };
+        let split = self.find_split()?;
 
         if self.json {
             print(&(serde_json::to_string_pretty(&report)? + "\n"));
@@ -63,10 +64,29 @@ impl StatusArgs {
             print(&describe(&report));
         }
 
+        if let Some(split) = split {
+            eprintln!("kvorum: {}", escape_for_terminal(&split));
+            return Ok(ProcessExit::CheckFailed);
+        }
+
         Ok(match report.health.severity {
             Severity::Good => ProcessExit::Success,
             Severity::Warning | Severity::Critical => ProcessExit::CheckFailed,
         })
+    }
+
+    /// Describes two of the endpoints that do not belong to one cluster, if there are such.
+    fn find_split(&self) -> Result<Option<String>> {
+        if self.cluster.is_local()? {
+            return Ok(None);
+        }
+
+        // An endpoint that does not respond is in the report of the others.
+        let clients = self.cluster.client()?.split();
+        let overviews = clients
+            .into_iter()
+            .filter_map(|(address, client)| Some((address, client.status().ok()?.overview)));
+        Ok(find_split(&overviews.collect::<Vec<_>>()))
     }
 
     /// Prints `etcdctl endpoint status`, for a caller who may not see the health checks because of `denial`.
@@ -110,6 +130,37 @@ impl StatusArgs {
             ProcessExit::CheckFailed
         })
     }
+}
+
+/// Describes the first two endpoints whose views cannot be those of one cluster.
+fn find_split(views: &[(String, Overview)]) -> Option<String> {
+    let mut pairs = views
+        .iter()
+        .enumerate()
+        .flat_map(|(at, first)| views[at + 1..].iter().map(move |second| (first, second)));
+    pairs.find_map(|((a, first), (b, second))| {
+        let lists = |view: &Overview, other: &Overview| {
+            let id = other.identity.member_id.trim_start_matches('0');
+            view.members.iter().any(|member| member.id == id)
+        };
+        let is_one_cluster = if first.identity.member_id == second.identity.member_id {
+            first.identity.started_unix_ms == second.identity.started_unix_ms
+        } else {
+            lists(first, second) || lists(second, first)
+        };
+
+        if first.identity.cluster_id != second.identity.cluster_id {
+            Some(format!("{a} and {b} belong to different clusters"))
+        } else {
+            (!is_one_cluster).then(|| {
+                format!(
+                    "{a} and {b} have the same cluster ID, but separate data: their data directories are copies of \
+                     one member, as from a disk image\nKeep one. Move the data directory of the other aside, and join \
+                     it with `kvorum token create`"
+                )
+            })
+        }
+    })
 }
 
 fn describe(report: &StatusReport) -> String {
@@ -284,6 +335,7 @@ pub(super) const fn role(member: &MemberStatus) -> &'static str {
 
 fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
     let state = match member.unreachable_since_unix_ms {
+        Some(_) if member.is_awaiting_replacement => "corrupt, waiting for replacement".to_owned(),
         Some(since_ms) if member.name.is_empty() => {
             format!(
                 "not started yet ({})",

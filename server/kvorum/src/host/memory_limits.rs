@@ -54,6 +54,14 @@ impl MemoryLimits {
     }
 }
 
+/// Returns the size of the largest key index with which a member starts. A member cannot reject the writes that others
+/// accept, so `memory-limit` must not keep it from starting while the host has the memory.
+pub(crate) fn index_bytes_fatal(configured_bytes: u64) -> usize {
+    // Deletes are accepted beyond the budget, and their tombstones can almost double the index until they are compacted.
+    let budgets = MemoryLimits::new(configured_bytes.max(limit_bytes()), None);
+    budgets.index_bytes_max.saturating_mul(2)
+}
+
 /// Returns the lowest of the cgroup limit, the resource limits and physical memory.
 pub(crate) fn limit_bytes() -> u64 {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();

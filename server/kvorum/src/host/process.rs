@@ -23,10 +23,10 @@ static OPENED: AtomicBool = AtomicBool::new(false);
 /// Path of the data directory, for a restart.
 static DATA_DIR: OnceLock<PathBuf> = OnceLock::new();
 
-/// Set if corruption at startup should trigger an automatic restore.
+/// Set if corruption should trigger an automatic restore.
 static MAY_RESTORE: AtomicBool = AtomicBool::new(false);
 
-/// Passes the corruption found at startup to the restarted process. Unlike a marker file, an environment variable
+/// Passes the corruption to the restarted process. Unlike a marker file, an environment variable
 /// cannot outlive its cause and trigger a restore over healthy data later.
 const CORRUPTION_VARIABLE: &str = "_KVORUM_CORRUPTION";
 
@@ -100,6 +100,7 @@ fn exit_for_corruption(corruption: &dyn std::fmt::Display) -> ProcessExit {
     if OPENED.load(Ordering::SeqCst) && can_rebuild_from_peers() {
         restart_for_rebuild(&corruption.to_string())
     } else if OPENED.load(Ordering::SeqCst) {
+        restart_for_restore(corruption);
         error!(
             reason = %corruption,
             "disk failure; stopping"

@@ -53,57 +53,51 @@ pub enum RelocateError {
 }
 
 impl ClusterHandle<'_> {
-    /// Commits this member's peer URLs if it announces them or is the only member. Call it when the member is ready. If
-    /// the first attempt fails, a task of the current runtime retries.
+    /// Keeps the peer URLs in the member list current, in a task of the current runtime. Call it when the member is ready.
     ///
-    /// The URLs are committed only once per start, so that two processes with the same identity do not keep overwriting
-    /// each other.
-    pub async fn commit_own_address(self) {
+    /// An address is committed by a peer that has reached the member there, because a wrong one could cost the quorum.
+    /// Only a sole voter, which needs no peer, commits its own.
+    pub async fn commit_addresses(self) {
         let handle = self.handle.clone();
-        tokio::spawn(async move { handle.cluster().commit_announced_addresses().await });
-
-        let peers = &self.handle.shared.peers;
-        if peers.own_urls().is_empty()
-            || !(peers.announces_urls() || self.handle.members().len() == 1)
-        {
-            return;
-        }
-
-        let handle = self.handle.clone();
-        let own = self.handle.identity().member_id;
-        let mut result = self.commit_address(own, peers.own_urls()).await;
-        if let Err(error) = &result {
-            tracing::warn!(%error, "failed to update this member's address in the member list; retrying");
-        }
+        let mut is_own_committed = self.commit_own_address().await;
 
         tokio::spawn(async move {
             while !handle.shared.is_stopping() {
                 sleep(CHECK_INTERVAL).await;
-                // Another member may have claimed the address while this one was cut off.
-                if result.is_err() || handle.cluster().listed_urls(own) == [placeholder_url(own)] {
-                    result = handle
-                        .cluster()
-                        .commit_address(own, handle.shared.peers.own_urls())
-                        .await;
+                is_own_committed = is_own_committed || handle.cluster().commit_own_address().await;
+
+                for (id, urls) in handle.shared.peers.moved_peers() {
+                    if let Err(error) = handle.cluster().commit_if_reached(id, &urls).await {
+                        tracing::debug!(%error, "failed to update the address of a peer; retrying");
+                    }
                 }
             }
         });
     }
 
-    /// Commits the addresses of peers that fail to do so themselves. If a peer and the leader have both moved, neither
-    /// knows where the other is.
-    async fn commit_announced_addresses(self) {
-        let mut previous = Vec::new();
-        while !self.handle.shared.is_stopping() {
-            sleep(CHECK_INTERVAL).await;
-            let moved = self.handle.shared.peers.moved_peers();
-            for (id, urls) in moved.iter().filter(|peer| previous.contains(*peer)) {
-                if let Err(error) = self.commit_address(*id, urls).await {
-                    tracing::debug!(%error, "failed to update the address of a peer; retrying");
-                }
-            }
-            previous = moved;
+    /// Commits this member's peer URLs if it is the only voter. Returns `false` if that must be retried.
+    async fn commit_own_address(self) -> bool {
+        let own = self.handle.identity().member_id;
+        let peers = &self.handle.shared.peers;
+        let members = self.handle.members();
+        let mut others = members.iter().filter(|member| member.id != own.0);
+        let is_due = others.all(|member| member.is_learner && peers.announces_urls());
+        if peers.own_urls().is_empty() || !is_due {
+            return true;
         }
+
+        let result = self.commit_address(own, peers.own_urls()).await;
+        if let Err(error) = &result {
+            tracing::warn!(%error, "failed to update this member's address in the member list; retrying");
+        }
+        result.is_ok()
+    }
+
+    async fn commit_if_reached(self, id: MemberId, urls: &[String]) -> Result<(), RelocateError> {
+        self.probe(&format!("{:x}", id.0), id, urls.to_vec())
+            .await?;
+        let committed = self.commit_address(id, urls).await;
+        committed.map_err(RelocateError::Rejected)
     }
 
     /// Connects to members at new hosts and commits their addresses and this member's. Works without an initial quorum.

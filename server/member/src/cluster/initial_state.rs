@@ -8,26 +8,21 @@ use kvorum_core::replica::META_CONF_STATE;
 use kvorum_core::{Index, Term};
 use kvorum_storage::{DataDir, MemberOrigin, StateStore, StorageError, StoredIdentity};
 
-use crate::cluster::bootstrap::{RemoteMembers, bootstrap_new_member, verify_existing_member};
+use crate::cluster::bootstrap::{RemoteMembers, bootstrap_new_member};
 use crate::cluster::identity::member_of;
 use crate::options::MemberOptions;
-use crate::start_error::{BootstrapError, StartError};
+use crate::start_error::StartError;
 
 /// Log position of the initial state. That state holds the member list and is not in the log, so members that join
 /// later start from a snapshot.
 const INITIAL_POSITION: (Index, Term) = (Index(1), Term(1));
 
-/// Loads the identity from the data directory, or bootstraps the member if there is none.
-pub(crate) fn load_or_bootstrap(
+/// Obtains the identity of a new member, and stores it in its empty directory.
+pub(crate) fn bootstrap(
     dir: &mut DataDir,
     options: &MemberOptions,
     remote: &dyn RemoteMembers,
-) -> Result<StoredIdentity, StartError> {
-    if let Some(stored) = dir.identity() {
-        verify_existing_member(stored, options)?;
-        return Ok(stored.clone());
-    }
-
+) -> Result<(), StartError> {
     let identity = bootstrap_new_member(options, remote)?;
     tracing::info!(
         member_id = format!("{:x}", identity.member_id.0),
@@ -36,84 +31,38 @@ pub(crate) fn load_or_bootstrap(
         joins = identity.origin == MemberOrigin::Joined,
         "bootstrapped this member"
     );
-    dir.set_identity(identity.clone())?;
+    Ok(dir.set_identity(identity)?)
+}
+
+/// Returns the Raft configuration in the state store. An empty store has one without members.
+pub(crate) fn conf_state(dir: &DataDir, restored: &RecoveredState) -> Result<Bytes, StorageError> {
+    match restored.meta.iter().find(|(key, _)| key == META_CONF_STATE) {
+        Some((_, stored)) => Ok(stored.clone()),
+        None if restored.applied == Index(0) => Ok(encode_conf_state(&[])),
+        None => Err(StorageError::corrupt_file(
+            dir.path().join("state.redb"),
+            "the Raft configuration is missing",
+        )),
+    }
+}
+
+/// Records that the initial state is durable: from now on, an empty state store means lost data. Returns the identity.
+pub(crate) fn mark_bootstrapped(dir: &mut DataDir) -> Result<StoredIdentity, StartError> {
+    let mut identity = dir.identity().cloned().unwrap_or_default();
+    if identity.origin == MemberOrigin::Bootstrapping {
+        identity.origin = MemberOrigin::Bootstrapped;
+        dir.set_identity(identity.clone())?;
+    }
     Ok(identity)
 }
 
-/// Returns the Raft configuration from the state store. A member of a new cluster first persists the initial state; a
-/// joining member receives its state from peers.
-pub(crate) fn conf_state(
-    dir: &mut DataDir,
-    state: &StateStore,
-    restored: &mut RecoveredState,
-) -> Result<Bytes, StartError> {
-    let identity = dir.identity().cloned().unwrap_or_default();
-    let stored = restored.meta.iter().find(|(k, _)| k == META_CONF_STATE);
-    if let Some((_, stored)) = stored {
-        let stored = stored.clone();
-        mark_bootstrapped(dir, identity)?;
-        return Ok(stored);
-    }
-    if restored.applied != Index(0) {
-        return Err(StartError::Recovery(
-            "the state store contains no voters: restore it from a backup".into(),
-        ));
-    }
-
-    match identity.origin {
-        MemberOrigin::Joined => Ok(encode_conf_state(&[])),
-        MemberOrigin::Bootstrapped if identity.members.len() > 1 => {
-            Err(state_lost_error(&identity).into())
-        }
-        // After a restore or a log truncation, replaying the log would recover only part of the data.
-        MemberOrigin::Bootstrapped => {
-            let file = dir.path().join("state.redb");
-            Err(StorageError::corrupt_file(file, "the file was missing or empty").into())
-        }
-        MemberOrigin::Bootstrapping => {
-            let voters = write_initial_state(state, restored, &identity)?;
-            mark_bootstrapped(dir, identity)?;
-            Ok(voters)
-        }
-    }
-}
-
-/// Records that the initial state is durable: from now on, an empty state store means lost data.
-fn mark_bootstrapped(dir: &mut DataDir, identity: StoredIdentity) -> Result<(), StartError> {
-    if identity.origin == MemberOrigin::Bootstrapping {
-        dir.set_identity(StoredIdentity {
-            origin: MemberOrigin::Bootstrapped,
-            ..identity
-        })?;
-    }
-    Ok(())
-}
-
-fn state_lost_error(identity: &StoredIdentity) -> BootstrapError {
-    let own = identity.members.iter().find(|m| m.id == identity.member_id);
-    let urls = own.map(|m| m.peer_urls.join(",")).unwrap_or_default();
-    BootstrapError::AlreadyStarted(format!(
-        "the state of member {id:x} is missing, although it has run: data that it acknowledged is lost, so it must not \
-         start under the same ID. Move the data directory aside, run `kvorum member replace {id:x} --name {} \
-         --peer-urls {urls}` on a running member, then start here with --initial-cluster-state existing",
-        kvorum_pki::shell_quote(&identity.name),
-        id = identity.member_id.0,
-    ))
-}
-
-fn write_initial_state(
-    state: &StateStore,
-    restored: &mut RecoveredState,
-    identity: &StoredIdentity,
-) -> Result<Bytes, StorageError> {
-    let members = &identity.members;
+/// Writes the first state of a new cluster, which consists of its member list.
+pub(crate) fn write(dir: &DataDir, state: &StateStore) -> Result<(), StorageError> {
+    let members = dir.identity().map_or(&[][..], |stored| &stored.members);
     let mut ids: Vec<u64> = members.iter().map(|m| m.id.0).collect();
     ids.sort_unstable();
     let voters = encode_conf_state(&ids);
-    let mut writes = vec![MetadataWrite::MetaPut(
-        META_CONF_STATE.into(),
-        voters.clone(),
-    )];
+    let mut writes = vec![MetadataWrite::MetaPut(META_CONF_STATE.into(), voters)];
     writes.extend(ClusterMembership::initial(members.iter().map(member_of)).to_metadata_writes());
 
     let metadata = FlushMetadata {
@@ -122,15 +71,5 @@ fn write_initial_state(
         writes,
     };
     state.flush_base(std::iter::empty(), &metadata)?;
-    (restored.applied, restored.term) = INITIAL_POSITION;
-
-    let rows = metadata
-        .writes
-        .into_iter()
-        .filter_map(|change| match change {
-            MetadataWrite::MetaPut(key, value) => Some((key, value)),
-            _ => None,
-        });
-    restored.meta.extend(rows);
-    Ok(voters)
+    Ok(())
 }

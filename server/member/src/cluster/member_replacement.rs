@@ -112,6 +112,7 @@ async fn replace(
         old,
         peer_urls: request.peer_urls.clone(),
         attempt: request.attempt,
+        is_automatic: true,
     };
     let added = match handle
         .cluster()

@@ -51,6 +51,8 @@ pub struct Replacement {
     pub peer_urls: Vec<String>,
     /// Idempotency key: the same for all retries of a request, or 0 if it is never retried.
     pub attempt: u64,
+    /// True if no administrator has requested it. It is then rejected while the old member is connected.
+    pub is_automatic: bool,
 }
 
 /// Interval between checks for a new leader.
@@ -231,8 +233,13 @@ impl ClusterHandle<'_> {
             arbiter: self.handle.is_arbiter(replacement.old),
         };
         let ops = vec![op(Op::Remove(replacement.old.0)), op(Op::AddLearner(new))];
-        let members = self.change(caller, ops).await?;
-        added(id.0, members)
+        let change = MemberChange {
+            ops,
+            caller: caller.to_wire(),
+            is_automatic: replacement.is_automatic,
+            ..MemberChange::default()
+        };
+        added(id.0, self.request_change(change).await?)
     }
 
     /// Transfers leadership to another member.
@@ -325,11 +332,20 @@ impl ClusterHandle<'_> {
         caller: &AuthInfo,
         ops: Vec<MemberOp>,
     ) -> Result<Vec<pb::Member>, Error> {
+        let change = MemberChange {
+            ops,
+            caller: caller.to_wire(),
+            ..MemberChange::default()
+        };
+        self.request_change(change).await
+    }
+
+    async fn request_change(self, change: MemberChange) -> Result<Vec<pb::Member>, Error> {
         let change = |id: kvorum_core::RequestId| {
+            let request_id = id.0;
             ReplicaRequest::ChangeMembership(MemberChange {
-                request_id: id.0,
-                ops,
-                caller: caller.to_wire(),
+                request_id,
+                ..change
             })
         };
         match self.handle.call_replica(change).await? {

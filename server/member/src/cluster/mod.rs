@@ -5,10 +5,11 @@
 pub(crate) mod address_change;
 pub mod arbiter;
 pub(crate) mod bootstrap;
+pub mod data_loss;
+pub mod fence;
 pub(crate) mod identity;
 pub(crate) mod initial_state;
 pub(crate) mod member_replacement;
 pub(crate) mod membership;
 pub(crate) mod planned_identity;
-pub(crate) mod rejected_data_dir;
 pub(crate) mod upgrade;

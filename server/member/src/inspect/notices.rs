@@ -11,8 +11,12 @@ pub enum NoticeKind {
     ServerCertificate,
     /// The key index has almost reached its share of the memory limit.
     MemoryLimit,
-    /// The member restored a backup automatically.
-    Restored,
+    /// The member may have lost log entries, and waits for its peers.
+    LogDamaged,
+    /// The member has lost writes, or restored a backup automatically.
+    DataLoss,
+    /// The member has replaced its corrupt files, and still keeps them.
+    Rebuilt,
     /// A clock is wrong. This notice covers all members.
     Clock,
     /// Managed client certificates cannot be renewed.
@@ -28,7 +32,9 @@ impl NoticeKind {
         match self {
             Self::ServerCertificate => "Invalid server certificate",
             Self::MemoryLimit => "Memory limit",
-            Self::Restored => "Restored from backup",
+            Self::LogDamaged => "Log damaged",
+            Self::DataLoss => "Data loss",
+            Self::Rebuilt => "Member rebuilt",
             Self::Clock => "Wrong clock",
             Self::ManagedCertificates => "Renewal failed",
             Self::ClientCertificates => "Certificate expires",

@@ -19,6 +19,8 @@ pub enum TransportError {
     /// TCP, HTTP/2 or gRPC failure, described by its root cause.
     #[error("{0}")]
     Connection(String),
+    #[error("another process is connected with this member's ID")]
+    Duplicate,
     #[error("invalid peer URL")]
     InvalidUrl,
     #[error("timed out")]

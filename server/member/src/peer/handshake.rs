@@ -114,6 +114,9 @@ pub(crate) fn describe(
             hello.from
         ),
         Reason::Starting => "the peer is still starting".into(),
+        Reason::AwaitingReplacement => {
+            format!("member {member:x} has corrupt files, and waits for its replacement")
+        }
         Reason::Busy => "peer connection limit reached".into(),
         Reason::Malformed => {
             "invalid handshake, or the certificate belongs to another member".into()

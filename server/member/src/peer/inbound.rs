@@ -356,8 +356,16 @@ impl PeerService {
             if certified.is_some() && from.is_some() && certified != from {
                 return Err(Reason::Malformed);
             }
-            if kind != CallKind::Request && self.state.is_duplicate(&hello) {
+            // This includes requests, or a corrupt copy could have the healthy original replaced.
+            if self.state.is_duplicate(&hello) {
                 return Err(Reason::Duplicate);
+            }
+            let is_idle = self
+                .state
+                .local()
+                .is_some_and(|own| own.is_awaiting_replacement);
+            if is_idle && kind != CallKind::Request {
+                return Err(Reason::AwaitingReplacement);
             }
 
             self.accept((from.unwrap_or_default(), kind))?;
@@ -431,6 +439,7 @@ async fn next_pong(
     let pong = |is_echo| PeerPong {
         is_echo,
         applied: state.progress().applied,
+        leader: state.progress().leader,
         server_version: SERVER_VERSION.into(),
         feature_level_min: supported_levels().min.0,
         feature_level_max: supported_levels().max.0,

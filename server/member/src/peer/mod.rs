@@ -138,6 +138,8 @@ pub enum PeerEvent {
     SnapshotSent { to: MemberId, ok: bool },
     /// A peer reported that this member was removed.
     Removed { by: MemberId },
+    /// A peer keeps rejecting this process, because another one with the same member ID is connected.
+    Duplicate,
 }
 
 /// Peer transport. Until [`Peers::set_local_member`] is called, it accepts only requests and responds that the member
@@ -356,6 +358,11 @@ impl Peers {
         peer.is_some_and(|peer| {
             !peer.addresses.lock().has_hint() && peer.status.lock().is_connected
         })
+    }
+
+    /// Returns how long peers must reject this process as a duplicate before that is certain.
+    pub(crate) fn duplicate_timeout(&self) -> Duration {
+        self.state.duplicate_timeout()
     }
 
     /// Returns the URLs at which this member is reached; none without a listener.

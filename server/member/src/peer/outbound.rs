@@ -46,6 +46,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
     let mut backoff = BACKOFF_MIN;
     let mut logged = String::new();
     let mut messages = queue.stream();
+    let mut duplicate_since = None;
 
     loop {
         let start = Instant::now();
@@ -71,6 +72,14 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
         };
 
         let id = peer.id;
+        peer.status.lock().is_awaiting_replacement =
+            reason == HandshakeRejection::AwaitingReplacement;
+        duplicate_since =
+            (reason == HandshakeRejection::Duplicate).then(|| duplicate_since.unwrap_or(start));
+        if duplicate_since.is_some_and(|since| start - since >= state.duplicate_timeout()) {
+            state.notify(PeerEvent::Duplicate);
+        }
+
         let is_control = channel == PeerChannel::Control;
         let peer_id = format!("{:x}", id.0);
         if queue.set_input(None) {
@@ -150,6 +159,7 @@ async fn send(
                 if channel == PeerChannel::Control {
                     state.options.clock.set_peer(peer.id, pong.unix_ms);
                     state.history.receive(peer.id, &mut position, &pong.history);
+                    peer.status.lock().record_leader(pong.leader, state.progress().leader);
                 }
                 if let Some(input) = input.take() {
                     queue.set_input(Some(input));
@@ -205,6 +215,7 @@ fn report_connected(state: &TransportState, peer: &RemotePeer, pong: &PeerPong) 
 
     peer.run_id.store(pong.run_id, Ordering::SeqCst);
     peer.status.lock().build = Some(build.clone());
+    peer.status.lock().is_awaiting_replacement = false;
     state.set_connected(peer, true);
     state.notify(PeerEvent::Connected {
         peer: peer.id,

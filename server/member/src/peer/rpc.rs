@@ -7,14 +7,14 @@ use std::time::Duration;
 use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
 use kvorum_proto::kvorumpb::{
-    JoinRequest, JoinResponse, PeerRequest, PeerResponse, join_response::Result as JoinResult,
-    peer_response::Response as ResponseBody,
+    HandshakeRejection, JoinRequest, JoinResponse, PeerRequest, PeerResponse,
+    join_response::Result as JoinResult, peer_response::Response as ResponseBody,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Status;
 
-use super::connection::{PeerClient, call};
+use super::connection::{PeerClient, call, rejection};
 use super::error::TransportError;
 use super::outbound::jittered;
 use super::transport_state::TransportState;
@@ -34,6 +34,12 @@ pub enum PeerRequestError {
     /// A member rejected the request.
     #[error("{0}")]
     Rejected(String),
+    /// A peer is connected to another process with this member's ID.
+    #[error(
+        "another process is connected to the cluster with this member's ID: this data directory is a copy. Stop the \
+         other process before starting this one, or delete the copy"
+    )]
+    Duplicate,
     /// This member is stopping.
     #[error("the member is stopping")]
     Stopping,
@@ -143,9 +149,12 @@ async fn request_at(
 ) -> Result<ResponseBody, TransportError> {
     let parsed = PeerUrl::parse(url).map_err(|_| TransportError::InvalidUrl)?;
     let invoke = |mut client: PeerClient, request| async move { client.request(request).await };
-    let response = call(state, &parsed, None, request.clone(), invoke)
-        .await?
-        .response;
+    let response = match call(state, &parsed, None, request.clone(), invoke).await {
+        Err(status) if rejection(&status) == HandshakeRejection::Duplicate => {
+            return Err(TransportError::Duplicate);
+        }
+        called => called?.response,
+    };
     response.response.ok_or(TransportError::EmptyResponse)
 }
 
@@ -181,6 +190,7 @@ pub(crate) async fn send_request(
                     format!("{url} has no leader")
                 }
                 Ok(response) => return Ok(response),
+                Err(TransportError::Duplicate) => return Err(PeerRequestError::Duplicate),
                 Err(error) => format!("{url}: {error}"),
             });
         }

@@ -23,6 +23,8 @@ use super::snapshot::{IncomingSnapshot, SnapshotStaging};
 use super::tls::PeerTls;
 use super::{IncomingJoin, IncomingRequest, PeerEvent, PeerOptions, outbound};
 
+/// How long a peer may report another leader before it counts as offline. Pongs that cross an election do so briefly.
+const APART_MAX: Duration = Duration::from_secs(3);
 /// Capacity in bytes of one peer's control and append queues.
 const CONTROL_BYTES_MAX: usize = 4 << 20;
 const APPEND_BYTES_MAX: usize = 32 << 20;
@@ -42,11 +44,15 @@ pub struct LogProgress {
     pub committed: u64,
     /// Applied index.
     pub applied: u64,
+    /// ID of the leader; 0 if there is none.
+    pub leader: u64,
 }
 
 /// Identity and callbacks of the local member, available after bootstrap.
 pub struct LocalMember {
     pub identity: PeerIdentity,
+    /// True if this member accepts no Raft messages, because it has lost its data.
+    pub is_awaiting_replacement: bool,
     /// Receives events. Called on threads of the transport: it must not block.
     pub events: Arc<dyn Fn(PeerEvent) + Send + Sync>,
     /// Receives requests. Called on the thread of the replica: it must not block.
@@ -63,6 +69,7 @@ impl LocalMember {
     pub fn request_only(identity: PeerIdentity) -> Self {
         Self {
             identity,
+            is_awaiting_replacement: false,
             events: Arc::new(drop),
             requests: Arc::new(drop),
             staging: Arc::new(|| Err("this member does not accept snapshots".into())),
@@ -86,6 +93,28 @@ pub struct PeerStatus {
     pub round_trip: Option<Duration>,
     /// The peer's build at its last connection; `None` if it has not connected since this member started.
     pub build: Option<PeerBuild>,
+    /// True if the peer has lost its data, and waits until the cluster replaces it.
+    pub is_awaiting_replacement: bool,
+    /// Time since which the peer has not followed this member's leader.
+    pub(crate) apart_since: Option<Instant>,
+}
+
+impl PeerStatus {
+    /// Returns the time since which the peer has taken no part in Raft, or `None` if it does. A connection alone proves
+    /// nothing: the peer may be cut off from the leader, or have a history of its own.
+    #[must_use]
+    pub fn offline_since(&self) -> Option<Instant> {
+        let apart_since = self
+            .apart_since
+            .filter(|since| since.elapsed() >= APART_MAX);
+        apart_since.or((!self.is_connected).then_some(self.since))
+    }
+
+    /// Compares the leader that the peer reports with this member's.
+    pub(crate) fn record_leader(&mut self, reported: u64, own: u64) {
+        let is_apart = own != 0 && reported != own;
+        self.apart_since = is_apart.then(|| self.apart_since.unwrap_or_else(Instant::now));
+    }
 }
 
 /// Queues and URLs of one peer.
@@ -288,6 +317,12 @@ impl TransportState {
         peer.is_some_and(|peer| ![0, hello.run_id].contains(&peer.run_id.load(Ordering::SeqCst)))
     }
 
+    /// Returns how long peers must reject this process as a duplicate before that is certain. They drop the connection
+    /// of this member's previous process within one idle timeout.
+    pub(crate) fn duplicate_timeout(&self) -> Duration {
+        2 * self.idle_timeout()
+    }
+
     /// Opens the streams to a peer, and keeps them open.
     pub(crate) fn connect(
         self: &Arc<Self>,
@@ -310,6 +345,8 @@ impl TransportState {
                 is_connected: false,
                 since: Instant::now(),
                 behind: None,
+                is_awaiting_replacement: false,
+                apart_since: None,
                 round_trip: None,
                 build: None,
             }),
@@ -343,6 +380,7 @@ impl TransportState {
         if status.is_connected != is_connected {
             status.is_connected = is_connected;
             status.since = Instant::now();
+            status.apart_since = None;
             let own = self.identity().unwrap_or_default().member_id;
             let labels = [label(own), label(peer.id)].concat();
             let active = self.metrics.active.with_label_values(&labels);

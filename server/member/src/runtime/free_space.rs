@@ -172,8 +172,8 @@ pub(crate) fn check_index_memory(shared: &MemberState) {
 
     let notice = (percent as u64 >= threshold.unsigned_abs()).then(|| {
         format!(
-            "The key index uses {percent}% of its {} MiB; at 100%, this member rejects puts, and at 200% it cannot restart. Delete keys and compact, or raise \
-             memory-limit.",
+            "The key index uses {percent}% of its {} MiB; at 100%, this member rejects puts. Delete keys and compact, \
+             or raise memory-limit.",
             shared.options.index_bytes_max >> 20
         )
     });

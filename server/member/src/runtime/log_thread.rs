@@ -8,12 +8,9 @@ use std::time::{Duration, Instant};
 use kvorum_core::raft_log::LogBatch;
 use kvorum_storage::StorageError;
 
-use crate::runtime::log_writer::LogWriter;
+use crate::runtime::log_writer::{LogWriter, MARKER_INTERVAL};
 use crate::runtime::state::{LogInput, MemberState, ReplicaInput, StoreInput};
 
-/// Interval for detecting an idle log, which then gets a sync marker to prove that its last frame is complete.
-/// Longer than the pauses of a light load, where a marker after each write would double the flash wear.
-const IDLE_CHECK: Duration = Duration::from_secs(3);
 /// Delay before a write is retried on a full disk.
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(250);
 
@@ -26,7 +23,7 @@ fn append(
     let start = Instant::now();
     let since_ms = &shared.published.log_write_since_ms;
     since_ms.store(shared.clock.now_ms().max(1), Ordering::Relaxed);
-    let stats = writer.append(batches);
+    let stats = writer.log.append(batches);
     since_ms.store(0, Ordering::Relaxed);
 
     let stats = stats?;
@@ -63,7 +60,7 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
     let mut inputs = Vec::new();
     loop {
         inputs.clear();
-        shared.log.recv_all(&mut inputs, IDLE_CHECK);
+        shared.log.recv_all(&mut inputs, MARKER_INTERVAL);
         match process(shared, &mut inputs) {
             Ok(false) => {}
             Ok(true) => return,
@@ -74,11 +71,6 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
 
 /// Processes the inputs of one pass. Returns `true` after the last one.
 fn process(shared: &MemberState, inputs: &mut Vec<LogInput>) -> Result<bool, StorageError> {
-    if inputs.is_empty() {
-        shared.log_writer.lock().check_idle()?;
-        return Ok(false);
-    }
-
     let mut batches = Vec::new();
     for input in inputs.drain(..) {
         match input {
@@ -94,6 +86,7 @@ fn process(shared: &MemberState, inputs: &mut Vec<LogInput>) -> Result<bool, Sto
                 writer.log.reset(index.0, term.0, hard_state)?;
                 shared.store_thread.push(StoreInput::LogReset(index));
             }
+            LogInput::ClearLoss => shared.log_writer.lock().log.clear_loss()?,
             LogInput::Stop => {
                 write_all(shared, &mut batches)?;
                 shared.log_writer.lock().log.write_sync_marker()?;
@@ -103,6 +96,7 @@ fn process(shared: &MemberState, inputs: &mut Vec<LogInput>) -> Result<bool, Sto
     }
 
     write_all(shared, &mut batches)?;
+    shared.log_writer.lock().mark_if_due()?;
     Ok(false)
 }
 

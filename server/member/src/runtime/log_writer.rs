@@ -1,37 +1,41 @@
-//! Raft log wrapper that detects idle periods.
+//! Raft log wrapper that decides when to write a sync marker.
 
-use kvorum_core::raft_log::LogBatch;
-use kvorum_storage::{AppendStats, RaftLog, StorageError};
+use std::time::{Duration, Instant};
+
+use kvorum_storage::{RaftLog, StorageError};
+
+/// Minimum interval between sync markers.
+pub(crate) const MARKER_INTERVAL: Duration = Duration::from_secs(3);
+/// Frames per marker in a log that is never idle. A marker costs as much flash wear as a small frame.
+const FRAMES_PER_MARKER: u64 = 8;
 
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     pub(crate) log: RaftLog,
-    writes: u64,
-    writes_at_check: u64,
+    /// Time of the last check, and the number of frames without a marker after it.
+    checked: (Instant, u64),
 }
 
 impl LogWriter {
     pub(crate) fn new(log: RaftLog) -> Self {
         Self {
             log,
-            writes: 0,
-            writes_at_check: 0,
+            checked: (Instant::now(), 0),
         }
     }
 
-    /// Appends the batches and syncs the log.
-    pub(crate) fn append(&mut self, batches: &[LogBatch]) -> Result<AppendStats, StorageError> {
-        let stats = self.log.append(batches)?;
-        self.writes += 1;
-        Ok(stats)
-    }
-
-    /// Writes a sync marker if nothing was written since the last check.
-    pub(crate) fn check_idle(&mut self) -> Result<(), StorageError> {
-        if self.writes == self.writes_at_check {
-            return self.log.write_sync_marker();
+    /// Writes a sync marker if the log has been idle since the last check, or if enough frames have none.
+    pub(crate) fn mark_if_due(&mut self) -> Result<(), StorageError> {
+        let (checked_at, checked_frames) = self.checked;
+        if checked_at.elapsed() < MARKER_INTERVAL {
+            return Ok(());
         }
-        self.writes_at_check = self.writes;
+
+        let frames = self.log.unmarked_frames();
+        if frames == checked_frames || frames >= FRAMES_PER_MARKER {
+            self.log.write_sync_marker()?;
+        }
+        self.checked = (Instant::now(), self.log.unmarked_frames());
         Ok(())
     }
 }

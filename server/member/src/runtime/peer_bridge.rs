@@ -42,6 +42,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
     let progress = weak();
     let replacements = ReplacementHandle::default();
     peers.set_local_member(LocalMember {
+        is_awaiting_replacement: false,
         identity,
         events: Arc::new(move |event| {
             if let Some(shared) = events.upgrade() {
@@ -64,6 +65,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
             shared.map_or_else(LogProgress::default, |shared| LogProgress {
                 committed: shared.published.committed.load(Ordering::Relaxed),
                 applied: shared.published.applied.load(Ordering::Relaxed),
+                leader: shared.published.leader.load(Ordering::Relaxed),
             })
         }),
     });

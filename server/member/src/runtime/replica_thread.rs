@@ -8,17 +8,20 @@ use std::time::{Duration, Instant};
 use kvorum_core::backend::BackendError;
 use kvorum_core::raft_log::LogBatch;
 use kvorum_core::raft_node::{Leadership, MessageError};
-use kvorum_core::replica::{ApplyError, Divergence, Replica, ReplicaOutput, ReplicaRequest};
+use kvorum_core::replica::{
+    ApplyError, Divergence, LossOutcome, Replica, ReplicaOutput, ReplicaRequest,
+};
 use kvorum_core::{Index, MemberId, StateMachine};
 use kvorum_proto::kvorumpb::{PeerMessage, RaftMessage};
 use kvorum_storage::{StagedDatabase, StorageError};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::cluster::rejected_data_dir;
+use crate::cluster::{data_loss, fence};
 use crate::exit_reason::ExitReason;
 use crate::inspect::leader_changes;
+use crate::inspect::notices::NoticeKind;
 use crate::metrics::commit_timeline::{CommitTimeline, ReplicaPass};
-use crate::peer::{PeerEvent, Staged};
+use crate::peer::{PeerEvent, PeerRequestError, Staged};
 use crate::runtime::output_dispatcher::{ApplyMetricsObserver, OutputDispatcher, SharedStore};
 use crate::runtime::peer_bridge;
 use crate::runtime::state::{LogInput, MemberState, ReplicaInput, StoreInput};
@@ -58,6 +61,11 @@ impl ReplicaThread {
     pub(crate) fn new(shared: Arc<MemberState>, replica: Replica) -> Self {
         let dispatcher = OutputDispatcher::new(shared.clone());
         dispatcher.publish_view(replica.state_machine());
+        if replica.has_log_loss() && !replica.node().is_sole_voter() {
+            let notice = data_loss::waiting_notice(&shared.options.data_dir);
+            shared.notices.set(NoticeKind::LogDamaged, Some(notice));
+        }
+
         let out = ReplicaOutput {
             view_changed: true,
             ..ReplicaOutput::default()
@@ -202,6 +210,11 @@ impl ReplicaThread {
                 "incoming snapshot was aborted"
             ),
             PeerEvent::SnapshotSent { to, ok } => self.replica.report_snapshot(to, ok),
+            PeerEvent::Duplicate => {
+                // This is not persisted: the original may be gone at the next start, as after a move to another host.
+                let reason = PeerRequestError::Duplicate.to_string();
+                self.shared.end(ExitReason::Fenced(reason));
+            }
             PeerEvent::Removed { by } => {
                 self.replica.on_removal_notice(by, &mut self.out);
                 let by = format!("{:x}", by.0);
@@ -320,6 +333,7 @@ impl ReplicaThread {
 
         self.dispatcher.deliver(&mut self.out);
         self.check_membership();
+        self.check_files();
 
         let flush_bytes = FLUSH_BYTES.min(self.shared.options.unflushed_bytes_max / 4);
         if !self.flush_requested && self.shared.store.read().bytes_since_flush() > flush_bytes {
@@ -347,13 +361,31 @@ impl ReplicaThread {
             }
             MessageError::LostEntries { .. }
             | MessageError::Conflict { .. }
-            | MessageError::OwnDataLost { .. } => {
-                let options = &self.shared.options;
-                let reason =
-                    rejected_data_dir::advice(self.replica.id().0, options, &error.to_string());
-                rejected_data_dir::mark_rejected(&options.data_dir, &reason);
-                self.shared.end(ExitReason::DataDirMismatch(reason));
+            | MessageError::OwnDataLost { .. } => self.fence(&error.to_string()),
+        }
+    }
+
+    fn fence(&self, reason: &str) {
+        let reason = fence::set(self.replica.id().0, &self.shared.options, reason);
+        self.shared.end(ExitReason::Fenced(reason));
+    }
+
+    /// Acts on what the peers have shown about this member's files.
+    fn check_files(&mut self) {
+        if let Some(peer) = self.out.forked_from.take() {
+            self.fence(&format!(
+                "member {:x} is a voter of this cluster, but not according to this data directory: the directory was \
+                 reverted to an earlier copy, and writes that it has accepted since are not in the cluster",
+                peer.0
+            ));
+        }
+
+        if let Some(outcome) = self.out.loss_outcome.take() {
+            if let LossOutcome::Lost(index) = outcome {
+                data_loss::report_lost_entries(&self.shared.options.data_dir, index);
             }
+            self.shared.notices.set(NoticeKind::LogDamaged, None);
+            self.shared.log.push(LogInput::ClearLoss);
         }
     }
 

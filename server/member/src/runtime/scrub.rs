@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_storage::{RealDisk, ScrubStep, Scrubber, StorageError};
 
+use crate::exit_reason::ExitReason;
 use crate::runtime::state::MemberState;
 
 /// Interval between steps. With their size this is 2.5 MB/s, a negligible load for a disk.
@@ -34,7 +35,7 @@ impl ScrubScheduler {
     /// Checks the next part if it is due.
     ///
     /// # Errors
-    /// Returns an error if data is corrupt. A read error only ends the scrub; it is reported when the data is needed.
+    /// Returns an error if the state store is corrupt. A read error only ends the scrub; it is reported when the data is needed.
     pub(crate) fn tick(&mut self, shared: &MemberState) -> Result<(), StorageError> {
         let wait = match self.scrubber {
             Some(_) => STEP_INTERVAL.min(self.interval),
@@ -45,8 +46,9 @@ impl ScrubScheduler {
         }
 
         self.since = Instant::now();
+        let log_dir = shared.options.data_dir.join("log");
         let Some(scrubber) = &mut self.scrubber else {
-            let log = RealDisk::new(shared.options.data_dir.join("log"));
+            let log = RealDisk::new(log_dir);
             self.scrubber = Some(Scrubber::new(shared.state.clone(), Arc::new(log)));
             return Ok(());
         };
@@ -59,7 +61,12 @@ impl ScrubScheduler {
                 bytes = totals.bytes,
                 "scrub completed; no corruption found"
             ),
-            ScrubStep::Corrupt(error) => return Err(error),
+            ScrubStep::Corrupt(error) => match &error {
+                StorageError::Corrupt { file, .. } if file.starts_with(&log_dir) => {
+                    shared.end(ExitReason::LogCorrupt(error.to_string()));
+                }
+                _ => return Err(error),
+            },
             ScrubStep::Failed(error) => {
                 tracing::warn!(%error, "failed to complete scrub");
             }

@@ -72,6 +72,8 @@ pub(crate) enum LogInput {
     Release(LogRelease),
     /// Restart the log after a snapshot.
     Reset(Index, Term, HardState),
+    /// The loss with which the log was opened is settled.
+    ClearLoss,
     Stop,
 }
 

@@ -19,8 +19,7 @@ pub fn store(
     restored: &RecoveredState,
     options: &MemberOptions,
 ) -> Result<MvccStore, StorageError> {
-    // Deletes are accepted beyond the limit, and their tombstones can almost double the index until they are compacted.
-    let mut builder = IndexBuilder::with_limit(options.index_bytes_max.saturating_mul(2));
+    let mut builder = IndexBuilder::with_limit(options.index_bytes_fatal);
     let mut corrupt_revision = None;
     state.scan_all(|revision, tombstone, kv| match decode_meta(kv) {
         Some(meta) => builder.add(revision, tombstone, &meta, kv.len()),

@@ -62,6 +62,7 @@ fn impersonate(
     // Fails once the test has dropped the receiver.
     let events = Arc::new(move |event| drop(sender.send(event)));
     peers.set_local_member(LocalMember {
+        is_awaiting_replacement: false,
         events,
         ..LocalMember::request_only(identity)
     });

@@ -139,6 +139,7 @@ async fn root_only_requests(
         ..Default::default()
     };
     let replacement = Replacement {
+        is_automatic: false,
         old: id,
         peer_urls: urls.to_vec(),
         attempt: 0,

@@ -8,7 +8,7 @@ use pb::request_op::Request;
 use super::Running;
 
 impl Running {
-    async fn put(&self, pairs: Vec<(Vec<u8>, Vec<u8>)>) {
+    pub(super) async fn put(&self, pairs: Vec<(Vec<u8>, Vec<u8>)>) {
         let put = |(key, value): (Vec<u8>, Vec<u8>)| pb::RequestOp {
             request: Some(Request::RequestPut(pb::PutRequest {
                 key: key.into(),

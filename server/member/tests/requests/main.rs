@@ -1,6 +1,7 @@
 //! Requests of a running member, without a network.
 
 mod auth;
+mod damaged_files;
 mod key_search;
 mod large_responses;
 

@@ -10,7 +10,7 @@
 //! | 16..20 | length of the body |
 //! | 20..24 | CRC-32C of the segment's file ID and salt, then the body |
 //! | 24..28 | bytes 4..8 of the previous frame |
-//! | 28..32 | zero |
+//! | 28..32 | number of entries in the body |
 //! | 32..48 | index and term of the last entry before this frame |
 //!
 //! The file ID in the checksums invalidates the old content of a recycled file. The salt prevents a client from
@@ -86,6 +86,7 @@ pub(crate) struct FrameHeader {
     pub(crate) body_len: u32,
     pub(crate) body_crc: u32,
     pub(crate) previous_crc: u32,
+    pub(crate) entries: u32,
     pub(crate) tail: LastEntry,
 }
 
@@ -107,11 +108,23 @@ impl FrameHeader {
             body_len: u32::from_le_bytes(array4(&block[16..])),
             body_crc: u32::from_le_bytes(array4(&block[20..])),
             previous_crc: u32::from_le_bytes(array4(&block[24..])),
+            entries: u32::from_le_bytes(array4(&block[28..])),
             tail: LastEntry {
                 index: u64::from_le_bytes(array8(&block[32..])),
                 term: u64::from_le_bytes(array8(&block[40..])),
             },
         })
+    }
+
+    /// Returns `true` if `block` is the damaged header of the frame that follows `previous`, given by its sequence
+    /// number and checksum. The old frames of a recycled file match only in the magic number.
+    pub(crate) fn resembles_next(block: &[u8], previous: (u64, u32)) -> bool {
+        let matches = [
+            &block[0..4] == MAGIC,
+            u64::from_le_bytes(array8(&block[8..])) == previous.0 + 1,
+            u32::from_le_bytes(array4(&block[24..])) == previous.1 && previous.0 > 0,
+        ];
+        matches.into_iter().filter(|is_match| *is_match).count() >= 2
     }
 
     /// Returns the size of the frame on disk in bytes.
@@ -134,13 +147,16 @@ pub(crate) enum LogRecord {
 }
 
 /// Encodes records into a buffer and seals them as a frame.
-pub(crate) struct FrameWriter<'a>(&'a mut AlignedBuffer);
+pub(crate) struct FrameWriter<'a> {
+    buffer: &'a mut AlignedBuffer,
+    entries: u32,
+}
 
 impl<'a> FrameWriter<'a> {
     pub(crate) fn new(buffer: &'a mut AlignedBuffer) -> Self {
         buffer.clear();
         buffer.resize(HEADER_LEN);
-        Self(buffer)
+        Self { buffer, entries: 0 }
     }
 
     pub(crate) fn hard_state(&mut self, state: &HardState) {
@@ -148,14 +164,14 @@ impl<'a> FrameWriter<'a> {
         record[1..9].copy_from_slice(&state.term.to_le_bytes());
         record[9..17].copy_from_slice(&state.vote.to_le_bytes());
         record[17..25].copy_from_slice(&state.commit.to_le_bytes());
-        self.0.push(&record);
+        self.buffer.push(&record);
     }
 
     pub(crate) fn reset(&mut self, tail: LastEntry) {
         let mut record = [RESET; RESET_LEN];
         record[1..9].copy_from_slice(&tail.index.to_le_bytes());
         record[9..17].copy_from_slice(&tail.term.to_le_bytes());
-        self.0.push(&record);
+        self.buffer.push(&record);
     }
 
     pub(crate) fn batch(&mut self, batch: &LogBatch) {
@@ -180,8 +196,9 @@ impl<'a> FrameWriter<'a> {
         let len =
             u32::try_from(entry.data.len()).expect("`check_order` limits the size of a batch");
         header[17..21].copy_from_slice(&len.to_le_bytes());
-        self.0.push(&header);
-        self.0.push(&entry.data);
+        self.buffer.push(&header);
+        self.buffer.push(&entry.data);
+        self.entries += 1;
     }
 
     /// Writes the header and pads to whole blocks. Returns the checksum of the header, which the next frame contains.
@@ -192,10 +209,10 @@ impl<'a> FrameWriter<'a> {
         previous_crc: u32,
         tail: LastEntry,
     ) -> u32 {
-        let body_len = self.0.len() - HEADER_LEN;
-        let body_crc = crc_from(id, &self.0.as_slice()[HEADER_LEN..]);
-        self.0.resize(round_up_to_block(HEADER_LEN + body_len));
-        let header = &mut self.0.as_mut_slice()[..HEADER_LEN];
+        let body_len = self.buffer.len() - HEADER_LEN;
+        let body_crc = crc_from(id, &self.buffer.as_slice()[HEADER_LEN..]);
+        self.buffer.resize(round_up_to_block(HEADER_LEN + body_len));
+        let header = &mut self.buffer.as_mut_slice()[..HEADER_LEN];
         header[0..4].copy_from_slice(MAGIC);
         header[8..16].copy_from_slice(&sequence.to_le_bytes());
 
@@ -203,6 +220,7 @@ impl<'a> FrameWriter<'a> {
         header[16..20].copy_from_slice(&body_len.to_le_bytes());
         header[20..24].copy_from_slice(&body_crc.to_le_bytes());
         header[24..28].copy_from_slice(&previous_crc.to_le_bytes());
+        header[28..32].copy_from_slice(&self.entries.to_le_bytes());
         header[32..40].copy_from_slice(&tail.index.to_le_bytes());
         header[40..48].copy_from_slice(&tail.term.to_le_bytes());
 

@@ -7,16 +7,16 @@
 //! frame with a valid successor, in the same or a later segment, was once durable: the log is corrupt. An invalid frame
 //! without a successor is treated as a torn write.
 //!
-//! That leaves the very last frame, whose bytes do not show whether it was acknowledged. Three things narrow this gap:
-//! `RaftLog::write_sync_marker` gives the frame a successor when the log is idle, and `LogReplay::check_bounds`
-//! requires the log to reach both its own commit index and the applied index of the state store.
+//! That leaves the end of the log. `LogReplay::check_bounds` requires it to reach the sync marker, its own commit index
+//! and the applied index of the state store. Beyond those, the bytes of an invalid frame do not show whether it was
+//! acknowledged, so it is discarded and reported as a possible loss, which the peers settle.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_core::raft_log::{Entry, HardState};
+use kvorum_core::raft_log::{Entry, HardState, LogLoss, LogPosition};
 
 use super::frame::{FrameError, FrameHeader, HEADER_LEN, LastEntry, LogRecord, next_record};
 use super::segment::{FileName, SegmentId, name};
@@ -43,6 +43,26 @@ pub(crate) struct SegmentReader {
 
 impl SegmentReader {
     pub(crate) fn open(disk: &dyn Disk, file_id: u64) -> Result<Self, StorageError> {
+        Self::open_with(disk, file_id, SegmentId::parse)
+    }
+
+    /// Opens a segment whose header or length may be wrong. Returns `None` if it is too short to contain a frame.
+    pub(super) fn open_damaged(
+        disk: &dyn Disk,
+        file_id: u64,
+    ) -> Result<Option<Self>, StorageError> {
+        let unchecked = |header: &[u8], id, _, _: &Path| Ok(SegmentId::unchecked(header, id));
+        match Self::open_with(disk, file_id, unchecked) {
+            Err(error) if error.is_corruption() => Ok(None),
+            opened => opened.map(Some),
+        }
+    }
+
+    fn open_with(
+        disk: &dyn Disk,
+        file_id: u64,
+        parse: impl FnOnce(&[u8], u64, u64, &Path) -> Result<SegmentId, StorageError>,
+    ) -> Result<Self, StorageError> {
         let name = name(file_id);
         let path = disk.path(&name);
         let io_error = |op, e| StorageError::io(&path, op, e);
@@ -58,7 +78,7 @@ impl SegmentReader {
         let mut header = vec![0; BLOCK];
         file.read_at(0, &mut header)
             .map_err(|e| io_error("read", e))?;
-        let id = SegmentId::parse(&header, file_id, len, &path)?;
+        let id = parse(&header, file_id, len, &path)?;
         let len = len - len % BLOCK as u64;
 
         Ok(Self {
@@ -99,6 +119,16 @@ impl SegmentReader {
         }
         let id = self.id;
         Ok(FrameHeader::parse(self.block(offset)?, id))
+    }
+
+    /// Returns `true` if the block at `offset` looks like the header of the frame after `previous`.
+    pub(super) fn resembles_frame_after(
+        &mut self,
+        offset: u64,
+        previous: Option<(u64, u32)>,
+    ) -> Result<bool, StorageError> {
+        let previous = previous.unwrap_or_default();
+        Ok(offset < self.len && FrameHeader::resembles_next(self.block(offset)?, previous))
     }
 
     /// Returns the first block in `offset..end` that holds a valid frame header. The body is not verified.
@@ -146,6 +176,7 @@ pub(crate) struct SegmentListing {
     pub(crate) segments: Vec<u64>,
     pub(crate) spares: VecDeque<u64>,
     pub(crate) unfinished: Vec<u64>,
+    pub(crate) corrupt: Vec<u64>,
     pub(crate) next_id: u64,
 }
 
@@ -167,6 +198,7 @@ impl SegmentListing {
                 FileName::Segment(id) => listing.segments.push(id),
                 FileName::New(id) => listing.unfinished.push(id),
                 FileName::Spare(id) => listing.spares.push_back(id),
+                FileName::Corrupt(id) => listing.corrupt.push(id),
             }
         }
 
@@ -174,12 +206,14 @@ impl SegmentListing {
     }
 }
 
-/// Write that was interrupted by a crash and never acknowledged.
+/// Invalid last frame: a write that was interrupted by a crash, or one that was corrupted before it got a sync marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
     pub file: PathBuf,
     /// Offset of the interrupted write.
     pub offset: u64,
+    /// Number of entries in the frame, if its header is intact.
+    pub entries: Option<u32>,
 }
 
 /// Log state reconstructed from all frames.
@@ -202,10 +236,37 @@ pub(crate) struct LogReplay {
     /// Applied index of the state store. Earlier entries need not be kept in memory.
     pub(crate) applied: u64,
     /// Bytes of entries replayed since the last `drop_applied`.
-    replayed_bytes: usize,
+    pub(super) replayed_bytes: usize,
 }
 
 impl LogReplay {
+    /// Starts a replay with the frame after a gap. `previous` is the replay up to the gap.
+    pub(super) fn starting_at(header: &FrameHeader, previous: &Self) -> Self {
+        Self {
+            hard_state: previous.hard_state,
+            base: header.tail,
+            tail: header.tail,
+            last_frame: Some((header.sequence, header.crc)),
+            applied: previous.applied,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the entries that a torn tail may have held. None of them has a later term than the hard state, because
+    /// a frame that changes the term is acknowledged only after its sync marker.
+    pub(super) fn possible_loss(&self) -> Option<LogLoss> {
+        let index = match self.torn.as_ref()?.entries {
+            Some(0) => return None,
+            Some(count) => self.tail.index + u64::from(count),
+            None => u64::MAX,
+        };
+        let term = self.hard_state.term.max(self.tail.term);
+        Some(LogLoss {
+            up_to: LogPosition { term, index },
+            synced_index: 0,
+        })
+    }
+
     /// Replays all segments, oldest first. Returns the empty segments after the last frame.
     pub(crate) fn run(
         &mut self,
@@ -234,11 +295,35 @@ impl LogReplay {
                         .extend(segments[later..next].iter().map(|s| (s.id.file_id, 0)));
                     current = next;
                 }
-                None => return Ok(segments.split_off(later)),
+                None => {
+                    self.find_damaged_header(&mut segments[current..])?;
+                    return Ok(segments.split_off(later));
+                }
             }
         }
 
         Ok(Vec::new())
+    }
+
+    /// Looks for a last frame with a damaged header: at the end of the first of `segments`, or at the start of another.
+    fn find_damaged_header(&mut self, segments: &mut [SegmentReader]) -> Result<(), StorageError> {
+        for (position, reader) in segments.iter_mut().enumerate() {
+            let offset = if position == 0 {
+                self.end
+            } else {
+                BLOCK as u64
+            };
+            if reader.header(offset)?.is_none()
+                && reader.resembles_frame_after(offset, self.last_frame)?
+            {
+                self.torn = Some(TornTail {
+                    file: reader.path.clone(),
+                    offset,
+                    entries: None,
+                });
+            }
+        }
+        Ok(())
     }
 
     /// Replays the frames of one segment up to the first invalid or missing one, and returns its offset.
@@ -253,6 +338,7 @@ impl LogReplay {
                 self.torn = Some(TornTail {
                     file: reader.path.clone(),
                     offset,
+                    entries: Some(header.entries),
                 });
                 break;
             };
@@ -322,7 +408,7 @@ impl LogReplay {
     }
 
     /// Checks that a frame continues the previous one: by sequence number, by checksum and by the last entry.
-    fn check_chain(&mut self, header: &FrameHeader) -> Result<(), FrameError> {
+    pub(super) fn check_chain(&mut self, header: &FrameHeader) -> Result<(), FrameError> {
         if let Some((sequence, crc)) = self.last_frame {
             if header.sequence != sequence + 1 {
                 return Err(FrameError::SequenceGap {
@@ -351,7 +437,7 @@ impl LogReplay {
         Ok(())
     }
 
-    fn replay_frame(&mut self, mut body: Bytes) -> Result<(), FrameError> {
+    pub(super) fn replay_frame(&mut self, mut body: Bytes) -> Result<(), FrameError> {
         while !body.is_empty() {
             match next_record(&mut body)? {
                 LogRecord::HardState(state) => self.hard_state = state,

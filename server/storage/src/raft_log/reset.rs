@@ -8,6 +8,7 @@ use kvorum_core::raft_log::{HardState, LogBatch};
 
 use super::frame::{LastEntry, OVERHEAD};
 use super::recovery::{LogReplay, SegmentReader};
+use super::sync_marker::SyncMarker;
 use super::{AppendStats, ExtraRecord, RaftLog, RaftLogOptions, RecoveredLog, segment};
 use crate::disk::Disk;
 use crate::error::StorageError;
@@ -46,7 +47,6 @@ impl RaftLog {
         let extra = ExtraRecord::Reset(LastEntry { index, term });
         let batches = std::slice::from_ref(&batch);
         self.write_frame(batches, extra, 2 * OVERHEAD, &mut stats)?;
-        self.is_marker_last = false;
         self.active.highest = index;
 
         // Release the segments only now that the frame that invalidates their entries is durable.
@@ -110,6 +110,15 @@ impl LogReplay {
         disk: &dyn Disk,
         options: &RaftLogOptions,
     ) -> Result<LogReset, StorageError> {
+        let (sequence, _) = self.last_frame.unwrap_or_default();
+        if let Some(marker) = SyncMarker::read(disk)?.filter(|marker| marker.sequence > sequence) {
+            let reason = format!(
+                "the log ends at frame {sequence}, but frame {} was synced",
+                marker.sequence
+            );
+            return Err(self.corrupt_end(disk, reason));
+        }
+
         // A commit index is never written before its entries, so a log that ends earlier has lost durable frames.
         self.check_reaches(disk, self.hard_state.commit, "the hard state has committed")?;
 
@@ -150,15 +159,25 @@ impl LogReplay {
             return Ok(());
         }
 
-        let (file, offset) = match self.highest.last() {
-            Some((file_id, _)) => (disk.path(&segment::name(*file_id)), self.end),
-            None => (disk.path(""), 0),
-        };
         let reason = format!(
             "the log ends at entry {}, but {source} entry {index}",
             self.tail.index
         );
-        Err(StorageError::corrupt(&file, offset, reason))
+        Err(self.corrupt_end(disk, reason))
+    }
+
+    fn corrupt_end(&self, disk: &dyn Disk, reason: String) -> StorageError {
+        match self.highest.last() {
+            Some((file_id, _)) => {
+                StorageError::corrupt(disk.path(&segment::name(*file_id)), self.end, reason)
+            }
+            None => StorageError::corrupt(disk.path(""), 0, reason),
+        }
+    }
+
+    /// Returns `true` if the entries after `applied` follow that very entry.
+    pub(super) fn continues(&self, applied: LastEntry) -> bool {
+        self.base.index <= applied.index && !self.needs_reset((applied.index, applied.term))
     }
 
     /// Returns `true` if the log ends before `base` or has an entry of another term there. An unknown term counts as

@@ -53,6 +53,14 @@ impl SegmentId {
         block
     }
 
+    /// Takes the salt from a header block without checking it. If it is wrong, no frame passes its checksums.
+    pub(crate) fn unchecked(block: &[u8], file_id: u64) -> Self {
+        Self {
+            file_id,
+            salt: u64::from_le_bytes(array8(&block[24..])),
+        }
+    }
+
     /// Decodes and checks the header block of the file with this ID and a length of `bytes` bytes.
     pub(crate) fn parse(
         block: &[u8],
@@ -78,10 +86,7 @@ impl SegmentId {
         let format = u32::from_le_bytes(array4(&block[8..]));
         StorageError::check_format(path, format, FORMAT)?;
 
-        let id = Self {
-            file_id: u64::from_le_bytes(array8(&block[16..])),
-            salt: u64::from_le_bytes(array8(&block[24..])),
-        };
+        let id = Self::unchecked(block, u64::from_le_bytes(array8(&block[16..])));
         if id.file_id != file_id {
             let reason = format!("the file name does not match segment ID {}", id.file_id);
             return Err(StorageError::corrupt(path, 16, reason));
@@ -127,12 +132,18 @@ pub(crate) fn spare_name(file_id: u64) -> String {
     format!("{file_id:016x}.spare")
 }
 
+/// Returns the name of a segment that a repair has replaced.
+pub(crate) fn corrupt_name(file_id: u64) -> String {
+    format!("{file_id:016x}.corrupt")
+}
+
 /// Parsed name of a file in the log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FileName {
     Segment(u64),
     New(u64),
     Spare(u64),
+    Corrupt(u64),
 }
 
 impl FileName {
@@ -148,13 +159,14 @@ impl FileName {
             "log" => Some(Self::Segment(id)),
             "new" => Some(Self::New(id)),
             "spare" => Some(Self::Spare(id)),
+            "corrupt" => Some(Self::Corrupt(id)),
             _ => None,
         }
     }
 
     pub(crate) fn file_id(self) -> u64 {
         match self {
-            Self::Segment(id) | Self::New(id) | Self::Spare(id) => id,
+            Self::Segment(id) | Self::New(id) | Self::Spare(id) | Self::Corrupt(id) => id,
         }
     }
 }

@@ -3,6 +3,7 @@
 mod corruption;
 mod crash;
 mod real;
+mod repair;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -330,7 +331,8 @@ fn recovery_rewrites_last_frame_after_failed_sync() {
 fn append_can_be_retried_after_full_disk() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
-    disk.set_capacity(2 * SEGMENT);
+    // Two segments and the sync marker.
+    disk.set_capacity(2 * SEGMENT + 2 * BLOCK as u64);
     let mut index = 1;
     let error = loop {
         match log.append(&[batch(vec![entry(index, 1, 3000)])]) {

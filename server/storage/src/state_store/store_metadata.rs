@@ -138,7 +138,7 @@ impl StateStore {
             offset: None,
             first_missing: None,
             reason: "this is a redb file, but not a kvorum state store".into(),
-            action: "move it elsewhere or use another --data-dir",
+            action: "move it elsewhere or use another --data-dir".into(),
         };
         if !tables.any(|t| t.name() == HEADER.name()) {
             return Err(foreign());

@@ -4,6 +4,7 @@ mod defrag;
 mod full_disk;
 mod installed_state;
 mod lookup;
+mod salvage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -20,7 +20,7 @@ pub struct LogSummary {
     /// Term of the last entry.
     pub term: u64,
     pub hard_state: HardState,
-    /// Write that was interrupted by a crash and never acknowledged. The next start discards it.
+    /// Invalid last frame, as an interrupted write leaves it. The next start discards it.
     pub torn: Option<TornTail>,
 }
 

@@ -1,6 +1,6 @@
 //! Checks Raft's safety properties by recording every entry that any member has logged or applied.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvorum_core::raft_log::Entry;
@@ -61,6 +61,8 @@ pub(crate) struct LogOracle {
     digests: BTreeMap<u64, (u64, u64)>,
     /// Index of the bootstrap state, which precedes the first applied entry.
     pub(crate) first: u64,
+    /// Reverted members, whose history is no longer the cluster's.
+    pub(crate) ignored: BTreeSet<u64>,
 }
 
 impl LogOracle {
@@ -110,7 +112,7 @@ impl LogOracle {
         member: u64,
         entries: impl Iterator<Item = (u64, u64, &'a Bytes)>,
     ) -> Checked {
-        for (index, term, data) in entries {
+        for (index, term, data) in entries.filter(|_| !self.ignored.contains(&member)) {
             let hash = hash_of(data);
             if *self.entries.entry((index, term)).or_insert(hash) != hash {
                 return fail(format!(
@@ -174,6 +176,9 @@ impl LogOracle {
 
     /// Records a leader, and checks Election Safety and Leader Completeness.
     pub(crate) fn leads(&mut self, member: u64, term: u64) -> Checked {
+        if self.ignored.contains(&member) {
+            return Ok(());
+        }
         if let Some(other) = self.leaders.insert(term, member)
             && other != member
         {

@@ -24,7 +24,7 @@ impl Simulation {
         let running = self
             .members
             .values()
-            .filter(|m| m.running.is_some() && !m.retired);
+            .filter(|m| m.running.is_some() && !m.retired && !m.is_reverted);
         let applied = |m: &&Member| m.running.as_ref().map(|r| r.replica.applied());
         running.max_by_key(applied).map(|m| m.id)
     }
@@ -35,8 +35,16 @@ impl Simulation {
         let is_present = |id: MemberId| self.members.get(&id.0).is_none_or(|m| !m.retired);
         let most_advanced = self.most_advanced().and_then(|id| self.members.get(&id));
         let running = most_advanced.and_then(|m| m.running.as_ref());
-        self.stats.corrupt_members > 0
-            && running.is_some_and(|r| !r.replica.node().has_quorum(is_present))
+        let is_outvoted = running.is_some_and(|r| !r.replica.node().has_quorum(is_present));
+
+        // A member with a torn log waits for every voter, including one that will never return.
+        let mut replicas = self
+            .members
+            .values()
+            .filter_map(|m| Some(&m.running.as_ref()?.replica));
+        let is_waiting =
+            replicas.any(|r| r.has_log_loss() && !r.node().voters().into_iter().all(is_present));
+        self.stats.corrupt_members > 0 && (is_outvoted || is_waiting)
     }
 
     /// Returns the voters, as known by the most advanced member.
@@ -122,10 +130,35 @@ impl Simulation {
         self.stats.changes += 1;
 
         let change = MemberChange {
+            is_automatic: false,
             request_id: 0,
             ops,
             caller: None,
         };
+        self.operator_call(ClientOp::Change(change), contact);
+    }
+
+    /// Sends the request of a corrupt copy to another member, while the original runs and follows the leader.
+    pub(super) fn start_copy(&mut self, id: u64) {
+        let others: Vec<u64> = self.up().into_iter().filter(|other| *other != id).collect();
+        let original = self.members.get_mut(&id);
+        let is_serving = |m: &&mut Member| {
+            m.running
+                .as_ref()
+                .is_some_and(|r| r.replica.has_caught_up())
+        };
+        let Some(original) = original.filter(|m| is_serving(m) && !others.is_empty()) else {
+            return;
+        };
+
+        original.is_copied = true;
+        self.trace_line(id, || "has a copy that requests its replacement");
+        let change = MemberChange {
+            ops: vec![op(Op::Remove(id)), self.add_learner_op()],
+            is_automatic: true,
+            ..MemberChange::default()
+        };
+        let contact = self.rng.pick(&others);
         self.operator_call(ClientOp::Change(change), contact);
     }
 

@@ -44,19 +44,22 @@ impl Simulation {
         let Started { running, recovered } = started;
         let applied = running.checked_applied;
         self.stats.starts += 1;
+        self.stats.repairs += u64::from(recovered.repaired.is_some());
+        self.stats.log_losses += u64::from(recovered.loss.is_some());
         self.trace_line(id, || {
             format!(
-                "starts: state at {applied}, log {}..{}, {:?}",
+                "starts: state at {applied}, log {}..{}, {:?}, {:?}",
                 recovered.base.0 + 1,
                 recovered.base.0 + recovered.entries.len() as u64,
-                recovered.hard_state
+                recovered.hard_state,
+                recovered.loss
             )
         });
         self.oracle
             .recovered(id, recovered.base.0, &recovered.entries)?;
 
         let digest = running.store.0.borrow().digest();
-        if applied > 0 {
+        if applied > 0 && !self.oracle.ignored.contains(&id) {
             self.oracle.digest(id, applied, digest)?;
         }
 
@@ -99,7 +102,20 @@ impl Simulation {
                 self.queue.after(retry_us, Event::Start(id));
                 self.unsupported(id, &reason)
             }
-            StartError::Corrupt(reason) if member.bits_flipped => self.retire_corrupt(id, &reason),
+            StartError::NewCluster => {
+                // Peers reject the new cluster's ID, but clients accept the member's certificate.
+                self.trace_line(id, || "creates a cluster");
+                self.oracle.ignored.insert(id);
+                for other in self.members.keys() {
+                    self.net.cut(id, *other);
+                    self.net.cut(*other, id);
+                }
+                self.queue.after(0, Event::Start(id));
+                Ok(())
+            }
+            StartError::Corrupt(reason) if member.bits_flipped || member.has_lost_files => {
+                self.retire_corrupt(id, &reason)
+            }
             StartError::Corrupt(reason) => {
                 fail(format!("member {id} rejects its own files: {reason}"))
             }
@@ -144,6 +160,15 @@ impl Simulation {
         if let Some(member) = self.members.get_mut(&id) {
             member.retired = true;
         }
+    }
+
+    /// Stops a member whose peers have shown that its files are stale, which only a reverted one may conclude.
+    pub(crate) fn fence(&mut self, id: u64, reason: &str) -> Checked {
+        if !self.members.get(&id).is_some_and(|m| m.is_reverted) {
+            return fail(format!("member {id} is fenced without need: {reason}"));
+        }
+        self.stats.fenced += 1;
+        self.retire_corrupt(id, reason)
     }
 
     /// Permanently stops a member whose files are corrupt. It has to be replaced.

@@ -208,6 +208,7 @@ impl Simulation {
                 self.turn(id)
             }
             Err(StartError::Unsupported(reason)) => self.unsupported(id, &reason),
+            Err(StartError::NewCluster) => unreachable!("only a start creates a cluster"),
             Err(StartError::Disk(reason) | StartError::Corrupt(reason)) => self.failed(id, &reason),
         }
     }

@@ -7,6 +7,7 @@ use kvorum_core::replica::{ApplyError, OutgoingMessage, ReplicaResponse, Snapsho
 use kvorum_core::watch::EventBatch;
 use kvorum_core::{RequestId, Revision};
 use kvorum_proto::kvorumpb::PeerMessage;
+use kvorum_proto::kvorumpb::peer_message::Body;
 use kvorum_storage::StorageError;
 
 use crate::check::{Checked, fail};
@@ -17,6 +18,8 @@ use crate::simulation::{Event, MemberEvent, Simulation};
 
 /// Retry interval for a full or stalled disk.
 const RETRY_US: u64 = 50_000;
+/// Kind of Raft's heartbeat message.
+const HEARTBEAT: i32 = 8;
 /// More consecutive turns than this indicate a livelock.
 const TURNS_MAX: usize = 10_000;
 
@@ -107,6 +110,10 @@ impl Simulation {
             return Ok(());
         }
 
+        if matches!(&message.body, Some(Body::Raft(raft)) if raft.kind == HEARTBEAT) {
+            self.check_fenced_in_time(to)?;
+        }
+
         let build = self.build_of(from);
         let Some((running, now_ms)) = self.running(to, now_us) else {
             return Ok(());
@@ -147,9 +154,7 @@ impl Simulation {
             | MessageError::OwnDataLost { .. }
                 if !bits_flipped =>
             {
-                fail(format!(
-                    "member {to} rejects a message from {from}: {error}"
-                ))
+                self.fence(to, &format!("message from {from}: {error}"))
             }
             _ => Ok(()),
         }
@@ -168,13 +173,15 @@ impl Simulation {
     /// Processes pending inputs until the replica is idle.
     pub(crate) fn turn(&mut self, id: u64) -> Checked {
         let now_us = self.now_us();
+        let has_no_space = self.members.get(&id).is_some_and(|m| m.has_no_space);
         for _ in 0..TURNS_MAX {
             let Some((running, now_ms)) = self.running(id, now_us) else {
                 return Ok(());
             };
 
             running.turn_due = false;
-            let backpressure = running.store.0.borrow().unflushed_bytes() > 64 << 10;
+            let backpressure =
+                has_no_space || running.store.0.borrow().unflushed_bytes() > 64 << 10;
             running.replica.set_backpressure(backpressure);
             let store = running.store.clone();
             let more = running
@@ -250,12 +257,38 @@ impl Simulation {
         if let Some(divergence) = out.divergence {
             self.divergence(id, &format!("{divergence:?}"))?;
         }
+        if let Some(peer) = out.forked_from {
+            return self.fence(id, &format!("{peer:?} has another history"));
+        }
+        self.note_log_recovered(id, out.loss_outcome.is_some())?;
+        if out.removed && self.members.get(&id).is_some_and(|m| m.is_copied) {
+            return fail(format!(
+                "no harm: the copy of member {id} has had the original removed"
+            ));
+        }
         if out.removed {
             self.stats.removed += 1;
             self.schedule(id, 1_000_000, MemberEvent::Leave);
         }
 
         Ok(())
+    }
+
+    /// Persists that a loss is settled. The member counts as intact again once it has caught up.
+    fn note_log_recovered(&mut self, id: u64, is_settled: bool) -> Checked {
+        let Some(member) = self.members.get_mut(&id) else {
+            return Ok(());
+        };
+        let Some(running) = member.running.as_mut() else {
+            return Ok(());
+        };
+
+        member.has_damaged_log &= !running.replica.has_caught_up();
+        member.has_lost_files &= !running.replica.has_caught_up();
+        match is_settled.then(|| running.log.clear_loss()) {
+            Some(Err(error)) => self.failed(id, &error.to_string()),
+            _ => Ok(()),
+        }
     }
 
     fn divergence(&mut self, id: u64, description: &str) -> Checked {
@@ -266,6 +299,10 @@ impl Simulation {
     }
 
     fn note_applied(&mut self, id: u64) -> Checked {
+        if self.oracle.ignored.contains(&id) {
+            return Ok(());
+        }
+
         let now_us = self.now_us();
         let Some((running, _)) = self.running(id, now_us) else {
             return Ok(());
@@ -442,7 +479,11 @@ impl Simulation {
     /// Runs one pass of the store thread: a flush, log maintenance and one compaction slice.
     fn run_store_thread(&mut self, id: u64) -> Checked {
         self.schedule(id, self.config.flush_every_us, MemberEvent::Store);
-        if self.members.get(&id).is_some_and(|m| m.stalled || m.full) {
+        if self
+            .members
+            .get(&id)
+            .is_some_and(|m| m.stalled || m.full || m.has_no_space)
+        {
             return Ok(());
         }
 
@@ -526,7 +567,7 @@ fn store_turn(running: &mut Running, slice: usize) -> Result<(), StorageError> {
     if running.log.needs_preallocation() {
         running.log.recycler().run(true)?;
     }
-    if running.writing.is_empty() {
+    if running.log.unmarked_frames() >= 8 {
         running.log.write_sync_marker()?;
     }
     compact(running, slice)

@@ -104,6 +104,7 @@ impl SingleMember {
             entries: recovered.entries,
             applied: restored.applied,
             applied_term: restored.term,
+            loss: recovered.loss,
         };
 
         let mut member = Self {

@@ -11,6 +11,7 @@ use http_body_util::{BodyExt as _, Full};
 use kvorum_admin_api::{ErrorBody, ErrorCode, StatusReport};
 use kvorum_ctl::extension::Credentials;
 use kvorum_ctl::{CallError, Client, ConnectError, Endpoint, HttpConnection, RpcResult};
+use kvorum_member::{fence, self_replacement};
 use kvorum_pki::local_socket::{self, ADMIN_SOCKET};
 use kvorum_proto::etcdserverpb::AuthenticateRequest;
 use serde::Serialize;
@@ -45,6 +46,13 @@ pub(crate) enum ClientError {
         data_dir.display()
     )]
     PermissionDenied { data_dir: PathBuf },
+    #[error("the member on this host has stopped: {0}")]
+    Fenced(String),
+    #[error(
+        "the member on this host has corrupt files, and waits for its replacement: {0}\nThat needs a quorum of the other \
+         members. If they have none, run `kvorum recover --plan` on one of them"
+    )]
+    AwaitingReplacement(String),
     /// The request was not sent.
     #[error(transparent)]
     Call(#[from] CallError),
@@ -92,6 +100,16 @@ impl AdminClient {
     /// Creates a client of the member that runs on `data_dir`, and of no other.
     pub(crate) fn local(data_dir: &Path) -> Self {
         Self::new(Some(data_dir.to_owned()), Vec::new(), None)
+    }
+
+    /// Returns the address of each endpoint with a client of it alone; none if there are not several.
+    pub(crate) fn split(&self) -> Vec<(String, Self)> {
+        let client = |endpoint: &Endpoint| {
+            let client = Self::new(None, vec![endpoint.clone()], self.credentials.clone());
+            (endpoint.address.clone(), client)
+        };
+        let endpoints = self.endpoints.iter().filter(|_| self.endpoints.len() > 1);
+        endpoints.map(client).collect()
     }
 
     pub(crate) fn status(&self) -> Result<StatusReport, ClientError> {
@@ -274,7 +292,14 @@ impl AdminClient {
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                     return Err(ClientError::PermissionDenied { data_dir });
                 }
-                Err(source) => local_error = Some(ClientError::NotRunning { data_dir, source }),
+                Err(source) => {
+                    let rebuild = self_replacement::reason(&data_dir);
+                    local_error = Some(match (fence::reason(&data_dir), rebuild) {
+                        (Ok(Some(reason)), _) => ClientError::Fenced(reason),
+                        (_, Some(reason)) => ClientError::AwaitingReplacement(reason),
+                        _ => ClientError::NotRunning { data_dir, source },
+                    });
+                }
             }
         }
 

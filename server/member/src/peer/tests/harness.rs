@@ -100,11 +100,13 @@ impl TestMemberConfig {
             run_id: self.run_id,
         };
         member.set_local_member(LocalMember {
+            is_awaiting_replacement: false,
             identity,
             events,
             requests,
             staging: self.staging,
             progress: Arc::new(|| LogProgress {
+                leader: 0,
                 committed: 10,
                 applied: 7,
             }),

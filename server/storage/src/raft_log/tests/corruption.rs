@@ -242,7 +242,7 @@ fn handles_oversized_frame_length() {
     // The same after the last frame, with a valid header checksum.
     let id = id_of(&disk);
     let mut buffer = AlignedBuffer::new();
-    FrameWriter::new(&mut buffer).seal(id, 5, 0, LastEntry { index: 3, term: 1 });
+    FrameWriter::new(&mut buffer).seal(id, 4, 0, LastEntry { index: 3, term: 1 });
 
     let frame = buffer.as_mut_slice();
     frame[16..20].fill(0xff);
@@ -253,11 +253,11 @@ fn handles_oversized_frame_length() {
     let crc = crc32c::crc32c(&covered);
     frame[4..8].copy_from_slice(&crc.to_le_bytes());
     bytes = bytes_of(&disk, file);
-    bytes[5 * BLOCK..6 * BLOCK].copy_from_slice(frame);
+    bytes[4 * BLOCK..5 * BLOCK].copy_from_slice(frame);
 
     let (_, recovered) = open(&copy_with(&disk, file, &bytes)).expect("nothing follows it");
     assert_eq!(indices(&recovered), [1, 2, 3]);
-    assert_eq!(recovered.torn.map(|t| t.offset), Some(5 * PAGE));
+    assert_eq!(recovered.torn.map(|t| t.offset), Some(4 * PAGE));
 }
 
 #[test]

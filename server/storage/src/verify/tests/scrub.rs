@@ -37,8 +37,7 @@ fn pass_covers_everything_at_any_step_size() {
     let (state, log) = member(700);
     let totals = run_pass(&state, &log, 1 << 30).expect("scrub");
     assert_eq!(totals.records, 700);
-    // Thirty log batches and the sync marker.
-    assert_eq!(totals.frames, 31);
+    assert_eq!(totals.frames, 30);
     for bytes in [1, 1000, 50_000] {
         assert_eq!(run_pass(&state, &log, bytes), Ok(totals));
     }

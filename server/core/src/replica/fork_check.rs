@@ -1,0 +1,65 @@
+//! Detects that this member runs on an old copy of its files, and has formed a quorum that its cluster has outgrown. A
+//! first member that is reverted to an image from before the others joined is the usual case.
+//!
+//! A member acts as a voter only after its promotion was committed. So when a peer acts as one, a linearizable read
+//! that starts afterward must show it as a voter or as removed. If it does not, the peer has a later membership of
+//! another history. A member that is merely behind passes the check, because the read makes it catch up.
+
+use kvorum_proto::kvorumpb::RaftMessage;
+use raft::eraftpb::MessageType;
+
+use super::Replica;
+use super::output::ReplicaOutput;
+use super::read_index::ReadWaiter;
+use crate::mutants::{self, Mutant};
+use crate::types::MemberId;
+
+/// Messages that only a voter sends.
+const VOTER_MESSAGES: [MessageType; 4] = [
+    MessageType::MsgAppend,
+    MessageType::MsgHeartbeat,
+    MessageType::MsgRequestPreVote,
+    MessageType::MsgRequestVote,
+];
+
+impl Replica {
+    /// Starts the check if the sender acts as a voter and is not known as one. Returns `false` if Raft must not see the
+    /// message: it could mix two histories before the check has ended.
+    pub(super) fn admit_unknown_voter(&mut self, message: &RaftMessage, now_ms: u64) -> bool {
+        let from = MemberId(message.from);
+        let leader = self.node.leadership().leader;
+
+        // Without a quorum of its own, this member can only catch up by following the sender. Only a voter notices
+        // that its leader is gone.
+        let has_other_leader = leader != 0 && leader != from.0 && self.node.is_voter(self.id());
+        let has_own_quorum = self.node.is_sole_voter() || has_other_leader;
+        if !has_own_quorum || self.is_known_voter(from) || mutants::on(Mutant::UncheckedFork) {
+            return true;
+        }
+
+        // A follower of the other history may still take this member for its leader, and request a read index.
+        if !VOTER_MESSAGES
+            .iter()
+            .any(|kind| message.kind == *kind as i32)
+        {
+            return self.node.is_in_configuration(from);
+        }
+
+        if now_ms >= self.next_fork_check_ms {
+            self.next_fork_check_ms = now_ms + self.options.election_timeout_ms;
+            self.reads.add(ReadWaiter::ForkCheck(from), now_ms);
+        }
+        false
+    }
+
+    /// Ends the check of a peer, once its read has been served.
+    pub(super) fn finish_fork_check(&self, peer: MemberId, out: &mut ReplicaOutput) {
+        if !self.is_known_voter(peer) {
+            out.forked_from = Some(peer);
+        }
+    }
+
+    fn is_known_voter(&self, peer: MemberId) -> bool {
+        self.node.is_voter(peer) || self.state_machine.members().is_removed(peer)
+    }
+}

@@ -1,0 +1,66 @@
+//! Reports of lost writes. A report is a file in the data directory, so that it stays until an administrator has read it.
+
+use std::fs;
+use std::path::Path;
+
+use kvorum_pki::shell_quote;
+
+use crate::cluster::fence::write_report;
+
+/// Name of the report in the data directory.
+pub const FILE: &str = "data-loss";
+
+/// Returns the report of this member, if it has one.
+#[must_use]
+pub fn report(data_dir: &Path) -> Option<String> {
+    let path = data_dir.join(FILE);
+    let text = fs::read_to_string(&path).ok()?;
+    Some(format!(
+        "{} To dismiss this, remove {}.",
+        text.trim(),
+        path.display()
+    ))
+}
+
+/// Reports that no voter has the entries up to `index`, which this member had synced.
+pub(crate) fn report_lost_entries(data_dir: &Path, index: u64) {
+    let report = format!(
+        "The log of this member was corrupt, and no other voter has its entries up to {index}. Acknowledged writes \
+         may be lost. The corrupt segments are in {}.",
+        data_dir.join("log").display()
+    );
+    save(data_dir, &report);
+}
+
+/// Reports that the end of a single member's log was destroyed, and nothing shows what it held.
+pub(crate) fn report_unknown_end(data_dir: &Path) {
+    let report = "The end of this member's log was corrupt or missing. Unless the member was stopped cleanly, the writes \
+                  of its last seconds may be lost. Check the disk.";
+    save(data_dir, report);
+}
+
+fn save(data_dir: &Path, report: &str) {
+    tracing::error!(report, "log entries may be lost");
+    if let Err(error) = write_report(data_dir, FILE, report) {
+        tracing::error!(%error, "failed to save the data loss report");
+    }
+}
+
+/// Returns the command that continues with what is left in a data directory.
+pub(crate) fn accept_command(data_dir: &Path) -> String {
+    let dir = data_dir.display().to_string();
+    format!(
+        "kvorum recover --force-single --sole-survivor --data-dir {}",
+        shell_quote(&dir)
+    )
+}
+
+/// Explains why a member that may have lost entries does not vote.
+pub(crate) fn waiting_notice(data_dir: &Path) -> String {
+    format!(
+        "The end of this member's log is damaged, so it does not help to elect a leader that may lack acknowledged \
+         writes. Start the other voters. If one is permanently lost and no leader is elected, stop all members and \
+         run `{}` on the one with the most recent log.",
+        accept_command(data_dir)
+    )
+}

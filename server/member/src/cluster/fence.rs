@@ -1,0 +1,109 @@
+//! Fencing: the one response to evidence that this member's files are stale. The member stops serving and voting, keeps
+//! its files, and says why.
+//!
+//! The fence is a file, because the evidence does not last: a leader forgets this member's log position at the next
+//! election, and a peer may be unreachable at the next start.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use kvorum_pki::shell_quote;
+
+use crate::cluster::arbiter;
+use crate::options::MemberOptions;
+
+/// File that stores the reason.
+const FILE: &str = "fenced";
+
+/// Stores the fence, and returns the reason together with the recovery steps.
+pub(crate) fn set(id: u64, options: &MemberOptions, reason: &str) -> String {
+    let dir = &options.data_dir;
+    let rejoin = rejoin_steps(id, options);
+    let text = format!(
+        "{reason}. This member is fenced: it must not continue under the same ID. Keep this directory: it may hold \
+         the only copy of some writes. If the original directory of this member exists, put it back. Otherwise check \
+         that the other members have your data, run {rejoin}. To keep this member's data as a separate cluster \
+         instead, run `kvorum recover --force-single --sole-survivor --data-dir {}`",
+        shell_quote(&dir.display().to_string())
+    );
+
+    if let Err(error) = write(dir, &text) {
+        tracing::error!(%error, "failed to persist the fence");
+    }
+    text
+}
+
+/// Returns the commands that replace a member, for a sentence about the other members.
+fn rejoin_steps(id: u64, options: &MemberOptions) -> String {
+    if options.data_dir.join("pki").exists() {
+        return join_again(&format!("{id:x}"), &options.data_dir);
+    }
+
+    format!(
+        "`kvorum member replace {id:x} --name {} --peer-urls {}` on one of them, move this directory aside, and start \
+         with --initial-cluster-state existing",
+        shell_quote(&options.name),
+        shell_quote(&options.peer_urls.join(","))
+    )
+}
+
+/// Like [`rejoin_steps`], for a member of a cluster with its own CA that is known by its name or ID.
+pub(crate) fn join_again(member: &str, data_dir: &Path) -> String {
+    let role = if arbiter::is_marked(data_dir) {
+        " --role arbiter"
+    } else {
+        ""
+    };
+    format!(
+        "`kvorum member remove {}` and `kvorum token create{role}` on one of them, move this directory aside, and run \
+         the printed command here",
+        shell_quote(member)
+    )
+}
+
+/// Fences the stopped member in `dir`.
+///
+/// # Errors
+/// Fails if the file cannot be written.
+pub fn write(dir: &Path, reason: &str) -> io::Result<()> {
+    write_report(dir, FILE, reason)
+}
+
+/// Writes a text file for the administrator, and syncs it.
+pub(crate) fn write_report(dir: &Path, name: &str, text: &str) -> io::Result<()> {
+    let mut file = File::create(dir.join(name))?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    File::open(dir)?.sync_all()
+}
+
+/// Returns why the member in `dir` is fenced, or `None` if it is not.
+///
+/// # Errors
+/// Fails if the directory or the file cannot be read.
+pub fn reason(dir: &Path) -> io::Result<Option<String>> {
+    match fs::read(dir.join(FILE)) {
+        Ok(text) => Ok(Some(String::from_utf8_lossy(&text).into_owned())),
+        Err(e)
+            if matches!(
+                e.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+            ) =>
+        {
+            Ok(None)
+        }
+        Err(e) => Err(e),
+    }
+}
+
+/// Lifts the fence. Only for a member that has become a cluster of its own.
+///
+/// # Errors
+/// Fails if the file cannot be removed.
+pub fn lift(dir: &Path) -> io::Result<()> {
+    match fs::remove_file(dir.join(FILE)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| File::open(dir)?.sync_all()),
+    }
+}
