@@ -12,6 +12,7 @@ mod ca;
 mod client_libraries;
 mod cluster;
 mod console;
+mod damaged_files;
 mod development_build;
 mod etcdctl;
 mod gateway;
