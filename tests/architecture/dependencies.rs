@@ -36,7 +36,12 @@ const SERVER: &[&str] = &[
     "kvorum-shadow",
 ];
 /// Crates of the workspace that the tests of any crate may use.
-const TEST_SUPPORT: &[&str] = &["kvorum-oracle", "kvorum-tests", "workspace-hack"];
+const TEST_SUPPORT: &[&str] = &[
+    "kvorum-chaos",
+    "kvorum-oracle",
+    "kvorum-tests",
+    "workspace-hack",
+];
 const ASYNC: &[&str] = &[
     "async-std",
     "axum",
@@ -263,6 +268,13 @@ const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-bench",
         workspace: &["kvorum-proto", "kvorum-tests"],
+        only: None,
+        deny_direct: &[],
+        deny_transitive: &[],
+    },
+    Rule {
+        krate: "kvorum-chaos",
+        workspace: &["kvorum-oracle", "kvorum-proto", "kvorum-tests"],
         only: None,
         deny_direct: &[],
         deny_transitive: &[],

@@ -33,19 +33,14 @@ mod crashes;
 mod disk_faults;
 mod forwarding;
 mod graceful_stop;
-mod history_check;
 pub(crate) mod latency;
-mod leases;
-mod load;
-
 mod membership;
 mod no_leader;
 mod overload;
 mod partitions;
 mod strace;
-mod watchers;
-mod workload;
 
+use kvorum_chaos::{history_check, load};
 use kvorum_tests::rng::Rng;
 use tokio::sync::{Mutex, MutexGuard};
 

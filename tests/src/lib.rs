@@ -28,6 +28,7 @@ pub mod network;
 pub mod process;
 pub mod proxy;
 pub mod reference;
+pub mod requests;
 pub mod rng;
 pub mod rpc;
 pub mod skip;

@@ -1,9 +1,9 @@
 //! Runs the same check against kvorum and etcd, and builds common requests.
 
-use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::{Member, ServerKind};
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
+pub(crate) use kvorum_tests::requests::{delete, get, op, put, range, txn};
 use kvorum_tests::rpc::Rpc;
 use tonic::{Code, Status};
 
@@ -69,68 +69,4 @@ pub(crate) fn assert_rejected<A: std::fmt::Debug>(
 ) {
     let status = response.expect_err("the request is rejected");
     assert_eq!((status.code(), status.message()), (code, text));
-}
-
-pub(crate) fn put(key: &str, value: &str) -> pb::PutRequest {
-    pb::PutRequest {
-        key: key.to_owned().into(),
-        value: value.to_owned().into(),
-        ..Default::default()
-    }
-}
-
-pub(crate) fn get(key: &str) -> pb::RangeRequest {
-    pb::RangeRequest {
-        key: key.to_owned().into(),
-        ..Default::default()
-    }
-}
-
-/// A range request for `[key, end)`.
-pub(crate) fn range(key: &str, end: &str) -> pb::RangeRequest {
-    pb::RangeRequest {
-        range_end: end.to_owned().into(),
-        ..get(key)
-    }
-}
-
-pub(crate) fn delete(key: &str) -> pb::DeleteRangeRequest {
-    pb::DeleteRangeRequest {
-        key: key.to_owned().into(),
-        ..Default::default()
-    }
-}
-
-/// A transaction without conditions.
-pub(crate) fn txn(ops: Vec<pb::RequestOp>) -> pb::TxnRequest {
-    pb::TxnRequest {
-        success: ops,
-        ..Default::default()
-    }
-}
-
-pub(crate) fn op(request: impl Into<Op>) -> pb::RequestOp {
-    pb::RequestOp {
-        request: Some(request.into().0),
-    }
-}
-
-/// One operation inside a transaction.
-pub(crate) struct Op(pb::request_op::Request);
-
-macro_rules! operations {
-    ($($message:ident: $variant:ident,)*) => {
-        $(impl From<pb::$message> for Op {
-            fn from(request: pb::$message) -> Self {
-                Self(pb::request_op::Request::$variant(request))
-            }
-        })*
-    };
-}
-
-operations! {
-    RangeRequest: RequestRange,
-    PutRequest: RequestPut,
-    DeleteRangeRequest: RequestDeleteRange,
-    TxnRequest: RequestTxn,
 }

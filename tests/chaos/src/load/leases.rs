@@ -8,8 +8,8 @@ use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Rpc;
 use tokio::time::timeout;
 
-use super::load::{self, LoadState};
-use crate::support::compare::put;
+use super::LoadState;
+use kvorum_tests::requests::put;
 
 /// The minimum TTL that etcd grants with default timeouts.
 const TTL_S: i64 = 2;
@@ -17,15 +17,15 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A lease as observed by its holder.
 #[derive(Clone, Debug)]
-pub(crate) struct LeaseRecord {
-    pub(crate) id: i64,
-    pub(crate) key: String,
+pub struct LeaseRecord {
+    pub id: i64,
+    pub key: String,
     /// The lease must live until this time: when the last successful renewal was sent, plus the TTL.
-    pub(crate) alive_until: u64,
+    pub alive_until: u64,
     /// When a renewal reported that the lease does not exist.
-    pub(crate) reported_gone_at: Option<u64>,
+    pub reported_gone_at: Option<u64>,
     /// The puts that attached keys to the lease.
-    pub(crate) calls: Vec<Call>,
+    pub calls: Vec<Call>,
 }
 
 /// Holds one lease after the other until the load stops.
@@ -63,7 +63,7 @@ async fn run_lease(shared: &LoadState, id: i64, random: &mut Rng) -> Option<Leas
         ..put(&record.key, &format!("lease {id}"))
     };
     let request = Request::Put(leased);
-    let put_result = load::record(shared, &rpc, request, &mut record.calls).await;
+    let put_result = super::record(shared, &rpc, request, &mut record.calls).await;
     let renewals = random.below(6);
     for _ in 0..renewals {
         if shared.stopped() || put_result.is_err() {

@@ -15,8 +15,8 @@ use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::{WAIT_TIMEOUT, within_async};
 use tokio::time::timeout;
 
-use super::load::History;
-use crate::support::compare::range;
+use crate::load::History;
+use kvorum_tests::requests::range;
 
 /// Maximum number of steps of the linearizability search per key.
 const STEPS_MAX: usize = 2_000_000;
@@ -25,11 +25,11 @@ const STEPS_MAX: usize = 2_000_000;
 const HASH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// All revisions with their events.
-pub(crate) type Log = Vec<(i64, Vec<Event>)>;
+pub type Log = Vec<(i64, Vec<Event>)>;
 
 /// Numbers of checked calls, events and leases.
 #[derive(Debug, Default)]
-pub(crate) struct CheckStats {
+pub struct CheckStats {
     calls: usize,
     indeterminate: usize,
     revisions: usize,
@@ -55,7 +55,7 @@ impl fmt::Display for CheckStats {
 }
 
 /// Waits for the cluster to converge, then runs all checks and returns the first violation.
-pub(crate) async fn check(cluster: &Cluster, history: &History) -> Result<CheckStats, String> {
+pub async fn check(cluster: &Cluster, history: &History) -> Result<CheckStats, String> {
     let leader = cluster.wait_converged().await;
     wait_for_lease_expiry(cluster, leader).await;
     cluster.wait_converged().await;
@@ -71,7 +71,7 @@ pub(crate) async fn check(cluster: &Cluster, history: &History) -> Result<CheckS
 }
 
 /// Panics on a violation, and otherwise prints the statistics under `label`.
-pub(crate) async fn assert_consistent(cluster: &Cluster, history: &History, label: &str) {
+pub async fn assert_consistent(cluster: &Cluster, history: &History, label: &str) {
     match check(cluster, history).await {
         Ok(stats) => println!("{label}: {stats}"),
         Err(error) => panic!("{label}: {error}\n{}", cluster.describe().await),
@@ -79,7 +79,7 @@ pub(crate) async fn assert_consistent(cluster: &Cluster, history: &History, labe
 }
 
 /// Runs the checks that need only the history and the log.
-pub(crate) fn check_log(history: &History, log: &Log) -> Result<CheckStats, String> {
+pub fn check_log(history: &History, log: &Log) -> Result<CheckStats, String> {
     let ids: Vec<i64> = history.leases.iter().map(|lease| lease.id).collect();
     let model = history::check_with_leases(&history.calls, log, &ids)
         .map_err(|violation| violation.to_string())?;
@@ -157,7 +157,7 @@ async fn check_logs_equal(cluster: &Cluster) -> Result<Log, String> {
 }
 
 /// Reads all events up to the current revision through a watch.
-pub(crate) async fn read_log(rpc: &Rpc) -> Result<Log, String> {
+pub async fn read_log(rpc: &Rpc) -> Result<Log, String> {
     let response = rpc.call(range("\0", "")).await;
     let now = response.map_err(|status| status.to_string())?;
     let now = now.header.map_or(0, |header| header.revision);
@@ -190,7 +190,7 @@ pub(crate) async fn read_log(rpc: &Rpc) -> Result<Log, String> {
 }
 
 /// Checks that all voters have the same hash at a common revision.
-pub(crate) async fn check_hashes_equal(cluster: &Cluster) -> Result<(), String> {
+pub async fn check_hashes_equal(cluster: &Cluster) -> Result<(), String> {
     let hashes = within_async(WAIT_TIMEOUT, async || {
         let hashes = hashes(cluster).await?;
         // A compaction between two responses changes the hash.

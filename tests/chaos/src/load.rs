@@ -1,5 +1,9 @@
 //! Load on all members: clients write, read and compare, and record the time and result of each call.
 
+mod leases;
+mod watchers;
+mod workload;
+
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
@@ -16,9 +20,8 @@ use kvorum_tests::until::until_async;
 use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use tonic::Status;
 
-use super::leases::{self, LeaseRecord};
-use super::watchers;
-use super::workload::OperationSource;
+pub use leases::LeaseRecord;
+use workload::OperationSource;
 
 /// Time after which a client gives up a call and tries another member.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -27,18 +30,18 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(20);
 
 /// Amount of load.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LoadOptions {
-    pub(crate) clients: usize,
+pub struct LoadOptions {
+    pub clients: usize,
     /// Mean delay between two calls of a client.
-    pub(crate) pause: Duration,
-    pub(crate) watchers: usize,
-    pub(crate) lease_holders: usize,
-    pub(crate) seed: u64,
+    pub pause: Duration,
+    pub watchers: usize,
+    pub lease_holders: usize,
+    pub seed: u64,
 }
 
 impl LoadOptions {
     /// Enough load to always have calls in flight, but light enough for two cores.
-    pub(crate) fn standard(seed: u64) -> Self {
+    pub fn standard(seed: u64) -> Self {
         Self {
             clients: 12,
             pause: Duration::from_millis(20),
@@ -51,37 +54,37 @@ impl LoadOptions {
 
 /// The clock shared by all recorded calls.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock(Instant);
+pub struct Clock(Instant);
 
 impl Clock {
-    pub(crate) fn nanos(self) -> u64 {
+    pub fn nanos(self) -> u64 {
         u64::try_from(self.0.elapsed().as_nanos()).expect("the elapsed time fits")
     }
 }
 
 /// Shared state of all clients: endpoints, stop signal, acknowledged calls.
 #[derive(Clone, Debug)]
-pub(super) struct LoadState {
-    pub(super) clock: Clock,
+struct LoadState {
+    clock: Clock,
     urls: watch::Receiver<Vec<String>>,
     stop: watch::Receiver<bool>,
     acknowledged: Arc<Mutex<Vec<u64>>>,
 }
 
 impl LoadState {
-    pub(super) fn stopped(&self) -> bool {
+    fn stopped(&self) -> bool {
         *self.stop.borrow()
     }
 
     /// Sleeps, returning early if the load is stopped.
-    pub(super) async fn sleep(&self, duration: Duration) {
+    async fn sleep(&self, duration: Duration) {
         let mut stop = self.stop.clone();
         // The caller checks `stopped` either way.
         let _ = timeout(duration, stop.wait_for(|stop| *stop)).await;
     }
 
     /// Connects to a random member. Returns `None` if it is unreachable.
-    pub(super) async fn connect(&self, random: &mut Rng) -> Option<Rpc> {
+    async fn connect(&self, random: &mut Rng) -> Option<Rpc> {
         let url = {
             let urls = self.urls.borrow();
             urls[random.below(urls.len() as u64) as usize].clone()
@@ -99,7 +102,7 @@ impl LoadState {
 
 /// A running load.
 #[derive(Debug)]
-pub(crate) struct Load {
+pub struct Load {
     shared: LoadState,
     urls: watch::Sender<Vec<String>>,
     stop: watch::Sender<bool>,
@@ -110,15 +113,15 @@ pub(crate) struct Load {
 
 /// Recorded calls of a load.
 #[derive(Debug, Default)]
-pub(crate) struct History {
-    pub(crate) calls: Vec<Call>,
-    pub(crate) watches: Vec<WatcherLog>,
-    pub(crate) leases: Vec<LeaseRecord>,
+pub struct History {
+    pub calls: Vec<Call>,
+    pub watches: Vec<WatcherLog>,
+    pub leases: Vec<LeaseRecord>,
 }
 
 impl Load {
     /// Starts the clients, watchers and lease holders.
-    pub(crate) fn start(urls: Vec<String>, options: LoadOptions) -> Self {
+    pub fn start(urls: Vec<String>, options: LoadOptions) -> Self {
         let urls = watch::Sender::new(urls);
         let stop = watch::Sender::new(false);
         let shared = LoadState {
@@ -159,16 +162,16 @@ impl Load {
     }
 
     /// Updates the endpoints after a membership change.
-    pub(crate) fn set_urls(&self, urls: Vec<String>) {
+    pub fn set_urls(&self, urls: Vec<String>) {
         self.urls.send_replace(urls);
     }
 
-    pub(crate) fn clock(&self) -> Clock {
+    pub fn clock(&self) -> Clock {
         self.shared.clock
     }
 
     /// Returns the times of all acknowledged writes, sorted.
-    pub(crate) fn acknowledged(&self) -> Vec<u64> {
+    pub fn acknowledged(&self) -> Vec<u64> {
         let mut all = self
             .shared
             .acknowledged
@@ -180,7 +183,7 @@ impl Load {
     }
 
     /// Waits until this many more writes have been acknowledged.
-    pub(crate) async fn progress(&self, writes: usize) {
+    pub async fn progress(&self, writes: usize) {
         let goal = self.count() + writes;
         until_async(async || {
             let count = self.count();
@@ -195,7 +198,7 @@ impl Load {
     }
 
     /// Returns the longest gap between acknowledged writes that overlaps the interval.
-    pub(crate) fn longest_gap(&self, from: u64, to: u64) -> Duration {
+    pub fn longest_gap(&self, from: u64, to: u64) -> Duration {
         let all = self.acknowledged();
         let gaps = all
             .windows(2)
@@ -205,7 +208,7 @@ impl Load {
     }
 
     /// Stops the load and returns its history.
-    pub(crate) async fn stop(self) -> History {
+    pub async fn stop(self) -> History {
         self.stop.send_replace(true);
         let mut history = History::default();
         for client in self.clients {
@@ -260,7 +263,7 @@ async fn client(shared: LoadState, number: usize, pause: Duration, mut random: R
 
 /// Sends a request and records it with its timestamps. A failed write is recorded as indeterminate, since it may have
 /// been applied.
-pub(super) async fn record(
+async fn record(
     shared: &LoadState,
     rpc: &Rpc,
     request: Request,

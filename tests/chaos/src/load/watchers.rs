@@ -8,7 +8,7 @@ use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Rpc;
 use tokio::time::{Instant, timeout};
 
-use super::load::LoadState;
+use super::LoadState;
 
 /// Maximum time that a watcher stays with one member.
 const STAY_MAX_MS: u64 = 3_000;

@@ -6,7 +6,7 @@ use kvorum_oracle::history::{Reply, Request};
 use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use kvorum_tests::rng::Rng;
 
-use crate::support::compare::{delete, get, op, put, range, txn};
+use kvorum_tests::requests::{delete, get, op, put, range, txn};
 
 /// Few enough keys that clients conflict.
 const KEYS: u64 = 12;
