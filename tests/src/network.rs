@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use crate::cli::Host;
 use crate::skip::{program_or_skip, skip};
 
-/// Hosts are numbered from 1.
-const HOSTS: usize = 4;
+/// The number in the address of the test process; see [`Network::connect_test_process`].
+pub const TEST_PROCESS: usize = 254;
 
-/// A bridge and the namespaces of the hosts 1 to 4. Dropping it removes them.
+/// A bridge and the namespaces of the hosts, which are numbered from 1. Dropping it removes them.
 pub struct Network {
     tag: String,
+    hosts: usize,
 }
 
 /// Returns a host's initial address.
@@ -28,8 +29,13 @@ fn ip(args: &str) -> bool {
 }
 
 impl Network {
-    /// Returns `None`, after reporting a skip, where namespaces cannot be created.
+    /// Creates four hosts. Returns `None`, after reporting a skip, where namespaces cannot be created.
     pub fn new() -> Option<Self> {
+        Self::with_hosts(4)
+    }
+
+    /// Like [`new`](Self::new), with any number of hosts.
+    pub fn with_hosts(hosts: usize) -> Option<Self> {
         static CREATED: AtomicU32 = AtomicU32::new(0);
 
         program_or_skip("ip")?;
@@ -43,7 +49,7 @@ impl Network {
             format!("netns add {tag}-hub"),
             format!("-n {tag}-hub link add hub0 up type bridge"),
         ];
-        for host in 1..=HOSTS {
+        for host in 1..=hosts {
             steps.extend([
                 format!("netns add {tag}-{host}"),
                 format!(
@@ -56,13 +62,27 @@ impl Network {
             ]);
         }
 
-        let network = Self { tag };
+        let network = Self { tag, hosts };
         if !steps.iter().all(|step| ip(step)) {
             skip("network namespaces", "this user cannot create them");
             return None;
         }
 
         Some(network)
+    }
+
+    /// Lets the test process reach the hosts. It must have a network namespace of its own, because all networks have
+    /// the same addresses.
+    pub fn connect_test_process(&self) {
+        let tag = &self.tag;
+        for step in [
+            format!("link add eth0 type veth peer name test netns {tag}-hub"),
+            "link set eth0 up".to_owned(),
+            format!("-n {tag}-hub link set test master hub0 up"),
+            format!("addr add {}/24 dev eth0", address(TEST_PROCESS)),
+        ] {
+            assert!(ip(&step), "ip {step}");
+        }
     }
 
     /// Returns a host with its initial address.
@@ -86,13 +106,13 @@ impl Network {
         self.configure(host, "-4 addr flush dev eth0");
         self.configure(host, &format!("addr add {address}/24 dev eth0"));
         // In place of the gratuitous ARP with which DHCP clients announce an address.
-        (1..=HOSTS).for_each(|host| self.configure(host, "neigh flush all"));
+        (1..=self.hosts).for_each(|host| self.configure(host, "neigh flush all"));
     }
 }
 
 impl Drop for Network {
     fn drop(&mut self) {
-        for name in (1..=HOSTS)
+        for name in (1..=self.hosts)
             .map(|host| host.to_string())
             .chain(["hub".to_owned()])
         {

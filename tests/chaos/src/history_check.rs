@@ -234,7 +234,7 @@ async fn hashes(cluster: &Cluster) -> Result<Vec<(MemberIndex, u32, i64)>, Strin
 }
 
 /// Checks that no client observed a lease's expiry before its TTL had elapsed.
-fn check_lease_lifetimes(history: &History, log: &Log) -> Result<(), String> {
+pub fn check_lease_lifetimes(history: &History, log: &Log) -> Result<(), String> {
     // For each revision, the earliest time at which a response showed it or a later one.
     let mut seen: BTreeMap<i64, u64> = BTreeMap::new();
     for call in &history.calls {

@@ -17,6 +17,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
+use rustls::ClientConfig;
 use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use tonic::Status;
 
@@ -62,11 +63,38 @@ impl Clock {
     }
 }
 
+impl Default for Clock {
+    fn default() -> Self {
+        Self(Instant::now())
+    }
+}
+
+/// Where clients connect.
+#[derive(Clone, Debug)]
+pub struct Endpoints {
+    pub urls: Vec<String>,
+    /// Required for `https` URLs, which must contain IP addresses.
+    pub tls: Option<Arc<ClientConfig>>,
+}
+
+impl Endpoints {
+    /// Connects to a URL, which need not be one of [`urls`](Self::urls).
+    pub async fn connect(&self, url: &str) -> Result<Rpc, tonic::transport::Error> {
+        match (url.strip_prefix("https://"), &self.tls) {
+            (Some(address), Some(tls)) => {
+                let address = address.parse().expect("an IP address and a port");
+                Rpc::connect_tls(address, Arc::clone(tls)).await
+            }
+            _ => Rpc::connect(url).await,
+        }
+    }
+}
+
 /// Shared state of all clients: endpoints, stop signal, acknowledged calls.
 #[derive(Clone, Debug)]
 struct LoadState {
     clock: Clock,
-    urls: watch::Receiver<Vec<String>>,
+    endpoints: watch::Receiver<Endpoints>,
     stop: watch::Receiver<bool>,
     acknowledged: Arc<Mutex<Vec<u64>>>,
 }
@@ -85,11 +113,9 @@ impl LoadState {
 
     /// Connects to a random member. Returns `None` if it is unreachable.
     async fn connect(&self, random: &mut Rng) -> Option<Rpc> {
-        let url = {
-            let urls = self.urls.borrow();
-            urls[random.below(urls.len() as u64) as usize].clone()
-        };
-        let connected = timeout(CONNECT_TIMEOUT, Rpc::connect(&url)).await;
+        let endpoints = self.endpoints.borrow().clone();
+        let url = &endpoints.urls[random.below(endpoints.urls.len() as u64) as usize];
+        let connected = timeout(CONNECT_TIMEOUT, endpoints.connect(url)).await;
         match connected {
             Ok(Ok(rpc)) => Some(rpc),
             _ => {
@@ -104,7 +130,8 @@ impl LoadState {
 #[derive(Debug)]
 pub struct Load {
     shared: LoadState,
-    urls: watch::Sender<Vec<String>>,
+    history: History,
+    endpoints: watch::Sender<Endpoints>,
     stop: watch::Sender<bool>,
     clients: Vec<JoinHandle<Vec<Call>>>,
     watchers: Vec<JoinHandle<Vec<WatcherLog>>>,
@@ -117,23 +144,34 @@ pub struct History {
     pub calls: Vec<Call>,
     pub watches: Vec<WatcherLog>,
     pub leases: Vec<LeaseRecord>,
+    clock: Clock,
+    /// The first unused number for a client or lease holder. The numbers make values and lease IDs unique.
+    next_number: usize,
 }
 
 impl Load {
     /// Starts the clients, watchers and lease holders.
     pub fn start(urls: Vec<String>, options: LoadOptions) -> Self {
-        let urls = watch::Sender::new(urls);
+        Self::resume(History::default(), Endpoints { urls, tls: None }, options)
+    }
+
+    /// Like [`start`](Self::start), but appends to the history of an earlier load on the same cluster.
+    pub fn resume(mut history: History, endpoints: Endpoints, options: LoadOptions) -> Self {
+        let first = history.next_number;
+        history.next_number += options.clients.max(options.lease_holders);
+
+        let endpoints = watch::Sender::new(endpoints);
         let stop = watch::Sender::new(false);
         let shared = LoadState {
-            clock: Clock(Instant::now()),
-            urls: urls.subscribe(),
+            clock: history.clock,
+            endpoints: endpoints.subscribe(),
             stop: stop.subscribe(),
             acknowledged: Arc::default(),
         };
 
         let seed = Rng::new(options.seed);
         let task_seed = |kind: u64, number: usize| seed.split(kind * 1000 + number as u64);
-        let clients = (0..options.clients).map(|number| {
+        let clients = (first..first + options.clients).map(|number| {
             tokio::spawn(client(
                 shared.clone(),
                 number,
@@ -148,7 +186,7 @@ impl Load {
                 task_seed(2, number),
             ))
         });
-        let leases = (0..options.lease_holders)
+        let leases = (first..first + options.lease_holders)
             .map(|number| tokio::spawn(leases::hold(shared.clone(), number, task_seed(3, number))));
 
         Self {
@@ -156,14 +194,21 @@ impl Load {
             watchers: watchers.collect(),
             leases: leases.collect(),
             shared,
-            urls,
+            history,
+            endpoints,
             stop,
         }
     }
 
     /// Updates the endpoints after a membership change.
     pub fn set_urls(&self, urls: Vec<String>) {
-        self.urls.send_replace(urls);
+        self.endpoints
+            .send_modify(|endpoints| endpoints.urls = urls);
+    }
+
+    /// Updates the URLs and the TLS configuration.
+    pub fn set_endpoints(&self, endpoints: Endpoints) {
+        self.endpoints.send_replace(endpoints);
     }
 
     pub fn clock(&self) -> Clock {
@@ -210,7 +255,7 @@ impl Load {
     /// Stops the load and returns its history.
     pub async fn stop(self) -> History {
         self.stop.send_replace(true);
-        let mut history = History::default();
+        let mut history = self.history;
         for client in self.clients {
             let calls = client.await.expect("a client does not panic");
             history.calls.extend(calls);

@@ -35,7 +35,7 @@ pub(super) async fn hold(shared: LoadState, number: usize, mut random: Rng) -> V
         if shared.stopped() {
             break;
         }
-        let id = turn * 1000 + i64::try_from(number).expect("the number fits");
+        let id = turn * 1_000_000 + i64::try_from(number).expect("the number fits");
         records.extend(run_lease(&shared, id, &mut random).await);
     }
     records
