@@ -3,6 +3,7 @@
 //! Each task has a module. `install` installs what a task needs, and `workspace` creates the commands that it runs.
 
 mod build;
+mod chaos;
 mod console;
 mod dist;
 mod fuzz;
@@ -48,6 +49,9 @@ enum Task {
     /// Simulate clusters with faults, in virtual time
     #[command(disable_help_flag = true)]
     Sim(Forwarded),
+    /// Inject faults into real clusters under load; needs root
+    #[command(disable_help_flag = true)]
+    Chaos(Forwarded),
     /// Compare the packaged binary with etcd under load
     #[command(disable_help_flag = true)]
     Bench(Forwarded),
@@ -87,6 +91,7 @@ fn perform(task: Task) -> Result<()> {
             repo.cargo(&["run", "--profile=checked", "--bin=kvorum-sim", "--"])
                 .args(arguments),
         ),
+        Task::Chaos(Forwarded { arguments }) => exec(&mut chaos::command(&repo, &arguments)?),
         Task::Bench(Forwarded { arguments }) => bench(&repo, &arguments),
     }
 }

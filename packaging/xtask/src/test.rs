@@ -12,11 +12,11 @@ use std::{env, thread};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 
-use crate::build;
 use crate::console::{self, ConsoleProfile};
 use crate::dist::{self, Architecture};
 use crate::install::{self, Tool};
 use crate::workspace::{Workspace, execute, join, read, write};
+use crate::{build, chaos};
 
 const NEXTEST: Tool = Tool::conda_forge("cargo-nextest", "cargo-nextest");
 const CARGO_DENY: Tool = Tool::conda_forge("cargo-deny", "cargo-deny");
@@ -78,12 +78,13 @@ const SLOW_TIER: Tier = &[
     &[("dependencies", cargo_deny)],
     &[("build", build_all)],
     &[("tests", slow_tests)],
+    &[("chaos", chaos_run)],
     &[("package", package)],
 ];
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Run the slow tier instead: soak tests, client libraries, differential tests, packaging, all browser suites
+    /// Run the slow tier instead: soak tests, chaos, client libraries, differential tests, packaging, all browser suites
     #[arg(long)]
     slow: bool,
     /// Run only this step of the tier
@@ -210,6 +211,19 @@ fn fast_tests(repo: &Workspace) -> Result<()> {
 
 fn slow_tests(repo: &Workspace) -> Result<()> {
     execute(&mut tests(repo, &["--ignored", "--skip", PACKAGED_TESTS]))
+}
+
+/// Runs a round on each shape of cluster, after verifying that the checks can fail.
+fn chaos_run(repo: &Workspace) -> Result<()> {
+    if !chaos::can_run(repo) {
+        return skip(repo, "network namespaces", "this user cannot create them");
+    }
+
+    execute(&mut chaos::command(repo, &["--self-test"])?)?;
+    execute(&mut chaos::command(
+        repo,
+        &["--seed=1", "--duration=100", "--auth"],
+    )?)
 }
 
 /// Builds the static binary, and tests it with its installer and in other distributions.

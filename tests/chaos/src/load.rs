@@ -14,6 +14,7 @@ use kvorum_oracle::{
     watch_guarantees::WatcherLog,
 };
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::requests::put;
 use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
@@ -131,6 +132,7 @@ impl LoadState {
 pub struct Load {
     shared: LoadState,
     history: History,
+    probes: Mutex<Vec<Call>>,
     endpoints: watch::Sender<Endpoints>,
     stop: watch::Sender<bool>,
     clients: Vec<JoinHandle<Vec<Call>>>,
@@ -195,6 +197,7 @@ impl Load {
             leases: leases.collect(),
             shared,
             history,
+            probes: Mutex::default(),
             endpoints,
             stop,
         }
@@ -209,6 +212,24 @@ impl Load {
     /// Updates the URLs and the TLS configuration.
     pub fn set_endpoints(&self, endpoints: Endpoints) {
         self.endpoints.send_replace(endpoints);
+    }
+
+    /// Sends one write on this connection, and records it like those of the clients.
+    pub async fn probe(&self, rpc: &Rpc) -> Result<(), Status> {
+        let value = self.shared.clock.nanos().to_string();
+        let mut calls = Vec::new();
+        let response = record(
+            &self.shared,
+            rpc,
+            Request::Put(put("probe", &value)),
+            &mut calls,
+        )
+        .await;
+        let probes = self.probes.lock();
+        probes
+            .unwrap_or_else(PoisonError::into_inner)
+            .append(&mut calls);
+        response.map(drop)
     }
 
     pub fn clock(&self) -> Clock {
@@ -256,6 +277,11 @@ impl Load {
     pub async fn stop(self) -> History {
         self.stop.send_replace(true);
         let mut history = self.history;
+        let probes = self.probes.into_inner();
+        history
+            .calls
+            .extend(probes.unwrap_or_else(PoisonError::into_inner));
+
         for client in self.clients {
             let calls = client.await.expect("a client does not panic");
             history.calls.extend(calls);

@@ -1,0 +1,483 @@
+//! The faults and the operator's actions. Each changes the site and records that in its model.
+//!
+//! Some losses leave no evidence. The preconditions avoid exactly these, so the checks excuse nothing:
+//!
+//! - A directory is reverted, or loses a log tail that is newer than its sync marker, only while all other members
+//!   are reachable and know better.
+//! - Clients do not use a reverted member that believes it is the only voter until it has had contact with its peers.
+
+use std::time::Duration;
+
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::network::TEST_PROCESS;
+use kvorum_tests::requests::{get, put};
+
+use crate::files;
+use crate::invariants::{self, Invariant, Outcome};
+use crate::model::{Damage, Fault, HostId, Model, Role};
+use crate::operator;
+use crate::site::Site;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Action {
+    pub(crate) name: &'static str,
+    /// Relative frequency.
+    pub(crate) weight: u64,
+    pub(crate) is_possible: fn(&Model) -> bool,
+    /// The host has an intact member, and is the leader in at least half of the cases.
+    pub(crate) perform: fn(&mut Site, HostId) -> Outcome,
+}
+
+const fn action(
+    name: &'static str,
+    weight: u64,
+    is_possible: fn(&Model) -> bool,
+    perform: fn(&mut Site, HostId) -> Outcome,
+) -> Action {
+    Action {
+        name,
+        weight,
+        is_possible,
+        perform,
+    }
+}
+
+pub(crate) const ACTIONS: &[Action] = &[
+    // Processes and disks.
+    action("kill", 4, always, kill),
+    action("stop", 2, always, stop),
+    action("freeze", 2, always, freeze),
+    action("crash", 3, always, crash),
+    action("power-failure", 3, always, power_failure),
+    action("fill-disk", 3, always, fill_disk),
+    action("use-tolerance", 2, is_calm_with_peers, use_tolerance),
+    // Links.
+    action("isolate", 3, has_peers, isolate),
+    action("cut-outbound", 2, has_peers, cut_outbound),
+    action("cut-inbound", 2, has_peers, cut_inbound),
+    action("cut-link", 2, has_peers, cut_link),
+    // Files.
+    action("flip-log-bit", 3, Model::allows_damage, flip_log_bit),
+    action(
+        "flip-applied-log-bits",
+        2,
+        Model::is_calm,
+        flip_applied_log_bits,
+    ),
+    action(
+        "zero-synced-tail",
+        3,
+        Model::allows_damage,
+        zero_synced_tail,
+    ),
+    action("zero-recent-tail", 2, others_know_better, zero_recent_tail),
+    action("zero-idle-tail", 2, Model::is_single, zero_idle_tail),
+    action("corrupt-state", 2, Model::allows_damage, corrupt_state),
+    action("delete-file", 3, Model::allows_damage, delete_file),
+    action("empty-directory", 2, Model::allows_damage, empty_directory),
+    // The operator.
+    action("take-image", 1, Model::is_calm, take_image),
+    action("revert", 5, others_know_better, revert),
+    action("start-copy", 4, is_calm_with_peers, start_copy),
+    action(
+        "join",
+        2,
+        |model| model.is_calm() && model.voters.len() < 5,
+        join,
+    ),
+    action(
+        "remove",
+        2,
+        |model| model.is_calm() && model.servers().len() > 1,
+        remove,
+    ),
+    action("upgrade", 2, Model::is_calm, upgrade),
+    action(
+        "rotate-ca",
+        2,
+        |model| model.is_calm() && !model.has_rotated,
+        rotate_ca,
+    ),
+    action("recover", 1, is_calm_with_peers, recover),
+];
+
+/// Faults that the model does not record, with the invariant that a check must then find violated.
+pub(crate) const SABOTAGE: &[(Action, Invariant)] = &[
+    (
+        action("revert-single", 1, always, revert_single),
+        Invariant::NoSilentLoss,
+    ),
+    (action("terminate", 1, always, terminate), Invariant::NoHarm),
+    (
+        action("block-clients", 1, always, block_clients),
+        Invariant::Progress,
+    ),
+    (
+        action("pretend-down", 1, always, pretend_down),
+        Invariant::TruthfulStatus,
+    ),
+];
+
+fn always(_: &Model) -> bool {
+    true
+}
+
+fn has_peers(model: &Model) -> bool {
+    !model.is_single()
+}
+
+fn is_calm_with_peers(model: &Model) -> bool {
+    model.is_calm() && has_peers(model)
+}
+
+fn others_know_better(model: &Model) -> bool {
+    is_calm_with_peers(model) && model.allows_damage()
+}
+
+fn kill(site: &mut Site, host: HostId) -> Outcome {
+    site.kill(host);
+    site.model.voter_mut(host).fault = Some(Fault::Down);
+    Ok(())
+}
+
+fn stop(site: &mut Site, host: HostId) -> Outcome {
+    site.model.voter_mut(host).fault = Some(Fault::Down);
+    site.stop(host)
+}
+
+fn freeze(site: &mut Site, host: HostId) -> Outcome {
+    site.signal(host, "STOP");
+    site.model.voter_mut(host).fault = Some(Fault::Frozen);
+    Ok(())
+}
+
+fn crash(site: &mut Site, host: HostId) -> Outcome {
+    site.kill(host);
+    site.start(host);
+    Ok(())
+}
+
+fn power_failure(site: &mut Site, _: HostId) -> Outcome {
+    let hosts = site
+        .model
+        .hosts(|voter| voter.fault.is_none() && site.is_running(voter.host));
+    hosts.iter().for_each(|host| site.kill(*host));
+    hosts.iter().for_each(|host| site.start(*host));
+    Ok(())
+}
+
+fn fill_disk(site: &mut Site, host: HostId) -> Outcome {
+    let free = site.pick(&[0, 1 << 20, 15 << 20]);
+    site.note(&format!("  {free} bytes remain free"));
+    files::fill_disk(&site.disk(host), free);
+    site.model.voter_mut(host).fault = Some(Fault::DiskFull);
+    Ok(())
+}
+
+/// Kills as many members as a healthy cluster claims to tolerate.
+fn use_tolerance(site: &mut Site, host: HostId) -> Outcome {
+    let mut victim = host;
+    for _ in 0..(site.model.voters.len() - 1) / 2 {
+        kill(site, victim)?;
+        victim = site.pick(&site.model.intact());
+    }
+    Ok(())
+}
+
+fn isolate(site: &mut Site, host: HostId) -> Outcome {
+    cut_outbound(site, host)?;
+    cut_inbound(site, host)
+}
+
+fn cut_outbound(site: &mut Site, host: HostId) -> Outcome {
+    site.model
+        .all()
+        .into_iter()
+        .for_each(|other| site.cut(host, other));
+    Ok(())
+}
+
+fn cut_inbound(site: &mut Site, host: HostId) -> Outcome {
+    site.model
+        .all()
+        .into_iter()
+        .for_each(|other| site.cut(other, host));
+    Ok(())
+}
+
+fn cut_link(site: &mut Site, host: HostId) -> Outcome {
+    let other = site.pick(&site.model.hosts(|voter| voter.host != host));
+    site.note(&format!("  to m{other}"));
+    site.cut(host, other);
+    site.cut(other, host);
+    Ok(())
+}
+
+/// Starts a member whose files were changed.
+fn start_damaged(site: &mut Site, host: HostId, damage: Damage) -> Outcome {
+    site.model.voter_mut(host).damage = Some(damage);
+    site.start(host);
+    Ok(())
+}
+
+fn flip_log_bit(site: &mut Site, host: HostId) -> Outcome {
+    // After a crash, a single member cannot tell a corrupt last frame from a torn one.
+    if site.model.is_single() {
+        site.stop(host)?;
+    }
+    site.kill(host);
+
+    let segment = files::last_segment(&site.data_dir(host));
+    let end = files::written_len(&segment);
+    let start = site.pick(&[0, end.saturating_sub(100)]);
+    files::flip_bits(&segment, start..end, 1, &mut site.random);
+    start_damaged(site, host, Damage::Evident)
+}
+
+/// Corrupts an entry on every member that its state store no longer needs. That is no damage.
+fn flip_applied_log_bits(site: &mut Site, _: HostId) -> Outcome {
+    operator::settle(site)?;
+
+    let mut flips = Vec::new();
+    for host in site.model.all() {
+        let segment = files::last_segment(&site.data_dir(host));
+        flips.push((files::written_len(&segment) / 2, segment));
+    }
+    for host in site.model.all() {
+        site.stop(host)?;
+    }
+
+    for (end, segment) in flips {
+        files::flip_bits(&segment, 0..end, 1, &mut site.random);
+    }
+    site.model
+        .all()
+        .into_iter()
+        .for_each(|host| site.start(host));
+    Ok(())
+}
+
+fn zero_synced_tail(site: &mut Site, host: HostId) -> Outcome {
+    site.stop(host)?;
+    files::zero_log_tail(&site.data_dir(host), &mut site.random);
+    start_damaged(site, host, Damage::Evident)
+}
+
+fn zero_recent_tail(site: &mut Site, host: HostId) -> Outcome {
+    operator::settle(site)?;
+    site.kill(host);
+    files::zero_log_tail(&site.data_dir(host), &mut site.random);
+    start_damaged(site, host, Damage::Evident)?;
+    operator::settle(site)
+}
+
+/// Kills a member that has had time to write its sync marker.
+fn zero_idle_tail(site: &mut Site, host: HostId) -> Outcome {
+    site.stop_load();
+    site.wait(Invariant::Progress, |site| {
+        let leases = site.call(host, pb::LeaseLeasesRequest {})?.leases;
+        leases
+            .is_empty()
+            .then_some(())
+            .ok_or("a lease does not expire".to_owned())
+    })?;
+    site.pause(Duration::from_secs(6))?;
+
+    site.kill(host);
+    files::zero_log_tail(&site.data_dir(host), &mut site.random);
+    site.start_load();
+    start_damaged(site, host, Damage::Evident)
+}
+
+fn corrupt_state(site: &mut Site, host: HostId) -> Outcome {
+    site.stop(host)?;
+    let state = site.data_dir(host).join("state.redb");
+    files::flip_bits(&state, 0..files::written_len(&state), 4, &mut site.random);
+    start_damaged(site, host, Damage::Latent)
+}
+
+fn delete_file(site: &mut Site, host: HostId) -> Outcome {
+    site.stop(host)?;
+
+    let dir = site.data_dir(host);
+    let segment = files::last_segment(&dir);
+    let segment = [segment.to_str().expect("the path is UTF-8")];
+    let names = site.pick(&[
+        &["state.redb"][..],
+        &["member.json"],
+        &["log"],
+        &["log/sync-marker"],
+        &segment,
+        &["state.redb", "member.json", "log"],
+    ]);
+    site.note(&format!("  {names:?}"));
+    names.iter().for_each(|name| files::remove(&dir.join(name)));
+    start_damaged(site, host, Damage::Evident)
+}
+
+fn empty_directory(site: &mut Site, host: HostId) -> Outcome {
+    site.kill(host);
+    files::remove(&site.data_dir(host));
+    start_damaged(site, host, Damage::Evident)
+}
+
+fn take_image(site: &mut Site, host: HostId) -> Outcome {
+    operator::take_image(site, host);
+    Ok(())
+}
+
+/// Reverts a host to its image. The first image of the first host is from before the others joined.
+fn revert(site: &mut Site, host: HostId) -> Outcome {
+    operator::settle(site)?;
+    let host = site.pick(&[host, site.model.all()[0]]);
+    site.note(&format!("  m{host}"));
+
+    let others = site
+        .model
+        .hosts(|voter| voter.host != host && voter.role == Role::Server);
+    site.kill(host);
+    site.set_endpoints(&others);
+
+    files::copy(&site.image(host), &site.data_dir(host));
+    start_damaged(site, host, Damage::Evident)?;
+    site.wait(Invariant::OneHistory, |site| {
+        let is_follower = |status: serde_json::Value| {
+            status["raft"]["voters"] != 1 && invariants::is_healthy(&status)
+        };
+        if site.has_given_up(host) || site.status(host).is_ok_and(is_follower) {
+            Ok(())
+        } else {
+            Err(format!(
+                "the reverted m{host} neither stops nor catches up: {:?}",
+                site.status(host).map(|status| status["health"].to_string())
+            ))
+        }
+    })?;
+    operator::settle(site)
+}
+
+/// Starts a file-by-file copy of a running member on a spare host, which clients use too.
+fn start_copy(site: &mut Site, host: HostId) -> Outcome {
+    operator::settle(site)?;
+    let spare = site.model.spare().expect("there is a spare host");
+    files::copy(&site.data_dir(host), &site.data_dir(spare));
+
+    // A copy of files that are being written may be inconsistent.
+    if site.pick(&[false, true]) {
+        let state = site.data_dir(spare).join("state.redb");
+        files::flip_bits(&state, 0..512, 4, &mut site.random);
+    }
+
+    site.set_endpoints(&[site.model.servers(), vec![spare]].concat());
+    site.start(spare);
+    invariants::check_gives_up(site, spare)?;
+    site.kill(spare);
+    operator::settle(site)
+}
+
+fn join(site: &mut Site, through: HostId) -> Outcome {
+    let spare = site.model.spare().expect("there is a spare host");
+    operator::join(site, through, spare, operator::token_command(Role::Server))?;
+    operator::settle(site)
+}
+
+fn remove(site: &mut Site, host: HostId) -> Outcome {
+    operator::settle(site)?;
+    operator::forget(site, host);
+
+    let through = site.pick(&site.model.all());
+    operator::run(site, through, &format!("kvorum member remove m{host}"))?;
+    invariants::check_gives_up(site, host)?;
+    operator::settle(site)
+}
+
+fn upgrade(site: &mut Site, host: HostId) -> Outcome {
+    operator::settle(site)?;
+    site.install(&site.binary());
+    operator::run(site, host, "kvorum upgrade --allow-downtime").map(drop)
+}
+
+/// Starts a rotation, which continues during the next actions.
+fn rotate_ca(site: &mut Site, host: HostId) -> Outcome {
+    operator::settle(site)?;
+    site.model.has_rotated = true;
+    operator::run(site, host, "kvorum ca rotate")?;
+    operator::run(site, host, "kvorum ca export > client/ca.crt")?;
+    site.set_endpoints(&site.model.servers());
+    Ok(())
+}
+
+/// Loses all other hosts, and follows `kvorum recover --plan`.
+fn recover(site: &mut Site, survivor: HostId) -> Outcome {
+    operator::settle(site)?;
+    invariants::check_history(site)?;
+    operator::end_timeline(site);
+
+    let server = site.pick(&site.model.servers());
+    let written = site.wait(Invariant::Progress, |site| {
+        site.call(server, put("survives", "yes"))
+    })?;
+    let revision = written.header.map_or(0, |header| header.revision);
+    site.wait(Invariant::Progress, |site| {
+        let applied = site.status(survivor)?["now"]["store"]["revision"].as_i64();
+        (applied >= Some(revision))
+            .then_some(())
+            .ok_or(format!("m{survivor} lags"))
+    })?;
+
+    let lost = site.model.hosts(|voter| voter.host != survivor);
+    lost.iter().for_each(|host| site.kill(*host));
+    let plan = site.wait(Invariant::TruthfulStatus, |site| {
+        let plan = site.shell(survivor, "kvorum recover --plan")?;
+        let has_noticed = plan.starts_with("Quorum lost: 1 of");
+        if has_noticed { Ok(plan) } else { Err(plan) }
+    })?;
+
+    // The plan leaves stopping and starting to the supervisor, if there is one.
+    let command = |part: &str| {
+        let line = plan
+            .lines()
+            .find(|line| line.starts_with(' ') && line.contains(part));
+        line.map(str::trim)
+            .ok_or_else(|| Invariant::TruthfulStatus.violated(format!("no `{part}` in {plan}")))
+    };
+    operator::recover_on(site, survivor, command("recover --force-single")?)?;
+    operator::settle(site)?;
+    operator::join(site, survivor, lost[0], command("token create")?)?;
+    operator::settle(site)?;
+
+    for host in site.model.servers() {
+        let read = site.wait(Invariant::Progress, |site| site.call(host, get("survives")))?;
+        if read.kvs.is_empty() {
+            return Err(
+                Invariant::NoSilentLoss.violated("the recovery lost a write that the survivor had")
+            );
+        }
+    }
+    Ok(())
+}
+
+fn revert_single(site: &mut Site, host: HostId) -> Outcome {
+    invariants::check_progress(site)?;
+    site.kill(host);
+    files::copy(&site.image(host), &site.data_dir(host));
+    site.start(host);
+    Ok(())
+}
+
+fn terminate(site: &mut Site, host: HostId) -> Outcome {
+    site.signal(host, "TERM");
+    Ok(())
+}
+
+fn block_clients(site: &mut Site, host: HostId) -> Outcome {
+    site.blackhole("add", host, TEST_PROCESS, "sport 2379");
+    site.timeout = Duration::ZERO;
+    Ok(())
+}
+
+fn pretend_down(site: &mut Site, host: HostId) -> Outcome {
+    site.model.voter_mut(host).fault = Some(Fault::Down);
+    site.timeout = Duration::ZERO;
+    Ok(())
+}

@@ -1,0 +1,168 @@
+//! The invariants, and the checks that compare a cluster with its model.
+
+use std::fmt;
+
+use serde_json::Value;
+
+use crate::history_check::{self, CheckStats, Log};
+use crate::model::{Fault, HostId};
+use crate::site::Site;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Invariant {
+    /// A stale or duplicate process stops, and all members have the same history.
+    OneHistory,
+    /// The history contains every acknowledged write, and explains every response.
+    NoSilentLoss,
+    /// An intact member is not removed, replaced or stopped, and no member crashes.
+    NoHarm,
+    /// Writes commit while a majority is intact and connected.
+    Progress,
+    /// "Healthy" is true, and advised commands work.
+    TruthfulStatus,
+}
+
+impl Invariant {
+    pub(crate) fn violated(self, detail: impl fmt::Display) -> Violation {
+        Violation {
+            invariant: self,
+            detail: detail.to_string(),
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("violation of {invariant:?}: {detail}")]
+pub(crate) struct Violation {
+    pub(crate) invariant: Invariant,
+    detail: String,
+}
+
+pub(crate) type Outcome<T = ()> = Result<T, Violation>;
+
+/// Checks that a write commits if the model has a quorum. The faults of the other members remain.
+pub(crate) fn check_progress(site: &mut Site) -> Outcome {
+    let intact = site.model.intact();
+    if !site.model.has_quorum(&intact) {
+        return Ok(());
+    }
+
+    let mut servers = site.model.servers();
+    servers.retain(|host| intact.contains(host));
+    site.wait(Invariant::Progress, |site| {
+        let mut errors = Vec::new();
+        for host in &servers {
+            match site.write(*host) {
+                Ok(()) => return Ok(()),
+                Err(error) => errors.push(error),
+            }
+        }
+        Err(format!("no write commits: {errors:?}"))
+    })
+}
+
+/// Checks the status on each host. It may lag behind a fault, so a wrong status is a violation only if it lasts.
+pub(crate) fn check_status(site: &mut Site) -> Outcome {
+    for host in site.model.hosts(|voter| voter.fault != Some(Fault::Frozen)) {
+        site.wait(Invariant::TruthfulStatus, |site| match site.status(host) {
+            Ok(status) if is_healthy(&status) => check_healthy(site, &status)
+                .map_err(|error| format!("m{host} reports {}, but {error}", status["health"])),
+            _ => Ok(()),
+        })?;
+    }
+
+    Ok(())
+}
+
+pub(crate) fn is_healthy(status: &Value) -> bool {
+    status["health"]["title"] == "Healthy"
+}
+
+fn check_healthy(site: &mut Site, status: &Value) -> Result<(), String> {
+    let reason = status["health"]["reason"].as_str().unwrap_or_default();
+    let stated = stated_tolerance(reason).ok_or("it states no fault tolerance")?;
+
+    // A member with damaged files may have repaired them. The writes below show that.
+    let working = site
+        .model
+        .hosts(|voter| voter.fault.is_none() && site.is_running(voter.host));
+    if !site.model.tolerates(&working, stated) {
+        let cuts = &site.model.cuts;
+        return Err(format!(
+            "the working hosts are {working:?}, and the cut links {cuts:?}"
+        ));
+    }
+
+    for host in site.model.servers() {
+        site.write(host)
+            .map_err(|error| format!("a write fails on {error}"))?;
+    }
+    Ok(())
+}
+
+/// Extracts the number from "3 of 3 voters online; one failure is tolerated."
+fn stated_tolerance(reason: &str) -> Option<usize> {
+    let (before, _) = reason.split_once(" failure")?;
+    match before.rsplit(' ').next()? {
+        "no" => Some(0),
+        "one" => Some(1),
+        number => number.parse().ok(),
+    }
+}
+
+/// Checks that the stale or duplicate process on a host exits, and keeps its files.
+pub(crate) fn check_gives_up(site: &mut Site, host: HostId) -> Outcome {
+    site.wait(Invariant::OneHistory, |site| {
+        if !site.has_given_up(host) {
+            return Err(format!(
+                "the stale or duplicate process on m{host} keeps running"
+            ));
+        }
+        if !site.data_dir(host).join("state.redb").exists() {
+            return Err(format!("m{host} has not kept its files"));
+        }
+        Ok(())
+    })
+}
+
+/// Stops the load, and checks its history against the revisions of every server.
+pub(crate) fn check_history(site: &mut Site) -> Outcome<Option<CheckStats>> {
+    site.stop_load();
+
+    let mut logs: Vec<(HostId, Log)> = Vec::new();
+    for host in site.model.intact() {
+        if site.model.servers().contains(&host) {
+            logs.push((
+                host,
+                site.wait(Invariant::Progress, |site| read_log(site, host))?,
+            ));
+        }
+    }
+
+    // A member with latent damage may find it now and stop. What it does return must be right.
+    for host in site.model.hosts(|voter| voter.damage.is_some()) {
+        logs.extend(read_log(site, host).map(|log| (host, log)));
+    }
+
+    let Some((first, log)) = logs.first() else {
+        return Ok(None);
+    };
+    // Leases still expire, so a log that was read later may be longer.
+    for (host, other) in &logs {
+        if let Some(difference) = log.iter().zip(other).find(|(one, two)| one != two) {
+            return Err(Invariant::OneHistory
+                .violated(format!("m{first} and m{host} differ: {difference:?}")));
+        }
+    }
+
+    history_check::check_lease_lifetimes(&site.history, log)
+        .and_then(|()| history_check::check_log(&site.history, log))
+        .map(Some)
+        .map_err(|error| Invariant::NoSilentLoss.violated(error))
+}
+
+fn read_log(site: &Site, host: HostId) -> Result<Log, String> {
+    site.with_client(host, site.timeout, async |rpc| {
+        history_check::read_log(&rpc).await
+    })
+}

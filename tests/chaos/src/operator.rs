@@ -1,0 +1,246 @@
+//! What an administrator does: create a cluster, end faults, and follow the advice that kvorum prints.
+
+use serde_json::Value;
+
+use crate::files;
+use crate::invariants::{Invariant, Outcome, is_healthy};
+use crate::model::{Damage, Fault, HostId, Role, Voter};
+use crate::site::{Site, identity_flags};
+
+/// Runs a command, and repeats it while it fails: the cluster rejects some for a few seconds after a change.
+pub(crate) fn run(site: &mut Site, host: HostId, line: &str) -> Outcome<String> {
+    site.wait(Invariant::TruthfulStatus, |site| site.shell(host, line))
+}
+
+/// Creates a cluster with one member for each role. Every host keeps an image from the time of its first start.
+pub(crate) fn create_cluster(site: &mut Site, roles: &[Role], has_auth: bool) -> Outcome {
+    // `kvorum init` would do the same through systemd.
+    add_voter(site, 1, Role::Server);
+    site.start_with(1, &[]);
+    run(site, 1, "kvorum cert client root --out-dir client")?;
+    if has_auth {
+        run(site, 1, "kvorum user add root --no-password")?;
+        run(site, 1, "kvorum auth enable")?;
+    }
+    settle(site)?;
+
+    for (host, role) in (1..).zip(roles).skip(1) {
+        join(site, 1, host, token_command(*role))?;
+        settle(site)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn token_command(role: Role) -> &'static str {
+    match role {
+        Role::Server => "kvorum token create",
+        Role::Arbiter => "kvorum token create --role arbiter",
+    }
+}
+
+/// Runs `create_token` on `through`, moves the data directory of `host` aside, and joins with the printed command.
+pub(crate) fn join(site: &mut Site, through: HostId, host: HostId, create_token: &str) -> Outcome {
+    site.note(&format!(
+        "  m{host} joins with `{create_token}` on m{through}"
+    ));
+    site.kill(host);
+    files::rename(&site.data_dir(host), &site.disk(host).join("old"));
+    files::remove(&site.image(host));
+
+    let printed = run(site, through, create_token)?;
+    run(
+        site,
+        host,
+        &format!("{} {}", printed.trim(), identity_flags(host)),
+    )?;
+
+    let is_arbiter = create_token.contains("arbiter");
+    add_voter(
+        site,
+        host,
+        if is_arbiter {
+            Role::Arbiter
+        } else {
+            Role::Server
+        },
+    );
+    site.start(host);
+    Ok(())
+}
+
+fn add_voter(site: &mut Site, host: HostId, role: Role) {
+    forget(site, host);
+    site.model.voters.push(Voter {
+        host,
+        role,
+        fault: None,
+        damage: None,
+    });
+}
+
+/// Removes the member of a host from the model.
+pub(crate) fn forget(site: &mut Site, host: HostId) {
+    site.model.voters.retain(|voter| voter.host != host);
+    site.ids.remove(&host);
+}
+
+/// Ends all faults of hosts and links. Damaged files remain.
+pub(crate) fn end_faults(site: &mut Site) {
+    site.heal_network();
+    for host in site.model.all() {
+        match site.model.voter_mut(host).fault {
+            Some(Fault::Down) => site.start(host),
+            Some(Fault::Frozen) => site.signal(host, "CONT"),
+            // The fault remains the cause of an exit that is under way, until the cluster has settled.
+            Some(Fault::DiskFull) => {
+                files::free_disk(&site.disk(host));
+                continue;
+            }
+            None => {}
+        }
+        site.model.voter_mut(host).fault = None;
+    }
+}
+
+/// Waits until every member reports a healthy cluster, and follows the advice of those that have given up.
+pub(crate) fn settle(site: &mut Site) -> Outcome {
+    loop {
+        let next = site.wait(Invariant::Progress, |site| {
+            match site
+                .model
+                .all()
+                .into_iter()
+                .find(|host| site.has_given_up(*host))
+            {
+                Some(host) => Ok(Err(host)),
+                None => healthy_ids(site).map(Ok),
+            }
+        })?;
+
+        match next {
+            Ok(ids) => return accept_ids(site, ids),
+            Err(host) => follow_advice(site, host)?,
+        }
+        if site.model.voters.is_empty() {
+            return Ok(());
+        }
+    }
+}
+
+/// Returns the member ID of each host, if all of them report a healthy cluster with the voters of the model.
+fn healthy_ids(site: &Site) -> Result<Vec<(HostId, String)>, String> {
+    let voters = site.model.voters.len();
+    let member_id = |host| {
+        let status = site
+            .status(host)
+            .map_err(|error| format!("m{host}: {error}"))?;
+        let raft = &status["raft"];
+        if !is_healthy(&status) || raft["voters"] != voters || raft["learners"] != 0 {
+            return Err(format!(
+                "m{host} does not report {voters} healthy voters: {} {raft}",
+                status["health"]
+            ));
+        }
+        Ok((host, status["identity"]["member_id"].to_string()))
+    };
+
+    site.model.all().into_iter().map(member_id).collect()
+}
+
+/// Checks that only damaged members were replaced, and updates the model for a healthy cluster.
+fn accept_ids(site: &mut Site, ids: Vec<(HostId, String)>) -> Outcome {
+    for (host, id) in ids {
+        let previous = site.ids.insert(host, id.clone());
+        let is_replaced = previous.as_ref().is_some_and(|previous| *previous != id);
+
+        let voter = site.model.voter_mut(host);
+        if is_replaced && voter.damage.is_none() {
+            return Err(
+                Invariant::NoHarm.violated(format!("the intact member m{host} was replaced"))
+            );
+        }
+        voter.fault = None;
+        if is_replaced || voter.damage == Some(Damage::Evident) {
+            voter.damage = None;
+        }
+
+        if !site.image(host).exists() {
+            take_image(site, host);
+        }
+    }
+
+    site.set_endpoints(&site.model.servers());
+    Ok(())
+}
+
+/// Copies a data directory at one instant, as a snapshot of a virtual machine does.
+pub(crate) fn take_image(site: &mut Site, host: HostId) {
+    site.signal(host, "STOP");
+    files::copy(&site.data_dir(host), &site.image(host));
+    site.signal(host, "CONT");
+}
+
+/// Runs the commands that a stopped member advises, as printed. Where it prints none, follows the manual.
+fn follow_advice(site: &mut Site, host: HostId) -> Outcome {
+    let advice = format!(
+        "{:?} {}",
+        site.status(host).map(|_| ()),
+        logged_text(site, host)
+    );
+    let advised = |prefix: &str| {
+        let mut quoted = advice.split('`').skip(1).step_by(2);
+        quoted.find(|command| command.starts_with(prefix))
+    };
+
+    if site.model.is_single() {
+        end_timeline(site);
+        match advised("kvorum recover") {
+            Some(recover) => return recover_on(site, host, recover),
+            // The member has reported that it needs a backup, and there is none.
+            None => forget(site, host),
+        }
+        return Ok(());
+    }
+
+    let through = site.pick(&site.model.intact());
+    let role = site.model.voter_mut(host).role;
+    let by_name = format!("kvorum member remove m{host}");
+    let remove = advised("kvorum member remove").unwrap_or(&by_name);
+    let create_token = advised("kvorum token create").unwrap_or(token_command(role));
+
+    site.note(&format!("  `{remove}` on m{through}"));
+    run(site, through, remove)?;
+    join(site, through, host, create_token)
+}
+
+/// Returns the text in the fields of a host's last log line.
+fn logged_text(site: &Site, host: HostId) -> String {
+    let line = site.last_log_line(host);
+    match serde_json::from_str(&line) {
+        Ok(Value::Object(fields)) => fields
+            .values()
+            .filter_map(Value::as_str)
+            .collect::<Vec<_>>()
+            .join(" "),
+        _ => line,
+    }
+}
+
+pub(crate) fn end_timeline(site: &mut Site) {
+    site.stop_load();
+    site.model.has_timeline_ended = true;
+}
+
+/// Makes a host the only member of a new cluster with a printed command.
+pub(crate) fn recover_on(site: &mut Site, host: HostId, command: &str) -> Outcome {
+    site.note(&format!("  `{command}` on m{host}"));
+    site.stop(host)?;
+    let recovered = site.shell(host, command);
+    recovered.map_err(|error| Invariant::TruthfulStatus.violated(error))?;
+
+    site.model.voters.clear();
+    site.ids.clear();
+    add_voter(site, host, Role::Server);
+    site.start(host);
+    Ok(())
+}

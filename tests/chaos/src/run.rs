@@ -1,0 +1,238 @@
+//! The command line, and the loop over rounds, episodes and actions.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use clap::builder::PossibleValuesParser;
+use clap::{Parser, ValueEnum};
+use kvorum_tests::process::repo_path;
+
+use crate::actions::{ACTIONS, Action, SABOTAGE};
+use crate::invariants::{self, Outcome};
+use crate::model::{HostId, Role};
+use crate::site::Site;
+use crate::{files, operator};
+
+/// A round starts no episode after this time, because the history check reads all revisions each time.
+const ROUND_MAX: Duration = Duration::from_secs(90);
+const ACTIONS_PER_EPISODE_MAX: u64 = 3;
+
+/// Injects faults into real clusters under load, and checks their history, progress and status. Needs root.
+#[derive(Debug, Parser)]
+#[command(bin_name = "cargo xtask chaos")]
+pub struct Options {
+    /// The kvorum to test; `cargo xtask chaos` builds the development binary by default
+    #[arg(long, value_name = "FILE")]
+    binary: PathBuf,
+    /// Time after which no new action starts
+    #[arg(long, value_name = "SECONDS", default_value_t = 120)]
+    duration: u64,
+    /// Seed of the first round; each further round adds one [default: the time]
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Members of the clusters [default: each shape in turn]
+    #[arg(long)]
+    shape: Option<Shape>,
+    /// Enable authentication
+    #[arg(long)]
+    auth: bool,
+    /// Perform only these actions
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(ACTIONS.iter().map(|action| action.name)))]
+    actions: Vec<String>,
+    /// Continue with the next round after a violation
+    #[arg(long)]
+    keep_going: bool,
+    /// Instead of a run, verify that the checks detect sabotage
+    #[arg(long)]
+    self_test: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Shape {
+    #[value(name = "1")]
+    One,
+    #[value(name = "3")]
+    Three,
+    #[value(name = "5")]
+    Five,
+    /// Two servers and an arbiter
+    Arbiter,
+}
+
+impl Shape {
+    fn roles(self) -> &'static [Role] {
+        match self {
+            Self::One => &[Role::Server],
+            Self::Three => &[Role::Server; 3],
+            Self::Five => &[Role::Server; 5],
+            Self::Arbiter => &[Role::Server, Role::Server, Role::Arbiter],
+        }
+    }
+}
+
+/// Runs the tester. The process must have its own mount and network namespaces, and have entered a runtime.
+pub fn main(options: &Options) -> ExitCode {
+    // The names of the hosts' namespaces would otherwise be shared with other runs.
+    files::mount_disk(Path::new("/run/netns"));
+
+    let failures = if options.self_test {
+        self_test(options)
+    } else {
+        run_rounds(options)
+    };
+    if failures == 0 {
+        println!("chaos: passed");
+        ExitCode::SUCCESS
+    } else {
+        println!("chaos: {failures} rounds failed");
+        ExitCode::FAILURE
+    }
+}
+
+/// Returns the number of rounds with a violation.
+fn run_rounds(options: &Options) -> usize {
+    let shapes = options
+        .shape
+        .as_ref()
+        .map_or(Shape::value_variants(), std::slice::from_ref);
+    let mut actions = ACTIONS.to_vec();
+    actions.retain(|action| {
+        options.actions.is_empty() || options.actions.iter().any(|name| name == action.name)
+    });
+
+    let duration = Duration::from_secs(options.duration);
+    let end = Instant::now() + duration;
+    let round_duration = ROUND_MAX.min(duration / shapes.len() as u32);
+
+    let mut failures = 0;
+    for seed in options.seed.unwrap_or_else(|| unix_time().as_secs()).. {
+        let shape = shapes[(seed % shapes.len() as u64) as usize];
+        let round_end = end.min(Instant::now() + round_duration);
+        let dir = round_dir(seed);
+
+        match round(options, &dir, seed, shape, &actions, round_end) {
+            Ok(()) => files::remove(&dir),
+            Err(violation) => {
+                println!("FAILED: {violation}\nlogs and files: {}", dir.display());
+                failures += 1;
+            }
+        }
+
+        if Instant::now() >= end || (failures > 0 && !options.keep_going) {
+            break;
+        }
+    }
+
+    failures
+}
+
+/// Returns the number of sabotages that no check, or the wrong one, has detected.
+fn self_test(options: &Options) -> usize {
+    let is_missed = |(action, expected): &&(Action, _)| {
+        let dir = round_dir(0);
+        let outcome = round(options, &dir, 0, Shape::One, &[*action], Instant::now());
+        files::remove(&dir);
+
+        let found = outcome.err().map(|violation| violation.invariant);
+        println!(
+            "{}: expected a violation of {expected:?}, found {found:?}",
+            action.name
+        );
+        found != Some(*expected)
+    };
+
+    SABOTAGE.iter().filter(is_missed).count()
+}
+
+fn unix_time() -> Duration {
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+}
+
+fn round_dir(seed: u64) -> PathBuf {
+    repo_path(format!("target/chaos/{seed}-{}", unix_time().as_millis()))
+}
+
+/// Creates a cluster, and runs episodes on it until `end`, but at least one.
+fn round(
+    options: &Options,
+    dir: &Path,
+    seed: u64,
+    shape: Shape,
+    actions: &[Action],
+    end: Instant,
+) -> Outcome {
+    let name = shape.to_possible_value().expect("every shape has a name");
+    let auth = if options.auth { " --auth" } else { "" };
+    println!("round: --seed {seed} --shape {}{auth}", name.get_name());
+
+    let site = &mut Site::new(dir, &options.binary, seed);
+    operator::create_cluster(site, shape.roles(), options.auth)?;
+
+    loop {
+        episode(site, actions)?;
+        if site.model.has_timeline_ended || Instant::now() >= end {
+            return Ok(());
+        }
+    }
+}
+
+fn episode(site: &mut Site, actions: &[Action]) -> Outcome {
+    site.start_load();
+    site.pause(Duration::from_millis(500))?;
+
+    for _ in 0..=site.random.below(ACTIONS_PER_EPISODE_MAX) {
+        let Some((action, host)) = choose(site, actions) else {
+            break;
+        };
+        site.note(&format!("{} m{host}", action.name));
+        (action.perform)(site, host)?;
+
+        let pause = Duration::from_millis(site.random.below(1500));
+        site.pause(pause)?;
+        invariants::check_progress(site)?;
+        invariants::check_status(site)?;
+    }
+
+    site.note("end the faults");
+    operator::end_faults(site);
+    operator::settle(site)?;
+    invariants::check_status(site)?;
+
+    if !site.model.has_timeline_ended
+        && let Some(stats) = invariants::check_history(site)?
+    {
+        site.note(&stats.to_string());
+    }
+    Ok(())
+}
+
+/// Chooses a possible action and its host. The leader depends on timing, so a seed repeats a round only roughly.
+fn choose(site: &mut Site, actions: &[Action]) -> Option<(Action, HostId)> {
+    let intact = site.model.intact();
+    if intact.is_empty() || site.model.has_timeline_ended {
+        return None;
+    }
+
+    let possible = actions
+        .iter()
+        .filter(|action| (action.is_possible)(&site.model));
+    let weighted: Vec<Action> = possible
+        .flat_map(|action| (0..action.weight).map(|_| *action))
+        .collect();
+    if weighted.is_empty() {
+        return None;
+    }
+
+    let any = site.pick(&intact);
+    let status = site.status(any).unwrap_or_default();
+    let leader = intact
+        .iter()
+        .find(|host| status["raft"]["leader_name"] == format!("m{host}"));
+    Some((
+        site.pick(&weighted),
+        site.pick(&[any, *leader.unwrap_or(&any)]),
+    ))
+}
