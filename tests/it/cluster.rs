@@ -1,19 +1,17 @@
-//! Fault injection on clusters under load: members crash, links fail and disks stall.
+//! Scripted faults on clusters under load: members stop, links fail and disks stall. For random faults, see
+//! `cargo xtask chaos`.
 //!
-//! A typical test starts a cluster ([`members`]) and a load that records its calls ([`load`]), injects faults, and
-//! passes the history to the shared checkers ([`history_check`]). Start with `crashes`. Only one cluster runs at a
-//! time, because competing for the CPU would cause spurious elections.
+//! A typical test starts a cluster and a load that records its calls ([`load`]), injects faults, and passes the
+//! history to the shared checkers ([`history_check`]). Start with `partitions`. Only one cluster runs at a time,
+//! because competing for the CPU would cause spurious elections.
 //!
 //! | Variable | Default | Meaning |
 //! |---|---|---|
 //! | `KVORUM_TEST_CLUSTER_OF` | `kvorum` | `etcd` runs the same tests against etcd |
 //! | `KVORUM_TEST_CLUSTER_SEED` | 1 | seed for the victims and timing of faults |
-//! | `KVORUM_TEST_CLUSTER_KILLS` | 12 | number of random members to kill |
 //! | `KVORUM_TEST_CLUSTER_CYCLES` | 1 | rounds of resizing to 3, 5, 3, 1 and 3 members |
 //! | `KVORUM_TEST_CLUSTER_EIO` | 3 | number of failed syncs; any value but 3 fails each sync from the first in turn |
 //! | `KVORUM_TEST_CLUSTER_FREEZES` | 2 | number of disk stalls on the leader |
-//! | `KVORUM_TEST_CLUSTER_FLIPS` | 40 | number of bits flipped in one member's files |
-//! | `KVORUM_TEST_CLUSTER_PARTITIONS` | 8 | number of partitions, cycling through eight kinds |
 //! | `KVORUM_TEST_CLUSTER_ROLLS` | 1 | number of rolling restarts |
 //! | `KVORUM_TEST_CLUSTER_BEHIND_MIB` | 96 | MiB written while a member is down |
 //! | `KVORUM_TEST_CLUSTER_KEYS` | 20000 | number of keys for restart and catch-up |
@@ -23,13 +21,11 @@
 //! | `KVORUM_TEST_CLUSTER_BACKUP_SECONDS` | 20 | duration of the writes in the backup test |
 
 mod backups;
-mod bit_flips;
 mod catch_up;
 mod checker_selftest;
 mod churn;
 mod client_libraries;
 mod client_limits;
-mod crashes;
 mod disk_faults;
 mod forwarding;
 mod graceful_stop;
@@ -38,6 +34,7 @@ mod membership;
 mod no_leader;
 mod overload;
 mod partitions;
+mod self_replacement;
 mod strace;
 
 use kvorum_chaos::{history_check, load};

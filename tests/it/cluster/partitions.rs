@@ -1,14 +1,12 @@
-//! Network partitions: in both directions, in one direction, around the leader, repeatedly.
+//! Network partitions: what an isolated member may do, and links that are reset or slow.
 
 use std::time::Duration;
 
 use kvorum_tests::cluster::{Cluster, call};
 use kvorum_tests::member::Member;
 use kvorum_tests::proxy::LinkFaults;
-use kvorum_tests::rng::Rng;
 use tokio::time::sleep;
 
-use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{get, put};
@@ -117,90 +115,40 @@ async fn leader_survives_cut(cluster: &Cluster, load: &Load, cut: usize) -> bool
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn partitions_preserve_consistency() {
+async fn reset_and_slow_links_preserve_consistency() {
     let _guard = lock_cluster().await;
-    let cycles = crate::number_from_env("KVORUM_TEST_CLUSTER_PARTITIONS", KINDS);
     let mut random = seed();
-    let cluster = Cluster::start("partitions", 3);
+    let cluster = Cluster::start("bad-links", 3);
     let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
     load.progress(50).await;
 
-    let mut outages = LatencyStats::default();
-    for cycle in 0..cycles {
-        let started = load.clock().nanos();
-        inject_partition(&cluster, cycle % KINDS, &mut random).await;
-        load.progress(30).await;
-        outages.add(load.longest_gap(started, load.clock().nanos()));
-        cluster.net.heal();
-        load.progress(30).await;
-    }
-
-    let history = load.stop().await;
-    println!("longest write gap in {cycles} partitions: {outages}");
-    history_check::assert_consistent(&cluster, &history, "partitions").await;
-}
-
-const KINDS: u64 = 8;
-
-/// Injects a partition for a random time. Every kind leaves a connected majority.
-async fn inject_partition(cluster: &Cluster, kind: u64, random: &mut Rng) {
     let leader = cluster.leader().await;
-    let other = (leader + 1 + random.below(2) as usize) % 3;
-    let third = 3 - leader - other;
-    let net = &cluster.net;
-    let duration = Duration::from_millis(500 + random.below(2500));
-
-    match kind {
-        0 => net.isolate(leader, 0..3),
-        1 => {
-            net.cut_one_way(leader, other);
-            net.cut_one_way(leader, third);
-        }
-        2 => {
-            net.cut_one_way(other, leader);
-            net.cut_one_way(third, leader);
-        }
-        // A bridge: the third member can reach both sides of the cut.
-        3 => net.cut(leader, other),
-        4 => net.isolate(other, 0..3),
-        5 => {
-            for _ in 0..5 {
-                net.isolate(leader, 0..3);
-                sleep(Duration::from_millis(50 + random.below(1200))).await;
-                net.heal();
-                sleep(Duration::from_millis(50 + random.below(300))).await;
-            }
-        }
-        6 => {
-            for _ in 0..10 {
-                net.reset(leader, other);
-                net.reset(leader, third);
-                sleep(Duration::from_millis(random.below(200))).await;
-            }
-        }
-        _ => {
-            let slow = LinkFaults {
-                delay: Duration::from_millis(40),
-                jitter: Duration::from_millis(60),
-                ..LinkFaults::default()
-            };
-            let throttled = LinkFaults {
-                bytes_per_second: 4_000,
-                ..slow
-            };
-
-            for (from, to) in [
-                (leader, other),
-                (other, leader),
-                (other, third),
-                (third, other),
-            ] {
-                net.set(from, to, slow);
-            }
-
-            net.set(leader, third, throttled);
-        }
+    let (other, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    for _ in 0..10 {
+        cluster.net.reset(leader, other);
+        cluster.net.reset(leader, third);
+        sleep(Duration::from_millis(random.below(200))).await;
     }
+    load.progress(30).await;
 
-    sleep(duration).await;
+    let slow = LinkFaults {
+        delay: Duration::from_millis(40),
+        jitter: Duration::from_millis(60),
+        ..LinkFaults::default()
+    };
+    for one in [leader, third] {
+        cluster.net.set(one, other, slow);
+        cluster.net.set(other, one, slow);
+    }
+    let throttled = LinkFaults {
+        bytes_per_second: 4_000,
+        ..slow
+    };
+    cluster.net.set(leader, third, throttled);
+    load.progress(60).await;
+
+    cluster.net.heal();
+    load.progress(30).await;
+    let history = load.stop().await;
+    history_check::assert_consistent(&cluster, &history, "bad links").await;
 }
