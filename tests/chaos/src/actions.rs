@@ -73,6 +73,12 @@ pub(crate) const ACTIONS: &[Action] = &[
     action("zero-recent-tail", 2, others_know_better, zero_recent_tail),
     action("zero-idle-tail", 2, Model::is_single, zero_idle_tail),
     action("corrupt-state", 2, Model::allows_damage, corrupt_state),
+    action(
+        "flip-while-running",
+        2,
+        |model| has_peers(model) && model.allows_damage(),
+        flip_while_running,
+    ),
     action("delete-file", 3, Model::allows_damage, delete_file),
     action("empty-directory", 2, Model::allows_damage, empty_directory),
     // The operator.
@@ -296,6 +302,18 @@ fn corrupt_state(site: &mut Site, host: HostId) -> Outcome {
     start_damaged(site, host, Damage::Latent)
 }
 
+fn flip_while_running(site: &mut Site, host: HostId) -> Outcome {
+    site.model.voter_mut(host).damage = Some(Damage::Latent);
+
+    let dir = site.data_dir(host);
+    site.signal(host, "STOP");
+    for path in [files::last_segment(&dir), dir.join("state.redb")] {
+        files::flip_bits(&path, 0..files::written_len(&path), 4, &mut site.random);
+    }
+    site.signal(host, "CONT");
+    Ok(())
+}
+
 fn delete_file(site: &mut Site, host: HostId) -> Outcome {
     site.stop(host)?;
 
@@ -342,7 +360,7 @@ fn revert(site: &mut Site, host: HostId) -> Outcome {
     start_damaged(site, host, Damage::Evident)?;
     site.wait(Invariant::OneHistory, |site| {
         let is_follower = |status: serde_json::Value| {
-            status["raft"]["voters"] != 1 && invariants::is_healthy(&status)
+            status["raft"]["voters"] != 1 && invariants::has_recovered(&status)
         };
         if site.has_given_up(host) || site.status(host).is_ok_and(is_follower) {
             Ok(())

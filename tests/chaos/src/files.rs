@@ -1,4 +1,4 @@
-//! Disks, and damage to the files of a stopped member. Functions panic if the file system fails.
+//! Disks, and damage to the files of a member. Functions panic if the file system fails.
 
 use std::fs::{self, File};
 use std::ops::Range;
@@ -11,6 +11,8 @@ use kvorum_tests::rng::Rng;
 
 /// The size of a disk that is not full. A tmpfs takes only the memory that it uses.
 const DISK_BYTES: u64 = 8 << 30;
+
+const BLOCK: usize = 4096;
 
 fn execute(command: &mut Command) -> String {
     succeeded(&output(command)).unwrap_or_else(|error| panic!("{command:?}: {error}"))
@@ -82,13 +84,13 @@ pub(crate) fn rename(from: &Path, to: &Path) {
     }
 }
 
-/// Returns the newest log segment that is not blank.
+/// Returns the newest log segment with entries. A newer one may be prepared, with only a header.
 pub(crate) fn last_segment(data_dir: &Path) -> PathBuf {
     let entries = fs::read_dir(data_dir.join("log")).expect("the member has a log");
     let paths = entries.flatten().map(|entry| entry.path());
     let segments =
         paths.filter(|path| path.extension().is_some_and(|extension| extension == "log"));
-    let written = segments.filter(|path| written_len(path) > 0);
+    let written = segments.filter(|path| written_len(path) > BLOCK);
     written.max().expect("the log has a segment")
 }
 
@@ -114,8 +116,6 @@ pub(crate) fn flip_bits(path: &Path, range: Range<usize>, count: usize, random: 
 
 /// Zeroes the last 4 to 64 KiB that were written to the log.
 pub(crate) fn zero_log_tail(data_dir: &Path, random: &mut Rng) {
-    const BLOCK: usize = 4096;
-
     let path = last_segment(data_dir);
     let end = written_len(&path);
     let start = end

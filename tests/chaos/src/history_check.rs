@@ -80,6 +80,16 @@ pub async fn assert_consistent(cluster: &Cluster, history: &History, label: &str
 
 /// Runs the checks that need only the history and the log.
 pub fn check_log(history: &History, log: &Log) -> Result<CheckStats, String> {
+    check_log_within(history, log, STEPS_MAX)
+}
+
+/// Like [`check_log`], with a limit for the steps of the linearizability search per key. That search is only a second
+/// opinion: the replay of the log has checked the order of all calls already.
+pub fn check_log_within(
+    history: &History,
+    log: &Log,
+    steps_max: usize,
+) -> Result<CheckStats, String> {
     let ids: Vec<i64> = history.leases.iter().map(|lease| lease.id).collect();
     let model = history::check_with_leases(&history.calls, log, &ids)
         .map_err(|violation| violation.to_string())?;
@@ -88,7 +98,7 @@ pub fn check_log(history: &History, log: &Log) -> Result<CheckStats, String> {
             .map_err(|violation| format!("{violation}; request {:?}", received.request))?;
     }
 
-    let undecided = match linearizable::check(&history.calls, STEPS_MAX) {
+    let undecided = match linearizable::check(&history.calls, steps_max) {
         Ok(CheckResult::Linearizable) => 0,
         Ok(CheckResult::Unknown(keys)) => keys.len(),
         Err(error) => return Err(error.to_string()),

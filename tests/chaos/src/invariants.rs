@@ -8,6 +8,9 @@ use crate::history_check::{self, CheckStats, Log};
 use crate::model::{Fault, HostId};
 use crate::site::Site;
 
+/// Low, because outages leave many indeterminate writes, and the history is checked after every episode.
+const SEARCH_STEPS_MAX: usize = 20_000;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Invariant {
     /// A stale or duplicate process stops, and all members have the same history.
@@ -74,7 +77,21 @@ pub(crate) fn check_status(site: &mut Site) -> Outcome {
     Ok(())
 }
 
-pub(crate) fn is_healthy(status: &Value) -> bool {
+/// Returns `true` if a status is healthy, or warns only about the recent past.
+pub(crate) fn has_recovered(status: &Value) -> bool {
+    const ABOUT_THE_PAST: [&str; 3] = ["error-rate", "frequent-elections", "slow-disk"];
+
+    let is_alert = |severity: &Value| severity == "warning" || severity == "critical";
+    let checks = status["checks"].as_array().into_iter().flatten();
+    let alerts: Vec<_> = checks
+        .filter(|check| is_alert(&check["severity"]) || is_alert(&check["last_severity"]))
+        .collect();
+    let is_past = |check: &&Value| ABOUT_THE_PAST.iter().any(|name| check["name"] == *name);
+
+    is_healthy(status) || (!alerts.is_empty() && alerts.iter().all(is_past))
+}
+
+fn is_healthy(status: &Value) -> bool {
     status["health"]["title"] == "Healthy"
 }
 
@@ -156,7 +173,7 @@ pub(crate) fn check_history(site: &mut Site) -> Outcome<Option<CheckStats>> {
     }
 
     history_check::check_lease_lifetimes(&site.history, log)
-        .and_then(|()| history_check::check_log(&site.history, log))
+        .and_then(|()| history_check::check_log_within(&site.history, log, SEARCH_STEPS_MAX))
         .map(Some)
         .map_err(|error| Invariant::NoSilentLoss.violated(error))
 }

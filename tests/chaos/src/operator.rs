@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::files;
-use crate::invariants::{Invariant, Outcome, is_healthy};
+use crate::invariants::{Invariant, Outcome, has_recovered};
 use crate::model::{Damage, Fault, HostId, Role, Voter};
 use crate::site::{Site, identity_flags};
 
@@ -135,7 +135,7 @@ fn healthy_ids(site: &Site) -> Result<Vec<(HostId, String)>, String> {
             .status(host)
             .map_err(|error| format!("m{host}: {error}"))?;
         let raft = &status["raft"];
-        if !is_healthy(&status) || raft["voters"] != voters || raft["learners"] != 0 {
+        if !has_recovered(&status) || raft["voters"] != voters || raft["learners"] != 0 {
             return Err(format!(
                 "m{host} does not report {voters} healthy voters: {} {raft}",
                 status["health"]
@@ -182,11 +182,7 @@ pub(crate) fn take_image(site: &mut Site, host: HostId) {
 
 /// Runs the commands that a stopped member advises, as printed. Where it prints none, follows the manual.
 fn follow_advice(site: &mut Site, host: HostId) -> Outcome {
-    let advice = format!(
-        "{:?} {}",
-        site.status(host).map(|_| ()),
-        logged_text(site, host)
-    );
+    let advice = site.status(host).err().unwrap_or_default() + &logged_text(site, host);
     let advised = |prefix: &str| {
         let mut quoted = advice.split('`').skip(1).step_by(2);
         quoted.find(|command| command.starts_with(prefix))

@@ -26,6 +26,9 @@ use crate::model::{Fault, HOSTS, HostId, Model};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Marks the lines that the tester adds to the log of a member.
+const NOTE_PREFIX: &str = "chaos: ";
+
 /// As in the systemd unit: the delay before a restart, and the exit codes that prevent one.
 const RESTART_DELAY: Duration = Duration::from_secs(2);
 const PERMANENT_EXIT_CODES: [i32; 3] = [2, 3, 6];
@@ -115,14 +118,20 @@ impl Site {
 
     pub(crate) fn last_log_line(&self, host: HostId) -> String {
         let log = fs::read_to_string(self.log_file(host)).unwrap_or_default();
-        log.lines().last().unwrap_or_default().to_owned()
+        let lines = log.lines().rev().filter(|line| !line.starts_with(NOTE_PREFIX));
+
+// Requests that were in flight may log after the reason for an exit.
+let mut lines = lines.skip_while(|line| line.contains("request took too long"));
+let line = lines.next();
+        line.unwrap_or_default().to_owned()
     }
 
     /// Prints a step of the round. The logs of the members show it too.
     pub(crate) fn note(&self, step: &str) {
         println!("{:7.1} s {step}", self.started.elapsed().as_secs_f64());
         for host in self.model.all() {
-            writeln!(self.append_to_log(host), "chaos: {step}").expect("failed to write a log");
+            writeln!(self.append_to_log(host), "{NOTE_PREFIX}{step}")
+                .expect("failed to write a log");
         }
     }
 
