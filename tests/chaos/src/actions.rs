@@ -12,11 +12,11 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::network::TEST_PROCESS;
 use kvorum_tests::requests::{get, put};
 
-use crate::files;
-use crate::invariants::{self, Invariant, Outcome};
+use crate::invariant::{Invariant, Outcome};
 use crate::model::{Damage, Fault, HostId, Model, Role};
 use crate::operator;
 use crate::site::Site;
+use crate::{checks, files};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Action {
@@ -253,6 +253,8 @@ fn flip_applied_log_bits(site: &mut Site, _: HostId) -> Outcome {
         site.stop(host)?;
     }
 
+    // A member may have dropped the segment since.
+    flips.retain(|(_, segment)| segment.exists());
     for (end, segment) in flips {
         files::flip_bits(&segment, 0..end, 1, &mut site.random);
     }
@@ -360,7 +362,7 @@ fn revert(site: &mut Site, host: HostId) -> Outcome {
     start_damaged(site, host, Damage::Evident)?;
     site.wait(Invariant::OneHistory, |site| {
         let is_follower = |status: serde_json::Value| {
-            status["raft"]["voters"] != 1 && invariants::has_recovered(&status)
+            status["raft"]["voters"] != 1 && checks::has_recovered(&status)
         };
         if site.has_given_up(host) || site.status(host).is_ok_and(is_follower) {
             Ok(())
@@ -388,7 +390,7 @@ fn start_copy(site: &mut Site, host: HostId) -> Outcome {
 
     site.set_endpoints(&[site.model.servers(), vec![spare]].concat());
     site.start(spare);
-    invariants::check_gives_up(site, spare)?;
+    checks::check_gives_up(site, spare)?;
     site.kill(spare);
     operator::settle(site)
 }
@@ -404,8 +406,10 @@ fn remove(site: &mut Site, host: HostId) -> Outcome {
     operator::forget(site, host);
 
     let through = site.pick(&site.model.all());
-    operator::run(site, through, &format!("kvorum member remove m{host}"))?;
-    invariants::check_gives_up(site, host)?;
+    // The response is lost if the removal changes the leader.
+    let line = format!("kvorum member remove m{host} || ! kvorum member list | grep -w m{host}");
+    operator::run(site, through, &line)?;
+    checks::check_gives_up(site, host)?;
     operator::settle(site)
 }
 
@@ -428,7 +432,7 @@ fn rotate_ca(site: &mut Site, host: HostId) -> Outcome {
 /// Loses all other hosts, and follows `kvorum recover --plan`.
 fn recover(site: &mut Site, survivor: HostId) -> Outcome {
     operator::settle(site)?;
-    invariants::check_history(site)?;
+    checks::check_history(site)?;
     operator::end_timeline(site);
 
     let server = site.pick(&site.model.servers());
@@ -476,7 +480,7 @@ fn recover(site: &mut Site, survivor: HostId) -> Outcome {
 }
 
 fn revert_single(site: &mut Site, host: HostId) -> Outcome {
-    invariants::check_progress(site)?;
+    checks::check_progress(site)?;
     site.kill(host);
     files::copy(&site.image(host), &site.data_dir(host));
     site.start(host);

@@ -3,8 +3,8 @@
 //! A run consists of rounds, each on a new cluster. A round repeats one episode:
 //!
 //! 1. Start the [`load`].
-//! 2. Perform a few `actions` whose preconditions hold in the `model`. Their faults add up. After each, check the
-//!    `invariants` on progress and status.
+//! 2. Perform a few `actions` whose preconditions hold in the `model`. Their faults add up. After each, run the
+//!    `checks` of progress and status.
 //! 3. End the faults, and let the `operator` follow the advice of stopped members until the cluster is healthy.
 //! 4. Stop the load, and [check its history](history_check).
 //!
@@ -12,9 +12,10 @@
 #![allow(clippy::print_stdout, reason = "tests print what they have measured")]
 
 mod actions;
+mod checks;
 mod files;
 pub mod history_check;
-mod invariants;
+mod invariant;
 pub mod load;
 mod model;
 mod operator;

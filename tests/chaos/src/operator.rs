@@ -2,8 +2,9 @@
 
 use serde_json::Value;
 
+use crate::checks::has_recovered;
 use crate::files;
-use crate::invariants::{Invariant, Outcome, has_recovered};
+use crate::invariant::{Invariant, Outcome};
 use crate::model::{Damage, Fault, HostId, Role, Voter};
 use crate::site::{Site, identity_flags};
 
@@ -198,7 +199,7 @@ fn follow_advice(site: &mut Site, host: HostId) -> Outcome {
         return Ok(());
     }
 
-    let through = site.pick(&site.model.intact());
+    let through = site.pick(&site.model.hosts(|voter| voter.damage.is_none()));
     let role = site.model.voter_mut(host).role;
     let by_name = format!("kvorum member remove m{host}");
     let remove = advised("kvorum member remove").unwrap_or(&by_name);

@@ -9,10 +9,10 @@ use clap::{Parser, ValueEnum};
 use kvorum_tests::process::repo_path;
 
 use crate::actions::{ACTIONS, Action, SABOTAGE};
-use crate::invariants::{self, Outcome};
+use crate::invariant::Outcome;
 use crate::model::{HostId, Role};
 use crate::site::Site;
-use crate::{files, operator};
+use crate::{checks, files, operator};
 
 /// A round starts no episode after this time, because the history check reads all revisions each time.
 const ROUND_MAX: Duration = Duration::from_secs(90);
@@ -166,7 +166,11 @@ fn round(
 ) -> Outcome {
     let name = shape.to_possible_value().expect("every shape has a name");
     let auth = if options.auth { " --auth" } else { "" };
-    println!("round: --seed {seed} --shape {}{auth}", name.get_name());
+    println!(
+        "round: --seed {seed} --shape {}{auth} (in {})",
+        name.get_name(),
+        dir.display()
+    );
 
     let site = &mut Site::new(dir, &options.binary, seed);
     operator::create_cluster(site, shape.roles(), options.auth)?;
@@ -192,17 +196,17 @@ fn episode(site: &mut Site, actions: &[Action]) -> Outcome {
 
         let pause = Duration::from_millis(site.random.below(1500));
         site.pause(pause)?;
-        invariants::check_progress(site)?;
-        invariants::check_status(site)?;
+        checks::check_progress(site)?;
+        checks::check_status(site)?;
     }
 
     site.note("end the faults");
     operator::end_faults(site);
     operator::settle(site)?;
-    invariants::check_status(site)?;
+    checks::check_status(site)?;
 
     if !site.model.has_timeline_ended
-        && let Some(stats) = invariants::check_history(site)?
+        && let Some(stats) = checks::check_history(site)?
     {
         site.note(&stats.to_string());
     }

@@ -19,7 +19,7 @@ use serde_json::Value;
 use tokio::runtime::Handle;
 
 use crate::files;
-use crate::invariants::{Invariant, Outcome};
+use crate::invariant::{Invariant, Outcome};
 use crate::load::{Endpoints, History, Load, LoadOptions};
 use crate::model::{Fault, HOSTS, HostId, Model};
 
@@ -118,11 +118,14 @@ impl Site {
 
     pub(crate) fn last_log_line(&self, host: HostId) -> String {
         let log = fs::read_to_string(self.log_file(host)).unwrap_or_default();
-        let lines = log.lines().rev().filter(|line| !line.starts_with(NOTE_PREFIX));
+        let lines = log
+            .lines()
+            .rev()
+            .filter(|line| !line.starts_with(NOTE_PREFIX));
 
-// Requests that were in flight may log after the reason for an exit.
-let mut lines = lines.skip_while(|line| line.contains("request took too long"));
-let line = lines.next();
+        // Requests that were in flight may log after the reason for an exit.
+        let mut lines = lines.skip_while(|line| line.contains("request took too long"));
+        let line = lines.next();
         line.unwrap_or_default().to_owned()
     }
 

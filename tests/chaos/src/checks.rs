@@ -1,47 +1,14 @@
-//! The invariants, and the checks that compare a cluster with its model.
-
-use std::fmt;
+//! The checks that compare a cluster with its model.
 
 use serde_json::Value;
 
 use crate::history_check::{self, CheckStats, Log};
+use crate::invariant::{Invariant, Outcome};
 use crate::model::{Fault, HostId};
 use crate::site::Site;
 
 /// Low, because outages leave many indeterminate writes, and the history is checked after every episode.
 const SEARCH_STEPS_MAX: usize = 20_000;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Invariant {
-    /// A stale or duplicate process stops, and all members have the same history.
-    OneHistory,
-    /// The history contains every acknowledged write, and explains every response.
-    NoSilentLoss,
-    /// An intact member is not removed, replaced or stopped, and no member crashes.
-    NoHarm,
-    /// Writes commit while a majority is intact and connected.
-    Progress,
-    /// "Healthy" is true, and advised commands work.
-    TruthfulStatus,
-}
-
-impl Invariant {
-    pub(crate) fn violated(self, detail: impl fmt::Display) -> Violation {
-        Violation {
-            invariant: self,
-            detail: detail.to_string(),
-        }
-    }
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("violation of {invariant:?}: {detail}")]
-pub(crate) struct Violation {
-    pub(crate) invariant: Invariant,
-    detail: String,
-}
-
-pub(crate) type Outcome<T = ()> = Result<T, Violation>;
 
 /// Checks that a write commits if the model has a quorum. The faults of the other members remain.
 pub(crate) fn check_progress(site: &mut Site) -> Outcome {
