@@ -25,7 +25,7 @@ pub struct Options {
     /// The kvorum to test; `cargo xtask chaos` builds the development binary by default
     #[arg(long, value_name = "FILE")]
     binary: PathBuf,
-    /// Time after which no new action starts
+    /// Approximate duration; each shape gets at least one episode
     #[arg(long, value_name = "SECONDS", default_value_t = 120)]
     duration: u64,
     /// Seed of the first round; each further round adds one [default: the time]
@@ -106,7 +106,8 @@ fn run_rounds(options: &Options) -> usize {
     let round_duration = ROUND_MAX.min(duration / shapes.len() as u32);
 
     let mut failures = 0;
-    for seed in options.seed.unwrap_or_else(|| unix_time().as_secs()).. {
+    let first_seed = options.seed.unwrap_or_else(|| unix_time().as_secs());
+    for (rounds, seed) in (1..).zip(first_seed..) {
         let shape = shapes[(seed % shapes.len() as u64) as usize];
         let round_end = end.min(Instant::now() + round_duration);
         let dir = round_dir(seed);
@@ -119,7 +120,8 @@ fn run_rounds(options: &Options) -> usize {
             }
         }
 
-        if Instant::now() >= end || (failures > 0 && !options.keep_going) {
+        let is_complete = Instant::now() >= end && rounds >= shapes.len();
+        if is_complete || (failures > 0 && !options.keep_going) {
             break;
         }
     }
