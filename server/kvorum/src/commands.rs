@@ -36,7 +36,7 @@ mod top;
 mod upgrade;
 mod verify;
 
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
@@ -46,6 +46,7 @@ use clap::builder::{PathBufValueParser, TypedValueParser};
 use crate::config::{self, Config, ConfigError, Flags};
 use crate::error_chain::error_chain;
 use crate::exit::ProcessExit;
+use output::escape::escape_lines;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -167,7 +168,14 @@ pub(crate) fn print(text: &str) -> ProcessExit {
 
 /// Prints a command's output or error and returns the exit code.
 fn report(result: Result<String>) -> ProcessExit {
-    exit_code(result.map(|output| print(&output)))
+    // Any text can come from a member, which must not control an administrator's terminal.
+    exit_code(result.map(|output| {
+        if io::stdout().is_terminal() {
+            print(&escape_lines(&output))
+        } else {
+            print(&output)
+        }
+    }))
 }
 
 /// Prints the error, if any, and returns the exit code.
@@ -177,7 +185,7 @@ pub(crate) fn exit_code(result: Result<ProcessExit>) -> ProcessExit {
             return report_invalid_settings(problems);
         }
 
-        eprintln!("kvorum: {}", error_chain(&error));
+        eprintln!("kvorum: {}", escape_lines(&error_chain(&error)));
         ProcessExit::CommandFailed
     })
 }

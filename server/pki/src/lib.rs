@@ -7,11 +7,12 @@
 //! URI. Only the verified public key of a signing request is used.
 //!
 //! The crate accesses neither the replicated state nor the network, except in [`acme`]. The current time is a
-//! parameter, and only [`secret_files`] and [`local_socket`] access files.
+//! parameter, and only [`safe_path`], [`secret_files`] and [`local_socket`] access files.
 
 pub mod acme;
 pub mod csr;
 pub mod local_socket;
+pub mod safe_path;
 pub mod seal;
 pub mod secret_files;
 pub mod tls;

@@ -9,6 +9,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 
+use crate::safe_path;
+
 /// Name of the socket that serves the client API to administrators.
 pub const CLIENT_SOCKET: &str = "client.sock";
 /// Name of the socket that serves the admin API.
@@ -32,7 +34,20 @@ pub fn listen(dir: &Path, name: &str) -> io::Result<UnixListener> {
 
 /// Connects to a socket.
 pub fn connect(dir: &Path, name: &str) -> io::Result<UnixStream> {
-    with_short_path(dir, name, |path| UnixStream::connect(path))
+    if !rustix::process::geteuid().is_root() {
+        return with_short_path(dir, name, |path| UnixStream::connect(path));
+    }
+
+    // The member's user could link to the socket of a service that trusts root.
+    let socket = safe_path::resolve(&dir.join(name))?;
+    let resolved = format!("/proc/self/fd/{}", socket.as_raw_fd());
+    match UnixStream::connect(resolved) {
+        // /proc is not mounted, as in a chroot.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            UnixStream::connect(dir.join(name))
+        }
+        connected => connected,
+    }
 }
 
 /// Returns `true` for root and for the user of this process.

@@ -11,6 +11,8 @@ use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 use zeroize::Zeroizing;
 
+use crate::safe_path;
+
 /// File with the trust domain.
 pub const DOMAIN: &str = "domain";
 /// File with the trusted root certificates.
@@ -138,6 +140,11 @@ pub fn write_secret(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), SecretFi
 /// first is renamed, so that a concurrent reader sees a mismatched set only between two renames, and can try again.
 /// If that fails, all files are unchanged, unless a rename failed.
 pub fn write_files(dir: &Path, files: &[(&str, &[u8])], mode: u32) -> Result<(), SecretFileError> {
+    // A slash would lead out of the directory.
+    if let Some((name, _)) = files.iter().find(|(name, _)| name.contains('/')) {
+        return Err(unusable(format!("invalid file name {name:?}")));
+    }
+
     let handle = open_dir(dir)?;
     let write = || {
         for (name, bytes) in files {
@@ -256,11 +263,11 @@ fn open_dir(dir: &Path) -> Result<File, SecretFileError> {
 fn open(path: &Path, kind: FileType, expected: &str) -> Result<Option<File>, SecretFileError> {
     let display_path = path.display();
     let quoted = quoted(path);
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC | OFlags::NONBLOCK;
-    let handle = match rustix::fs::open(path, flags, Mode::empty()) {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK;
+    let handle = match safe_path::open(path, flags) {
         Ok(handle) => handle,
-        Err(Errno::NOENT) => return Ok(None),
-        Err(Errno::LOOP) => {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::LOOP) => {
             return Err(unusable(format!(
                 "{display_path} is a symbolic link, which is not allowed for secrets; replace it with its target: rm {quoted}"
             )));
@@ -270,7 +277,7 @@ fn open(path: &Path, kind: FileType, expected: &str) -> Result<Option<File>, Sec
     let stat = rustix::fs::fstat(&handle).map_err(io_error(path))?;
 
     if FileType::from_raw_mode(stat.st_mode) == kind {
-        Ok(Some(handle.into()))
+        Ok(Some(handle))
     } else {
         Err(unusable(format!(
             "{display_path} is not a {expected}; move it aside: mv {quoted} {quoted}.old"

@@ -5,4 +5,5 @@ mod connect;
 mod demo;
 mod recovery;
 mod rolling_upgrade;
+mod sudo;
 mod support_bundle;

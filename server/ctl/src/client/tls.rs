@@ -1,10 +1,11 @@
 //! Client TLS configuration, from certificate files that a member may be renewing concurrently.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::Duration;
 
+use kvorum_pki::safe_path;
 use kvorum_pki::tls::accept_any_server;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore};
@@ -53,7 +54,7 @@ pub(crate) async fn client_config(endpoint: &Endpoint) -> Result<ClientConfig, T
 type CertAndKey = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 /// Loads a certificate chain and its key. A member renews the two files one after the other, so a mismatch is retried.
-async fn load_key_pair(cert: &PathBuf, key: &PathBuf) -> Result<CertAndKey, TlsConfigError> {
+async fn load_key_pair(cert: &Path, key: &Path) -> Result<CertAndKey, TlsConfigError> {
     for _ in 0..MAX_READ_ATTEMPTS {
         let pair = read_key_pair(cert, key)?;
         if keys_match(&pair) {
@@ -65,9 +66,11 @@ async fn load_key_pair(cert: &PathBuf, key: &PathBuf) -> Result<CertAndKey, TlsC
     read_key_pair(cert, key)
 }
 
-fn read_key_pair(cert: &PathBuf, key: &PathBuf) -> Result<CertAndKey, TlsConfigError> {
-    let key = PrivateKeyDer::from_pem_file(key).map_err(|cause| TlsConfigError::Key {
-        path: key.clone(),
+fn read_key_pair(cert: &Path, key: &Path) -> Result<CertAndKey, TlsConfigError> {
+    let pem = safe_path::read_any(key).map_err(pem::Error::Io);
+    let parsed = pem.and_then(|pem| PrivateKeyDer::from_pem_slice(&pem));
+    let key = parsed.map_err(|cause| TlsConfigError::Key {
+        path: key.to_owned(),
         cause,
     })?;
     Ok((certificates(cert)?, key))
@@ -79,18 +82,18 @@ fn keys_match((chain, key): &CertAndKey) -> bool {
     !matches!(result, Err(rustls::Error::InconsistentKeys(_)))
 }
 
-fn certificates(path: &PathBuf) -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
     let invalid = |cause| TlsConfigError::Certificate {
-        path: path.clone(),
+        path: path.to_owned(),
         cause,
     };
-    let certificates = CertificateDer::pem_file_iter(path).map_err(invalid)?;
-    let certificates = certificates
+    let pem = safe_path::read_any(path).map_err(|error| invalid(pem::Error::Io(error)))?;
+    let certificates = CertificateDer::pem_slice_iter(&pem)
         .collect::<Result<Vec<_>, _>>()
         .map_err(invalid)?;
 
     if certificates.is_empty() {
-        return Err(TlsConfigError::NoCertificate(path.clone()));
+        return Err(TlsConfigError::NoCertificate(path.to_owned()));
     }
     Ok(certificates)
 }

@@ -3,9 +3,9 @@
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use kvorum_pki::safe_path;
 use kvorum_proto::etcdserverpb::SnapshotRequest;
 
 use crate::client::endpoint::Endpoint;
@@ -47,7 +47,7 @@ pub(crate) async fn save<E: Display>(
     let saved = saved.await;
     if saved.is_err() {
         // Remove the incomplete file, which may not exist.
-        let _ = fs::remove_file(&part);
+        let _ = safe_path::remove_file(&part);
     }
 
     saved
@@ -58,14 +58,10 @@ fn io_failure(action: &str, file: &Path, error: &io::Error) -> Failure {
 }
 
 async fn receive(client: &Client, part: &Path) -> Result<String, Failure> {
-    // As in etcdctl, only the owner may read the file, because a snapshot contains all data.
-    let mut out = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(part)
-        .map_err(|e| io_failure("create", part, &e))?;
+    // As in etcdctl, only the owner may read the file, because a snapshot contains all data. A file left by an
+    // earlier attempt could have a wider mode, or be a link.
+    let _ = safe_path::remove_file(part);
+    let mut out = safe_path::create_new(part).map_err(|e| io_failure("create", part, &e))?;
 
     let request = SnapshotRequest {};
     let mut chunks = client.wait(client.maintenance().snapshot(request)).await?;

@@ -1,13 +1,12 @@
 //! `kvorum backup-key`: generates a key pair for backup encryption.
 
-use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use kvorum_backup::PrivateKey;
+use kvorum_pki::safe_path;
 
 const AFTER_HELP: &str = "\
 Configure the public key on all members with backup-public-keys. Only restores need the
@@ -46,12 +45,7 @@ impl BackupKeyArgs {
 }
 
 fn write_new(path: &Path, text: &str) -> io::Result<()> {
-    let mut options = File::options();
-    let mut file = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
+    let mut file = safe_path::create_new(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()
 }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use kvorum_admin_api::{CertificateKind, ClusterCaStatus, Empty, RevocationList, RotateCaRequest};
+use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::CA_PEM;
 
 use super::cert::write_public;
@@ -108,7 +109,7 @@ fn export(cluster: &EndpointArgs) -> Result<String> {
         Ok(status) => Ok(status.roots.into_iter().map(|root| root.pem).collect()),
         // The local member may be stopped; fall back to its copy of the roots.
         Err(error) if cluster.is_local()? => {
-            std::fs::read_to_string(cluster.data_dir().join(PKI).join(CA_PEM)).map_err(|_| error)
+            safe_path::read_to_string(&cluster.data_dir().join(PKI).join(CA_PEM)).map_err(|_| error)
         }
         Err(error) => Err(error),
     }

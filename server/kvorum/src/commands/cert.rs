@@ -29,7 +29,7 @@ use crate::host::sudo;
 
 pub(super) use enroll::enroll;
 use output_files::{CreatedDirs, OutputFiles};
-pub(super) use output_files::{check_file_name, write_public};
+pub(super) use output_files::{absolute, check_file_name, write_public};
 pub(super) use usage_hint::operand;
 
 const CLIENT_HELP: &str = "\

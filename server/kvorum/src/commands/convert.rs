@@ -1,10 +1,12 @@
 //! `kvorum convert-to-etcd`: converts a stopped member's data directory to etcd's format.
 
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
+use kvorum_pki::safe_path;
 use rustix::process::geteuid;
 
 use crate::data_dir::etcd::{EtcdDir, member_data_dir};
@@ -31,7 +33,10 @@ impl ConvertArgs {
         let dir = EtcdDir::new(&root, self.wal_dir);
 
         // etcd must be able to open the new files, even if its user exists only in a container.
-        let owner = member_data_dir(&root).metadata().ok();
+        let owner = match safe_path::metadata(&member_data_dir(&root)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            found => Some(found.with_context(|| format!("failed to access {}", root.display()))?),
+        };
         let converted = match owner.filter(|owner| geteuid().is_root() && owner.uid() != 0) {
             Some(owner) => as_user((owner.uid(), owner.gid()), || dir.convert_to_etcd())
                 .context("failed to switch to the owner of the data directory")?,

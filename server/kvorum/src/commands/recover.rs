@@ -69,7 +69,7 @@ enum RecoverCommand {
 impl RecoverArgs {
     pub(super) fn run(self) -> Result<String> {
         if let Some(RecoverCommand::Inspect { data_dir }) = &self.command {
-            return Ok(format!("{}\n", inspect(data_dir)?));
+            return owner::read_as_owner(data_dir, || Ok(format!("{}\n", inspect(data_dir)?)));
         }
 
         if self.plan {
@@ -125,7 +125,8 @@ struct SurvivorLog {
 fn survivor(text: &str) -> Result<SurvivorLog> {
     let path = Path::new(text);
     if path.is_dir() {
-        let survivor = inspect(&crate::data_dir::etcd::member_data_dir(path))?;
+        let dir = crate::data_dir::etcd::member_data_dir(path);
+        let survivor = owner::read_as_owner(&dir, || Ok(inspect(&dir)?))?;
         return Ok(SurvivorLog {
             last: survivor.last,
             ids: Some((

@@ -1,9 +1,9 @@
 //! The systemd service installed by the packages: reads its settings, prepares its data directory and starts it.
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, Permissions};
 use std::io::ErrorKind;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown, lchown};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, lchown};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_admin_api::StatusReport;
 use kvorum_backup::check_empty;
-use kvorum_pki::shell_quote;
+use kvorum_pki::{safe_path, shell_quote};
 use kvorum_settings::{CONFIG, SettingDefinition, host_settings};
 
 use crate::commands::client::AdminClient;
@@ -105,7 +105,7 @@ fn create_data_dir(dir: &Path) -> Result<()> {
     let context = || format!("failed to create {path}");
     let (uid, gid) = service_user()?;
 
-    match dir.metadata() {
+    match safe_path::metadata(dir) {
         Ok(metadata) if metadata.uid() == uid => return Ok(()),
         Ok(metadata) if check_empty(dir).is_err() => {
             bail!(
@@ -126,7 +126,7 @@ fn create_data_dir(dir: &Path) -> Result<()> {
         Err(error) => return Err(error).with_context(context),
     }
 
-    chown(dir, Some(uid), Some(gid)).with_context(context)
+    safe_path::chown(dir, uid, Some(gid)).with_context(context)
 }
 
 fn service_user() -> Result<(u32, u32)> {
@@ -156,7 +156,7 @@ pub(super) fn start_with(
     prepare(settings)?;
     let owner = service_user()?;
     let context = || format!("failed to change the owner of {}", dir.display());
-    chown_recursive(dir, (0, 0)).with_context(context)?;
+    take_over(dir).with_context(context)?;
 
     let output = create(settings);
     chown_recursive(dir, owner).with_context(context)?;
@@ -165,14 +165,34 @@ pub(super) fn start_with(
     Ok(output)
 }
 
-/// Changes the owner of a tree, children first.
-fn chown_recursive(path: &Path, (uid, gid): (u32, u32)) -> std::io::Result<()> {
-    if path.symlink_metadata()?.is_dir() {
-        for entry in fs::read_dir(path)? {
-            chown_recursive(&entry?.path(), (uid, gid))?;
+/// Makes root the only user who can change a tree, parents first, and removes the links that its owner has left in it.
+fn take_over(dir: &Path) -> std::io::Result<()> {
+    safe_path::chown(dir, 0, Some(0))?;
+    fs::set_permissions(dir, Permissions::from_mode(0o700))?;
+
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let kind = entry.file_type()?;
+        if kind.is_dir() {
+            take_over(&entry.path())?;
+        } else if kind.is_symlink() {
+            fs::remove_file(entry.path())?;
         }
     }
-    lchown(path, Some(uid), Some(gid))
+    Ok(())
+}
+
+/// Changes the owner of a tree, children first.
+fn chown_recursive(dir: &Path, (uid, gid): (u32, u32)) -> std::io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            chown_recursive(&entry.path(), (uid, gid))?;
+        } else {
+            lchown(entry.path(), Some(uid), Some(gid))?;
+        }
+    }
+    safe_path::chown(dir, uid, Some(gid))
 }
 
 /// Enables and starts the service, and waits until `is_ready` holds, showing the unit's status as progress. If the

@@ -1,8 +1,7 @@
 //! `kvorum snapshot`: saves, inspects and restores snapshots.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -12,7 +11,7 @@ use kvorum_backup::{
     RestoreOptions, check_snapshot, parse_initial_cluster, restore, snapshot_status,
 };
 use kvorum_ctl::{Endpoint, save_snapshot};
-use kvorum_pki::shell_quote;
+use kvorum_pki::{safe_path, shell_quote};
 
 use super::block_on;
 use super::client::{AdminClient, ClientError, EndpointArgs};
@@ -174,12 +173,7 @@ impl SaveArgs {
 /// Saves a snapshot from the admin API. `path` is replaced only by a complete one.
 fn download(client: &AdminClient, path: &Path) -> Result<()> {
     let part = path.with_added_extension("part");
-    let mut options = File::options();
-    let mut file = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&part)?;
+    let mut file = safe_path::create_new(&part)?;
 
     let mut save = || {
         client.download("/admin/v1/snapshot", &mut file)?;
@@ -187,7 +181,7 @@ fn download(client: &AdminClient, path: &Path) -> Result<()> {
         check_snapshot(&part).map_err(|error| anyhow!(error))?;
         Ok(fs::rename(&part, path)?)
     };
-    save().inspect_err(|_| drop(fs::remove_file(&part)))
+    save().inspect_err(|_| drop(safe_path::remove_file(&part)))
 }
 
 impl StatusArgs {

@@ -6,6 +6,8 @@ use clap::Args;
 use kvorum_backup::verify;
 
 use super::{member_dir_parser, print};
+use crate::data_dir::owner::read_as_owner;
+use crate::error_chain::error_chain;
 use crate::exit::ProcessExit;
 
 const AFTER_HELP: &str = "\
@@ -22,7 +24,7 @@ pub(crate) struct VerifyArgs {
 
 impl VerifyArgs {
     pub(super) fn run(self) -> ProcessExit {
-        match verify(&self.data_dir) {
+        match read_as_owner(&self.data_dir, || Ok(verify(&self.data_dir)?)) {
             Ok(report) => {
                 print(&report.to_string());
                 if report.is_clean() {
@@ -32,7 +34,7 @@ impl VerifyArgs {
                 }
             }
             Err(error) => {
-                eprintln!("kvorum: {error}");
+                eprintln!("kvorum: {}", error_chain(&error));
                 ProcessExit::DataDirError
             }
         }

@@ -3,14 +3,11 @@
 //! A saved IP address follows its network interface: if DHCP has given the interface another address, that one is used.
 //! An address in a flag or in the configuration file is used as it is.
 
-use std::fs::OpenOptions;
-use std::io::Read as _;
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use kvorum_pki::safe_path;
 use kvorum_settings::{self as catalog, DATA_DIR_DEFAULT};
-use rustix::fs::OFlags;
 
 use super::advertise::{AUTO, AdvertiseAddress};
 use super::parser::ConfigParser;
@@ -22,9 +19,6 @@ use crate::host::network::{Fallback, HostNetwork};
 pub(crate) const SAVED_ADDRESS_FILE: &str = "advertise";
 /// File in the `pki` directory that stores the member's original network interface.
 pub(crate) const SAVED_INTERFACE_FILE: &str = "advertise-interface";
-
-/// Read limit for these files, larger than any name or address.
-const BYTES_MAX: u64 = 1024;
 
 /// Settings that override the saved address. Client URLs do not, because the member would lose its peer listener.
 const URLS: [&str; 2] = [
@@ -159,16 +153,7 @@ pub(crate) fn saved_interface(pki: &Path) -> Option<String> {
 
 /// Reads a saved value. The file is not secret and may belong to another user, as when root runs `kvorum doctor`.
 fn read(path: &Path) -> Option<String> {
-    // Do not follow links or block on pipes, as this may run as root.
-    let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
-    let opened = OpenOptions::new().read(true).custom_flags(flags).open(path);
-    let file = opened.ok()?;
-    if !file.metadata().ok()?.is_file() {
-        return None;
-    }
-
-    let mut text = String::new();
-    file.take(BYTES_MAX).read_to_string(&mut text).ok()?;
+    let text = safe_path::read_to_string(path).ok()?;
     Some(text.trim().to_owned())
 }
 

@@ -1,6 +1,5 @@
 //! Default member name: the previously used name, or else the host name.
 
-use std::fs;
 use std::path::Path;
 
 use kvorum_settings::{self as catalog, DATA_DIR_DEFAULT};
@@ -39,7 +38,8 @@ pub(crate) fn default_name(has_initial_cluster: bool) -> String {
 
 /// Reads the name from a member's identity file. Errors are reported later, when the data directory is opened.
 fn saved(file: &Path) -> Option<String> {
-    let identity: serde_json::Value = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
+    let identity: serde_json::Value =
+        serde_json::from_slice(&kvorum_pki::safe_path::read(file).ok()?).ok()?;
     let name = identity.get("name")?.as_str()?;
     (!name.is_empty()).then(|| name.to_owned())
 }
@@ -54,6 +54,8 @@ fn host_name() -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::config;
 

@@ -1,13 +1,14 @@
 //! Data directory ownership: all files must belong to the user that the member runs as.
 
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
-use kvorum_pki::shell_quote;
+use kvorum_pki::{safe_path, shell_quote};
 
 use crate::data_dir::files::PKI;
-use crate::host::file_owner::{as_user, ids, user};
+use crate::host::file_owner::{as_user, as_user_of, ids, user};
 
 fn own_uid() -> u32 {
     rustix::process::geteuid().as_raw()
@@ -19,9 +20,16 @@ fn owner_of(path: &Path) -> Option<u32> {
 
 /// Returns the owner of a directory or, if it does not exist, of its nearest existing ancestor, where it would be
 /// created.
-fn owner_of_nearest(dir: &Path) -> Option<u32> {
-    let absolute = std::path::absolute(dir).ok()?;
-    absolute.ancestors().find_map(owner_of)
+fn owner_of_nearest(dir: &Path) -> Result<u32> {
+    let context = || format!("failed to access {}", dir.display());
+    for ancestor in std::path::absolute(dir).with_context(context)?.ancestors() {
+        match safe_path::metadata(ancestor) {
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
+            found => return Ok(found.with_context(context)?.uid()),
+        }
+    }
+    bail!(context())
 }
 
 /// Returns the name of a user, if the system knows it.
@@ -39,17 +47,31 @@ fn for_sudo(uid: u32) -> String {
 ///
 /// An owner without a passwd entry is ignored: a container image need not know the owner of a volume, and its member
 /// runs as root.
-fn other_owner(data_dir: &Path) -> Option<(u32, u32)> {
-    let owner = owner_of_nearest(data_dir).filter(|owner| own_uid() == 0 && *owner != 0)?;
-    ids(&user_name(owner)?)
+fn other_owner(data_dir: &Path) -> Result<Option<(u32, u32)>> {
+    if own_uid() != 0 {
+        return Ok(None);
+    }
+
+    let owner = owner_of_nearest(data_dir)?;
+    let name = user_name(owner).filter(|_| owner != 0);
+    Ok(name.and_then(|name| ids(&name)))
 }
 
 /// Calls `f` as the owner of the data directory if this process is root, and directly otherwise.
 pub(crate) fn as_owner<T>(data_dir: &Path, f: impl FnOnce() -> Result<T>) -> Result<T> {
-    match other_owner(data_dir) {
+    match other_owner(data_dir)? {
         Some(owner) => {
             as_user(owner, f).context("failed to switch to the owner of the data directory")?
         }
+        None => f(),
+    }
+}
+
+/// Like [`as_owner`], for reading a data directory or a copy that only root can reach.
+pub(crate) fn read_as_owner<T>(data_dir: &Path, f: impl FnOnce() -> Result<T>) -> Result<T> {
+    match other_owner(data_dir)? {
+        Some(owner) => as_user_of(data_dir, owner, f)
+            .context("failed to switch to the owner of the data directory")?,
         None => f(),
     }
 }
@@ -59,7 +81,7 @@ pub(crate) fn as_owner<T>(data_dir: &Path, f: impl FnOnce() -> Result<T>) -> Res
 ///
 /// Other users are not checked: they can write only where that is intended, as in a group-writable volume.
 pub(crate) fn check(data_dir: &Path, command: &str) -> Result<()> {
-    let Some((owner, _)) = other_owner(data_dir) else {
+    let Some((owner, _)) = other_owner(data_dir)? else {
         return Ok(());
     };
 

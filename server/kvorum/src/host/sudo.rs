@@ -3,6 +3,8 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use kvorum_pki::safe_path;
+
 use super::file_owner;
 
 /// Returns the name of the ordinary user who started this process as root with sudo.
@@ -21,6 +23,8 @@ pub(crate) fn prefix() -> &'static str {
 pub(crate) fn owner_of(dir: &Path) -> Option<(u32, u32)> {
     let (uid, gid) = file_owner::ids(&user()?)?;
     let absolute = std::path::absolute(dir).ok()?;
-    let nearest = absolute.ancestors().find_map(|dir| dir.metadata().ok())?;
+    let nearest = absolute
+        .ancestors()
+        .find_map(|dir| safe_path::metadata(dir).ok())?;
     (nearest.uid() == uid).then_some((uid, gid))
 }

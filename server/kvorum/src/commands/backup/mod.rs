@@ -3,8 +3,6 @@
 mod keys;
 
 use std::fmt::Write as _;
-use std::fs::{self, File};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,6 +11,7 @@ use clap::Subcommand;
 use kvorum_admin_api::backups::{BackupOverview, BackupState, BackupTestRequest, BackupTestResult};
 use kvorum_admin_api::{Empty, format};
 use kvorum_backup::format_time;
+use kvorum_pki::safe_path;
 use kvorum_settings::BACKUP_TARGET;
 
 use super::client::{AdminClient, EndpointArgs};
@@ -190,8 +189,7 @@ fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {
         .find(|snapshot| snapshot.name == name);
     let snapshot = snapshot.context("no such snapshot: use a name from `kvorum backup list`")?;
 
-    let mut options = File::options();
-    let file = options.write(true).create_new(true).mode(0o600).open(path);
+    let file = safe_path::create_new(path);
     let mut file = file.with_context(|| format!("failed to create {}", path.display()))?;
 
     let mut copy = || {
@@ -211,6 +209,6 @@ fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {
     };
     copy().inspect_err(|_: &anyhow::Error| {
         // An incomplete file could be mistaken for a snapshot.
-        let _ = fs::remove_file(path);
+        let _ = safe_path::remove_file(path);
     })
 }

@@ -1,12 +1,11 @@
 //! Enrollment: obtains a client certificate with a join token, on a host that has no certificate yet.
 
-use std::fs;
 use std::path::Path;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use kvorum_member::ca;
 use kvorum_pki::secret_files::SECRET_MODE;
-use kvorum_pki::{JoinToken, KeyPair};
+use kvorum_pki::{JoinToken, KeyPair, safe_path};
 
 use super::output_files::{self, OutputFiles};
 use super::{certificates, renew, usage_hint};
@@ -21,7 +20,7 @@ pub(in crate::commands) fn enroll(
     user: &str,
     endpoints: &[String],
 ) -> Result<String> {
-    fs::create_dir_all(out_dir)
+    safe_path::create_dir_all(out_dir)
         .with_context(|| format!("failed to create {}", out_dir.display()))?;
 
     // The token becomes bound to this key, so a retry needs it. Keep it on disk until the certificate is saved.
@@ -38,10 +37,16 @@ pub(in crate::commands) fn enroll(
     };
 
     let (bundle, granted) = ca::enroll(token, key, user, JOIN_TIMEOUT)?;
+    ensure!(
+        user.is_empty() || user == granted.name,
+        "the member issued a certificate for {:?} instead of {user:?}",
+        granted.name
+    );
     let output = OutputFiles::new(out_dir, &granted.name)?;
     check_no_overwrite(&output, &granted.name, Some(&bundle.key))?;
     output.write(&bundle, &certificates(granted.bundle_der))?;
-    fs::remove_file(&pending).with_context(|| format!("failed to remove {}", pending.display()))?;
+    safe_path::remove_file(&pending)
+        .with_context(|| format!("failed to remove {}", pending.display()))?;
 
     let addresses = if endpoints.is_empty() {
         usage_hint::voter_urls(granted.members)

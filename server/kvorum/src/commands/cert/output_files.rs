@@ -1,11 +1,12 @@
 //! A client's files: private key, certificate chain and trusted roots.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use kvorum_pki::secret_files::{self, PUBLIC_MODE, SECRET_MODE};
-use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, Serial, certificates_to_pem};
+use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, Serial, certificates_to_pem, safe_path};
 use rustls::pki_types::CertificateDer;
 
 /// File that lists the members' client URLs, one per line, for renewals.
@@ -37,6 +38,17 @@ pub(in crate::commands) fn check_file_name(user: &str) -> Result<()> {
     Ok(())
 }
 
+/// Returns the canonical path of a directory, provided that root may follow the links in `dir`.
+pub(in crate::commands) fn absolute(dir: &Path) -> std::io::Result<PathBuf> {
+    let canonical = dir.canonicalize()?;
+    let identity = |path| safe_path::metadata(path).map(|found| (found.dev(), found.ino()));
+    if identity(dir)? == identity(&canonical)? {
+        Ok(canonical)
+    } else {
+        Err(std::io::Error::other("the directory was replaced"))
+    }
+}
+
 /// Directories that did not exist before. Those that are still empty are deleted on drop.
 pub(super) struct CreatedDirs(Vec<PathBuf>);
 
@@ -64,8 +76,8 @@ impl OutputFiles {
     pub(super) fn new(dir: &Path, user: &str) -> Result<Self> {
         check_file_name(user)?;
         let context = || format!("failed to create {}", dir.display());
-        fs::create_dir_all(dir).with_context(context)?;
-        let dir = dir.canonicalize().with_context(context)?;
+        safe_path::create_dir_all(dir).with_context(context)?;
+        let dir = absolute(dir).with_context(context)?;
 
         Ok(Self {
             key: dir.join(format!("{user}.key")),
@@ -82,14 +94,14 @@ impl OutputFiles {
 
     /// Returns the serial number of the existing certificate, or an empty vector if it is missing or invalid.
     pub(super) fn serial(&self) -> Option<Serial> {
-        let chain = fs::read(&self.cert).ok();
+        let chain = safe_path::read(&self.cert).ok();
         let chain = chain.and_then(|text| CertificateChain::from_pem(&text).ok());
         chain.map(|chain| chain.serial)
     }
 
     /// Returns the saved client URLs, or an empty list if the file cannot be read.
     pub(super) fn endpoints(&self) -> Vec<String> {
-        let text = fs::read_to_string(self.dir.join(ENDPOINTS)).unwrap_or_default();
+        let text = safe_path::read_to_string(&self.dir.join(ENDPOINTS)).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
     }
 
@@ -108,7 +120,7 @@ impl OutputFiles {
     /// Writes the trusted roots, if they have changed.
     pub(super) fn write_roots(&self, roots: &[CertificateDer<'_>]) -> Result<()> {
         let pem = certificates_to_pem(roots);
-        if fs::read(&self.ca).is_ok_and(|old| old == pem.as_bytes()) {
+        if safe_path::read(&self.ca).is_ok_and(|old| old == pem.as_bytes()) {
             Ok(())
         } else {
             write_public(&self.ca, pem.as_bytes())
@@ -119,7 +131,7 @@ impl OutputFiles {
     pub(super) fn write(&self, bundle: &KeyPairChain, roots: &[CertificateDer<'_>]) -> Result<()> {
         self.write_roots(roots)?;
         let key = bundle.key.to_pem();
-        if fs::read(&self.key).map_or(true, |existing| existing != key.as_bytes()) {
+        if safe_path::read(&self.key).map_or(true, |existing| existing != key.as_bytes()) {
             replace(&self.key, key.as_bytes(), SECRET_MODE)?;
         }
         replace(&self.cert, bundle.chain.to_pem().as_bytes(), PUBLIC_MODE)
@@ -128,7 +140,7 @@ impl OutputFiles {
 
 pub(super) fn read_key(path: &Path) -> Result<KeyPair> {
     let context = || format!("failed to read {}", path.display());
-    let pem = fs::read(path).with_context(context)?;
+    let pem = safe_path::read(path).with_context(context)?;
     KeyPair::from_pem(&pem).with_context(context)
 }
 
@@ -141,8 +153,7 @@ pub(in crate::commands) fn write_public(path: &Path, bytes: &[u8]) -> Result<()>
 pub(super) fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     let context = || format!("failed to write {}", path.display());
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    let dir = dir.unwrap_or(Path::new(".")).canonicalize();
-    let dir = dir.with_context(context)?;
+    let dir = absolute(dir.unwrap_or(Path::new("."))).with_context(context)?;
     let name = path.file_name().and_then(|name| name.to_str());
     let name = name.context("invalid file name").with_context(context)?;
 

@@ -1,10 +1,12 @@
 //! Ownership of a client's files and their directory.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use kvorum_pki::safe_path;
+use rustix::fs::{Dir, OFlags};
 
 use crate::host::file_owner;
 
@@ -33,7 +35,7 @@ pub(super) fn parse(text: &str) -> Result<Owner> {
 
 pub(super) fn set(files: &[&Path], (uid, gid): Owner) -> Result<()> {
     files.iter().try_for_each(|path| {
-        lchown(path, Some(uid), gid)
+        safe_path::chown(path, uid, gid)
             .with_context(|| format!("failed to change the owner of {}", path.display()))
     })
 }
@@ -49,12 +51,14 @@ pub(super) fn share_with_member(dir: &Path, data_dir: &Path) -> Result<()> {
         )
     })?;
 
-    if fs::read_dir(dir).with_context(context)?.next().is_some()
-        || dir.metadata().with_context(context)?.uid() == member.uid()
-    {
+    let handle = safe_path::open(dir, OFlags::RDONLY | OFlags::DIRECTORY).with_context(context)?;
+    // An empty directory has the entries `.` and `..`.
+    let is_empty = Dir::read_from(&handle).with_context(context)?.count() <= 2;
+    if !is_empty || handle.metadata().with_context(context)?.uid() == member.uid() {
         return Ok(());
     }
 
-    fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).with_context(context)?;
-    set(&[dir], (member.uid(), Some(member.gid())))
+    let mode = fs::Permissions::from_mode(0o755);
+    handle.set_permissions(mode).with_context(context)?;
+    fchown(&handle, Some(member.uid()), Some(member.gid())).with_context(context)
 }

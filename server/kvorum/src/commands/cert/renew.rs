@@ -2,14 +2,16 @@
 //! local clock does not matter.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_member::ca;
 use kvorum_pki::secret_files::ADMIN_KEY;
 use kvorum_pki::{
-    CertificateChain, KeyPair, KeyPairChain, certificates_from_pem, csr, shell_quote,
+    CertificateChain, KeyPair, KeyPairChain, certificates_from_pem, csr, safe_path, shell_quote,
 };
+use rustix::process::geteuid;
 
 use super::output_files::{self, OutputFiles};
 use super::{IssueArgs, RenewArgs, certificates, operand, usage_hint};
@@ -17,6 +19,7 @@ use crate::commands::output::time;
 use crate::commands::service;
 use crate::data_dir::files::PKI;
 use crate::error_chain::error_chain;
+use crate::host::file_owner::{as_user_of, with_own_group};
 
 /// Maximum number of saved endpoints that no member advertises.
 const EXTRA_ENDPOINTS_MAX: usize = 3;
@@ -46,7 +49,7 @@ pub(super) fn run(args: &RenewArgs) -> Result<String> {
     let mut has_failed = false;
     for user in users {
         let result = OutputFiles::new(dir, &user)
-            .and_then(|output| renew(args, &output))
+            .and_then(|output| renew_unprivileged(args, &output))
             .with_context(|| format!("failed to renew the certificate of {user}"));
         has_failed |= result.is_err();
         lines.push(result.unwrap_or_else(|error| error_chain(&error)));
@@ -93,11 +96,26 @@ pub(super) fn next_key(args: &RenewArgs, output: &OutputFiles) -> Result<KeyPair
     }
 }
 
+/// Renews as the user who owns both the key and its directory, if there is one: that user chooses the endpoints and the
+/// roots. Only root can renew a key that belongs to another user than its directory.
+fn renew_unprivileged(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
+    let dir_owner = safe_path::metadata(&output.dir)?.uid();
+    match output.key.symlink_metadata() {
+        Ok(key) if geteuid().is_root() && dir_owner != 0 && key.uid() == dir_owner => {
+            as_user_of(&output.dir, with_own_group(dir_owner), || {
+                renew(args, output)
+            })
+            .context("failed to switch to the owner of the key")?
+        }
+        _ => renew(args, output),
+    }
+}
+
 fn renew(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
     let key = next_key(args, output)?;
     let read = |path: &Path| {
         let context = || format!("failed to read {}", path.display());
-        let pem = fs::read(path).with_context(context)?;
+        let pem = safe_path::read(path).with_context(context)?;
         certificates_from_pem(&pem).with_context(context)
     };
     let chain = CertificateChain::new(read(&output.cert)?)?;

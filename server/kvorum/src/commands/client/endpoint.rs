@@ -1,7 +1,6 @@
 //! Resolves the endpoints and certificates that a command uses, from its flags, the workstation's profile or
 //! the local member's files.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::{Arg, Args};
 use kvorum_ctl::extension::{Credentials, credentials};
 use kvorum_ctl::{Endpoint, EndpointOptions};
+use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::{ADMIN_CRT, ADMIN_KEY, CA_PEM};
 
 use super::admin::AdminClient;
@@ -240,7 +240,7 @@ impl LocalMemberFiles {
     /// Returns `None` if `dir` has no admin key.
     fn read(dir: &Path) -> Result<Option<Self>> {
         let key = dir.join(ADMIN_KEY);
-        match fs::File::open(&key) {
+        match safe_path::read(&key) {
             Ok(_) => {}
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => {
@@ -253,7 +253,7 @@ impl LocalMemberFiles {
         }
 
         // The file does not exist until the member's first start completes.
-        let saved = fs::read_to_string(dir.join(ENDPOINTS)).unwrap_or_default();
+        let saved = safe_path::read_to_string(&dir.join(ENDPOINTS)).unwrap_or_default();
         let mut addresses = split_list(&saved, '\n');
         if addresses.is_empty() {
             addresses.push(format!("https://{DEFAULT_ENDPOINT}"));
@@ -270,6 +270,8 @@ impl LocalMemberFiles {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn resolve(args: &[&str]) -> Result<Vec<Endpoint>> {

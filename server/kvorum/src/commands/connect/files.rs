@@ -1,19 +1,22 @@
 //! Directory that receives an application's credentials.
 
 use std::fs;
-use std::os::unix::fs::lchown;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use kvorum_admin_api::applications::ApplicationCredentials;
+use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::{self, PUBLIC_MODE, SECRET_MODE};
 use rustix::fs::Access;
 
+use crate::commands::cert::absolute;
 use crate::host::sudo;
 
 /// Output directory. If it was created for this command and stays empty, it is removed on drop.
 pub(super) struct OutputDir {
     pub(super) path: PathBuf,
+    /// Name of the application.
+    user: String,
     is_new: bool,
     /// User who gets the files instead of root.
     owner: Option<(u32, u32)>,
@@ -29,10 +32,11 @@ impl OutputDir {
         // Replaced files keep their owner.
         let owner = sudo::owner_of(&dir).filter(|_| is_new || !may_replace);
         if is_new {
-            fs::create_dir(&dir).with_context(context)?;
+            safe_path::create_dir(&dir).with_context(context)?;
         }
         let output = Self {
-            path: dir.canonicalize().with_context(context)?,
+            path: absolute(&dir).with_context(context)?,
+            user: name.to_owned(),
             is_new,
             owner,
         };
@@ -54,17 +58,15 @@ impl OutputDir {
 
     /// Writes each file atomically.
     pub(super) fn write(&self, credentials: &ApplicationCredentials) -> Result<()> {
-        for file in &credentials.files {
-            let mode = if file.is_private {
-                SECRET_MODE
-            } else {
-                PUBLIC_MODE
-            };
+        let files = credentials.files.iter();
+        let modes: Result<Vec<u32>> = files.map(|file| mode_of(&file.name, &self.user)).collect();
+
+        for (file, mode) in credentials.files.iter().zip(modes?) {
             let content = [(file.name.as_str(), file.content.0.as_bytes())];
             secret_files::write_files(&self.path, &content, mode).with_context(|| {
                 format!(
                     "failed to save the credentials (get new ones with `kvorum connect {} --reissue`)",
-                    credentials.name
+                    self.user
                 )
             })?;
             self.set_owner(&self.path.join(&file.name))?;
@@ -78,8 +80,18 @@ impl OutputDir {
             return Ok(());
         };
 
-        lchown(path, Some(uid), Some(gid))
+        safe_path::chown(path, uid, Some(gid))
             .with_context(|| format!("failed to change the owner of {}", path.display()))
+    }
+}
+
+/// Returns the mode of one of an application's files. The member may have fewer privileges than this command, so it
+/// chooses neither names nor modes.
+fn mode_of(file: &str, user: &str) -> Result<u32> {
+    match (file, file.strip_prefix(user)) {
+        (_, Some(".key" | ".password")) => Ok(SECRET_MODE),
+        (_, Some(".crt")) | ("ca.crt" | "endpoints" | "README.md", _) => Ok(PUBLIC_MODE),
+        _ => bail!("the member sent the unexpected file {file:?}; nothing was written"),
     }
 }
 

@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
+use kvorum_pki::safe_path;
 use kvorum_pki::shell_quote;
 use x509_parser::pem::Pem;
 
@@ -239,7 +240,7 @@ fn certificate(input: &CheckInput<'_>, files: Option<&TlsFilePaths>, is_peer: bo
         Some(files) => (&files.cert, &files.key),
         None => (&own, &own),
     };
-    let pem = fs::read(cert).with_context(|| cert.display().to_string())?;
+    let pem = safe_path::read(cert).with_context(|| cert.display().to_string())?;
     check_leaf(&pem, is_peer).with_context(|| cert.display().to_string())?;
 
     let name = key.display();
@@ -358,7 +359,7 @@ fn dedicated_ca(input: &CheckInput<'_>) -> Verdict {
 /// Returns the public keys of all certificates in a file, which identify a CA even if its certificate was renewed.
 fn public_keys(path: &Path) -> Result<BTreeSet<Vec<u8>>> {
     let context = || path.display().to_string();
-    let pem = fs::read(path).with_context(context)?;
+    let pem = safe_path::read(path).with_context(context)?;
     let mut keys = BTreeSet::new();
     for block in Pem::iter_from_buffer(&pem) {
         let block = block.with_context(context)?;

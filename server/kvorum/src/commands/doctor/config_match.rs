@@ -1,11 +1,11 @@
 //! Checks that the settings passed to `doctor` match the member in the data directory. Results based on other settings
 //! would be misleading.
 
-use std::fs;
 use std::io::{Error, ErrorKind};
 use std::path::Path;
 
 use anyhow::{Result, anyhow, bail};
+use kvorum_pki::safe_path;
 
 use crate::config::Config;
 use crate::data_dir::files::PKI;
@@ -32,7 +32,7 @@ pub(super) fn check_settings_match(settings: &Config) -> Result<()> {
     }
 
     let path = dir.join(PKI).join(ENDPOINTS);
-    let text = match fs::read_to_string(&path) {
+    let text = match safe_path::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             return Err(unreadable(&path, &error));

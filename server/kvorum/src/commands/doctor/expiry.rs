@@ -2,12 +2,11 @@
 //! remaining means that renewal has been failing for a while.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use kvorum_pki::acme::AcmeOptions;
-use kvorum_pki::{Validity, certificates_from_pem};
+use kvorum_pki::{Validity, certificates_from_pem, safe_path};
 use rustls::pki_types::CertificateDer;
 
 use super::finding::{Finding, Verdict};
@@ -59,7 +58,7 @@ pub(super) fn check(settings: &Config, now_unix_s: i64) -> Vec<Finding> {
 
 fn check_file(path: &Path, advice: &str, now_unix_s: i64, node_lifetime_s: i64) -> Vec<Finding> {
     let subject = path.display().to_string();
-    let read = || -> Result<_> { Ok(certificates_from_pem(&fs::read(path)?)?) };
+    let read = || -> Result<_> { Ok(certificates_from_pem(&safe_path::read(path)?)?) };
     let certificates = match read() {
         Ok(certificates) => certificates,
         Err(error) => {

@@ -1,6 +1,5 @@
 //! Checks of the host and the running cluster.
 
-use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 use std::process::Command;
@@ -10,6 +9,7 @@ use anyhow::{anyhow, bail};
 use kvorum_admin_api::BackupReport;
 use kvorum_admin_api::StatusReport;
 use kvorum_admin_api::health::{CheckSeverity, Severity, needing_attention};
+use kvorum_pki::safe_path;
 
 use super::finding::{Finding, Verdict, advise, skip};
 use crate::commands::client::{AdminClient, ClientError};
@@ -66,7 +66,7 @@ fn disk(data_dir: &Path) -> Verdict {
 
     let path = data_dir.join("doctor.tmp");
     let measured = median_write(&path);
-    let removed = fs::remove_file(&path);
+    let removed = safe_path::remove_file(&path);
     let median = measured
         .and_then(|median| removed.map(|()| median))
         .map_err(|error| {
@@ -89,7 +89,9 @@ fn disk(data_dir: &Path) -> Verdict {
 }
 
 fn median_write(path: &Path) -> io::Result<Duration> {
-    let mut file = File::create(path)?;
+    // An interrupted run leaves the file behind.
+    let _ = safe_path::remove_file(path);
+    let mut file = safe_path::create_new(path)?;
     let mut times = Vec::with_capacity(WRITES);
     for _ in 0..WRITES {
         let started = Instant::now();

@@ -15,6 +15,16 @@ pub(crate) fn escape_for_terminal(name: &str) -> String {
     escaped
 }
 
+/// Like [`escape_for_terminal`], but keeps line breaks and tabs.
+pub(crate) fn escape_lines(text: &str) -> String {
+    let escape_line = |line: &str| {
+        let cells: Vec<String> = line.split('\t').map(escape_for_terminal).collect();
+        cells.join("\t")
+    };
+    let lines: Vec<String> = text.split('\n').map(escape_line).collect();
+    lines.join("\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -22,6 +32,7 @@ mod tests {
     #[test]
     fn escapes_control_characters() {
         assert_eq!(escape_for_terminal("Ünïcode-1 b"), "Ünïcode-1 b");
+        assert_eq!(escape_lines("a\tb\r\n\x07\n"), "a\tb\\r\n\\u{7}\n");
         assert_eq!(escape_for_terminal("a\nb"), "a\\nb");
         assert_eq!(escape_for_terminal("\x1b[2Ja"), "\\u{1b}[2Ja");
         assert_eq!(

@@ -4,9 +4,8 @@
 
 mod allowlist;
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use flate2::write::GzEncoder;
 use kvorum_admin_api::StatusReport;
 use kvorum_admin_api::{LogPage, MemberReport, SettingReport};
 use kvorum_pki::local_socket::{self, CLIENT_SOCKET};
+use kvorum_pki::safe_path;
 use serde_json::{Map, Value, json};
 
 use crate::commands::client::AdminClient;
@@ -55,15 +55,10 @@ pub(super) fn write(path: &Path, settings: &Config, findings: String) -> Result<
         ("log.txt", report.and_then(|_| log(data_dir).ok())),
     ];
 
-    // An existing file could have a wider mode, or be a link.
-    let file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(MODE)
-        .open(path)
+    let file = safe_path::create_new(path)
         .with_context(|| format!("failed to create {}", path.display()))?;
     if let Err(error) = archive(file, &files) {
-        let _ = fs::remove_file(path);
+        let _ = safe_path::remove_file(path);
         return Err(error).with_context(|| format!("failed to write {}", path.display()));
     }
 
