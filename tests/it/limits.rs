@@ -5,4 +5,5 @@
 mod large_ranges;
 pub(crate) mod memory_usage;
 mod slow_watchers;
+mod unauthenticated;
 mod unread_responses;

@@ -21,7 +21,8 @@ use crate::listeners::{AdvertisedUrls, BoundSocket};
 pub(crate) use certificate::ConsoleCertificate;
 use certificate::PublicCertificate;
 
-/// Maximum number of console connections, counted separately from client connections. Further ones wait.
+/// Maximum number of console connections, counted separately from client connections. Those without a session are
+/// closed to make room.
 const CONNECTIONS_MAX: usize = 64;
 /// Timeout for a request's headers, measured from the end of the previous request. It also closes idle connections.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);

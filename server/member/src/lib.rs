@@ -79,6 +79,7 @@ pub use metrics::requests::{RequestCounters, RequestType};
 pub use net::client_origin::ClientOrigin;
 pub use net::connection_info::{AdminIdentity, Administrator, ConnectionInfo, address_prefix};
 pub use net::stream_socket;
+pub use net::unauthenticated::{ConnectionSlot, UnauthenticatedConnections};
 pub use options::{ClusterState, CompactionPolicy, InitialMember, MemberOptions};
 pub use peer::own_build;
 pub use runtime::liveness::Liveness;

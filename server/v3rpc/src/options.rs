@@ -25,7 +25,7 @@ pub struct ServerOptions {
     /// Open streams and blocking calls of one client, over all its connections (`--max-client-streams`).
     pub client_streams_max: usize,
     /// Open connections on all listeners together; further ones wait in the backlog. One address may have three
-    /// quarters of them.
+    /// quarters of them. Unauthenticated connections are closed to make room.
     pub connections_max: usize,
     /// Time from accepting a connection to the end of the TLS handshake.
     pub handshake_timeout: Duration,

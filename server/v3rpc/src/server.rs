@@ -192,7 +192,8 @@ impl IoThread {
 }
 
 /// Serves the HTTP/1 requests of one listener by `router`, until `stop` becomes true and the connections have ended.
-/// Each request has a [`kvorum_member::ConnectionInfo`] in its extensions.
+/// Each request has a [`kvorum_member::ConnectionInfo`] in its extensions, and a [`kvorum_member::ConnectionSlot`], with
+/// which the router protects the connections of authenticated clients from eviction.
 ///
 /// Runs on the current thread, whose runtime must be a [`LocalRuntime`].
 pub async fn serve_router(
@@ -255,7 +256,7 @@ async fn serve_connections(
             }
             Some(accepted) = accepted.recv() => match TcpStream::from_std(accepted.socket) {
                 Ok(socket) => {
-                    let serving = serve(Rc::clone(&context), socket, accepted.config, stop.clone());
+                    let serving = serve(Rc::clone(&context), socket, accepted.config, accepted.slot, stop.clone());
                     connections.spawn_local(async move {
                         serving.await;
                         drop(accepted.permit);

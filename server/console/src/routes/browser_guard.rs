@@ -13,14 +13,14 @@ use axum::response::Response;
 use axum::routing::get;
 use kvorum_admin::time::unix_s;
 use kvorum_admin_api::ErrorCode;
-use kvorum_member::ConnectionInfo;
+use kvorum_member::{ConnectionInfo, ConnectionSlot};
 use kvorum_pki::acme::AcmeStatus;
 use tokio::sync::watch;
 
 use super::access::{authorize, method_not_allowed};
 use super::{static_files, table};
 use crate::error::ApiError;
-use crate::login::Gate;
+use crate::login::{Caller, Gate};
 use crate::options::ConsoleOptions;
 use crate::state::ConsoleState;
 use crate::web::json_body::is_json;
@@ -169,6 +169,12 @@ impl RequestGuard {
         if !request.method().is_safe() {
             self.check_csrf(request.headers(), &authority)?;
         }
+        if matches!(caller, Caller::SignedIn(_) | Caller::Administrator(..))
+            && let Some(slot) = request.extensions().get::<ConnectionSlot>()
+        {
+            slot.authenticate();
+        }
+
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(caller);
         Ok(())

@@ -1,7 +1,6 @@
 //! Inbound connections from members and joining hosts. Unauthenticated connections are limited in number and duration.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
@@ -45,6 +44,7 @@ use super::{PeerEvent, rpc, snapshot};
 use crate::clocks::monotonic::system_unix_ms;
 use crate::net::connection_info::address_prefix;
 use crate::net::stream_socket::{Acceptor, set_nodelay};
+use crate::net::unauthenticated::select_victim;
 use crate::version::supported_levels;
 
 /// Maximum number of unauthenticated connections: those without an accepted call, and those of joining hosts.
@@ -99,14 +99,9 @@ impl InboundConnections {
         self.open.retain(|other| !other.task.is_finished());
         let unauthenticated = self.open.iter().enumerate();
         let unauthenticated = unauthenticated.filter(|(_, other)| other.is_unauthenticated());
-        let mut counts = BTreeMap::<IpAddr, usize>::new();
-        for (_, other) in unauthenticated.clone() {
-            *counts.entry(other.source).or_default() += 1;
-        }
-
-        if counts.values().sum::<usize>() >= PENDING_MAX
-            && let Some((index, _)) =
-                unauthenticated.min_by_key(|(_, other)| Reverse(counts.get(&other.source)))
+        let unauthenticated = unauthenticated.map(|(index, other)| (other.source, index));
+        if unauthenticated.clone().count() >= PENDING_MAX
+            && let Some(index) = select_victim(unauthenticated)
         {
             self.open.remove(index).task.abort();
         }

@@ -3,12 +3,14 @@
 use std::{
     collections::HashMap,
     io,
-    net::{IpAddr, TcpStream},
+    net::{IpAddr, SocketAddr, TcpStream},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
-use kvorum_member::{address_prefix, stream_socket::Acceptor};
+use kvorum_member::{
+    ConnectionSlot, UnauthenticatedConnections, address_prefix, stream_socket::Acceptor,
+};
 use rustix::net::sockopt::set_socket_linger;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
@@ -21,6 +23,8 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum number of connections to the metrics listeners. They are counted separately, so that probes still succeed
 /// when clients have used up all other connections.
 const PROBES_MAX: usize = 64;
+/// Maximum number of unauthenticated connections. An unfinished TLS handshake can hold about 80 KiB.
+const UNAUTHENTICATED_MAX: u16 = 512;
 
 /// Accepted connection on its way to an I/O thread.
 pub(crate) struct AcceptedConnection {
@@ -28,6 +32,7 @@ pub(crate) struct AcceptedConnection {
     pub(crate) config: Arc<ListenerConfig>,
     /// Released when the connection ends.
     pub(crate) permit: (OwnedSemaphorePermit, AddressPermit),
+    pub(crate) slot: ConnectionSlot,
 }
 
 /// Permit for one connection from an address. Its reference count is the number of connections.
@@ -41,6 +46,7 @@ pub(crate) struct ConnectionDispatcher {
     /// Permits for connections, shared by all client listeners. They keep clients from using up the file descriptors
     /// that the Raft log needs.
     permits: Arc<Semaphore>,
+    unauthenticated: Arc<UnauthenticatedConnections>,
     per_address_max: usize,
     addresses: Arc<Mutex<HashMap<IpAddr, AddressPermit>>>,
 }
@@ -51,10 +57,13 @@ impl ConnectionDispatcher {
         connections_max: usize,
     ) -> Self {
         let permits = connections_max.min(Semaphore::MAX_PERMITS);
+        let unauthenticated_max = u16::try_from(permits).unwrap_or(u16::MAX);
+        let unauthenticated_max = unauthenticated_max.min(UNAUTHENTICATED_MAX);
         Self {
             threads,
             last_thread: 0,
             permits: Arc::new(Semaphore::new(permits)),
+            unauthenticated: Arc::new(UnauthenticatedConnections::new(unauthenticated_max)),
             per_address_max: permits - permits / 4,
             addresses: Arc::default(),
         }
@@ -68,9 +77,10 @@ impl ConnectionDispatcher {
         }
     }
 
-    /// Returns a dispatcher to the same threads, with connection permits of its own for probes.
+    /// Returns a dispatcher to the same threads, with connection permits of its own for probes. Those never
+    /// authenticate, so eviction takes the place of the per-address limit.
     pub(crate) fn for_probes(&self) -> Self {
-        Self::new(self.threads.clone(), PROBES_MAX)
+        Self::new(self.threads.clone(), PROBES_MAX).without_address_limit()
     }
 
     /// Counts a connection from `address`. Returns `None` if the address has reached its limit.
@@ -84,6 +94,32 @@ impl ConnectionDispatcher {
         }
         let permit = addresses.entry(address_prefix(address)).or_default();
         (Arc::strong_count(permit) <= self.per_address_max).then(|| Arc::clone(permit))
+    }
+
+    /// Passes a new connection to an I/O thread, once there is room. Further ones wait in the listener's backlog.
+    async fn hand_over(
+        &mut self,
+        (socket, from): (TcpStream, SocketAddr),
+        config: &Arc<ListenerConfig>,
+        log: &RejectionLog,
+    ) -> io::Result<()> {
+        let Some(address_permit) = self.admit(from.ip()) else {
+            // Resets the connection, so that the client fails immediately.
+            set_socket_linger(&socket, Some(Duration::ZERO))?;
+            log.log(from.ip(), "per-address connection limit reached");
+            return Ok(());
+        };
+
+        let total = Arc::clone(&self.permits);
+        let admitted = self.unauthenticated.admit(from.ip(), total).await;
+        let (slot, permit) = admitted.ok_or(io::ErrorKind::ConnectionAborted)?;
+        self.dispatch(AcceptedConnection {
+            socket,
+            config: Arc::clone(config),
+            permit: (permit, address_permit),
+            slot,
+        });
+        Ok(())
     }
 
     fn dispatch(&mut self, accepted: AcceptedConnection) {
@@ -105,33 +141,14 @@ pub(crate) async fn accept(
     let listener = Acceptor::new(listener)?;
     let log = RejectionLog::default();
     loop {
-        // While there is no permit, further connections wait in the listener's backlog.
         let accepting = async {
-            let permit = Arc::clone(&dispatcher.permits).acquire_owned().await;
-            (permit, listener.accept().await)
+            let accepted = listener.accept().await?;
+            dispatcher.hand_over(accepted, &config, &log).await
         };
-        let (permit, accepted) = tokio::select! {
-            accepted = accepting => accepted,
+        let dispatched = tokio::select! {
+            dispatched = accepting => dispatched,
             () = stop.wait() => return Ok(()),
         };
-        let permit = permit.map_err(io::Error::other)?;
-
-        let dispatched = accepted.and_then(|(socket, from)| {
-            let Some(address_permit) = dispatcher.admit(from.ip()) else {
-                // Resets the connection, so that the client fails immediately.
-                set_socket_linger(&socket, Some(Duration::ZERO))?;
-                let reason = "per-address connection limit reached";
-                log.log(from.ip(), reason);
-                return Ok(());
-            };
-
-            dispatcher.dispatch(AcceptedConnection {
-                socket,
-                config: Arc::clone(&config),
-                permit: (permit, address_permit),
-            });
-            Ok(())
-        });
 
         if let Err(error) = dispatched {
             tracing::warn!(%error, listener = ?config.scope, "failed to accept connection");
@@ -161,13 +178,9 @@ mod tests {
         let mut dispatcher = ConnectionDispatcher::new(threads, 6);
         for _ in 0..4 {
             let socket = TcpStream::connect(address).expect("listening");
-            let permit = Arc::clone(&dispatcher.permits).acquire_owned().await;
-            let address_permit = dispatcher.admit(address.ip()).expect("not too many");
-            dispatcher.dispatch(AcceptedConnection {
-                socket,
-                config: Arc::clone(&config),
-                permit: (permit.expect("four permits"), address_permit),
-            });
+            let log = RejectionLog::default();
+            let handed_over = dispatcher.hand_over((socket, address), &config, &log);
+            handed_over.await.expect("admitted");
         }
 
         assert_eq!(dispatcher.permits.available_permits(), 2);

@@ -10,7 +10,7 @@ use std::{
 
 use axum::Router;
 use bytes::{Bytes, BytesMut};
-use kvorum_member::{ca::explain_tls, stream_socket};
+use kvorum_member::{ConnectionSlot, ca::explain_tls, stream_socket};
 use rustls::server::Acceptor;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite},
@@ -64,6 +64,8 @@ struct ConnectedClient {
     reached: IpAddr,
     is_tls: bool,
     identity: ClientIdentity,
+    /// `None` on the Unix socket.
+    slot: Option<ConnectionSlot>,
 }
 
 /// Serves one connection until it ends.
@@ -71,13 +73,21 @@ pub(crate) async fn serve(
     cx: Rc<ConnectionContext>,
     socket: TcpStream,
     config: Arc<ListenerConfig>,
+    slot: ConnectionSlot,
     stop: ShutdownSignal,
 ) {
     // Without an address the client has disconnected.
     let Ok((remote, local)) = stream_socket::addresses(&socket) else {
         return;
     };
-    if let Err(error) = serve_socket(&cx, socket, remote, local, &config, stop).await {
+    let served = tokio::select! {
+        biased;
+        served = serve_socket(&cx, socket, (remote, local), &config, &slot, stop) => served,
+        () = slot.evicted() => {
+            Err(reject(&cx, &config, remote, "unauthenticated connection limit reached"))
+        }
+    };
+    if let Err(error) = served {
         tracing::debug!(%remote, %error, "connection ended");
     }
 }
@@ -107,6 +117,7 @@ pub(crate) async fn serve_local(
         reached: Ipv4Addr::LOCALHOST.into(),
         is_tls: false,
         identity: ClientIdentity::local_admin(),
+        slot: None,
     };
     if let Err(error) = serve_protocol(&cx, &config, client, socket, stop).await {
         tracing::debug!(%error, "local connection ended");
@@ -116,9 +127,9 @@ pub(crate) async fn serve_local(
 async fn serve_socket(
     cx: &ConnectionContext,
     socket: TcpStream,
-    remote: SocketAddr,
-    local: SocketAddr,
+    (remote, local): (SocketAddr, SocketAddr),
     config: &ListenerConfig,
+    slot: &ConnectionSlot,
     mut stop: ShutdownSignal,
 ) -> io::Result<()> {
     // Writes are already combined, so Nagle's algorithm would only delay them.
@@ -135,6 +146,7 @@ async fn serve_socket(
         reached: local.ip(),
         is_tls,
         identity: ClientIdentity::Anonymous,
+        slot: Some(slot.clone()),
     };
 
     match &config.tls {
@@ -181,7 +193,7 @@ async fn serve_socket(
             let router = https_redirect::router();
             http1::serve_router(
                 router,
-                client.info(),
+                (client.info(), client.slot),
                 socket,
                 &cx.options,
                 &client.identity,
@@ -238,6 +250,13 @@ async fn serve_protocol(
 ) -> io::Result<()> {
     let deadline = Instant::now() + cx.options.header_timeout;
     let read_ahead = setup_step(deadline, &mut stop, read_preface(&mut socket)).await?;
+
+    // The client has presented a certificate, or this listener requires none. From here on, the per-client limits apply.
+    if let (Some(slot), ListenerScope::Client | ListenerScope::Http) = (&client.slot, config.scope)
+    {
+        slot.authenticate();
+    }
+
     if let Service::Api(api) = &cx.service
         && read_ahead == HTTP2_PREFACE
     {
@@ -262,7 +281,7 @@ async fn serve_protocol(
         Service::Router(router) => {
             http1::serve_router(
                 router.clone(),
-                client.info(),
+                (client.info(), client.slot),
                 socket,
                 &cx.options,
                 &client.identity,

@@ -91,10 +91,13 @@ pub(crate) async fn serve_gateway(
     Ok(())
 }
 
-/// Serves requests with `router`, adding `client` to the extensions of each.
+/// Serves requests with `router`, adding `client` and `slot` to the extensions of each.
 pub(crate) async fn serve_router(
     router: Router,
-    client: kvorum_member::ConnectionInfo,
+    (client, slot): (
+        kvorum_member::ConnectionInfo,
+        Option<kvorum_member::ConnectionSlot>,
+    ),
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     options: &ServerOptions,
     identity: &ClientIdentity,
@@ -102,6 +105,9 @@ pub(crate) async fn serve_router(
 ) -> io::Result<()> {
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(client.clone());
+        if let Some(slot) = slot.clone() {
+            request.extensions_mut().insert(slot);
+        }
         router.clone().oneshot(request)
     });
     serve(
@@ -259,7 +265,7 @@ mod tests {
         let (stopping, stop) = ShutdownSignal::new();
         stopping.send_replace(true);
         let identity = ClientIdentity::Anonymous;
-        let served = serve_router(router, client, socket, &options, &identity, stop).await;
+        let served = serve_router(router, (client, None), socket, &options, &identity, stop).await;
         served.expect("ends without an error");
     }
 }

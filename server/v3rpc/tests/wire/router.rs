@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use axum::{Extension, Router, routing::get};
-use kvorum_member::ConnectionInfo;
+use kvorum_member::{ConnectionInfo, ConnectionSlot};
 use kvorum_v3rpc::{Listener, ListenerScope, ListenerTls, ServerOptions, serve_router};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -43,7 +43,13 @@ async fn start(options: ServerOptions, tls: Option<ListenerTls>) -> RouterServer
         assert_eq!(client.local_address, Some(client.address));
         client.address.to_string()
     };
-    let router = Router::new().route("/", get(address_of));
+    let sign_in = |Extension(slot): Extension<ConnectionSlot>| async move {
+        slot.authenticate();
+        RESPONSE_BODY
+    };
+    let router = Router::new()
+        .route("/", get(address_of))
+        .route("/sign-in", get(sign_in));
     let (stop, stopping) = watch::channel(false);
     let serving = serve_router(listener, router, member.handle(), options, stopping);
 
@@ -115,18 +121,23 @@ async fn header_timeout_does_not_apply_between_requests() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn excess_connection_waits_in_backlog() {
+async fn excess_connection_evicts_anonymous_one_or_waits() {
     let options = ServerOptions {
         connections_max: 4,
         ..ServerOptions::default()
     };
     let server = start(options, None).await;
+    let mut anonymous = server.connect().await;
+    exchange(&mut anonymous).await;
     let mut served = Vec::new();
     for _ in 0..4 {
         let mut socket = server.connect().await;
-        exchange(&mut socket).await;
+        let request = b"GET /sign-in HTTP/1.1\r\nhost: localhost\r\n\r\n";
+        socket.write_all(request).await.expect("open");
+        read_response(&mut socket).await;
         served.push(socket);
     }
+    assert_closed(&mut anonymous).await;
 
     let mut last = server.connect().await;
     last.write_all(REQUEST).await.expect("queued");
