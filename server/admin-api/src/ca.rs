@@ -390,6 +390,18 @@ pub struct IssuedCertificate {
     pub roots_pem: String,
 }
 
+/// Response of `GET /admin/v1/ca/browser-certificate`: what a browser may trust instead of the root CA.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BrowserCertificate {
+    /// CA certificate with name constraints, as PEM.
+    pub pem: String,
+    /// DNS names and IP addresses that it can vouch for.
+    pub names: Vec<String>,
+    /// Expiry time.
+    pub not_after_unix_s: i64,
+}
+
 /// Response of `GET /admin/v1/ca/crl`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -47,11 +47,11 @@ pub use bulk::{
 };
 pub use byte_string::ByteString;
 pub use ca::{
-    CaResponse, CertificateKind, CertificateState, CertificateSummary, ClusterCaStatus,
-    CreateJoinTokenRequest, CreateJoinTokenResponse, IssueCertificateRequest, IssuedCertificate,
-    JoinTokenRole, JoinTokenSummary, OldCertificate, PublicCertificateStatus, Revocation,
-    RevocationList, RevocationTarget, RevokeJoinTokenRequest, RootCertificate, RotateCaRequest,
-    RotationStage, RotationStatus, TokenState,
+    BrowserCertificate, CaResponse, CertificateKind, CertificateState, CertificateSummary,
+    ClusterCaStatus, CreateJoinTokenRequest, CreateJoinTokenResponse, IssueCertificateRequest,
+    IssuedCertificate, JoinTokenRole, JoinTokenSummary, OldCertificate, PublicCertificateStatus,
+    Revocation, RevocationList, RevocationTarget, RevokeJoinTokenRequest, RootCertificate,
+    RotateCaRequest, RotationStage, RotationStatus, TokenState,
 };
 pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;

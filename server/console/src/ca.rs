@@ -106,3 +106,9 @@ pub(crate) async fn revocation_list(
 ) -> Result<Response, ApiError> {
     respond(ca::revocation_list(&console.admin, parameters(query)?.ttl_s).await)
 }
+
+pub(crate) async fn browser_certificate(
+    State(console): ConsoleStateExt,
+) -> Result<Response, ApiError> {
+    respond(ca::browser_certificate(&console.admin).await)
+}

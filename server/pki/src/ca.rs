@@ -1,15 +1,18 @@
 //! Root CA and issuing CA.
 //!
 //! The certificates have no name constraints: the DNS names and addresses of members are unknown when a root is
-//! created, and rustls rejects all constraints on URIs.
+//! created, and rustls rejects all constraints on URIs. Browsers get [`RootCa::constrained_to`] instead.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use data_encoding::HEXLOWER;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
-    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyUsagePurpose, PublicKeyData,
-    RevokedCertParams, SerialNumber,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CidrSubnet,
+    DistinguishedName, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyIdMethod,
+    KeyUsagePurpose, NameConstraints, PublicKeyData, RevokedCertParams, SerialNumber,
 };
-use rustls_pki_types::CertificateDer;
+use rustls_pki_types::{CertificateDer, DnsName};
 
 use crate::chain::sha256;
 use crate::der::parsed;
@@ -79,6 +82,23 @@ impl RootCa {
     pub fn cross_sign(&self, issuer: &IssuingCa) -> Result<CertificateDer<'static>, PkiError> {
         let domain = domain_of_ca(&issuer.certificate).ok_or(PkiError::NotCa)?;
         self.sign(&issuer.key, &domain, Validity::UNLIMITED)
+    }
+
+    /// Returns a certificate with the name and key of this root that can vouch only for TLS servers with the given DNS
+    /// names and IP addresses, and for the loopback interface. A verifier that trusts it accepts the same chains for
+    /// those, so servers need not send it.
+    pub fn constrained_to(
+        &self,
+        domain: &TrustDomain,
+        hosts: &BTreeSet<String>,
+        validity: Validity,
+    ) -> Result<CertificateDer<'static>, PkiError> {
+        let name = ca_name("root CA", domain, self.key.signing());
+        let mut params = params(name, IsCa::Ca(BasicConstraints::Unconstrained), validity)?;
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        params.name_constraints = Some(name_constraints(hosts)?);
+        Ok(params.self_signed(self.key.signing())?.der().clone())
     }
 
     fn sign(
@@ -191,6 +211,38 @@ impl IssuingCa {
             self.key.signing(),
         )?)
     }
+}
+
+/// Returns constraints that permit exactly these hosts and the loopback interface.
+fn name_constraints(hosts: &BTreeSet<String>) -> Result<NameConstraints, PkiError> {
+    // A type of name without a permitted subtree is unrestricted, so the list must have both types.
+    let mut hosts: BTreeSet<String> = hosts.iter().map(|host| host.to_ascii_lowercase()).collect();
+    hosts.extend(["localhost", "127.0.0.1"].map(str::to_owned));
+
+    let mut permitted_subtrees = Vec::new();
+    let mut excluded_subtrees = Vec::new();
+    for host in &hosts {
+        if let Ok(ip) = host.parse::<IpAddr>() {
+            let prefix = if ip.is_ipv4() { 32 } else { 128 };
+            let subnet = CidrSubnet::from_addr_prefix(ip, prefix);
+            permitted_subtrees.push(GeneralSubtree::IpAddress(subnet));
+            continue;
+        }
+
+        DnsName::try_from(host.as_str()).map_err(|_| PkiError::Name(host.clone()))?;
+        permitted_subtrees.push(GeneralSubtree::DnsName(host.clone()));
+
+        // A permitted name includes all names below it, and a host can be named like a top-level domain.
+        let below = format!(".{host}");
+        if !hosts.iter().any(|other| other.ends_with(&below)) {
+            excluded_subtrees.push(GeneralSubtree::DnsName(below));
+        }
+    }
+
+    Ok(NameConstraints {
+        permitted_subtrees,
+        excluded_subtrees,
+    })
 }
 
 /// Returns the distinguished name of a CA. A digest of the key makes it unique.

@@ -6,6 +6,7 @@ use kvorum_tests::cli::{run_cli, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_port};
 use kvorum_tests::skip::program_or_skip;
+use kvorum_tests::until::until;
 
 fn curl(member: &Member, args: &[&str]) -> Output {
     let mut command = Command::new("curl");
@@ -90,4 +91,34 @@ fn console_defaults_to_tls_and_login() {
     let setup = text(&setup);
     assert!(setup.ends_with(" 200"), "{setup}");
     assert!(setup.contains("__Host-"), "{setup}");
+}
+
+#[test]
+fn browser_certificate_is_limited_to_the_consoles() {
+    let (Some(curl), Some(openssl)) = (program_or_skip("curl"), program_or_skip("openssl")) else {
+        return;
+    };
+    let dir = TestDir::new("browser-certificate");
+    let url = format!("https://127.0.0.1:{}", free_port());
+    let member = Member::with_ca(&dir, "a")
+        .flags(["--listen-console-url", &url])
+        .started();
+
+    let exported = until(|| {
+        let output = member.run_cli(&["ca", "export", "--browser"]);
+        let error = text(&output);
+        output.status.success().then_some(output).ok_or(error)
+    });
+    let file = dir.path().join("browser.crt");
+    std::fs::write(&file, exported.stdout).expect("the test directory is writable");
+
+    let mut get = Command::new(curl);
+    get.args(["--silent", "--show-error", &url, "--cacert"]);
+    let page = get.arg(&file).output().expect("curl starts");
+    assert!(page.status.success(), "{}", text(&page));
+
+    let mut show = Command::new(openssl);
+    show.args(["x509", "-noout", "-text", "-in"]).arg(&file);
+    let fields = text(&show.output().expect("openssl starts"));
+    assert!(fields.contains("Name Constraints: critical"), "{fields}");
 }

@@ -4,9 +4,9 @@ mod status;
 
 use bytes::Bytes;
 use kvorum_admin_api::{
-    CreateJoinTokenRequest, CreateJoinTokenResponse, ErrorCode, IssueCertificateRequest,
-    IssuedCertificate, RevocationList, RevocationTarget, RotateCaRequest, RotationStage, Secret,
-    base64,
+    BrowserCertificate, CreateJoinTokenRequest, CreateJoinTokenResponse, ErrorCode,
+    IssueCertificateRequest, IssuedCertificate, RevocationList, RevocationTarget, RotateCaRequest,
+    RotationStage, Secret, base64,
 };
 use kvorum_core::ca::CaError;
 use kvorum_member::Error;
@@ -141,6 +141,11 @@ pub async fn issue(
 pub async fn revocation_list(admin: &Admin, ttl_s: i64) -> Result<RevocationList, AdminError> {
     let pem = admin.member.ca().revocation_list(ttl_s).await?;
     Ok(RevocationList { pem })
+}
+
+/// Returns a certificate for browsers to trust, valid only for the names of the members' consoles.
+pub async fn browser_certificate(admin: &Admin) -> Result<BrowserCertificate, AdminError> {
+    Ok(admin.member.ca().browser_certificate().await?)
 }
 
 /// Starts a root CA rotation, or forces a blocked one to continue.

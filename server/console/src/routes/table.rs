@@ -23,17 +23,18 @@ use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_admin_api::settings::{ClusterConfig, UpdateConfigRequest};
 use kvorum_admin_api::upgrade::{FinalizedUpgrade, RestartMemberRequest, UpgradePlan};
 use kvorum_admin_api::{
-    AccessResponse, Alarm, AuditPage, BackupReport, BulkChange, BulkChangeRequest, CaResponse,
-    CancelWatchRequest, ChangeMemberRequest, ChangePasswordRequest, CompactRequest, CompactionPlan,
-    CreateJoinTokenRequest, CreateJoinTokenResponse, CreateSetupLinkRequest, DeleteKeyRequest,
-    DiskReport, Empty, GrantLeaseRequest, HistoryResponse, IssueCertificateRequest,
-    IssuedCertificate, KeyChangeResponse, KeyDetail, KeyHistory, KeyListing, KeyOutline,
-    KeySearchPage, LeaderChange, LeaseRef, LeaseReport, LockReport, LogPage, LoginRequest,
-    MemberProcess, MemberReport, Overview, OverviewEvent, PrefixDeletion, PrefixUsage,
-    PutKeyRequest, RevisionTime, RevocationList, RevocationTarget, RevokeJoinTokenRequest,
-    RotateCaRequest, SessionState, SettingReport, SetupLink, SetupLinkCheckRequest,
-    SetupLinkCheckResponse, SetupRequest, SlowRequest, SnapshotSummary, StatusReport,
-    StopBulkChangeRequest, TailMessage, TrafficReport, UserChange, UsersResponse, WatchReport,
+    AccessResponse, Alarm, AuditPage, BackupReport, BrowserCertificate, BulkChange,
+    BulkChangeRequest, CaResponse, CancelWatchRequest, ChangeMemberRequest, ChangePasswordRequest,
+    CompactRequest, CompactionPlan, CreateJoinTokenRequest, CreateJoinTokenResponse,
+    CreateSetupLinkRequest, DeleteKeyRequest, DiskReport, Empty, GrantLeaseRequest,
+    HistoryResponse, IssueCertificateRequest, IssuedCertificate, KeyChangeResponse, KeyDetail,
+    KeyHistory, KeyListing, KeyOutline, KeySearchPage, LeaderChange, LeaseRef, LeaseReport,
+    LockReport, LogPage, LoginRequest, MemberProcess, MemberReport, Overview, OverviewEvent,
+    PrefixDeletion, PrefixUsage, PutKeyRequest, RevisionTime, RevocationList, RevocationTarget,
+    RevokeJoinTokenRequest, RotateCaRequest, SessionState, SettingReport, SetupLink,
+    SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest, SlowRequest, SnapshotSummary,
+    StatusReport, StopBulkChangeRequest, TailMessage, TrafficReport, UserChange, UsersResponse,
+    WatchReport,
 };
 
 use super::docs::{events, file, json};
@@ -178,6 +179,12 @@ pub(crate) const RULES: &[RouteRule] = &[
             json::<IssuedCertificate>("Issues a client certificate")
                 .body::<IssueCertificateRequest>()
         },
+    ),
+    reads(
+        "/admin/v1/ca/browser-certificate",
+        Root,
+        || get(ca::browser_certificate),
+        || json::<BrowserCertificate>("CA certificate that is valid only for the consoles' names"),
     ),
     reads(
         "/admin/v1/ca/crl",

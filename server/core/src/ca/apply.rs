@@ -218,7 +218,7 @@ impl CaState {
     /// Stores the certificate status reported by a member. Reports of removed members are ignored.
     fn store_member_status(&mut self, status: &MemberCaStatus, members: &ClusterMembership) {
         let id = MemberId(status.member_id);
-        let is_valid = status.serial.len() <= SERIAL_BYTES;
+        let is_valid = status.serial.len() <= SERIAL_BYTES && status.encoded_len() <= DER_BYTES;
         if members.get(id).is_some() && is_valid && self.member_statuses.get(&id) != Some(status) {
             self.writes.push(CaTableKey::MemberStatus(id).put(status));
             self.member_statuses.insert(id, status.clone());

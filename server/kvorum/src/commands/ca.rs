@@ -6,7 +6,9 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use kvorum_admin_api::{CertificateKind, ClusterCaStatus, Empty, RevocationList, RotateCaRequest};
+use kvorum_admin_api::{
+    BrowserCertificate, CertificateKind, ClusterCaStatus, Empty, RevocationList, RotateCaRequest,
+};
 use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::CA_PEM;
 
@@ -14,6 +16,7 @@ use super::cert::write_public;
 use super::client::{AdminClient, EndpointArgs, ca_status};
 use super::read_settings;
 use crate::cli_flags::SettingFlags;
+use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
 use crate::config::Config;
 use crate::data_dir::files::PKI;
@@ -42,7 +45,13 @@ pub(crate) enum CaCommand {
     #[command(after_help = ROTATE_HELP)]
     Rotate(RotateArgs),
     /// Print the trusted root certificates (PEM)
-    Export(EndpointArgs),
+    Export {
+        /// Print a certificate for browsers instead, which is valid only for the names of the members
+        #[arg(long)]
+        browser: bool,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
     /// Print the certificate revocation list (PEM)
     #[command(after_help = CRL_HELP)]
     Crl(CrlArgs),
@@ -85,7 +94,11 @@ impl CaCommand {
         match self {
             Self::Status(cluster) => show(&cluster.client()?),
             Self::Rotate(args) => rotate(&args),
-            Self::Export(cluster) => export(&cluster),
+            Self::Export {
+                browser: true,
+                cluster,
+            } => export_for_browsers(&cluster.client()?),
+            Self::Export { cluster, .. } => export(&cluster),
             Self::Crl(args) => revocation_list(&args),
             Self::Create(settings) => create(&read_settings(&settings.flags)?),
         }
@@ -113,6 +126,16 @@ fn export(cluster: &EndpointArgs) -> Result<String> {
         }
         Err(error) => Err(error),
     }
+}
+
+fn export_for_browsers(client: &AdminClient) -> Result<String> {
+    let certificate: BrowserCertificate = client.get("/admin/v1/ca/browser-certificate")?;
+    eprintln!(
+        "valid until {}, and only for: {}",
+        time::format_utc(certificate.not_after_unix_s),
+        escape_for_terminal(&certificate.names.join(", "))
+    );
+    Ok(certificate.pem)
 }
 
 fn revocation_list(args: &CrlArgs) -> Result<String> {

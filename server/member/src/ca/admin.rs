@@ -1,14 +1,15 @@
 //! Cluster CA administration. Callers must check permissions first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_admin_api::BrowserCertificate;
 use kvorum_core::Error;
 use kvorum_core::ca::{CaError, CaState};
 use kvorum_core::membership::PeerUrl;
-use kvorum_pki::{CertificateChain, JoinToken, RootPin, Serial};
+use kvorum_pki::{CertificateChain, JoinToken, RootPin, Serial, Validity, certificates_to_pem};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
@@ -38,6 +39,8 @@ const ADDRESSES_MAX: usize = 3;
 /// Default and maximum time until a CRL's next update.
 const CRL_LIFETIME_S: i64 = 7 * DAY_S;
 const CRL_LIFETIME_MAX_S: i64 = 366 * DAY_S;
+/// Lifetime of the certificate for browsers, which stays in their trust stores after the cluster is gone.
+const BROWSER_CERT_LIFETIME_S: i64 = 730 * DAY_S;
 
 /// Administrative change to the cluster CA.
 #[derive(Clone, Debug, PartialEq)]
@@ -418,6 +421,27 @@ impl CaHandle<'_> {
             ))
         })?;
         Ok(chain)
+    }
+
+    /// Returns a certificate for browsers to trust, valid only for the names that the members have reported.
+    pub async fn browser_certificate(self) -> Result<BrowserCertificate, CaRequestError> {
+        let (keys, ca_state) = self.keys_and_state().await?;
+        let statuses = ca_state.member_statuses.values();
+        let names: BTreeSet<String> = statuses.flat_map(|status| status.names.clone()).collect();
+        if names.is_empty() {
+            let text = "no member has reported its names yet: retry in a few seconds";
+            return Err(CaRequestError::Precondition(text.into()));
+        }
+
+        let issuer = ca_state.issuer().ok_or(CaError::NotInitialized)?;
+        let validity = Validity::from_now(self.handle.time().now_s(), BROWSER_CERT_LIFETIME_S);
+        let root = keys.root(&ca_state, issuer.root)?;
+        let certificate = root.constrained_to(&keys.domain, &names, validity)?;
+        Ok(BrowserCertificate {
+            pem: certificates_to_pem(&[certificate]),
+            names: names.into_iter().collect(),
+            not_after_unix_s: validity.not_after_unix,
+        })
     }
 
     /// Returns the progress of a root CA rotation.

@@ -310,6 +310,7 @@ impl CertificateManager {
             root: root_of(ca_state, chain),
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,
+            names: self.options.names.clone(),
         };
         let is_new = ca_state.member_statuses.get(&self.options.member_id) != Some(&status);
 

@@ -547,6 +547,7 @@ async fn sign(
             root: ca_state.issuer().map_or(0, |issuer| issuer.root),
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,
+            ..MemberCaStatus::default()
         };
         handle
             .ca()

@@ -119,6 +119,41 @@ fn openssl_accepts_chains_for_their_purpose_only() {
 }
 
 #[test]
+fn constrained_root_vouches_only_for_its_names() {
+    let Some(dir) = TempDir::new("constrained") else {
+        return;
+    };
+
+    let cluster = cluster();
+    let hosts = ["a.example", "bank", "10.0.0.1", "fd00::1"].map(str::to_owned);
+    let validity = crate::Validity::from_now(NOW, DAY);
+    let root = &cluster.root;
+    let anchor = root.constrained_to(&cluster.domain, &hosts.clone().into(), validity);
+    let anchors = [anchor.expect("signed")];
+    let verify = |names: &[String]| {
+        let names = names.to_vec();
+        let mut chain = cluster.chain(&CertificateSubject::Console { names });
+        // A thief can send the root without constraints.
+        chain.push(root.certificate.clone());
+        accepts(&dir, &anchors, &chain, "sslserver")
+    };
+
+    let (accepted, text) = verify(&hosts);
+    assert!(accepted, "{text}");
+    for other in [
+        "bank.example",
+        "example",
+        "www.a.example",
+        "my.bank",
+        "10.0.0.2",
+        "fd00::2",
+    ] {
+        let (accepted, text) = verify(&[other.to_owned()]);
+        assert!(!accepted && text.contains("subtree"), "{other}: {text}");
+    }
+}
+
+#[test]
 fn openssl_shows_expected_fields() {
     let Some(dir) = TempDir::new("text") else {
         return;
