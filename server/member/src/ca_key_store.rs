@@ -121,7 +121,7 @@ impl CaKeyStore {
         let record = ca_state.issuer();
         let record = record.ok_or_else(|| MemberCertError::corrupt_state("no issuer"))?;
         let key = self.open(&record.sealed_key, ISSUING_KEY_AAD, "the issuing key")?;
-        let cross = (!record.cross_der.is_empty()).then(|| der(&record.cross_der));
+        let cross = record.cross_der.iter().map(der).collect();
         let issuer = IssuingCa::from_parts(der(&record.der), key, cross)?;
         Ok((issuer, record.root))
     }
@@ -151,7 +151,7 @@ impl CaKeyStore {
             der: issuer.certificate.to_vec().into(),
             sealed_key: sealed.into(),
             root,
-            cross_der: to_bytes(issuer.cross.as_slice()).pop().unwrap_or_default(),
+            cross_der: to_bytes(&issuer.cross),
             since_unix_s: 0,
         })
     }
@@ -198,9 +198,8 @@ impl CaKeyStore {
         let revoked = statuses.filter(|status| ca_state.is_serial_revoked(&status.serial));
         store.revoked_members = revoked.map(|status| status.member_id).collect();
 
-        let issuer = ca_state.issuer().into_iter();
-        let intermediates = issuer.flat_map(|issuer| [&issuer.der, &issuer.cross_der]);
-        store.intermediates = intermediates.filter(|d| !d.is_empty()).map(der).collect();
+        let issuer = ca_state.issuer().map(|issuer| der(&issuer.der));
+        store.intermediates.extend(issuer);
         store
     }
 }

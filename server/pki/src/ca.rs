@@ -41,8 +41,9 @@ pub struct IssuingCa {
     pub certificate: CertificateDer<'static>,
     /// Private key, which must be encrypted before it is stored.
     pub key: KeyPair,
-    /// Certificate signed by the previous root with [`RootCa::cross_sign`]. Included in each new chain.
-    pub cross: Option<CertificateDer<'static>>,
+    /// Results of [`RootCa::cross_sign`], newest first: the current root signed by its predecessor, that one signed by
+    /// its own, and so on. Included in the chains of servers.
+    pub cross: Vec<CertificateDer<'static>>,
 }
 
 impl RootCa {
@@ -50,7 +51,8 @@ impl RootCa {
     pub fn generate(domain: &TrustDomain, validity: Validity) -> Result<Self, PkiError> {
         let key = KeyPair::generate()?;
         let name = ca_name("root CA", domain, key.signing());
-        let params = params(name, IsCa::Ca(BasicConstraints::Constrained(1)), validity)?;
+        // Each rotation makes the path to this root longer.
+        let params = params(name, IsCa::Ca(BasicConstraints::Unconstrained), validity)?;
         let certificate = params.self_signed(key.signing())?.der().clone();
         Ok(Self { certificate, key })
     }
@@ -71,17 +73,20 @@ impl RootCa {
         validity: Validity,
     ) -> Result<IssuingCa, PkiError> {
         let key = KeyPair::generate()?;
+        let name = ca_name("issuing CA", domain, key.signing());
         Ok(IssuingCa {
-            certificate: self.sign(&key, domain, validity)?,
+            certificate: self.sign(&key, name, BasicConstraints::Constrained(0), validity)?,
             key,
-            cross: None,
+            cross: Vec::new(),
         })
     }
 
-    /// Signs the issuing CA of another root, so that clients that trust only this root accept its certificates.
-    pub fn cross_sign(&self, issuer: &IssuingCa) -> Result<CertificateDer<'static>, PkiError> {
-        let domain = domain_of_ca(&issuer.certificate).ok_or(PkiError::NotCa)?;
-        self.sign(&issuer.key, &domain, Validity::UNLIMITED)
+    /// Signs the successor of this root, so that clients that trust only this root accept the successor's certificates.
+    pub fn cross_sign(&self, successor: &Self) -> Result<CertificateDer<'static>, PkiError> {
+        let domain = domain_of_ca(&successor.certificate).ok_or(PkiError::NotCa)?;
+        let name = ca_name("root CA", &domain, successor.key.signing());
+        let path_length = BasicConstraints::Unconstrained;
+        self.sign(&successor.key, name, path_length, Validity::UNLIMITED)
     }
 
     /// Returns a certificate with the name and key of this root that can vouch only for TLS servers with the given DNS
@@ -104,11 +109,11 @@ impl RootCa {
     fn sign(
         &self,
         key: &KeyPair,
-        domain: &TrustDomain,
+        name: DistinguishedName,
+        path_length: BasicConstraints,
         validity: Validity,
     ) -> Result<CertificateDer<'static>, PkiError> {
-        let name = ca_name("issuing CA", domain, key.signing());
-        let mut params = params(name, IsCa::Ca(BasicConstraints::Constrained(0)), validity)?;
+        let mut params = params(name, IsCa::Ca(path_length), validity)?;
         params.use_authority_key_identifier_extension = true;
         let signer = Issuer::from_ca_cert_der(&self.certificate, self.key.signing())?;
         Ok(params.signed_by(key.signing(), &signer)?.der().clone())
@@ -116,15 +121,13 @@ impl RootCa {
 }
 
 impl IssuingCa {
-    /// Restores an issuing CA. Fails if a certificate is not a CA's, or belongs to another key.
+    /// Restores an issuing CA. Fails if the certificate is not a CA's, or belongs to another key.
     pub fn from_parts(
         certificate: CertificateDer<'static>,
         key: KeyPair,
-        cross: Option<CertificateDer<'static>>,
+        cross: Vec<CertificateDer<'static>>,
     ) -> Result<Self, PkiError> {
-        for certificate in cross.iter().chain([&certificate]) {
-            check_pair(certificate, &key)?;
-        }
+        check_pair(&certificate, &key)?;
         Ok(Self {
             certificate,
             key,
@@ -155,7 +158,8 @@ impl IssuingCa {
         validity: Validity,
     ) -> Result<CertificateChain, PkiError> {
         let usages = subject.usages();
-        let validity = if usages.contains(&ExtendedKeyUsagePurpose::ServerAuth) {
+        let is_server = usages.contains(&ExtendedKeyUsagePurpose::ServerAuth);
+        let validity = if is_server {
             validity.intersect(Validity::from_certificate(&self.certificate)?)
         } else {
             validity
@@ -170,8 +174,11 @@ impl IssuingCa {
         params.use_authority_key_identifier_extension = true;
 
         let leaf = params.signed_by(public, &self.signer()?)?.der().clone();
-        let issuers = self.cross.iter().chain([&self.certificate]).cloned();
-        CertificateChain::new([leaf].into_iter().chain(issuers).collect())
+        let mut chain = vec![leaf, self.certificate.clone()];
+        if is_server {
+            chain.extend_from_slice(&self.cross);
+        }
+        CertificateChain::new(chain)
     }
 
     /// Returns a signed list of revoked certificates as PEM, for external software; members use the replicated

@@ -10,10 +10,8 @@ use crate::crypto_provider::provider;
 use crate::der::parsed;
 use crate::{KeyPair, PkiError, Serial, Validity, pem};
 
-/// Certificate chain: leaf certificate, then the certificates of the issuing CA, without the root.
-///
-/// During a root rotation, the issuing CA has a certificate from each root: first the one from the old root, for
-/// clients that trust only that one, then the one from the new root.
+/// Certificate chain: leaf certificate, then the issuing CA, without the root. After a root rotation, the chain of a
+/// server continues with cross-signed roots, newest first, for clients that trust an earlier root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateChain {
     /// All certificates, leaf first. There is at least one.

@@ -11,9 +11,9 @@ use crate::crypto_provider::provider;
 use crate::der::parsed;
 use crate::{CertificateError, CertificateIdentity, IdentityKind, Serial, TrustDomain, Validity};
 
-/// Maximum length of a chain. Those of the cluster CA have a leaf, an issuing CA and, during a root rotation, a
-/// cross-signed certificate; the join listener adds the roots.
-const CHAIN_MAX: usize = 10;
+/// Maximum length of a chain. Those of the cluster CA have a leaf, an issuing CA and up to eight cross-signed roots; the
+/// join listener adds two roots.
+const CHAIN_MAX: usize = 12;
 /// Maximum number of certificates in a chain that have the same name, as a cross-signed one has.
 const SAME_NAME_MAX: usize = 3;
 

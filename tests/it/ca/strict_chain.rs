@@ -1,5 +1,5 @@
 //! After a root rotation, clients that build only one certificate chain (OpenSSL, so also curl and Python) must be
-//! able to verify a member with the roots that it provides.
+//! able to verify a member with the roots that it provides, and with those that they have loaded earlier.
 
 use std::process::{Command, Stdio};
 
@@ -9,8 +9,7 @@ use kvorum_tests::process::TestDir;
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
 
-/// Verifies the member's chain with OpenSSL and returns its output. Only the roots that the member provides are
-/// trusted.
+/// Verifies the member's chain with OpenSSL and returns its output. Only `roots` are trusted.
 fn verify_chain(openssl: &std::path::Path, member: &Member, roots: &std::path::Path) -> String {
     let output = Command::new(openssl)
         .args(["s_client", "-connect", &member.address().to_string()])
@@ -33,10 +32,12 @@ async fn openssl_verifies_chain_after_rotation() {
     };
 
     let dir = TestDir::new("strict-chain");
-    let member = Member::with_ca(&dir, "a").started();
+    let mut member = Member::with_ca(&dir, "a").started();
     let roots = dir.path().join("roots.pem");
-    for _ in 0..2 {
+    let mut earlier = Vec::new();
+    for _ in 0..3 {
         let before = member.run_ok(&["ca", "export"]);
+        earlier.push(before.clone());
         // The grace period counts whole seconds. With 1s, it could end while this command still uses the old
         // certificate.
         member.run_ok(&["ca", "rotate", "--grace", "2s"]);
@@ -52,5 +53,12 @@ async fn openssl_verifies_chain_after_rotation() {
             let is_verified = is_done && is_new_root && output.contains("Verification: OK");
             is_verified.then_some(()).ok_or(output)
         });
+    }
+
+    member.restart();
+    for loaded in earlier {
+        std::fs::write(&roots, loaded).expect("written");
+        let output = verify_chain(&openssl, &member, &roots);
+        assert!(output.contains("Verification: OK"), "{output}");
     }
 }

@@ -9,7 +9,7 @@ use prost::Message as _;
 
 use super::join_tokens::NAME_BYTES;
 use super::persistence::{CaTableKey, METADATA_KEY};
-use super::rotation::{DER_BYTES, is_der};
+use super::rotation::{CROSS_SIGNED_MAX, DER_BYTES, is_der};
 use super::{CaError, CaState};
 use crate::backend::MetadataWrite;
 use crate::command_result::CommandResult;
@@ -239,5 +239,8 @@ fn is_serial(serial: &Bytes) -> bool {
 }
 
 fn is_issuer(issuer: &IssuingCaRecord) -> bool {
-    is_der(&issuer.der) && is_der(&issuer.sealed_key) && issuer.cross_der.len() <= DER_BYTES
+    is_der(&issuer.der)
+        && is_der(&issuer.sealed_key)
+        && issuer.cross_der.len() <= CROSS_SIGNED_MAX
+        && issuer.cross_der.iter().all(is_der)
 }

@@ -35,6 +35,7 @@ pub use kvorum_proto::kvorumpb::RotationStage;
 pub use old_root_usage::SEEN_CERTIFICATES_MAX;
 pub use removed_members::{REVOKED_BY_REMOVAL, member_issuer_name, self_issuer};
 pub use renewal::{RENEWAL_GRACE_S, RenewalError, first_serial, renewal_issuer_name};
+pub use rotation::CROSS_SIGNED_MAX;
 
 /// Additional authenticated data of a sealed root key.
 pub const ROOT_KEY_AAD: &[u8] = b"kvorum root key";

@@ -17,6 +17,9 @@ use crate::types::MemberId;
 
 /// Maximum length of a certificate, in bytes.
 pub(super) const DER_BYTES: usize = 16 << 10;
+/// Maximum number of cross-signed roots in a server's chain. With the leaf and the issuing CA, it then has ten
+/// certificates; Java rejects longer chains, whichever root it trusts.
+pub const CROSS_SIGNED_MAX: usize = 8;
 /// Maximum grace period, in seconds.
 const GRACE_MAX_S: i64 = 366 * 24 * 3600;
 
@@ -164,10 +167,6 @@ impl CaState {
         self.writes.extend(deletions);
         self.metadata.bundle_version += 1;
         self.metadata.rotation = None;
-        if let Some(issuer) = &mut self.metadata.issuer {
-            issuer.cross_der.clear();
-        }
-
         Ok(())
     }
 

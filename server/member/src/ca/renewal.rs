@@ -74,19 +74,7 @@ impl RenewalContext<'_> {
     /// Returns `true` if a certificate can be kept.
     fn accepts(&self, kind: CertUse, chain: &CertificateChain) -> bool {
         // After a restart, the certificate may be newer than the CA state.
-        let is_of_issuer = || match kind {
-            _ if !self.view.is_current => true,
-            // Verified by members, which know the issuing CA.
-            CertUse::Admin => is_of_issuer(self.view.ca_state, chain),
-            // Clients verify the entire chain. It must not refer to a removed root, because some (OpenSSL) follow only
-            // the first signature they find.
-            _ => {
-                let issuer = self.view.ca_state.issuer().into_iter();
-                let intermediates = issuer.flat_map(|issuer| [&issuer.cross_der, &issuer.der]);
-                let intermediates = intermediates.filter(|c| !c.is_empty()).map(der);
-                intermediates.eq(chain.certificates.iter().skip(1).cloned())
-            }
-        };
+        let is_of_issuer = || !self.view.is_current || is_of_issuer(self.view.ca_state, chain);
 
         // A copy may have been stolen, or it belongs to the member that this one has replaced.
         let is_revoked = || {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use kvorum_core::auth::AuthInfo;
-use kvorum_core::ca::{CaState, REVOKED_BY_REMOVAL, RotationStage};
+use kvorum_core::ca::{CROSS_SIGNED_MAX, CaState, REVOKED_BY_REMOVAL, RotationStage};
 use kvorum_core::command_result::CommandResult;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::{Error, MemberId};
@@ -161,9 +161,11 @@ impl Leader<'_> {
                 let root = keys.root(ca_state, rotation.new_root)?;
                 let mut issuer = root.new_issuing_ca(&keys.domain, Validity::UNLIMITED)?;
 
-                // For clients that do not trust the new root yet.
+                // For clients that have loaded an earlier root and are still running.
                 let old_root = keys.root(ca_state, rotation.old_root)?;
-                issuer.cross = Some(old_root.cross_sign(&issuer)?);
+                issuer.cross.push(old_root.cross_sign(&root)?);
+                issuer.cross.extend(keys.issuer(ca_state)?.0.cross);
+                issuer.cross.truncate(CROSS_SIGNED_MAX);
 
                 let change = Op::IssuerChange(IssuerChange {
                     expected_version,

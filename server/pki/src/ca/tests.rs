@@ -40,8 +40,8 @@ impl Cluster {
         let root = RootCa::generate(&self.domain, Validity::UNLIMITED).expect("a root");
         let issuer = root.new_issuing_ca(&self.domain, Validity::UNLIMITED);
         let mut issuer = issuer.expect("an issuing CA");
-        let cross = self.root.cross_sign(&issuer);
-        issuer.cross = Some(cross.expect("cross-signed"));
+        let cross = self.root.cross_sign(&root).expect("cross-signed");
+        issuer.cross = [&[cross], &self.issuer.cross[..]].concat();
 
         Self {
             domain: self.domain,
@@ -102,7 +102,8 @@ fn restores_ca_from_parts() {
     let root = RootCa::from_parts(cluster.root.certificate.clone(), key(&cluster.root.key));
     let root = root.expect("a pair");
     let stored = cluster.issuer.certificate.clone();
-    let issuer = IssuingCa::from_parts(stored, key(&cluster.issuer.key), None).expect("a pair");
+    let issuer =
+        IssuingCa::from_parts(stored, key(&cluster.issuer.key), Vec::new()).expect("a pair");
     let restored = Cluster {
         domain: cluster.domain,
         root,

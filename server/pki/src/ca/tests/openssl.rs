@@ -188,37 +188,30 @@ fn openssl_shows_expected_fields() {
     );
     let (_, text) = openssl(&["x509", "-in", name(&root), "-noout", "-text"]);
     assert!(
-        text.contains("CA:TRUE, pathlen:1") && text.contains("Certificate Sign, CRL Sign"),
+        text.contains("CA:TRUE") && text.contains("Certificate Sign, CRL Sign"),
         "{text}"
     );
 }
 
-/// openssl uses the first matching issuer, so clients that trust only the new root must wait until the cross-signed
-/// certificate is dropped. Clients that trust only the old root predate the rotation and must work throughout.
 #[test]
-fn cross_signed_chain_verifies_with_old_root_or_both() {
+fn cross_signed_chain_verifies_with_each_earlier_root() {
     let Some(dir) = TempDir::new("cross") else {
         return;
     };
 
-    let old = cluster();
-    let mut rotated = old.rotated();
-    let old_root = old.root.certificate.clone();
-    let new = rotated.root.certificate.clone();
-    let chain = rotated.chain(&member_subject(1));
-    for roots in [vec![old_root.clone()], vec![old_root.clone(), new.clone()]] {
-        let (accepted, text) = accepts(&dir, &roots, &chain, "sslserver");
-        assert!(accepted, "{text}");
+    let mut current = cluster();
+    let mut roots = vec![current.root.certificate.clone()];
+    for _ in 0..8 {
+        current = current.rotated();
+        roots.push(current.root.certificate.clone());
     }
 
-    rotated.issuer.cross = None;
-    let (accepted, text) = accepts(
-        &dir,
-        &[new],
-        &rotated.chain(&member_subject(1)),
-        "sslserver",
-    );
-    assert!(accepted, "{text}");
+    // A `ca.crt` from the middle of a rotation has two roots.
+    let chain = current.chain(&member_subject(1));
+    for trusted in roots.windows(1).chain(roots.windows(2)) {
+        let (accepted, text) = accepts(&dir, trusted, &chain, "sslserver");
+        assert!(accepted, "{text}");
+    }
 }
 
 #[test]
