@@ -19,6 +19,7 @@ mod namespaces;
 mod removed_member;
 mod renewal;
 mod restored;
+mod retired_root;
 mod revocation;
 mod rotation;
 mod secret_leaks;

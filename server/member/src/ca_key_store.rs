@@ -8,8 +8,8 @@ use kvorum_core::ca::{CaError, CaState, ISSUING_KEY_AAD, ROOT_KEY_AAD};
 use kvorum_pki::seal::{self, SealKey};
 use kvorum_pki::secret_files::SecretFileError;
 use kvorum_pki::{
-    CertificateChain, CertificateSubject, IssuingCa, KeyPair, KeyPairChain, PkiError, RootCa,
-    Serial, TrustDomain, TrustStore, Validity, csr,
+    CertificateChain, CertificateSubject, IssuingCa, KeyPair, KeyPairChain, PkiError, RetiredRoots,
+    RootCa, Serial, TrustDomain, TrustStore, Validity, csr, spki_sha256,
 };
 use kvorum_proto::kvorumpb::{IssuingCaRecord, JoinErrorCode, revocation::Subject};
 use rustls_pki_types::CertificateDer;
@@ -76,6 +76,29 @@ pub(crate) fn der(bytes: &Bytes) -> CertificateDer<'static> {
 /// Converts certificates to their wire form.
 pub(crate) fn to_bytes(certificates: &[CertificateDer<'_>]) -> Vec<Bytes> {
     certificates.iter().map(|c| c.to_vec().into()).collect()
+}
+
+/// Returns the digest of a chain's public key, as the CA state records it.
+pub(crate) fn key_digest(chain: &CertificateChain) -> Bytes {
+    let digest = spki_sha256(chain.leaf()).expect("the leaf was parsed for the chain");
+    digest.to_vec().into()
+}
+
+/// Returns the retired roots with the record of their certificates.
+fn retired_roots(ca_state: &CaState) -> RetiredRoots {
+    // The record does not depend on the issuer's switch, which a restarted member may know only from its own chain.
+    let roots = ca_state.roots.values();
+    let roots = roots.filter(|root| ca_state.is_retired(root.id));
+    let certificates = ca_state.certificates.keys();
+    let certificates = certificates.filter_map(|serial| ca_state.old_root_certificate(serial));
+    let statuses = ca_state.member_statuses.values();
+    RetiredRoots {
+        roots: roots.map(|root| der(&root.der)).collect(),
+        client_certificates: certificates.map(|entry| entry.sha256.to_vec()).collect(),
+        member_keys: statuses
+            .map(|status| (status.member_id, status.key_sha256.to_vec()))
+            .collect(),
+    }
 }
 
 /// Combines a key with a received certificate chain.
@@ -176,10 +199,10 @@ impl CaKeyStore {
         let revoked = ca_state
             .revoked_serials()
             .chain(ca_state.revoked_users.values());
-        let mut store = TrustStore::new(
-            self.domain,
-            ca_state.roots.values().map(|r| der(&r.der)).collect(),
-        );
+        let roots = ca_state.roots.values();
+        let roots = roots.filter(|root| !ca_state.is_retired(root.id));
+        let mut store = TrustStore::new(self.domain, roots.map(|root| der(&root.der)).collect());
+        store.retired = retired_roots(ca_state);
 
         for subject in revoked.filter_map(|revocation| revocation.subject.as_ref()) {
             match subject {

@@ -142,7 +142,17 @@ impl IssuingCa {
         domain: &TrustDomain,
         validity: Validity,
     ) -> Result<KeyPairChain, PkiError> {
-        let key = KeyPair::generate()?;
+        self.certify(KeyPair::generate()?, subject, domain, validity)
+    }
+
+    /// Signs a certificate for an existing key, as [`IssuingCa::sign`] does.
+    pub fn certify(
+        &self,
+        key: KeyPair,
+        subject: &CertificateSubject,
+        domain: &TrustDomain,
+        validity: Validity,
+    ) -> Result<KeyPairChain, PkiError> {
         let chain = self.sign(key.signing(), subject, domain, validity)?;
         KeyPairChain::new(key, chain)
     }

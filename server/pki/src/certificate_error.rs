@@ -35,6 +35,12 @@ pub enum CertificateError {
          with `kvorum cert client USER`, or for a member with `kvorum rejoin TOKEN`"
     )]
     UnknownAuthority,
+    /// The certificate was signed under a retired root, and the cluster did not record it.
+    #[error(
+        "the certificate was signed under a retired root CA, and this cluster has no record of it: issue a new one \
+         with `kvorum cert client USER`, or for a member with `kvorum rejoin TOKEN`"
+    )]
+    NotOnRecord,
     /// The certificate has expired.
     #[error(
         "the certificate expired at {} (current time {}): renew it, with `kvorum cert renew` if this cluster issued it; \
@@ -111,7 +117,7 @@ impl CertificateError {
             Self::NotYetValid { time, not_before } => {
                 RustlsError::NotValidYetContext { time, not_before }
             }
-            Self::UnknownAuthority => RustlsError::UnknownIssuer,
+            Self::UnknownAuthority | Self::NotOnRecord => RustlsError::UnknownIssuer,
             Self::Revoked(_) | Self::IssuerRemoved(_) => RustlsError::Revoked,
             other => RustlsError::Other(rustls::OtherError(Arc::new(other))),
         })

@@ -7,9 +7,13 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 use x509_parser::prelude::X509Certificate;
 
+use crate::chain::sha256;
 use crate::crypto_provider::provider;
 use crate::der::parsed;
-use crate::{CertificateError, CertificateIdentity, IdentityKind, Serial, TrustDomain, Validity};
+use crate::{
+    CertificateChain, CertificateError, CertificateIdentity, IdentityKind, Serial, TrustDomain,
+    Validity,
+};
 
 /// Maximum length of a chain. Those of the cluster CA have a leaf, an issuing CA and up to eight cross-signed roots; the
 /// join listener adds two roots.
@@ -33,8 +37,10 @@ pub enum CertificatePurpose {
 pub struct TrustStore {
     /// Trust domain.
     pub domain: TrustDomain,
-    /// Roots of the cluster CA; several during a root rotation.
+    /// Roots under which any certificate is accepted; two at the start of a root rotation.
     pub roots: Vec<CertificateDer<'static>>,
+    /// Roots that no longer issue certificates.
+    pub retired: RetiredRoots,
     /// Known issuing CAs, for peers that omit them from their chain.
     pub intermediates: Vec<CertificateDer<'static>>,
     /// Serial numbers of revoked certificates.
@@ -48,6 +54,32 @@ pub struct TrustStore {
     pub revoked_members: BTreeSet<u64>,
 }
 
+/// Roots that no longer issue certificates, and the record of what they have issued. Nothing else is accepted under them,
+/// so a stolen CA key is useless from the moment its root is retired, while real clients and members keep working.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RetiredRoots {
+    /// Root certificates.
+    pub roots: Vec<CertificateDer<'static>>,
+    /// SHA-256 of each client's certificate. A public key would not suffice: its holder could get it signed with another
+    /// user name, or with a serial number that is not revoked.
+    pub client_certificates: BTreeSet<Vec<u8>>,
+    /// SHA-256 of each member's public key, by member ID. A member renews its certificate for the same key, also while it
+    /// cannot report that.
+    pub member_keys: BTreeMap<u64, Vec<u8>>,
+}
+
+impl RetiredRoots {
+    fn is_on_record(&self, leaf: &X509Certificate<'_>, der: &[u8], member_id: Option<u64>) -> bool {
+        match member_id {
+            Some(id) => {
+                let key = sha256(leaf.public_key().raw);
+                self.member_keys.get(&id).is_some_and(|known| *known == key)
+            }
+            None => self.client_certificates.contains(&sha256(der)[..]),
+        }
+    }
+}
+
 impl TrustStore {
     /// Creates a trust store without revocations.
     #[must_use]
@@ -55,12 +87,39 @@ impl TrustStore {
         Self {
             domain,
             roots,
+            retired: RetiredRoots::default(),
             intermediates: Vec::new(),
             revoked_serials: BTreeSet::new(),
             permanently_revoked_serials: BTreeSet::new(),
             revoked_users: BTreeSet::new(),
             revoked_members: BTreeSet::new(),
         }
+    }
+
+    /// Retires the roots that a member's own chain shows to have a successor, and trusts the root of that chain instead.
+    /// After a restart, that chain may be newer than all else that the member knows.
+    pub fn catch_up_with(&mut self, own: &CertificateChain) {
+        let cross_signed = own.certificates.get(2..).unwrap_or_default();
+        let decoded: Vec<_> = cross_signed.iter().flat_map(parsed).collect();
+        let has_successor = |root: &mut CertificateDer<'static>| {
+            let is_signer = |root: X509Certificate<'_>| {
+                let mut issuers = decoded.iter().map(|cross| cross.issuer().as_raw());
+                issuers.any(|issuer| issuer == root.subject().as_raw())
+            };
+            parsed(root).is_ok_and(is_signer)
+        };
+        let superseded: Vec<_> = self.roots.extract_if(.., has_successor).collect();
+
+        // The first cross-signed certificate has the name and key of the chain's root.
+        if self.roots.is_empty() {
+            self.roots.extend(cross_signed.first().cloned());
+        }
+        self.retired.roots.extend(superseded);
+    }
+
+    /// Returns the retired and the other roots, oldest first.
+    pub(crate) fn all_roots(&self) -> Vec<CertificateDer<'static>> {
+        [&self.retired.roots[..], &self.roots].concat()
     }
 
     /// Verifies the chain of a client as [`TrustStore::verify_chain`] does, and that its certificate has not expired.
@@ -104,9 +163,23 @@ impl TrustStore {
         }
 
         // webpki needs a time. The chain was valid when its leaf was signed.
-        self.verify_path(first, rest, purpose, Validity::of(&leaf).not_before_unix)?;
+        let signed_unix = Validity::of(&leaf).not_before_unix;
+        let verify = |roots| self.verify_path(roots, first, rest, purpose, signed_unix);
+        let is_retired = match verify(&self.roots) {
+            Ok(()) => false,
+            Err(_) if verify(&self.retired.roots).is_ok() => true,
+            Err(error) => return Err(error),
+        };
 
         let identity = identity?;
+        if is_retired
+            && !self
+                .retired
+                .is_on_record(&leaf, first, identity.member_id())
+        {
+            return Err(CertificateError::NotOnRecord);
+        }
+
         let serial = &identity.serial;
         if self.permanently_revoked_serials.contains(serial) {
             return Err(CertificateError::IssuerRemoved(serial.clone()));
@@ -128,16 +201,17 @@ impl TrustStore {
         check_purpose(&identity, &leaf, purpose).map(|()| identity)
     }
 
-    /// Verifies the path from the leaf certificate to a trusted root.
+    /// Verifies the path from the leaf certificate to one of `roots`.
     fn verify_path(
         &self,
+        roots: &[CertificateDer<'static>],
         leaf: &CertificateDer<'_>,
         rest: &[CertificateDer<'_>],
         purpose: CertificatePurpose,
         now_unix: i64,
     ) -> Result<(), CertificateError> {
         let convert = |error| convert_webpki_error(&error, purpose);
-        let anchors = self.roots.iter().map(|root| anchor_from_trusted_cert(root));
+        let anchors = roots.iter().map(|root| anchor_from_trusted_cert(root));
         let anchors = anchors.collect::<Result<Vec<_>, _>>().map_err(convert)?;
         let intermediates: Vec<_> = rest.iter().chain(&self.intermediates).cloned().collect();
         let usage = match purpose {

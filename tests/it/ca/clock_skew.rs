@@ -14,7 +14,7 @@ use rustls::{ServerConnection, StreamOwned};
 use super::known_ca::{DAY_S, KnownCa, now};
 
 /// Creates a member whose certificate was issued at `unix_s`.
-fn with_known_authority(member: &mut Member, unix_s: i64) {
+pub(super) fn with_known_authority(member: &mut Member, unix_s: i64) -> KnownCa {
     let peer = member.peer_address();
     member.spawn_with([
         format!("--listen-client-urls=http://{}", member.address()),
@@ -29,6 +29,7 @@ fn with_known_authority(member: &mut Member, unix_s: i64) {
     let known = KnownCa::generate();
     let bundle = known.node(&member.data_dir, Validity::from_now(unix_s, 30 * DAY_S));
     known.install(&member.data_dir, &bundle);
+    known
 }
 
 #[test]

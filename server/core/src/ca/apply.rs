@@ -17,6 +17,7 @@ use crate::membership::ClusterMembership;
 use crate::types::MemberId;
 
 const DOMAIN_BYTES: usize = 16;
+const DIGEST_BYTES: usize = 32;
 /// Maximum length of a serial number, in bytes. (RFC 5280, 4.1.2.2)
 const SERIAL_BYTES: usize = 20;
 /// Maximum number of stored client certificates. The same limit applies to revocations.
@@ -188,6 +189,7 @@ impl CaState {
         now_unix_s: i64,
     ) -> Result<(), CaError> {
         let is_valid = is_serial(&certificate.serial)
+            && certificate.sha256.len() <= DIGEST_BYTES
             && certificate.subject.len() <= NAME_BYTES
             && certificate.issued_by.len() <= NAME_BYTES
             && certificate.not_after_unix_s > now_unix_s

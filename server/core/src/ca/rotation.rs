@@ -35,6 +35,13 @@ impl CaState {
         self.metadata.rotation.as_ref()
     }
 
+    /// Returns `true` if a later root has taken over issuance. A retired root is trusted only for the certificates and
+    /// member keys that this state records.
+    #[must_use]
+    pub fn is_retired(&self, root: u64) -> bool {
+        self.issuer().is_some_and(|issuer| root < issuer.root)
+    }
+
     /// Computes the progress of the rotation.
     #[must_use]
     pub fn rotation_progress(

@@ -22,7 +22,7 @@ use super::pki_dir::PkiDir;
 use super::renewal::{ClusterView, MemberCerts, RenewalContext, is_of_issuer};
 use super::rotation::Leader;
 use super::{join_server, managed};
-use crate::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError};
+use crate::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError, der, key_digest};
 use crate::handle::MemberHandle;
 use crate::inspect::notices::NoticeKind;
 use crate::metric_families::gauges;
@@ -64,9 +64,10 @@ impl CertificateManager {
             ..files.keys(options.lifetimes)?
         };
         let certs = MemberCerts::load(&files)?;
-        let ca_state = Arc::new(TrustStore::new(keys.domain, files.roots()?));
+        let mut trust_store = TrustStore::new(keys.domain, files.roots()?);
+        trust_store.catch_up_with(&certs.node().chain);
         Ok(Self {
-            listeners: ListenerTlsConfigs::new(&certs, ca_state, &options)?,
+            listeners: ListenerTlsConfigs::new(&certs, Arc::new(trust_store), &options)?,
             options: Arc::new(options),
             files,
             keys: Arc::new(keys),
@@ -84,12 +85,20 @@ impl CertificateManager {
     }
 
     /// Starts the task on its own thread. It runs until the member stops.
-    pub fn run(self, handle: MemberHandle) -> io::Result<()> {
+    pub fn run(mut self, handle: MemberHandle) -> io::Result<()> {
         // Set once, as a member has one certificate manager.
         let _set = handle.shared.ca_keys.set(self.keys.clone());
         let (join_sender, join_requests) = mpsc::channel(JOIN_QUEUE_LEN);
         handle.shared.peers.serve_joins(join_sender);
         self.publish_validity(&handle);
+
+        // The files have neither revocations nor the record of a retired root, and the first reconciliation waits for
+        // the cluster.
+        let ca_state = handle.ca().state();
+        if ca_state.trust_domain()[..] == self.keys.domain.0 {
+            let applied = self.apply_tls_config(&ca_state);
+            self.log_error(applied.err().map(CaRequestError::from));
+        }
 
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -279,7 +288,9 @@ impl CertificateManager {
 
     /// Updates listeners and files after a renewal or a change of the CA state.
     fn apply_tls_config(&mut self, ca_state: &CaState) -> Result<(), MemberCertError> {
-        let trust_store = Arc::new(self.keys.trust_store(ca_state));
+        let mut trust_store = self.keys.trust_store(ca_state);
+        trust_store.catch_up_with(&self.certs.node().chain);
+        let trust_store = Arc::new(trust_store);
         if self.certs.is_renewed || *self.listeners.trust.borrow() != trust_store {
             self.listeners.replace(&self.certs, &trust_store)?;
             self.certs.is_renewed = false;
@@ -288,8 +299,9 @@ impl CertificateManager {
         let statuses = ca_state.member_statuses.values();
         let latest = statuses.map(|status| (MemberId(status.member_id), status.serial.to_vec()));
         self.listeners.peer.set_latest_serials(latest.collect());
-        if self.files.roots().ok().as_ref() != Some(&trust_store.roots) {
-            self.files.write_roots(&trust_store.roots)?;
+        let roots: Vec<_> = ca_state.roots.values().map(|root| der(&root.der)).collect();
+        if self.files.roots().ok().as_ref() != Some(&roots) {
+            self.files.write_roots(&roots)?;
         }
 
         Ok(())
@@ -311,6 +323,7 @@ impl CertificateManager {
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,
             names: self.options.names.clone(),
+            key_sha256: key_digest(chain),
         };
         let is_new = ca_state.member_statuses.get(&self.options.member_id) != Some(&status);
 

@@ -61,6 +61,7 @@ pub(super) fn record_op(chain: &CertificateChain, entry: CertificateEntry) -> Op
     Op::CertificateIssued(CertificateEntry {
         serial: chain.serial.as_bytes().to_vec().into(),
         not_after_unix_s: chain.validity.not_after_unix,
+        sha256: chain.leaf_sha256().to_vec().into(),
         ..entry
     })
 }

@@ -20,7 +20,7 @@ use subtle::ConstantTimeEq as _;
 use super::issue::ClientCertificateOrder;
 use super::options::seconds;
 use super::validate;
-use crate::ca_key_store::{CaRequestError, der, to_bytes};
+use crate::ca_key_store::{CaRequestError, der, key_digest, to_bytes};
 use crate::cluster::identity::u64_prefix;
 use crate::cluster::membership::MembershipError;
 use crate::handle::MemberHandle;
@@ -547,6 +547,7 @@ async fn sign(
             root: ca_state.issuer().map_or(0, |issuer| issuer.root),
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,
+            key_sha256: key_digest(&chain),
             ..MemberCaStatus::default()
         };
         handle

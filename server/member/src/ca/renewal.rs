@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kvorum_core::ca::CaState;
 use kvorum_pki::secret_files::ADMIN_PEM;
-use kvorum_pki::{CertificateChain, KeyPairChain, Validity, spki_sha256};
+use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, PkiError, Validity, spki_sha256};
 use kvorum_proto::etcdserverpb as pb;
 
 use super::options::{CaOptions, CertUse};
@@ -181,7 +181,9 @@ impl MemberCerts {
         let mut result = Ok(());
         for kind in &due {
             let subject = kind.subject(context.options, context.view.member_name);
-            let renewed = kind.issue(&issuer, context.keys, &subject, context.view.time)?;
+            let key = self.next_key(*kind, context.view)?;
+            let validity = kind.validity(context.keys.lifetimes, context.view.time);
+            let renewed = issuer.certify(key, &subject, &context.keys.domain, validity)?;
             let written = kind
                 .file()
                 .map_or(Ok(()), |file| files.write_bundle(file, &renewed));
@@ -202,6 +204,19 @@ impl MemberCerts {
         }
 
         result
+    }
+
+    /// Returns the key for a new certificate.
+    ///
+    /// The member's key changes only with the issuer. If the issuer is retired before this member can report a renewal,
+    /// its peers accept only the key that they have on record.
+    fn next_key(&self, kind: CertUse, view: &ClusterView<'_>) -> Result<KeyPair, PkiError> {
+        let node = self.node();
+        if kind == CertUse::Node && (!view.is_current || is_of_issuer(view.ca_state, &node.chain)) {
+            KeyPair::from_pkcs8(node.key.pkcs8())
+        } else {
+            KeyPair::generate()
+        }
     }
 
     /// Returns `true` if this member may sign its own certificates: it is a member, and not revoked.

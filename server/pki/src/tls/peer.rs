@@ -88,7 +88,7 @@ pub fn join_server_config(
     own: &KeyPairChain,
     trust_store: Arc<TrustStore>,
 ) -> Result<ServerConfig, rustls::Error> {
-    let chain = [&own.chain.certificates[..], &trust_store.roots].concat();
+    let chain = [&own.chain.certificates[..], &trust_store.all_roots()].concat();
     let mut verifier = ChainVerifier::of(trust_store, CertificatePurpose::Client);
     verifier.is_mandatory = false;
 

@@ -45,7 +45,8 @@ pub fn console_server_config(
     };
 
     let mut hints = RootCertStore::empty();
-    let cas = trust_store.roots.iter().chain(&trust_store.intermediates);
+    let roots = trust_store.all_roots();
+    let cas = roots.iter().chain(&trust_store.intermediates);
 
     // Unparsable certificates are skipped here; the verification reports them.
     hints.add_parsable_certificates(cas.cloned());

@@ -433,6 +433,76 @@ fn ca_and_client_certificates_are_not_interchangeable() {
 }
 
 #[test]
+fn retired_root_vouches_only_for_what_is_on_record() {
+    use CertificatePurpose::{Client, Peer};
+
+    let old = cluster();
+    let new = old.rotated();
+    let validity = Validity::from_now(NOW, DAY);
+    let alice = old.issue(&client("alice"), validity);
+    let member = old.issue(&member_subject(7), validity);
+    let member_key = crate::spki_sha256(member.chain.leaf()).expect("valid");
+    let mut trust_store = new.trust_store();
+    trust_store.retired = RetiredRoots {
+        roots: vec![old.root.certificate.clone()],
+        client_certificates: [alice.chain.leaf_sha256().to_vec()].into(),
+        member_keys: [(7, member_key.to_vec())].into(),
+    };
+    let sign = |key: &KeyPair, subject| {
+        let chain = old
+            .issuer
+            .sign(key.signing(), &subject, &old.domain, validity);
+        chain.expect("signed").certificates
+    };
+
+    for (chain, purpose) in [
+        (alice.chain.certificates.clone(), Client),
+        (sign(&member.key, member_subject(7)), Peer),
+        (new.chain(&client("bob")), Client),
+        (new.chain(&member_subject(8)), Peer),
+    ] {
+        trust_store.verify_chain(&chain, purpose).expect("accepted");
+    }
+
+    for (chain, purpose) in [
+        (old.chain(&client("alice")), Client),
+        (sign(&alice.key, client("alice")), Client),
+        (sign(&alice.key, admin("alice")), Client),
+        (sign(&member.key, admin("root")), Client),
+        (old.chain(&member_subject(7)), Peer),
+        (sign(&member.key, member_subject(8)), Peer),
+        // A root of the thief's own, cross-signed with the stolen key.
+        (old.rotated().chain(&member_subject(7)), Peer),
+    ] {
+        let verified = trust_store.verify_chain(&chain, purpose);
+        assert_eq!(verified, Err(CertificateError::NotOnRecord));
+    }
+}
+
+#[test]
+fn own_chain_retires_the_roots_before_it() {
+    let old = cluster();
+    let new = old.rotated();
+    let validity = Validity::from_now(NOW, DAY);
+    let own = new.issue(&member_subject(1), validity).chain;
+    let mut both = old.trust_store();
+    both.roots.push(new.root.certificate.clone());
+
+    for mut stale in [old.trust_store(), both] {
+        stale.catch_up_with(&own);
+        let verify = |chain: Vec<_>| stale.verify_chain(&chain, CertificatePurpose::Client);
+        verify(new.chain(&client("alice"))).expect("accepted");
+        let forged = verify(old.chain(&admin("root")));
+        assert_eq!(forged, Err(CertificateError::NotOnRecord));
+    }
+
+    let mut ahead = new.rotated().trust_store();
+    let before = ahead.clone();
+    ahead.catch_up_with(&own);
+    assert_eq!(ahead, before);
+}
+
+#[test]
 fn chain_verifies_with_both_roots_during_rotation() {
     let old = cluster();
     let rotated = old.rotated();

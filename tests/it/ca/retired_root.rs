@@ -1,0 +1,95 @@
+//! Once a rotation has switched the issuer, the old CA key signs nothing that a member accepts.
+
+use std::fs;
+use std::io::Read as _;
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
+
+use kvorum_pki::{CertificateSubject, KeyPair, KeyPairChain, TrustStore, Validity, csr, tls};
+use kvorum_tests::cli::{run_cli, succeeded};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, free_port, write_private};
+use kvorum_tests::tls::{Files, certificates};
+use kvorum_tests::until::{WAIT_TIMEOUT, until};
+use rustls::{ClientConnection, StreamOwned};
+
+use super::clock_skew::with_known_authority;
+use super::known_ca::{DAY_S, KnownCa, now};
+
+fn is_served(at: SocketAddr, files: &Files, path: &str) -> bool {
+    let host = format!("Host: {at}");
+    let response = files.request(at, &format!("GET {path}"), &[&host], "");
+    response.is_ok_and(|response| response.status == 200)
+}
+
+/// Returns `true` if the member completes the handshake of a peer, after which it sends its HTTP/2 settings.
+fn accepts_peer(member: &Member, ca: &KnownCa, peer: &KeyPairChain) -> bool {
+    let trust = TrustStore::new(ca.domain, certificates(&member.pki("ca.pem")));
+    let configs = tls::peer_tls_configs(peer, Arc::new(trust)).expect("valid");
+    let at = member.peer_address();
+    let connection = ClientConnection::new(configs.client, at.ip().into()).expect("valid");
+    let socket = TcpStream::connect(at).expect("listening");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("valid");
+    let mut stream = StreamOwned::new(connection, socket);
+    stream.read_exact(&mut [0]).is_ok()
+}
+
+#[test]
+fn retired_root_vouches_only_for_recorded_certificates() {
+    let dir = TestDir::new("retired-root");
+    let console = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let mut member = Member::with_ca(&dir, "a");
+    let ca = with_known_authority(&mut member, now());
+    member.set_flags([format!("--listen-console-url=https://{console}")]);
+    member.start();
+    let app_dir = dir.path().join("app");
+    let app = member.issue(&app_dir, "app", &[]);
+
+    // The thief signs an administrator certificate and a new key for the member.
+    let validity = Validity::from_now(now(), DAY_S);
+    let user = "root".to_owned();
+    let forged = ca.sign(&CertificateSubject::Admin { user }, validity);
+    let admin = Files::in_dir(&app_dir, "root");
+    write_private(&admin.key, forged.key.to_pem().as_bytes());
+    fs::write(&admin.cert, forged.chain.to_pem()).expect("written");
+    let peer = ca.node(&member.data_dir, validity);
+
+    // A renewal is authorized by the serial number alone, so it must not get past the handshake.
+    let reaches_renewal = |member: &Member| {
+        let request = csr::create(&KeyPair::generate().expect("random")).expect("signed");
+        let addresses = [member.address().to_string()];
+        let roots = certificates(&app.roots);
+        let renewed = kvorum_member::ca::renew(&forged, &roots, &addresses, request, true);
+        let error = renewed.expect_err("not listed").to_string();
+        error.contains("expired too long ago")
+    };
+    let forgeries = |member: &Member| {
+        [
+            is_served(member.address(), &admin, "/admin/v1/ca"),
+            is_served(console, &admin, "/"),
+            accepts_peer(member, &ca, &peer),
+            reaches_renewal(member),
+        ]
+    };
+    assert_eq!(forgeries(&member), [true; 4]);
+    let own = fs::read(member.pki("node.pem")).expect("exists");
+    let own = KeyPairChain::from_pem(&own).expect("valid");
+    assert!(accepts_peer(&member, &ca, &own));
+
+    member.run_ok(&["ca", "rotate"]);
+    until(|| {
+        let status = member.run_ok(&["ca", "status"]);
+        let is_retired = status.contains("step 4 of 5") && status.contains("root, retired");
+        is_retired.then_some(()).ok_or(status)
+    });
+    assert_eq!(forgeries(&member), [false; 4]);
+    assert!(is_served(member.address(), &app, "/version"));
+
+    member.kill();
+    member.start();
+    assert_eq!(forgeries(&member), [false; 4]);
+    assert!(is_served(member.address(), &app, "/version"));
+
+    let out_dir = format!("--out-dir={}", app_dir.display());
+    succeeded(&run_cli(dir.path(), &["cert", "renew", "app", &out_dir])).expect("on record");
+}
