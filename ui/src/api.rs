@@ -21,7 +21,7 @@ use kvorum_admin_api::{
     AuditPage, ByteString, CaResponse, ChangePasswordRequest, CreateJoinTokenRequest,
     CreateJoinTokenResponse, DeleteKeyRequest, Empty, ErrorBody, ErrorCode, KeyChangeResponse,
     KeyDetail, KeyHistory, KeyListing, LoginRequest, Overview, OverviewEvent, PutKeyRequest,
-    RevocationTarget, RevokeJoinTokenRequest, RotateCaRequest, Secret, SessionState,
+    RevocationTarget, RevokeJoinTokenRequest, RevokeRequest, RotateCaRequest, Secret, SessionState,
     SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest, base64,
 };
 use leptos::prelude::*;
@@ -193,8 +193,8 @@ pub(crate) async fn revoke_token(id: &str) -> Result<Empty, ApiError> {
 }
 
 /// Revokes a certificate or a user.
-pub(crate) async fn revoke(target: &RevocationTarget) -> Result<Empty, ApiError> {
-    post("/admin/v1/ca/revoke", target).await
+pub(crate) async fn revoke(request: &RevokeRequest) -> Result<Empty, ApiError> {
+    post("/admin/v1/ca/revoke", request).await
 }
 
 /// Undoes a revocation.

@@ -2,6 +2,8 @@
 //!
 //! Times are in Unix seconds. The only secret is the text of a newly created join token.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 
 use crate::Secret;
@@ -88,6 +90,10 @@ pub struct CertificateSummary {
     pub is_from_latest_root: bool,
     /// Whether the certificate is accepted.
     pub state: CertificateState,
+    /// Serial number of the first certificate in its series of renewals.
+    pub series: String,
+    /// Serial numbers of the certificates that it has replaced.
+    pub replaces: Vec<String>,
 }
 
 /// Whether a certificate is accepted, or why not.
@@ -205,8 +211,7 @@ pub struct Revocation {
     pub revoked_by: String,
 }
 
-/// Single certificate, or all certificates of a user. Request body of `POST /admin/v1/ca/revoke` and
-/// `POST /admin/v1/ca/unrevoke`.
+/// Single certificate, or all certificates of a user. Request body of `POST /admin/v1/ca/unrevoke`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -220,6 +225,109 @@ pub enum RevocationTarget {
 impl Default for RevocationTarget {
     fn default() -> Self {
         Self::User(String::new())
+    }
+}
+
+/// Request body of `POST /admin/v1/ca/revoke`, with either a serial number or a user.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct RevokeRequest {
+    /// Serial number of a certificate, in hexadecimal. The certificates that it has replaced are revoked too.
+    pub serial: Option<String>,
+    /// User, all of whose certificates are revoked.
+    pub user: Option<String>,
+    /// Confirms that the renewals of the certificate are revoked too. Required if one of them is current.
+    pub with_renewals: bool,
+}
+
+impl RevokeRequest {
+    /// Creates a request for a target.
+    #[must_use]
+    pub fn new(target: RevocationTarget, with_renewals: bool) -> Self {
+        let (serial, user) = match target {
+            RevocationTarget::Serial(serial) => (Some(serial), None),
+            RevocationTarget::User(user) => (None, Some(user)),
+        };
+        Self {
+            serial,
+            user,
+            with_renewals,
+        }
+    }
+}
+
+/// Index that tells which certificates a revocation affects.
+#[derive(Debug)]
+pub struct RevocationScopes<'a> {
+    by_serial: BTreeMap<&'a str, &'a CertificateSummary>,
+    by_series: BTreeMap<&'a str, Vec<&'a CertificateSummary>>,
+}
+
+impl<'a> RevocationScopes<'a> {
+    /// Indexes all listed certificates.
+    #[must_use]
+    pub fn new(certificates: &'a [CertificateSummary]) -> Self {
+        let mut by_serial = BTreeMap::new();
+        let mut by_series = BTreeMap::<_, Vec<_>>::new();
+        for certificate in certificates {
+            by_serial.insert(&*certificate.serial, certificate);
+            let series = by_series.entry(&*certificate.series).or_default();
+            series.push(certificate);
+        }
+        Self {
+            by_serial,
+            by_series,
+        }
+    }
+
+    /// Returns the accepted certificates that a revocation ends: those of a user, or a series of renewals and all series
+    /// that it has replaced.
+    #[must_use]
+    pub fn affected(&self, target: &RevocationTarget) -> Vec<&'a CertificateSummary> {
+        let mut affected: Vec<&CertificateSummary> = Vec::new();
+        match target {
+            RevocationTarget::User(user) => {
+                let all = self.by_serial.values();
+                let of_users = all.filter(|listed| listed.kind != CertificateKind::Member);
+                affected.extend(of_users.filter(|listed| listed.subject == *user));
+            }
+            RevocationTarget::Serial(serial) => {
+                let mut visited = BTreeSet::new();
+                let mut pending = vec![self.series_of(serial)];
+                while let Some(series) = pending.pop() {
+                    let unvisited = self
+                        .by_series
+                        .get(series)
+                        .filter(|_| visited.insert(series));
+                    for listed in unvisited.into_iter().flatten() {
+                        affected.push(listed);
+                        pending.extend(listed.replaces.iter().map(|old| self.series_of(old)));
+                    }
+                }
+            }
+        }
+
+        affected.retain(|listed| {
+            matches!(
+                listed.state,
+                CertificateState::Valid | CertificateState::Replaced
+            )
+        });
+        affected
+    }
+
+    /// Returns the renewal that has taken the place of a certificate, and would be revoked with it.
+    #[must_use]
+    pub fn current_renewal(&self, serial: &str) -> Option<&'a CertificateSummary> {
+        let mut series = self.by_series.get(self.series_of(serial))?.iter().copied();
+        series.find(|listed| listed.state == CertificateState::Valid && listed.serial != serial)
+    }
+
+    /// The first certificate of a series may no longer be listed.
+    fn series_of<'b>(&'b self, serial: &'b str) -> &'b str {
+        let listed = self.by_serial.get(serial);
+        listed.map_or(serial, |listed| &listed.series)
     }
 }
 

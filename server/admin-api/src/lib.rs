@@ -50,8 +50,8 @@ pub use ca::{
     BrowserCertificate, CaResponse, CertificateKind, CertificateState, CertificateSummary,
     ClusterCaStatus, CreateJoinTokenRequest, CreateJoinTokenResponse, IssueCertificateRequest,
     IssuedCertificate, JoinTokenRole, JoinTokenSummary, OldCertificate, PublicCertificateStatus,
-    Revocation, RevocationList, RevocationTarget, RevokeJoinTokenRequest, RootCertificate,
-    RotateCaRequest, RotationStage, RotationStatus, TokenState,
+    Revocation, RevocationList, RevocationScopes, RevocationTarget, RevokeJoinTokenRequest,
+    RevokeRequest, RootCertificate, RotateCaRequest, RotationStage, RotationStatus, TokenState,
 };
 pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;

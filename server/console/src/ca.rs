@@ -7,7 +7,8 @@ use axum::response::Response;
 use kvorum_admin::ca;
 use kvorum_admin_api::{
     CaResponse, CreateJoinTokenRequest, ErrorCode, IssueCertificateRequest,
-    PublicCertificateStatus, RevocationTarget, RevokeJoinTokenRequest, RotateCaRequest,
+    PublicCertificateStatus, RevocationTarget, RevokeJoinTokenRequest, RevokeRequest,
+    RotateCaRequest,
 };
 use kvorum_member::Administrator;
 use kvorum_pki::acme::AcmeStatus;
@@ -55,7 +56,7 @@ pub(crate) async fn revoke_token(
 
 pub(crate) async fn revoke(
     Acting(admin, actor): Acting,
-    JsonBody(request): JsonBody<RevocationTarget>,
+    JsonBody(request): JsonBody<RevokeRequest>,
 ) -> Result<Response, ApiError> {
     respond_empty(ca::revoke(admin, actor, request).await)
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_pki::Serial;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::{run_cli, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
@@ -340,4 +341,41 @@ async fn revoked_member_is_isolated() {
 
     // Retry, because the isolated member may have been the leader.
     until_async(async || rpc.call(put("k", "3")).await).await;
+}
+
+#[test]
+fn revocation_names_its_certificates_and_spares_a_renewal_unless_confirmed() {
+    let dir = TestDir::new("revoke-renewed");
+    let member = Member::with_ca(&dir, "a").started();
+    let out = dir.path().join("app");
+    let files = member.issue(&out, "app", &[]);
+    member.issue(&dir.path().join("other"), "app", &[]);
+    let serial = || {
+        let chain = kvorum_pki::CertificateChain::from_pem(&files.state());
+        chain.expect("valid").serial.to_string()
+    };
+    let renew = |data_dir: &std::path::Path| {
+        let out_dir = format!("--out-dir={}", out.display());
+        let output = run_cli(data_dir, &["cert", "renew", "app", &out_dir]);
+        assert!(output.status.success(), "{}", text(&output));
+        serial()
+    };
+
+    // An administrator replaces the first certificate, and its holder renews the second.
+    let first = serial();
+    let second = renew(&member.data_dir);
+    let third = renew(dir.path());
+
+    let rejected = member.run_cli(&["cert", "revoke", &second]);
+    assert!(!rejected.status.success());
+    assert!(text(&rejected).contains(&third), "{}", text(&rejected));
+    assert!(!member.run_ok(&["cert", "list"]).contains("revoked"));
+
+    let output = member.run_ok(&["cert", "revoke", &second, "--with-renewals"]);
+    assert_eq!(output.matches("no longer accepted").count(), 3, "{output}");
+    let list = member.run_ok(&["cert", "list"]);
+    assert_eq!(list.matches("revoked").count(), 3, "{list}");
+    for serial in [first, second, third] {
+        assert!(output.contains(&format!("accepted: {serial}")), "{output}");
+    }
 }

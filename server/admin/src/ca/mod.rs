@@ -5,8 +5,8 @@ mod status;
 use bytes::Bytes;
 use kvorum_admin_api::{
     BrowserCertificate, CreateJoinTokenRequest, CreateJoinTokenResponse, ErrorCode,
-    IssueCertificateRequest, IssuedCertificate, RevocationList, RevocationTarget, RotateCaRequest,
-    RotationStage, Secret, base64,
+    IssueCertificateRequest, IssuedCertificate, RevocationList, RevocationScopes, RevocationTarget,
+    RevokeRequest, RotateCaRequest, RotationStage, Secret, base64,
 };
 use kvorum_core::ca::CaError;
 use kvorum_member::Error;
@@ -56,14 +56,38 @@ pub async fn revoke_token(admin: Admin, actor: Actor, id: String) -> Result<(), 
 }
 
 /// Revokes a certificate with its renewals, or all certificates of a user.
-pub async fn revoke(
-    admin: Admin,
-    actor: Actor,
-    target: RevocationTarget,
-) -> Result<(), AdminError> {
-    change(admin, actor, CaChange::Revoke(subject(target)?))
+pub async fn revoke(admin: Admin, actor: Actor, request: RevokeRequest) -> Result<(), AdminError> {
+    let subject = match (request.serial, request.user) {
+        (Some(serial), None) => Subject::Serial(parse_serial(&serial)?),
+        (None, Some(user)) => Subject::User(user),
+        _ => return Err(AdminError::unprocessable("specify either serial or user")),
+    };
+    if let Subject::Serial(serial) = &subject
+        && !request.with_renewals
+    {
+        check_not_renewed(&admin, &Serial::from_bytes(serial).to_string()).await?;
+    }
+
+    change(admin, actor, CaChange::Revoke(subject))
         .await
         .map(drop)
+}
+
+/// Rejects the revocation of a certificate whose renewal is current. That revocation is right after a theft, because the
+/// thief may hold the renewal, but it locks out an application if it is meant as a cleanup.
+async fn check_not_renewed(admin: &Admin, serial: &str) -> Result<(), AdminError> {
+    let listed = status(admin).await.unwrap_or_default().certificates;
+    let Some(renewal) = RevocationScopes::new(&listed).current_renewal(serial) else {
+        return Ok(());
+    };
+
+    let message = format!(
+        "this would also revoke the renewal {}, which user {:?} may be using; nothing was revoked. A replaced \
+         certificate needs no revocation unless its key was exposed. In that case, run `kvorum cert revoke {serial} \
+         --with-renewals` and issue a new certificate",
+        renewal.serial, renewal.subject
+    );
+    Err(AdminError::new(ErrorCode::Conflict, message))
 }
 
 /// Undoes a revocation.

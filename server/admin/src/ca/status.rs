@@ -129,6 +129,7 @@ fn certificates(ca_state: &CaState, members: &[Member], now_s: i64) -> Vec<Certi
     };
     let summary = |serial: &Bytes, root: u64, not_after_unix_s| CertificateSummary {
         serial: Serial::from_bytes(serial).to_string(),
+        series: Serial::from_bytes(serial).to_string(),
         state: state(serial, root, not_after_unix_s),
         not_after_unix_s,
         is_from_latest_root: new_root.is_none_or(|new_root| new_root == root),
@@ -157,6 +158,10 @@ fn certificates(ca_state: &CaState, members: &[Member], now_s: i64) -> Vec<Certi
             },
             subject: entry.subject.clone(),
             issued_by: entry.issued_by.clone(),
+            series: Serial::from_bytes(&ca::first_serial(entry)).to_string(),
+            replaces: (entry.replaces.iter())
+                .map(|old| Serial::from_bytes(old).to_string())
+                .collect(),
             state: if ca_state.is_user_revoked(&entry.subject) {
                 CertificateState::Revoked
             } else {

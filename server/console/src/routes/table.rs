@@ -31,7 +31,7 @@ use kvorum_admin_api::{
     KeyHistory, KeyListing, KeyOutline, KeySearchPage, LeaderChange, LeaseRef, LeaseReport,
     LockReport, LogPage, LoginRequest, MemberProcess, MemberReport, Overview, OverviewEvent,
     PrefixDeletion, PrefixUsage, PutKeyRequest, RevisionTime, RevocationList, RevocationTarget,
-    RevokeJoinTokenRequest, RotateCaRequest, SessionState, SettingReport, SetupLink,
+    RevokeJoinTokenRequest, RevokeRequest, RotateCaRequest, SessionState, SettingReport, SetupLink,
     SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest, SlowRequest, SnapshotSummary,
     StatusReport, StopBulkChangeRequest, TailMessage, TrafficReport, UserChange, UsersResponse,
     WatchReport,
@@ -198,7 +198,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         || post(ca::revoke),
         || {
             json::<Empty>("Revokes a certificate or all certificates of a user")
-                .body::<RevocationTarget>()
+                .body::<RevokeRequest>()
         },
     ),
     changes(

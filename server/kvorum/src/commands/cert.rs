@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 use kvorum_admin_api::members::Membership;
 use kvorum_admin_api::{
     CertificateKind, CertificateState, CertificateSummary, Empty, IssueCertificateRequest,
-    IssuedCertificate, MemberRole, RevocationTarget, base64,
+    IssuedCertificate, MemberRole, RevocationScopes, RevocationTarget, RevokeRequest, base64,
 };
 use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, Serial, certificates_from_pem, csr};
 use rustls::pki_types::CertificateDer;
@@ -61,6 +61,9 @@ pub(crate) enum CertCommand {
         /// Allow a serial number or user that `kvorum cert list` does not show, such as a password-only user
         #[arg(long)]
         unlisted: bool,
+        /// Confirm that the certificate's current renewal is revoked too
+        #[arg(long, conflicts_with = "user")]
+        with_renewals: bool,
         #[command(flatten)]
         args: RevokeArgs,
     },
@@ -149,7 +152,11 @@ impl CertCommand {
                 _ => renew::run(&args),
             },
             Self::List { json, cluster } => list(&cluster.client()?, json),
-            Self::Revoke { unlisted, args } => revoke(&args, unlisted),
+            Self::Revoke {
+                unlisted,
+                with_renewals,
+                args,
+            } => revoke(&args, unlisted, with_renewals),
             Self::Unrevoke(args) => unrevoke(&args),
         }
     }
@@ -373,15 +380,24 @@ fn entry_json(certificate: &CertificateSummary) -> Value {
     })
 }
 
-fn revoke(args: &RevokeArgs, allow_unlisted: bool) -> Result<String> {
+fn revoke(args: &RevokeArgs, allow_unlisted: bool, with_renewals: bool) -> Result<String> {
     let (target, name) = revocation_target(args)?;
     let client = args.cluster.client()?;
+    let listed = ca_status(&client)?.certificates;
     if !allow_unlisted {
-        revoke_check::check(&target, &ca_status(&client)?.certificates)?;
+        revoke_check::check(&target, &listed)?;
     }
 
-    let Empty {} = client.post("/admin/v1/ca/revoke", &target)?;
-    Ok(format!("{name} is revoked on all members\n"))
+    let affected = RevocationScopes::new(&listed).affected(&target);
+    let request = RevokeRequest::new(target, with_renewals);
+    let Empty {} = client.post("/admin/v1/ca/revoke", &request)?;
+
+    let mut text = format!("{name} is revoked on all members\n");
+    for certificate in affected {
+        let [serial, kind, subject, state, ..] = entry_row(certificate);
+        text += &format!("  no longer accepted: {serial}, {kind} {subject}, was {state}\n");
+    }
+    Ok(text)
 }
 
 fn unrevoke(args: &RevokeArgs) -> Result<String> {

@@ -3,7 +3,7 @@
 use kvorum_admin_api::format;
 use kvorum_admin_api::{
     CertificateKind, CertificateState, CertificateSummary, ClusterCaStatus, Revocation,
-    RevocationTarget,
+    RevocationScopes, RevocationTarget,
 };
 use leptos::prelude::*;
 
@@ -33,7 +33,8 @@ pub(super) fn fetch(_: String) -> TablesFuture {
         let ca = ca.unwrap_or_default();
 
         let now_ms = api::now_ms();
-        let row = |certificate| certificate_row(certificate, &ca, now_ms);
+        let scopes = RevocationScopes::new(&ca.certificates);
+        let row = |certificate| certificate_row(certificate, &ca, &scopes, now_ms);
         let mut tables = vec![DataTable {
             title: "Certificates".to_owned(),
             columns: &[
@@ -64,6 +65,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
 fn certificate_row(
     certificate: &CertificateSummary,
     ca: &ClusterCaStatus,
+    scopes: &RevocationScopes<'_>,
     now_ms: u64,
 ) -> TableRow {
     let CertificateSummary {
@@ -95,8 +97,6 @@ fn certificate_row(
     };
     let expires = Cell::Text(format_expiry(unix_ms, left_ms.max(DAY_MS)), remaining);
 
-    let target = RevocationTarget::Serial(serial.clone());
-    let revoke = CaAction::Revoke(target, format!("the certificate of {subject}"), is_member);
     TableRow {
         id: format!("certificate {serial} of {subject}"),
         cells: vec![
@@ -114,8 +114,29 @@ fn certificate_row(
         actions: if certificate.state.is_revoked() {
             Vec::new()
         } else {
-            vec![("Revoke", revoke.into())]
+            vec![("Revoke", revoke_action(certificate, scopes).into())]
         },
+    }
+}
+
+fn revoke_action(certificate: &CertificateSummary, scopes: &RevocationScopes<'_>) -> CaAction {
+    let serial = certificate.serial.clone();
+    let affected = scopes.affected(&RevocationTarget::Serial(serial.clone()));
+    let others = affected.into_iter().filter(|other| other.serial != serial);
+    let describe = |other: &CertificateSummary| match other.state {
+        CertificateState::Valid => format!(
+            "the current certificate {}, which the client may be using",
+            abbreviate(&other.serial)
+        ),
+        _ => format!("the replaced certificate {}", abbreviate(&other.serial)),
+    };
+
+    CaAction::Revoke {
+        others: others.map(describe).collect(),
+        with_renewals: scopes.current_renewal(&serial).is_some(),
+        subject: certificate.subject.clone(),
+        is_member: certificate.kind == CertificateKind::Member,
+        serial,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Confirmations for cluster CA actions.
 
-use kvorum_admin_api::{Empty, RevocationTarget, RotateCaRequest};
+use kvorum_admin_api::{Empty, RevocationTarget, RevokeRequest, RotateCaRequest};
 
 use crate::api::{self, ApiError};
 use crate::components::Confirmation;
@@ -11,8 +11,16 @@ const CHALLENGE_LEN: usize = 8;
 /// Cluster CA action that requires confirmation.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum CaAction {
-    /// Revoke a certificate or user. Holds its display name and whether it is a member certificate.
-    Revoke(RevocationTarget, String, bool),
+    /// Revoke a certificate.
+    Revoke {
+        serial: String,
+        subject: String,
+        is_member: bool,
+        /// Descriptions of the other certificates that are revoked with it.
+        others: Vec<String>,
+        /// One of those is its current renewal.
+        with_renewals: bool,
+    },
     /// Undo a revocation.
     Allow(RevocationTarget, String),
     /// Revoke a join token.
@@ -26,7 +34,7 @@ pub(super) enum CaAction {
 impl CaAction {
     fn title(&self) -> String {
         match self {
-            Self::Revoke(_, name, _) => format!("Revoke {name}?"),
+            Self::Revoke { subject, .. } => format!("Revoke the certificate of {subject}?"),
             Self::Allow(_, name) => format!("Reinstate {name}?"),
             Self::RevokeToken(_) => "Revoke token?".to_owned(),
             Self::Rotate(_) => "Rotate root CA?".to_owned(),
@@ -36,11 +44,13 @@ impl CaAction {
 
     fn text(&self) -> &'static str {
         match self {
-            Self::Revoke(_, _, true) => {
+            Self::Revoke {
+                is_member: true, ..
+            } => {
                 "All members reject the certificate within seconds. Its member is disconnected from the cluster until \
                  it rejoins with a token. Make sure that the remaining members have a quorum."
             }
-            Self::Revoke(_, _, false) => {
+            Self::Revoke { .. } => {
                 "All members reject the certificate within seconds and close its connections, including watches."
             }
             Self::Allow(..) => "Clients can connect with it again immediately, until it expires.",
@@ -63,7 +73,7 @@ impl CaAction {
 
     fn confirm_label(&self) -> &'static str {
         match self {
-            Self::Revoke(..) => "Revoke",
+            Self::Revoke { .. } => "Revoke",
             Self::Allow(..) => "Reinstate",
             Self::RevokeToken(_) => "Revoke",
             Self::Rotate(_) => "Rotate root CA",
@@ -73,13 +83,19 @@ impl CaAction {
 
     /// Returns the equivalent shell command.
     fn command(&self) -> String {
-        let cert_command = |verb: &str, target: &RevocationTarget| match target {
-            RevocationTarget::Serial(serial) => format!("kvorum cert {verb} {serial}"),
-            RevocationTarget::User(user) => format!("kvorum cert {verb} --user {user}"),
-        };
         match self {
-            Self::Revoke(target, ..) => cert_command("revoke", target),
-            Self::Allow(target, _) => cert_command("unrevoke", target),
+            Self::Revoke {
+                serial,
+                with_renewals: true,
+                ..
+            } => format!("kvorum cert revoke {serial} --with-renewals"),
+            Self::Revoke { serial, .. } => format!("kvorum cert revoke {serial}"),
+            Self::Allow(RevocationTarget::Serial(serial), _) => {
+                format!("kvorum cert unrevoke {serial}")
+            }
+            Self::Allow(RevocationTarget::User(user), _) => {
+                format!("kvorum cert unrevoke --user {user}")
+            }
             Self::RevokeToken(id) => format!("kvorum token revoke {id}"),
             Self::Rotate(_) => "kvorum ca rotate".to_owned(),
             Self::Force(_, false) => "kvorum ca rotate --skip-unreachable".to_owned(),
@@ -99,7 +115,14 @@ impl CaAction {
 
     async fn run(self) -> Result<Empty, ApiError> {
         match self {
-            Self::Revoke(target, ..) => api::revoke(&target).await,
+            Self::Revoke {
+                serial,
+                with_renewals,
+                ..
+            } => {
+                let target = RevocationTarget::Serial(serial);
+                api::revoke(&RevokeRequest::new(target, with_renewals)).await
+            }
             Self::Allow(target, _) => api::unrevoke(&target).await,
             Self::RevokeToken(id) => api::revoke_token(&id).await,
             Self::Rotate(confirm) => {
@@ -125,7 +148,12 @@ impl CaAction {
 impl From<CaAction> for Confirmation {
     fn from(action: CaAction) -> Self {
         let title = action.title();
-        let text = action.text().to_owned();
+        let text = match &action {
+            CaAction::Revoke { others, .. } if !others.is_empty() => {
+                format!("{} This also revokes {}.", action.text(), others.join(", "))
+            }
+            _ => action.text().to_owned(),
+        };
         let confirm_label = action.confirm_label();
         let command = action.command();
         let required_text = action.required_text();
