@@ -145,6 +145,8 @@ await check("rotates the root CA after typed confirmation", async () => {
   await capture("rotating");
   // The rotation now waits for clients to renew, so force it.
   await authority.locator('li[data-state="now"]').filter({ hasText: "Reissue client" }).waitFor({ timeout: 60_000 });
+  await authority.getByText("Old root CA trust ends, at the latest").waitFor();
+  await authority.getByRole("listitem").filter({ hasText: "The rotation waits until" }).first().waitFor();
   await button("Force rotation").click();
   await field("Confirmation").fill(domain.slice(0, 8));
   await dialog.getByRole("button", { name: "Force rotation" }).click();

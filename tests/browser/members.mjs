@@ -223,6 +223,8 @@ async function mockCluster(page, own, members, changes) {
     tokens: [],
     revocations: [],
     rotation: null,
+    cross_signed_roots: 0,
+    is_cross_signing_full: false,
     members_missing_roots: [],
     is_stale: false,
   };

@@ -34,10 +34,33 @@ pub struct ClusterCaStatus {
     pub revocations: Vec<Revocation>,
     /// Root rotation in progress.
     pub rotation: Option<RotationStatus>,
+    /// Number of earlier roots with which clients can still verify the members.
+    pub cross_signed_roots: usize,
+    /// True if the next rotation drops the oldest of those.
+    pub is_cross_signing_full: bool,
     /// IDs of the members that do not trust all roots.
     pub members_missing_roots: Vec<String>,
     /// True if the member has no quorum, and reports its last known state.
     pub is_stale: bool,
+}
+
+impl ClusterCaStatus {
+    /// Says what past rotations mean for clients that have not reloaded their roots; `None` before the first one.
+    #[must_use]
+    pub fn client_restart_note(&self) -> Option<String> {
+        let rotations = self.cross_signed_roots;
+        if self.is_cross_signing_full {
+            return Some(format!(
+                "Before the next rotation, restart with the current ca.crt all clients that have been running for the \
+                 last {rotations} rotations: they would no longer trust the members."
+            ));
+        }
+
+        (rotations > 0).then(|| {
+            "Clients with an earlier ca.crt keep working. If a CA key was exposed, restart them with the current one."
+                .to_owned()
+        })
+    }
 }
 
 /// Root certificate.
@@ -52,8 +75,22 @@ pub struct RootCertificate {
     pub added_unix_s: i64,
     /// Expiry time.
     pub not_after_unix_s: i64,
-    /// True if new certificates are issued under this root.
-    pub is_active: bool,
+    /// What the root is trusted for.
+    pub state: RootState,
+}
+
+/// Role of a trusted root.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum RootState {
+    /// Added by a rotation, and not yet used for new certificates.
+    New,
+    /// New certificates are issued under this root.
+    #[default]
+    Active,
+    /// Trusted only for the listed certificates, until the rotation ends.
+    Retired,
 }
 
 /// Type of a certificate's holder.
@@ -363,9 +400,7 @@ pub struct RotationStatus {
     pub pending_members: Vec<String>,
     /// Names of members that are currently unreachable. The old root is not removed while there are any.
     pub unreachable_members: Vec<String>,
-    /// Users whose certificates were all issued under the old root.
-    pub old_users: Vec<String>,
-    /// End of the grace period; 0 before it starts.
+    /// Latest end of the grace period; 0 before it starts.
     pub grace_until_unix_s: i64,
     /// Certificates of the old root that delay the end of the rotation.
     pub old_certificates: Vec<OldCertificate>,
@@ -377,8 +412,8 @@ pub struct RotationStatus {
 pub struct OldCertificate {
     /// The certificate.
     pub certificate: CertificateSummary,
-    /// True for a member's `pki/admin.crt`, which that member renews.
-    pub is_member_issued: bool,
+    /// Why the rotation waits for it, and what to do.
+    pub next_step: String,
     /// Time of its last use since it was replaced.
     pub last_used_unix_s: Option<i64>,
     /// Time until which the rotation waits for it, extended by each use; `None` if it has not been replaced.

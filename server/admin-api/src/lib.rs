@@ -51,7 +51,8 @@ pub use ca::{
     ClusterCaStatus, CreateJoinTokenRequest, CreateJoinTokenResponse, IssueCertificateRequest,
     IssuedCertificate, JoinTokenRole, JoinTokenSummary, OldCertificate, PublicCertificateStatus,
     Revocation, RevocationList, RevocationScopes, RevocationTarget, RevokeJoinTokenRequest,
-    RevokeRequest, RootCertificate, RotateCaRequest, RotationStage, RotationStatus, TokenState,
+    RevokeRequest, RootCertificate, RootState, RotateCaRequest, RotationStage, RotationStatus,
+    TokenState,
 };
 pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;

@@ -138,8 +138,7 @@ fn assert_permanently_revoked(cluster: &Cluster, serial: &str, id: &str) {
 async fn rotate_root_ignoring(cluster: &Cluster, serial: &str) {
     cluster.members[0].run_ok(&["ca", "rotate", "--grace", "1h"]);
     // Wait until the members have renewed their own certificates.
-    let output =
-        wait_for_ca_status(&cluster.members[0], "redistribute pki/admin.* from member").await;
+    let output = wait_for_ca_status(&cluster.members[0], "replaced and not seen in use").await;
     assert!(output.contains("step 4 of 5"), "{output}");
     assert!(!output.contains(serial), "{output}");
     assert!(output.contains("--end-grace"), "{output}");

@@ -1,5 +1,6 @@
 //! Cluster CA: status, join tokens, revocation and root CA rotation. Every attempted change is audited.
 
+mod next_step;
 mod status;
 
 use bytes::Bytes;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kvorum_admin_api::{
     CertificateKind, CertificateState, CertificateSummary, ClusterCaStatus, JoinTokenRole,
-    JoinTokenSummary, OldCertificate, Revocation, RevocationTarget, RootCertificate, RotationStage,
-    RotationStatus, TokenState,
+    JoinTokenSummary, OldCertificate, Revocation, RevocationTarget, RootCertificate, RootState,
+    RotationStage, RotationStatus, TokenState,
 };
 use kvorum_core::ca::{self, CaState};
 use kvorum_member::MemberHandle;
@@ -15,6 +15,7 @@ use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{self, JoinToken, RootCaRecord, TokenRole, revocation::Subject};
 use rustls::pki_types::CertificateDer;
 
+use super::next_step::next_step;
 use crate::context::Admin;
 use crate::time::unix_s;
 
@@ -66,6 +67,7 @@ fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> Cluste
     let missing_roots =
         statuses.filter(|status| status.bundle_version != ca_state.bundle_version());
     let certificates = certificates(ca_state, &members, handle.time().now_s());
+    let cross_signed_roots = ca_state.issuer().map_or(0, |issuer| issuer.cross_der.len());
 
     ClusterCaStatus {
         domain: format!("{:x}", ca_state.trust_domain()),
@@ -77,6 +79,8 @@ fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> Cluste
         members_missing_roots: missing_roots
             .map(|status| format!("{:x}", status.member_id))
             .collect(),
+        cross_signed_roots,
+        is_cross_signing_full: cross_signed_roots >= ca::CROSS_SIGNED_MAX,
         is_stale,
     }
 }
@@ -98,7 +102,13 @@ fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
             added_unix_s: root.added_unix_s,
             not_after_unix_s: Validity::from_certificate(&der)
                 .map_or(0, |validity| validity.not_after_unix),
-            is_active: signing == Some(root.id),
+            state: if ca_state.is_retired(root.id) {
+                RootState::Retired
+            } else if signing == Some(root.id) {
+                RootState::Active
+            } else {
+                RootState::New
+            },
         }
     };
     ca_state.roots.values().map(row).collect()
@@ -242,7 +252,7 @@ fn rotation(
                 .iter()
                 .find(|listed| listed.serial == serial)?
                 .clone(),
-            is_member_issued: ca::self_issuer(entry).is_some(),
+            next_step: next_step(entry, old.until_unix_s, stage),
             last_used_unix_s: Some(entry.seen_unix_s).filter(|time| *time > 0),
             wait_until_unix_s: Some(old.until_unix_s).filter(|time| *time > 0),
         })
@@ -255,7 +265,6 @@ fn rotation(
         started_unix_s: rotation.started_unix_s,
         pending_members: names(&progress.waiting_members),
         unreachable_members: names(&unreachable_members.collect::<Vec<_>>()),
-        old_users: progress.old_users,
         grace_until_unix_s: progress.grace_until_unix_s,
     })
 }

@@ -1,8 +1,6 @@
 //! Rotation of the root CA. The stage is computed from replicated state, so a new leader continues where the previous
 //! one stopped.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
     CaRotation, MemberCaStatus, RootCaRecord, RotationBegin, RotationForce, RotationProgress,
@@ -83,16 +81,14 @@ impl CaState {
 
         let old_certificates =
             self.old_certificates_in_use(rotation, issuer.since_unix_s, now_unix_s);
-        let users = old_certificates.iter().flat_map(|old| &old.certificate);
-        let last_expiry = users
-            .clone()
+        let certificates = old_certificates.iter().flat_map(|old| &old.certificate);
+        let last_expiry = certificates
             .map(|certificate| certificate.not_after_unix_s)
             .max();
         let grace_until_unix_s = match last_expiry.filter(|_| rotation.waits_for_clients) {
             Some(last_expiry) => last_expiry,
             None => issuer.since_unix_s.saturating_add(rotation.grace_s),
         };
-        let users: BTreeSet<&String> = users.map(|certificate| &certificate.subject).collect();
 
         let is_over = rotation.end_grace || now_unix_s >= grace_until_unix_s;
         let stage = if is_over || old_certificates.is_empty() {
@@ -102,7 +98,6 @@ impl CaState {
         };
 
         RotationProgress {
-            old_users: users.into_iter().cloned().collect(),
             old_certificates,
             grace_until_unix_s,
             ..progress(stage, Vec::new())

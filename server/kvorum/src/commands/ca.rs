@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use kvorum_admin_api::{
-    BrowserCertificate, CertificateKind, ClusterCaStatus, Empty, RevocationList, RotateCaRequest,
+    BrowserCertificate, CertificateKind, ClusterCaStatus, Empty, RevocationList, RootState,
+    RotateCaRequest,
 };
 use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::CA_PEM;
@@ -176,7 +177,17 @@ fn rotate(args: &RotateArgs) -> Result<String> {
 fn format_status(status: &ClusterCaStatus) -> String {
     let mut lines = format!("trust domain {}\n", status.domain);
     for root in &status.roots {
-        lines += &format!("root, {}\n", time::format_expiry(root.not_after_unix_s));
+        let state = match root.state {
+            RootState::New => "new, issues no certificates yet".to_owned(),
+            RootState::Active => time::format_expiry(root.not_after_unix_s),
+            RootState::Retired => {
+                "retired, trusted only for listed certificates until the rotation ends".to_owned()
+            }
+        };
+        lines += &format!("root, {state}\n");
+    }
+    if let Some(note) = status.client_restart_note() {
+        lines += &format!("  {note}\n");
     }
 
     let members = status.certificates.iter();

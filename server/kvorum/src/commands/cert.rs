@@ -30,7 +30,7 @@ use crate::host::sudo;
 pub(super) use enroll::enroll;
 use output_files::{CreatedDirs, OutputFiles};
 pub(super) use output_files::{absolute, check_file_name, write_public};
-pub(super) use usage_hint::operand;
+use usage_hint::operand;
 
 const CLIENT_HELP: &str = "\
 The private key is generated locally and never leaves this host. The command prints the matching

@@ -61,8 +61,9 @@ pub(super) fn CaCards(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl I
 fn Cards(ca: CaResponse, confirm: ConfirmContext) -> impl IntoView {
     let cluster_ca = match ca.cluster_ca {
         Some(status) => {
+            let note = status.client_restart_note();
             let ClusterCaStatus { domain, roots, rotation, .. } = status;
-            view! { <RootCaCard domain roots rotation confirm/> }.into_any()
+            view! { <RootCaCard domain roots rotation note confirm/> }.into_any()
         }
         None => view! {
             <EmptyView

@@ -84,6 +84,7 @@ fn certificate_row(
         _ if certificate.state.is_revoked() => ("critical", "Revoked"),
         0 => ("critical", "Expired"),
         _ if certificate.state == CertificateState::RootRemoved => ("critical", "Root removed"),
+        _ if certificate.state == CertificateState::Replaced => ("good", "Replaced"),
         _ if ca.rotation.is_some() && !certificate.is_from_latest_root => ("warning", "Old root"),
         1..EXPIRY_WARNING_MS => ("warning", "Expires soon"),
         _ => ("good", "Valid"),

@@ -59,7 +59,7 @@ impl CaAction {
             }
             Self::Rotate(_) => {
                 "Members add a new root CA, reissue their certificates, and remove the old root once no valid \
-                 certificate depends on it, including client certificates. There is no downtime."
+                 certificate depends on it, including client certificates. Running clients need no restart."
             }
             Self::Force(_, false) => {
                 "The rotation skips unreachable members. They will need new certificates to rejoin the cluster."

@@ -1,6 +1,6 @@
 //! Root CA and the progress of its rotation.
 
-use kvorum_admin_api::{RootCertificate, RotationStage, RotationStatus};
+use kvorum_admin_api::{OldCertificate, RootCertificate, RootState, RotationStage, RotationStatus};
 use leptos::prelude::*;
 
 use super::certificates::ExpiryTime;
@@ -16,9 +16,14 @@ pub(super) fn RootCaCard(
     domain: String,
     roots: Vec<RootCertificate>,
     rotation: Option<RotationStatus>,
+    /// Advice about clients that have loaded an earlier root.
+    note: Option<String>,
     confirm: ConfirmContext,
 ) -> impl IntoView {
     let copied = domain.clone();
+    let grace_until_unix_s = rotation
+        .as_ref()
+        .map_or(0, |rotation| rotation.grace_until_unix_s);
     let rotation_domain = domain.clone();
     let rotation_view = match rotation {
         Some(rotation) => view! { <Progress rotation domain=rotation_domain confirm/> }.into_any(),
@@ -40,18 +45,33 @@ pub(super) fn RootCaCard(
                         <CopyButton text=Signal::derive(move || copied.clone()) subject="trust domain"/>
                     </dd>
                 </div>
-                {roots.into_iter().map(root).collect_view()}
+                {roots.into_iter().map(|row| root(row, grace_until_unix_s)).collect_view()}
             </dl>
+            {note.map(|note| view! { <p class="muted small">{note}</p> })}
             {rotation_view}
         </section>
     }
 }
 
-fn root(row: RootCertificate) -> impl IntoView {
-    let label = if row.is_active {
-        "Root CA"
-    } else {
-        "Inactive root CA"
+fn root(row: RootCertificate, grace_until_unix_s: i64) -> impl IntoView {
+    let date = |unix_s| view! { <ExpiryTime unix_s/> }.into_any();
+    let (label, end_label, end) = match row.state {
+        RootState::New => (
+            "New root CA",
+            "New root CA expires",
+            date(row.not_after_unix_s),
+        ),
+        RootState::Active => ("Root CA", "Root CA expires", date(row.not_after_unix_s)),
+        RootState::Retired if grace_until_unix_s > 0 => (
+            "Old root CA",
+            "Old root CA trust ends, at the latest",
+            date(grace_until_unix_s),
+        ),
+        RootState::Retired => (
+            "Old root CA",
+            "Old root CA trust ends",
+            "with the rotation".into_any(),
+        ),
     };
     let full = row.fingerprint.clone();
     let shown = format!(
@@ -68,7 +88,7 @@ fn root(row: RootCertificate) -> impl IntoView {
                 <CopyButton text=Signal::derive(move || full.clone()) subject="root CA fingerprint"/>
             </dd>
         </div>
-        <div><dt>{label} " expires"</dt><dd><ExpiryTime unix_s=row.not_after_unix_s/></dd></div>
+        <div><dt>{end_label}</dt><dd>{end}</dd></div>
     }
 }
 
@@ -101,8 +121,10 @@ fn Progress(rotation: RotationStatus, domain: String, confirm: ConfirmContext) -
         let names = names.join(", ");
         (!names.is_empty()).then(|| view! { <div><dt>{label}</dt><dd>{names}</dd></div> })
     };
-    let grace = (rotation.grace_until_unix_s > 0).then(|| {
-        view! { <div><dt>"Grace period ends"</dt><dd><ExpiryTime unix_s=rotation.grace_until_unix_s/></dd></div> }
+    let old = &rotation.old_certificates;
+    let certificates = (!old.is_empty()).then(|| {
+        let items = old.iter().map(old_certificate).collect_view();
+        view! { <h3>"Certificates of the old root"</h3><ul>{items}</ul> }
     });
     let started_by = format!("Started by {}", rotation.started_by);
 
@@ -112,11 +134,27 @@ fn Progress(rotation: RotationStatus, domain: String, confirm: ConfirmContext) -
         <dl class="facts">
             {list("Waiting for", &rotation.pending_members)}
             {list("Unreachable", &rotation.unreachable_members)}
-            {list("Users with only old certificates", &rotation.old_users)}
-            {grace}
         </dl>
+        {certificates}
         <p class="muted small">{started_by} " " <RelativeTime unix_ms=rotation.started_unix_s.saturating_mul(1000)/></p>
         <p class="pager"><button on:click=force>"Force rotation"</button></p>
+    }
+}
+
+fn old_certificate(old: &OldCertificate) -> impl IntoView + use<> {
+    let certificate = &old.certificate;
+    // The advice marks commands with backticks.
+    let parts = old.next_step.split('`').map(str::to_owned).enumerate();
+    let parts = parts.map(|(index, part)| match index % 2 {
+        0 => part.into_any(),
+        _ => view! { <code>{part}</code> }.into_any(),
+    });
+    view! {
+        <li>
+            <strong title=certificate.serial.clone()>{certificate.subject.clone()}</strong>
+            ": "
+            {parts.collect_view()}
+        </li>
     }
 }
 

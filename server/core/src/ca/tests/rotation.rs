@@ -1,11 +1,19 @@
 //! Tests of root rotations: their stages, and what delays them.
 
 use kvorum_proto::kvorumpb::{
-    CertificateEntry, CertificatesSeen, RotationForce, ca_op::Op, revocation::Subject,
+    CertificateEntry, CertificatesSeen, RotationForce, RotationProgress, ca_op::Op,
+    revocation::Subject,
 };
 
 use super::{Cluster, DAY, NOW, ack, bytes, certificate, deny, renewed};
 use crate::ca::{CaError, RotationStage, SEEN_CERTIFICATES_MAX};
+
+/// Returns the user of each certificate that the rotation waits for.
+fn old_users(progress: &RotationProgress) -> Vec<&str> {
+    let old = progress.old_certificates.iter();
+    let certificates = old.flat_map(|old| &old.certificate);
+    certificates.map(|entry| &*entry.subject).collect()
+}
 
 #[test]
 fn waits_for_all_certificates_of_user() {
@@ -27,7 +35,7 @@ fn waits_for_all_certificates_of_user() {
     for (serial, old) in [(4, 1), (5, 2), (6, 2)] {
         cluster.must_apply(renewed(serial, old, "apiserver"));
         let progress = cluster.ca.rotation_progress(&cluster.members, cluster.now);
-        assert_eq!(progress.old_users, ["apiserver"]);
+        assert_eq!(old_users(&progress), ["apiserver"; 3]);
     }
 
     cluster.must_apply(renewed(8, 3, "apiserver"));
@@ -224,7 +232,7 @@ fn passes_through_all_stages() {
     cluster.ack_all(2);
     let progress = cluster.ca.rotation_progress(&cluster.members, NOW);
     assert_eq!(progress.stage(), RotationStage::ClientGracePeriod);
-    assert_eq!(progress.old_users, ["ann"]);
+    assert_eq!(old_users(&progress), ["ann"]);
     assert_eq!(progress.grace_until_unix_s, NOW + 30 * DAY);
     assert_eq!(cluster.drop_old(), Err(CaError::RotationNotReady));
 
@@ -232,7 +240,7 @@ fn passes_through_all_stages() {
     cluster.must_apply(renewed(2, 1, "ann"));
     let progress = cluster.ca.rotation_progress(&cluster.members, NOW);
     assert_eq!(
-        (progress.stage(), progress.old_users.len()),
+        (progress.stage(), progress.old_certificates.len()),
         (RotationStage::ClientGracePeriod, 1)
     );
     assert_eq!(cluster.drop_old(), Err(CaError::RotationNotReady));

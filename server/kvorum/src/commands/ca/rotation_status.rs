@@ -2,7 +2,6 @@
 
 use kvorum_admin_api::{CertificateKind, OldCertificate, RotationStage, RotationStatus};
 
-use super::super::cert::operand;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
 
@@ -54,13 +53,13 @@ pub(super) fn format_status(status: Option<&RotationStatus>) -> String {
     }
 
     for old in &status.old_certificates {
-        lines.push_str(&format_certificate(old, is_grace_over));
+        lines.push_str(&format_certificate(old));
     }
 
     lines
 }
 
-fn format_certificate(old: &OldCertificate, is_grace_over: bool) -> String {
+fn format_certificate(old: &OldCertificate) -> String {
     let certificate = &old.certificate;
     let user = &certificate.subject;
     let serial = &certificate.serial;
@@ -69,42 +68,16 @@ fn format_certificate(old: &OldCertificate, is_grace_over: bool) -> String {
         _ => "client",
     };
     let issuer = if certificate.issued_by.is_empty() {
-        "unknown".to_owned()
+        "unknown"
     } else {
-        escape_for_terminal(&certificate.issued_by)
+        &certificate.issued_by
     };
 
-    let is_member_issued = old.is_member_issued;
-    let replace = if is_member_issued {
-        format!("redistribute pki/admin.* from {issuer}")
-    } else {
-        format!(
-            "run `kvorum cert renew {}` on the client's host",
-            operand(user)
-        )
-    };
-
-    let revoke = format!("run `kvorum cert revoke {serial}` if it is no longer used");
-    let advice = match (old.wait_until_unix_s, is_member_issued) {
-        _ if is_grace_over => format!("will be rejected once the old root is removed: {replace}"),
-        (None, true) => {
-            format!("{issuer} renews it automatically; if that member was removed, {revoke}")
-        }
-        (None, false) => format!("{replace}, or {revoke}"),
-        (Some(until), _) => {
-            let until = time::format_utc(until);
-            let usage = match old.last_used_unix_s {
-                None => "not used since".to_owned(),
-                Some(seen) => format!("last used at {}", time::format_utc(seen)),
-            };
-            format!(
-                "replaced, {usage}; the rotation waits until {until}, or longer if it is used again; in that case, \
-                 {replace}, or {revoke}"
-            )
-        }
-    };
-    let user = escape_for_terminal(user);
-    format!("  {user}, {kind}, {serial}, issued by {issuer}: {advice}\n")
+    let line = format!(
+        "  {user}, {kind}, {serial}, issued by {issuer}: {}",
+        old.next_step
+    );
+    escape_for_terminal(&line) + "\n"
 }
 
 #[cfg(test)]
@@ -113,90 +86,43 @@ mod tests {
 
     use super::*;
 
-    fn old(kind: CertificateKind, by: &str, until_unix_s: i64) -> OldCertificate {
-        OldCertificate {
-            certificate: CertificateSummary {
-                serial: "ab".into(),
-                kind,
-                subject: "app".into(),
-                issued_by: by.into(),
-                ..CertificateSummary::default()
-            },
-            is_member_issued: by.starts_with("member "),
-            last_used_unix_s: None,
-            wait_until_unix_s: Some(until_unix_s).filter(|time| *time > 0),
-        }
-    }
-
     #[test]
     fn lists_blockers_with_remedies() {
         assert_eq!(format_status(None), "no rotation in progress\n");
 
-        let serial = "ab";
-        let status = |old| RotationStatus {
+        let old = OldCertificate {
+            certificate: CertificateSummary {
+                serial: "ab".into(),
+                kind: CertificateKind::Client,
+                subject: "app".into(),
+                issued_by: "root".into(),
+                ..CertificateSummary::default()
+            },
+            next_step: "renew it".into(),
+            ..OldCertificate::default()
+        };
+        let mut status = RotationStatus {
             stage: RotationStage::ClientGracePeriod,
             pending_members: vec!["ff".into()],
             grace_until_unix_s: 60,
             old_certificates: vec![old],
             ..RotationStatus::default()
         };
-        let assert_contains = |status: &RotationStatus, parts: &[&str]| {
-            let lines = format_status(Some(status));
-            for part in parts {
-                assert!(lines.contains(part), "{part:?} is not in {lines}");
-            }
-        };
-
-        let revoke = format!("`kvorum cert revoke {serial}`");
-        let client = status(old(CertificateKind::Client, "root", 0));
-        assert_contains(
-            &client,
-            &[
-                "step 4 of 5",
-                "member ff",
-                "until 1970-01-01T00:01:00Z",
-                "--skip-unreachable",
-                "--end-grace",
-                &format!("app, client, {serial}, issued by root: run `kvorum cert renew app` on"),
-                &revoke,
-            ],
-        );
-
-        let mut dashed = client.clone();
-        for old in &mut dashed.old_certificates {
-            old.certificate.subject = "-a b".into();
+        let lines = format_status(Some(&status));
+        for part in [
+            "step 4 of 5",
+            "member ff",
+            "until 1970-01-01T00:01:00Z",
+            "--skip-unreachable",
+            "--end-grace",
+            "app, client, ab, issued by root: renew it",
+        ] {
+            assert!(lines.contains(part), "{part:?} is not in {lines}");
         }
 
-        assert_contains(&dashed, &["`kvorum cert renew -- '-a b'` on"]);
-        dashed.stage = RotationStage::RemoveOldRoot;
-        assert_contains(
-            &dashed,
-            &["grace period has ended", "will be rejected once"],
-        );
-        assert!(
-            !format_status(Some(&dashed)).contains("1970"),
-            "no deadline"
-        );
-
-        let member_issued = status(old(CertificateKind::Admin, "member a1", 0));
-        assert_contains(
-            &member_issued,
-            &["member a1 renews it automatically", &revoke],
-        );
-        assert!(
-            !format_status(Some(&member_issued)).contains("cert renew"),
-            "not renewable by hand"
-        );
-
-        let copied = status(old(CertificateKind::Admin, "member a1", 120));
-        assert_contains(
-            &copied,
-            &[
-                "until 1970-01-01T00:02:00Z",
-                "not used since",
-                "redistribute pki/admin.* from member a1",
-                &revoke,
-            ],
-        );
+        status.stage = RotationStage::RemoveOldRoot;
+        let lines = format_status(Some(&status));
+        assert!(lines.contains("grace period has ended"), "{lines}");
+        assert!(!lines.contains("1970"), "no deadline: {lines}");
     }
 }

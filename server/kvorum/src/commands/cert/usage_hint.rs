@@ -67,7 +67,7 @@ fn quoted(path: &Path) -> String {
 }
 
 /// Quotes a positional argument for a shell, adding `--` if it would otherwise be parsed as a flag.
-pub(in crate::commands) fn operand(text: &str) -> String {
+pub(super) fn operand(text: &str) -> String {
     if text.starts_with('-') {
         format!("-- {}", shell_quote(text))
     } else {
