@@ -14,6 +14,7 @@ mod invalid_arguments;
 mod invalid_pki_dir;
 mod join_attacks;
 pub(crate) mod known_ca;
+mod kubernetes;
 mod load;
 mod namespaces;
 mod removed_member;

@@ -41,6 +41,7 @@ const SLOW_TIER_TOOLS: &[Tool] = &[
     CARGO_DENY,
     SYSTEMD_ANALYZE,
     Tool::debian("etcdctl", "etcd-client"),
+    Tool::conda_forge("kube-apiserver", "kubernetes-server"),
     Tool::conda_forge("minio", "minio-server"),
     Tool::debian("mmdebstrap", "mmdebstrap"),
     Tool::conda_forge("prometheus", "prometheus"),
