@@ -273,11 +273,10 @@ impl StateMachine {
             return Err(Error::NoSpace);
         }
 
-        let by_console = |caller: &kvorumpb::AuthInfo| caller.by_console;
         if command
             .caller
             .as_ref()
-            .is_some_and(|caller| self.auth.is_enabled() || by_console(caller))
+            .is_some_and(|caller| self.auth.is_enabled() || caller.native_rules)
         {
             let auth_info = AuthInfo::from_wire(command.caller.as_ref());
             self.authorize(&auth_info, &required_permissions::command(op))?;

@@ -41,6 +41,7 @@ mod version;
 pub use crate::cluster::{arbiter, data_loss, fence};
 pub use auth::access_rows::AccessRows;
 pub use auth::authentication::AuthenticateError;
+pub use auth::identity::{CallerIdentity, Credential};
 pub use auth::password_hasher::PasswordError;
 pub use auth::shared_store::AuthListener;
 pub use clocks::wall::{ClusterTime, WallClock};

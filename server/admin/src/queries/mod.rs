@@ -187,7 +187,7 @@ async fn serve_locally(
         MemberQuery::Watches => json(watches::report(&inspector)),
         MemberQuery::CancelWatch { id } => json(watches::cancel(&inspector, &id)),
         MemberQuery::Leases { user, ids } => {
-            let by = AuthInfo::console_user(user, handle.auth().store().revision());
+            let by = AuthInfo::native_user(user, handle.auth().store().revision());
             let report = inspector.lease_report(&by, ids).await;
             json(report.map_err(Error::code))
         }

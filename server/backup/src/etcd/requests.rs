@@ -213,7 +213,7 @@ fn request(data: &[u8], lease_ttl_min_s: i64) -> Result<Option<kv::Command>, Tra
     let caller = is_checked.then_some(kv::AuthInfo {
         user: header.username,
         auth_revision: header.auth_revision,
-        by_console: false,
+        native_rules: false,
     });
     Ok(Some(kv::Command {
         caller,

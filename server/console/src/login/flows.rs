@@ -87,6 +87,13 @@ impl Gate {
         }
     }
 
+    /// Returns an error if the user is revoked. Call it after verifying the credentials, so that only the user learns
+    /// of the revocation.
+    fn require_accepted(&self, user: &str) -> Result<(), ApiError> {
+        let identified = self.identify(user).map(drop);
+        identified.map_err(|_| invalid_credentials("this user is revoked: ask an administrator"))
+    }
+
     async fn change(&self, op: Op) -> Result<(), ApiError> {
         self.member
             .inspector()
@@ -138,6 +145,8 @@ impl Gate {
         headers: &HeaderMap,
         peer: &ConnectionInfo,
     ) -> Result<Session, ApiError> {
+        self.require_accepted(user)?;
+
         let detail = match via {
             LoginMethod::Password => "by password",
             LoginMethod::SetupLink => "by setup link",
@@ -252,6 +261,8 @@ impl Gate {
             },
         );
         let link = link.map_err(|error| api_error(error.into()))?;
+        self.require_accepted(&link.user)?;
+
         Ok(SetupLinkCheckResponse {
             first_run: link.first_run,
             user: link.user.clone(),

@@ -8,7 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use axum::http::{HeaderMap, HeaderValue};
 use kvorum_admin::Actor;
 use kvorum_core::auth::AuthInfo;
-use kvorum_member::{Administrator, ConnectionInfo, MemberHandle};
+use kvorum_member::{
+    Administrator, CallerIdentity, ConnectionInfo, Credential, Error, MemberHandle,
+};
 
 use super::cookie::Cookie;
 use super::session::{LoginMethod, Session, SessionSigner};
@@ -157,17 +159,24 @@ impl Gate {
             // These have all rights even if no such user exists: either could issue a certificate for root.
             Administrator::Local | Administrator::Certificate(_) => AuthInfo::internal(),
             Administrator::RootRole(user) => {
-                AuthInfo::console_user(&**user, self.member.auth().store().revision())
+                AuthInfo::native_user(&**user, self.member.auth().store().revision())
             }
         };
         Caller::Administrator(administrator, auth_info)
     }
 
+    /// Identifies a user who has signed in. Fails if the user is revoked.
+    pub(super) fn identify(&self, user: &str) -> Result<CallerIdentity, Error> {
+        self.member.auth().identify(&Credential::Login(user.into()))
+    }
+
     pub(crate) fn signed_in(&self, session: Session) -> Caller {
-        let users = self.member.auth().store();
+        let Ok(identity) = self.identify(&session.user) else {
+            return Caller::Anonymous;
+        };
         Caller::SignedIn(SignedIn {
-            auth_info: AuthInfo::console_user(&*session.user, users.revision()),
-            is_root: users.is_root(&session.user),
+            auth_info: identity.auth_info,
+            is_root: identity.administrator.is_some(),
             session: Arc::new(session),
         })
     }
@@ -205,6 +214,7 @@ impl Gate {
             && session.is_within_lifetime(self.now_ms())
             && signer.has_password(session, &user.password)
             && !self.has_ended(&session.id)
+            && self.identify(&session.user).is_ok()
     }
 
     /// Returns `true` while an event stream may continue. A browser that is still in use reconnects with its renewed
@@ -213,9 +223,9 @@ impl Gate {
         match caller {
             Caller::AuthDisabled => self.login == Login::Off,
             Caller::Anonymous => false,
-            Caller::Administrator(Administrator::RootRole(user), _) => {
-                self.member.auth().store().is_root(user)
-            }
+            Caller::Administrator(Administrator::RootRole(user), _) => self
+                .identify(user)
+                .is_ok_and(|identity| identity.administrator.is_some()),
             // The listener closes the connection when its certificate is revoked.
             Caller::Administrator(..) => true,
             Caller::SignedIn(user) => self.is_live(&user.session, peer),

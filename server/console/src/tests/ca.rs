@@ -14,7 +14,7 @@ use kvorum_member::peer::{PeerListener, PeerOptions};
 use kvorum_member::{AuthInfo, MemberOptions, WallClock, planned_identity};
 use serde_json::json;
 
-use super::harness::{TestConsole, TestMember, member_options, wait_until};
+use super::harness::{PASSWORD, TestConsole, TestMember, member_options, wait_until};
 use super::login::{Browser, assert_error};
 use crate::ConsoleOptions;
 
@@ -245,4 +245,37 @@ async fn rotation_requires_trust_domain() {
     }
 
     assert_unchanged(&console.member);
+}
+
+#[tokio::test]
+async fn revoked_user_loses_session_and_cannot_sign_in() {
+    let console = TestConsole::with_login(member_with_ca().await);
+    let mut ada = console.sign_up_ada().await;
+    console.member.add_admin("eve", PASSWORD).await;
+    let mut eve = console.browser();
+    eve.sign_in("eve", PASSWORD).await;
+    assert!(eve.may_read().await);
+
+    let target = json!({"user": "eve"});
+    let revoked = ada.post("/admin/v1/ca/revoke", target.clone()).await;
+    assert_eq!(revoked.status, StatusCode::OK);
+
+    assert!(!eve.may_read().await);
+    let undone = eve.post("/admin/v1/ca/unrevoke", target.clone()).await;
+    assert_error(&undone, ErrorCode::SignInRequired, "sign in");
+    let guess = eve.sign_in("eve", "a wrong password").await;
+    assert_error(&guess, ErrorCode::InvalidCredentials, "invalid user name");
+    let login = eve.sign_in("eve", PASSWORD).await;
+    assert_error(&login, ErrorCode::InvalidCredentials, "revoked");
+
+    // A setup link would otherwise replace the password.
+    let inspector = console.member.handle.inspector();
+    let link = inspector.create_setup_link(false, "eve", "ada").await;
+    let setup = eve
+        .set_up(&link.expect("a link").code, "another password")
+        .await;
+    assert_error(&setup, ErrorCode::InvalidCredentials, "revoked");
+
+    ada.post("/admin/v1/ca/unrevoke", target).await;
+    assert_eq!(eve.sign_in("eve", PASSWORD).await.status, StatusCode::OK);
 }

@@ -19,7 +19,7 @@ enum AuthInfoKind {
 struct UserInfo {
     name: Arc<str>,
     auth_revision: u64,
-    by_console: bool,
+    native_rules: bool,
 }
 
 impl AuthInfo {
@@ -41,20 +41,21 @@ impl AuthInfo {
         Self::new(name.into(), auth_revision, false)
     }
 
-    /// User logged in to the console, whose permissions are checked even while authentication is disabled.
+    /// User to whom kvorum's rules apply instead of etcd's: permissions are checked even while authentication is
+    /// disabled.
     #[must_use]
-    pub fn console_user(name: impl Into<Arc<str>>, auth_revision: u64) -> Self {
+    pub fn native_user(name: impl Into<Arc<str>>, auth_revision: u64) -> Self {
         Self::new(name.into(), auth_revision, true)
     }
 
-    fn new(name: Arc<str>, auth_revision: u64, by_console: bool) -> Self {
+    fn new(name: Arc<str>, auth_revision: u64, native_rules: bool) -> Self {
         if name.is_empty() {
             Self::anonymous()
         } else {
             Self(AuthInfoKind::User(UserInfo {
                 name,
                 auth_revision,
-                by_console,
+                native_rules,
             }))
         }
     }
@@ -90,10 +91,10 @@ impl AuthInfo {
         }
     }
 
-    /// Returns `true` for a user logged in to the console.
+    /// Returns `true` for a [`native_user`](Self::native_user).
     #[must_use]
-    pub const fn is_by_console(&self) -> bool {
-        matches!(self.as_user(), Some(user) if user.by_console)
+    pub const fn has_native_rules(&self) -> bool {
+        matches!(self.as_user(), Some(user) if user.native_rules)
     }
 
     /// Returns `true` for commands issued by the cluster itself.
@@ -117,7 +118,7 @@ impl AuthInfo {
             AuthInfoKind::User(user) => Some(kvorumpb::AuthInfo {
                 user: user.name.to_string(),
                 auth_revision: user.auth_revision,
-                by_console: user.by_console,
+                native_rules: user.native_rules,
             }),
         }
     }
@@ -129,7 +130,7 @@ impl AuthInfo {
             Self::new(
                 wire.user.as_str().into(),
                 wire.auth_revision,
-                wire.by_console,
+                wire.native_rules,
             )
         })
     }

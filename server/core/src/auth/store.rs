@@ -161,7 +161,7 @@ impl AuthStore {
     /// Returns `true` if the permissions of this caller are checked.
     #[must_use]
     pub fn is_checked(&self, auth_info: &AuthInfo) -> bool {
-        !auth_info.is_internal() && (self.enabled || auth_info.is_by_console())
+        !auth_info.is_internal() && (self.enabled || auth_info.has_native_rules())
     }
 
     /// Returns the hash against which a user's password is verified.

@@ -16,7 +16,7 @@ pub(crate) struct ReadPermit(Option<u64>);
 impl MemberHandle {
     /// Returns `true` if the permissions of this caller are checked.
     fn is_checked(&self, caller: &AuthInfo) -> bool {
-        !caller.is_internal() && (self.auth().is_enabled() || caller.is_by_console())
+        !caller.is_internal() && (self.auth().is_enabled() || caller.has_native_rules())
     }
 
     /// Checks that the caller holds all required permissions. For requests that have no dedicated check.

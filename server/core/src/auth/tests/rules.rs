@@ -130,16 +130,16 @@ fn no_password_user_ignores_password_change() {
 }
 
 #[test]
-fn console_users_are_checked_when_auth_disabled() {
+fn native_users_are_checked_when_auth_disabled() {
     let off = Tables::default().with_user("a", &["r"]);
     let write = [RequiredPermission::write(b"k", b"")];
     let revision = off.auth.revision();
     let authorize = |user: &AuthInfo| off.auth.authorize(user, &write);
     assert_eq!(authorize(&AuthInfo::user("a", revision)), Ok(()));
-    let by_console = AuthInfo::console_user("a", revision);
-    assert_eq!(authorize(&by_console), Err(Error::PermissionDenied));
-    let sent = AuthInfo::from_wire(by_console.to_wire().as_ref());
-    assert_eq!(sent, by_console);
+    let native = AuthInfo::native_user("a", revision);
+    assert_eq!(authorize(&native), Err(Error::PermissionDenied));
+    let sent = AuthInfo::from_wire(native.to_wire().as_ref());
+    assert_eq!(sent, native);
 }
 
 #[test]
