@@ -93,8 +93,9 @@ async fn report(
 ) -> Result<LeaseReport, ApiError> {
     let leader = console.admin.overview().raft.leader_id;
     let leader = u64::from_str_radix(&leader, 16).map_err(|_| api_error(Error::NoLeader))?;
+    let user = auth_info.user_name().unwrap_or_default();
     let query = MemberQuery::Leases {
-        user: auth_info.user_name().unwrap_or_default().to_owned(),
+        user: (!auth_info.is_internal()).then(|| user.to_owned()),
         ids,
     };
     let response = console

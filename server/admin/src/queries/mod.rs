@@ -70,8 +70,8 @@ pub enum MemberQuery {
     /// The leases closest to expiry, or those in `ids`. Only the leader can serve this. The response is a `Result` with
     /// a `LeaseReport` or an [`Error`] code.
     Leases {
-        /// Requesting user; empty if login is disabled.
-        user: String,
+        /// Requesting user; empty if login is disabled, and `None` for an administrator, who needs no user.
+        user: Option<String>,
         ids: Option<Vec<i64>>,
     },
     /// Last renewal of each of these leases through this member.
@@ -187,7 +187,10 @@ async fn serve_locally(
         MemberQuery::Watches => json(watches::report(&inspector)),
         MemberQuery::CancelWatch { id } => json(watches::cancel(&inspector, &id)),
         MemberQuery::Leases { user, ids } => {
-            let by = AuthInfo::native_user(user, handle.auth().store().revision());
+            let revision = handle.auth().store().revision();
+            let by = user.map_or_else(AuthInfo::internal, |user| {
+                AuthInfo::native_user(user, revision)
+            });
             let report = inspector.lease_report(&by, ids).await;
             json(report.map_err(Error::code))
         }
