@@ -21,6 +21,7 @@ mod import;
 mod init;
 mod join;
 mod join_token;
+mod key_access;
 mod logs;
 mod member;
 mod notify;

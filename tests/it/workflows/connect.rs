@@ -162,3 +162,64 @@ fn rejected_request_changes_nothing() {
     }
     assert_eq!(state(), before);
 }
+
+#[test]
+fn certificates_and_tokens_create_the_application_once() {
+    let dir = TestDir::new("connect-grant");
+    let member = Member::with_ca(&dir, "a").started();
+    member.wait_for_ca();
+    let run = |line: &str| member.run_cli(&line.split(' ').collect::<Vec<_>>());
+    let issue = |host: &str, args: &str| {
+        let out_dir = dir.path().join(host);
+        run(&format!(
+            "cert client {args} --out-dir {}",
+            out_dir.display()
+        ))
+    };
+
+    for host in ["node1", "node2"] {
+        assert_prints(&issue(host, "apiserver --all-keys"), &["Wrote certificate"]);
+    }
+    assert_prints(
+        &run("token create --role client --name web --prefix /web/ --read-only"),
+        &["kv1."],
+    );
+    assert_prints(
+        &issue("late", "late"),
+        &["has no role yet", "--no-credentials"],
+    );
+    assert_prints(
+        &run("connect late --prefix /late/ --no-credentials"),
+        &["has the access"],
+    );
+
+    for (output, error) in [
+        (issue("node3", "web --all-keys"), "already exists"),
+        (issue("node3", "new --read-only"), "--all-keys"),
+        (
+            issue("node3", "new --admin --prefix /new/"),
+            "cannot be used with",
+        ),
+        (run("token create --all-keys"), "require --role client"),
+    ] {
+        assert!(!output.status.success(), "{error}");
+        assert_prints(&output, &[error]);
+    }
+
+    let list = run("connect --list");
+    assert_prints(
+        &list,
+        &[
+            "apiserver, readwrite, all keys, certificate",
+            "late, readwrite, /late/, certificate",
+            "web, read, /web/, no certificate",
+        ],
+    );
+    assert_eq!(
+        member
+            .run_ok(&["audit"])
+            .matches("apiserver\", read and write all keys")
+            .count(),
+        1
+    );
+}

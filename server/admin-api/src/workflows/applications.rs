@@ -1,8 +1,8 @@
-//! Applications: users whose role grants access to one key prefix, and their credentials.
+//! Applications: users whose role grants access to one key prefix or to all keys, and their credentials.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{KeyPermission, Secret};
+use crate::{KeyPermission, KeyRange, Secret};
 
 /// Default lifetime of an application's certificate, in seconds. Longer than that of other client certificates, because
 /// downloaded files are not renewed automatically.
@@ -37,15 +37,66 @@ pub struct Application {
     pub expires_unix_s: Option<i64>,
 }
 
+/// Keys that an application may access.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum KeyScope {
+    /// The keys with this prefix, which must not be empty.
+    Prefix(String),
+    /// All keys.
+    All,
+}
+
+impl KeyScope {
+    /// Returns the scope of a permission in an application's role.
+    #[must_use]
+    pub fn of(keys: &KeyRange) -> Self {
+        let key = keys.key.bytes();
+        let is_unbounded = keys
+            .range_end
+            .as_ref()
+            .is_some_and(|end| *end.bytes() == [0]);
+        if *key == [0] && is_unbounded {
+            Self::All
+        } else {
+            Self::Prefix(String::from_utf8_lossy(&key).into_owned())
+        }
+    }
+
+    /// Returns the prefix, or `all keys`.
+    #[must_use]
+    pub fn label(&self) -> &str {
+        match self {
+            Self::Prefix(prefix) => prefix,
+            Self::All => "all keys",
+        }
+    }
+}
+
+/// Request body of `POST /admin/v1/applications/grant`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct GrantAccessRequest {
+    /// Name of the application and of its user. All certificates with this name gain the access.
+    pub name: String,
+    /// Keys that it may access.
+    pub keys: KeyScope,
+    /// True to deny writes.
+    #[serde(default)]
+    pub read_only: bool,
+}
+
 /// Request body of `POST /admin/v1/applications`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CreateApplicationRequest {
     /// Name of the application and of its user.
     pub name: String,
-    /// Prefix of the keys that it may access.
-    pub prefix: String,
+    /// Keys that it may access.
+    pub keys: KeyScope,
     /// True to deny writes.
     #[serde(default)]
     pub read_only: bool,

@@ -173,9 +173,35 @@ impl Accounts<'_> {
         })
     }
 
-    /// Rejects a name whose existing user or credentials would gain the new application's permissions.
-    pub(super) fn check_unused(&self, name: &str) -> Result<(), ApiError> {
+    /// Returns `true` if the application exists and has exactly this permission.
+    pub(super) fn exists_with(&self, name: &str, permission: &Permission) -> bool {
         let store = self.member.auth().store();
+        let role = role_name(name);
+        let has_only_role = store.user(name).is_some_and(|user| user.roles == [&*role]);
+        let permissions = store.role(&role).map(|role| &role.key_permission[..]);
+        has_only_role && permissions == Some(std::slice::from_ref(permission))
+    }
+
+    /// Rejects the name of an existing application or user, or of a revoked one.
+    pub(super) fn check_no_user(&self, name: &str) -> Result<(), ApiError> {
+        let store = self.member.auth().store();
+        let problem = if store.role(&role_name(name)).is_some() {
+            format!("application {name} already exists: reissue its credentials, delete it")
+        } else if store.user(name).is_some() {
+            format!("user {name} already exists: manage it on the Users page")
+        } else if self.member.ca().state().is_user_revoked(name) {
+            format!("user {name} is revoked: undo the revocation")
+        } else {
+            return Ok(());
+        };
+        Err(ApiError::new(
+            ErrorCode::Conflict,
+            format!("{problem}, or choose another name"),
+        ))
+    }
+
+    /// Rejects a name whose existing credentials would gain the new application's permissions.
+    pub(super) fn check_no_credentials(&self, name: &str) -> Result<(), ApiError> {
         let ca_state = self.member.ca().state();
         let now_s = self.member.time().now_s();
         let has_open_token = ca_state.tokens.values().any(|token| {
@@ -184,24 +210,15 @@ impl Accounts<'_> {
                 && token.key_sha256.is_empty()
                 && token.expires_unix_s > now_s
         });
-
-        let problem = if store.role(&role_name(name)).is_some() {
-            format!("application {name} already exists: reissue its credentials, delete it")
-        } else if store.user(name).is_some() {
-            format!("user {name} already exists: manage it on the Users page")
-        } else if ca_state.is_user_revoked(name) {
-            format!("user {name} is revoked: undo the revocation")
-        } else if has_open_token || certificates(&ca_state, name).next().is_some() {
-            format!(
-                "a certificate or token for {name} exists, and its holder would gain access: revoke it"
-            )
-        } else {
+        if !has_open_token && certificates(&ca_state, name).next().is_none() {
             return Ok(());
-        };
-        Err(ApiError::new(
-            ErrorCode::Conflict,
-            format!("{problem}, or choose another name"),
-        ))
+        }
+
+        let text = format!(
+            "a certificate or token for {name} exists, and its holder would gain access: revoke it, choose another \
+             name, or grant it the access with `kvorum connect --no-credentials`"
+        );
+        Err(ApiError::new(ErrorCode::Conflict, text))
     }
 
     /// Creates the role and the user, and then awaits `finish`. If a step fails, the earlier ones are undone.

@@ -8,7 +8,8 @@ use kvorum_admin::audit::AuditRecord;
 use kvorum_admin::text::quote;
 use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_S, CreateApplicationRequest,
-    DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
+    DeleteApplicationRequest, GrantAccessRequest, KeyScope, ReissueCredentialsRequest,
+    SetupProgress,
 };
 use kvorum_admin_api::{Empty, ErrorCode, GrantedAccess};
 use kvorum_member::ConnectionInfo;
@@ -83,19 +84,7 @@ pub(crate) async fn create(
 ) -> Result<Response, ApiError> {
     run_to_completion(async move {
         let created = create_application(&console, &caller, &request).await;
-        let access = if request.read_only {
-            "read"
-        } else {
-            "read and write"
-        };
-        let attempt = AuditRecord {
-            operation: AuditOperation::ApplicationCreated,
-            detail: format!(
-                "{}, {access} {}",
-                quote(request.name.as_bytes()),
-                quote(request.prefix.as_bytes())
-            ),
-        };
+        let attempt = creation_record(&request.name, &request.keys, request.read_only);
         record(&console.gate, &caller, &peer, attempt, &created).await?;
         let mut credentials = created?;
 
@@ -116,6 +105,39 @@ pub(crate) async fn create(
         Ok(respond(&console, credentials))
     })
     .await
+}
+
+/// Creates an application without credentials. Succeeds if it exists with the same access, so that each of its hosts
+/// can request a certificate with the same command.
+pub(crate) async fn grant(
+    (State(console), Extension(peer), Extension(caller)): RequestContext,
+    JsonBody(request): JsonBody<GrantAccessRequest>,
+) -> Result<Response, ApiError> {
+    run_to_completion(async move {
+        let is_new = grant_access(&console, &caller, &request).await;
+        if !matches!(is_new, Ok(false)) {
+            let attempt = creation_record(&request.name, &request.keys, request.read_only);
+            record(&console.gate, &caller, &peer, attempt, &is_new).await?;
+        }
+        is_new.map(|_| json_response(&Empty {}))
+    })
+    .await
+}
+
+fn creation_record(name: &str, keys: &KeyScope, is_read_only: bool) -> AuditRecord {
+    let access = if is_read_only {
+        "read"
+    } else {
+        "read and write"
+    };
+    let keys = match keys {
+        KeyScope::Prefix(prefix) => quote(prefix.as_bytes()),
+        KeyScope::All => keys.label().to_owned(),
+    };
+    AuditRecord {
+        operation: AuditOperation::ApplicationCreated,
+        detail: format!("{}, {access} {keys}", quote(name.as_bytes())),
+    }
 }
 
 pub(crate) async fn reissue(
@@ -206,17 +228,12 @@ fn lifetime_s(requested: Option<i64>) -> Result<i64, ApiError> {
     }
 }
 
-fn permission(prefix: &str, is_read_only: bool) -> Result<Permission, ApiError> {
-    let is_valid = prefix.len() <= PREFIX_BYTES_MAX
-        && prefix.trim() == prefix
-        && !prefix.contains(is_terminal_control);
-    let Some(range_end) = prefix_range_end(prefix.as_bytes()).filter(|_| is_valid) else {
-        return Err(ApiError::unprocessable(format!(
-            "invalid prefix: use 1 to {PREFIX_BYTES_MAX} bytes without control characters or surrounding spaces, such \
-             as /billing/"
-        )));
+fn permission(keys: &KeyScope, is_read_only: bool) -> Result<Permission, ApiError> {
+    let (key, range_end) = match keys {
+        KeyScope::Prefix(prefix) => (prefix.as_bytes().to_vec(), prefix_end(prefix)?),
+        // etcd's notation for the whole keyspace.
+        KeyScope::All => (vec![0], vec![0]),
     };
-
     let access = if is_read_only {
         Type::Read
     } else {
@@ -224,9 +241,44 @@ fn permission(prefix: &str, is_read_only: bool) -> Result<Permission, ApiError> 
     };
     Ok(Permission {
         perm_type: access.into(),
-        key: prefix.to_owned().into(),
+        key: key.into(),
         range_end: range_end.into(),
     })
+}
+
+fn prefix_end(prefix: &str) -> Result<Vec<u8>, ApiError> {
+    let is_valid = prefix.len() <= PREFIX_BYTES_MAX
+        && prefix.trim() == prefix
+        && !prefix.contains(is_terminal_control);
+    let range_end = prefix_range_end(prefix.as_bytes()).filter(|_| is_valid);
+    range_end.ok_or_else(|| {
+        ApiError::unprocessable(format!(
+            "invalid prefix: use 1 to {PREFIX_BYTES_MAX} bytes without control characters or surrounding spaces, such \
+             as /billing/"
+        ))
+    })
+}
+
+/// Returns `false` if the application already has the access.
+async fn grant_access(
+    console: &ConsoleState,
+    caller: &Caller,
+    request: &GrantAccessRequest,
+) -> Result<bool, ApiError> {
+    let name = request.name.as_str();
+    accounts::check_name(name)?;
+    let permission = permission(&request.keys, request.read_only)?;
+
+    catch_up(console).await?;
+    let accounts = accounts(console, caller);
+    if accounts.exists_with(name, &permission) {
+        return Ok(false);
+    }
+
+    accounts.check_no_user(name)?;
+    accounts
+        .create(name, permission, None, async { Ok(true) })
+        .await
 }
 
 async fn create_application(
@@ -236,13 +288,14 @@ async fn create_application(
 ) -> Result<ApplicationCredentials, ApiError> {
     let name = request.name.as_str();
     accounts::check_name(name)?;
-    let permission = permission(&request.prefix, request.read_only)?;
+    let permission = permission(&request.keys, request.read_only)?;
     let ttl_s = lifetime_s(request.ttl_s)?;
 
     let member = &console.member;
     let endpoints = endpoints(console).await?;
     let accounts = accounts(console, caller);
-    accounts.check_unused(name)?;
+    accounts.check_no_user(name)?;
+    accounts.check_no_credentials(name)?;
 
     let has_password = !endpoints.accept_certificates();
     let issued = if has_password {
@@ -258,7 +311,7 @@ async fn create_application(
 
     let connection = Connection {
         name,
-        prefix: &request.prefix,
+        keys: &request.keys,
         is_read_only: request.read_only,
         has_password,
         endpoints: &endpoints,
@@ -297,7 +350,7 @@ async fn reissue_credentials(
 
     let connection = Connection {
         name,
-        prefix: permission.keys.key.text.as_deref().unwrap_or_default(),
+        keys: &KeyScope::of(&permission.keys),
         is_read_only: permission.access == GrantedAccess::Read,
         has_password: application.has_password,
         endpoints: &endpoints,

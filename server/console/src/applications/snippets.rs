@@ -1,6 +1,6 @@
 //! Example programs that connect with an application's files.
 
-use kvorum_admin_api::applications::Snippet;
+use kvorum_admin_api::applications::{KeyScope, Snippet};
 use kvorum_core::membership::PeerUrl;
 use kvorum_pki::shell_quote;
 
@@ -9,7 +9,7 @@ use super::endpoints::Endpoints;
 /// How an application connects, and what it may access.
 pub(super) struct Connection<'a> {
     pub(super) name: &'a str,
-    pub(super) prefix: &'a str,
+    pub(super) keys: &'a KeyScope,
     pub(super) is_read_only: bool,
     pub(super) has_password: bool,
     pub(super) endpoints: &'a Endpoints,
@@ -21,8 +21,16 @@ impl Connection<'_> {
         self.endpoints.has_tls() && (!self.has_password || self.endpoints.tls.requires_certificate)
     }
 
+    /// Returns the prefix; empty for all keys.
+    fn prefix(&self) -> &str {
+        match self.keys {
+            KeyScope::Prefix(prefix) => prefix,
+            KeyScope::All => "",
+        }
+    }
+
     fn example_key(&self) -> String {
-        format!("{}greeting", self.prefix)
+        format!("{}greeting", self.prefix())
     }
 
     /// Returns the URLs as a list of string literals.
@@ -60,9 +68,9 @@ pub(super) fn all(connection: &Connection<'_>) -> Vec<Snippet> {
 fn etcdctl(connection: &Connection<'_>) -> Snippet {
     let name = connection.name;
     let urls = shell_quote(&connection.endpoints.urls.join(","));
-    let separator = if connection.prefix.starts_with('-') { "-- " } else { "" };
+    let separator = if connection.prefix().starts_with('-') { "-- " } else { "" };
     let key = shell_quote(&connection.example_key());
-    let prefix = shell_quote(connection.prefix);
+    let prefix = shell_quote(connection.prefix());
 
     let code = code(&[
         (true, &format!("export ETCDCTL_ENDPOINTS={urls}")),
@@ -179,11 +187,12 @@ fn java(connection: &Connection<'_>) -> Snippet {
 fn kube_apiserver(connection: &Connection<'_>) -> Snippet {
     const CLIENT: &str = "kube-apiserver";
 
+    let has_prefix = *connection.keys != KeyScope::All;
     let obstacle = if connection.has_password {
         Some("kube-apiserver supports no passwords. It needs a client certificate whose common name is its user.")
     } else if connection.is_read_only {
         Some("kube-apiserver needs write access.")
-    } else if !connection.prefix.starts_with('/') {
+    } else if has_prefix && !connection.prefix().starts_with('/') {
         Some("kube-apiserver needs a prefix that starts with a slash, such as /registry/.")
     } else {
         None
@@ -194,13 +203,17 @@ fn kube_apiserver(connection: &Connection<'_>) -> Snippet {
 
     let name = connection.name;
     let code = code(&[
+        (has_prefix, &format!("--etcd-prefix={} \\", shell_quote(connection.prefix()))),
+        (has_prefix, "--etcd-compaction-interval=0 \\"),
         (true, &format!("--etcd-servers={} \\", shell_quote(&connection.endpoints.urls.join(",")))),
         (true, "--etcd-cafile=\"$PWD/ca.crt\" \\"),
-        (true, &format!("--etcd-certfile=\"$PWD/{name}.crt\" \\\n--etcd-keyfile=\"$PWD/{name}.key\" \\")),
-        (true, &format!("--etcd-prefix={} \\", shell_quote(connection.prefix))),
-        (true, "--etcd-compaction-interval=0"),
+        (true, &format!("--etcd-certfile=\"$PWD/{name}.crt\" \\\n--etcd-keyfile=\"$PWD/{name}.key\"")),
     ]);
-    let note = "Add these flags to kube-apiserver. Its own compaction needs access outside the prefix, so the flags turn it \
-                off: enable auto-compaction in the cluster settings instead.";
+    let note = if has_prefix {
+        "Add these flags to kube-apiserver. Its own compaction needs access to all keys, so the flags turn it off: enable \
+         auto-compaction in the cluster settings instead."
+    } else {
+        "Add these flags to kube-apiserver."
+    };
     snippet(CLIENT, note, code)
 }

@@ -8,7 +8,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
-    DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
+    DeleteApplicationRequest, GrantAccessRequest, ReissueCredentialsRequest, SetupProgress,
 };
 use kvorum_admin_api::backups::{
     BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
@@ -742,6 +742,17 @@ pub(crate) const RULES: &[RouteRule] = &[
         || {
             json::<ApplicationCredentials>("Creates an application's user, role and credentials")
                 .body::<CreateApplicationRequest>()
+        },
+    ),
+    changes(
+        "/admin/v1/applications/grant",
+        Root,
+        || post(applications::grant),
+        || {
+            json::<Empty>(
+                "Creates an application without credentials, unless it exists with the same access",
+            )
+            .body::<GrantAccessRequest>()
         },
     ),
     changes(

@@ -21,6 +21,7 @@ use rustls::pki_types::CertificateDer;
 use serde_json::{Value, json};
 
 use super::client::{AdminClient, EndpointArgs, ca_status, rename_user_flag};
+use super::key_access::KeyAccessArgs;
 use super::status::columns;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
@@ -34,7 +35,10 @@ use usage_hint::operand;
 
 const CLIENT_HELP: &str = "\
 The private key is generated locally and never leaves this host. The command prints the matching
-flags for etcdctl and kube-apiserver.";
+flags for etcdctl and kube-apiserver.
+
+--prefix and --all-keys create the user NAME and the role app:NAME, which apply to all certificates
+with that name.";
 
 const RENEW_HELP: &str = "\
 A certificate authorizes its own renewal, up to 30 days after it expires. Only --admin and --ttl
@@ -72,12 +76,13 @@ pub(crate) enum CertCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("admin", |admin| admin.conflicts_with("keys")))]
 pub(crate) struct ClientArgs {
     /// User name
     name: String,
     /// Authenticate with a token from `kvorum token create --role client --name NAME` instead of an admin certificate
     /// (use - to read it from standard input)
-    #[arg(long, conflicts_with_all = ["admin", "ttl", "managed", "no_renewal", "owner"])]
+    #[arg(long, conflicts_with_all = ["admin", "ttl", "managed", "no_renewal", "owner", "keys"])]
     token: Option<String>,
     /// Have the local member renew the certificate in --out-dir automatically
     #[arg(long, conflicts_with = "no_renewal")]
@@ -88,6 +93,8 @@ pub(crate) struct ClientArgs {
     /// Owner of the files, by name or ID [default: current user; with sudo, you if --out-dir is yours]
     #[arg(long, value_name = "USER[:GROUP]")]
     owner: Option<String>,
+    #[command(flatten)]
+    access: KeyAccessArgs,
     #[command(flatten)]
     issue: IssueArgs,
 }
@@ -194,6 +201,9 @@ fn create(args: &ClientArgs) -> Result<String> {
     }
 
     let client = cluster.client()?;
+    if !args.issue.admin {
+        args.access.grant(&client, user)?;
+    }
     let bundle = issue(&client, &args.issue, &output, KeyPair::generate()?, request)?;
     if let Some(owner) = owner {
         ownership::set(&[&output.key, &output.cert], owner)?;

@@ -1,6 +1,6 @@
 //! `kvorum token`: join tokens for members and clients.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use kvorum_admin_api::{
     CreateJoinTokenRequest, CreateJoinTokenResponse, Empty, JoinTokenRole, JoinTokenSummary,
@@ -9,6 +9,7 @@ use kvorum_admin_api::{
 
 use super::cert::check_file_name;
 use super::client::{EndpointArgs, ca_status};
+use super::key_access::KeyAccessArgs;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
 
@@ -41,6 +42,8 @@ pub(crate) struct CreateArgs {
     /// Token lifetime, up to 24h [default: 30m, or 10m for --role admin]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = time::parse_lifetime)]
     ttl: Option<i64>,
+    #[command(flatten)]
+    access: KeyAccessArgs,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -101,6 +104,12 @@ fn create(args: CreateArgs) -> Result<String> {
     }
 
     let client = args.cluster.client()?;
+    if role == JoinTokenRole::Client {
+        args.access.grant(&client, &name)?;
+    } else if args.access.keys().is_some() {
+        bail!("--prefix and --all-keys require --role client");
+    }
+
     let member_id = args
         .member
         .map(|member| super::member::resolve_id(&client, &member));

@@ -2,7 +2,8 @@
 
 use kvorum_admin_api::UserChange;
 use kvorum_admin_api::applications::{
-    Application, ApplicationsResponse, CreateApplicationRequest, ReissueCredentialsRequest,
+    Application, ApplicationsResponse, CreateApplicationRequest, KeyScope,
+    ReissueCredentialsRequest,
 };
 
 use super::credentials;
@@ -39,9 +40,15 @@ fn ttl_flag(values: &FormValues) -> String {
 pub(super) fn create(state: &ApplicationsResponse) -> Form {
     let mut fields = vec![
         FormField::text("name", "Name").placeholder("billing"),
+        FormField::select(
+            "keys",
+            "Keys",
+            &[("prefix", "One prefix"), ("all", "All keys")],
+        ),
         FormField::text("prefix", "Key prefix")
             .placeholder("/billing/")
-            .hint("End it with a slash: /app would also match /apple."),
+            .hint("End it with a slash: /app would also match /apple.")
+            .shown_if("keys", &["prefix"]),
         FormField::select(
             "access",
             "Access",
@@ -73,7 +80,10 @@ pub(super) fn create(state: &ApplicationsResponse) -> Form {
 fn request(values: &FormValues) -> CreateApplicationRequest {
     CreateApplicationRequest {
         name: values.get("name").trim().to_owned(),
-        prefix: values.get("prefix").trim().to_owned(),
+        keys: match values.get("keys") {
+            "all" => KeyScope::All,
+            _ => KeyScope::Prefix(values.get("prefix").trim().to_owned()),
+        },
         read_only: values.get("access") == "read",
         ttl_s: ttl_s(values),
         enable_auth: values.is_checked("auth"),
@@ -85,10 +95,13 @@ fn create_command(values: &FormValues) -> String {
     let word = |text: &str, placeholder: &str| {
         shell_word(if text.is_empty() { placeholder } else { text }.as_bytes())
     };
+    let keys = match &request.keys {
+        KeyScope::Prefix(prefix) => format!("--prefix {}", word(prefix, "PREFIX")),
+        KeyScope::All => "--all-keys".to_owned(),
+    };
     format!(
-        "kvorum connect {} --prefix {}{}{}{}",
+        "kvorum connect {} {keys}{}{}{}",
         word(&request.name, "NAME"),
-        word(&request.prefix, "PREFIX"),
         if request.read_only {
             " --read-only"
         } else {

@@ -1,6 +1,6 @@
 //! Table of applications.
 
-use kvorum_admin_api::applications::Application;
+use kvorum_admin_api::applications::{Application, KeyScope};
 use kvorum_admin_api::{GrantedAccess, KeyPermission, format};
 
 use super::forms;
@@ -30,8 +30,7 @@ fn row(application: &Application, now_ms: i64) -> TableRow {
         let texts: Vec<String> = application.permissions.iter().map(describe).collect();
         texts.join(", ")
     };
-    let prefixes =
-        list(|permission| String::from_utf8_lossy(&permission.keys.key.bytes()).into_owned());
+    let prefixes = list(|permission| KeyScope::of(&permission.keys).label().to_owned());
     let access = list(|permission| match permission.access {
         GrantedAccess::Read => "Read only".to_owned(),
         GrantedAccess::Write => "Write only".to_owned(),

@@ -8,12 +8,13 @@ use anyhow::Result;
 use clap::{ArgGroup, Args};
 use kvorum_admin_api::applications::{
     Application, ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
-    DeleteApplicationRequest, ReissueCredentialsRequest,
+    DeleteApplicationRequest, KeyScope, ReissueCredentialsRequest,
 };
 use kvorum_admin_api::{Empty, GrantedAccess};
 use kvorum_pki::shell_quote;
 
 use super::client::EndpointArgs;
+use super::key_access::KeyAccessArgs;
 use super::output::escape::escape_for_terminal;
 use super::output::time;
 use files::OutputDir;
@@ -30,17 +31,16 @@ names the affected certificates.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
-#[command(group(ArgGroup::new("action").required(true).args(["prefix", "reissue", "delete", "list"])))]
+#[command(group(ArgGroup::new("action").required(true).args(["prefix", "all_keys", "reissue", "delete", "list"])))]
 pub(crate) struct ConnectArgs {
     /// Name of the application and of its user
     #[arg(required_unless_present = "list", conflicts_with = "list")]
     name: Option<String>,
-    /// Create the application, with access to the keys that start with this prefix
-    #[arg(long)]
-    prefix: Option<String>,
-    /// Deny writes
-    #[arg(long, conflicts_with_all = ["reissue", "delete", "list"])]
-    read_only: bool,
+    #[command(flatten)]
+    access: KeyAccessArgs,
+    /// Only grant the access, to existing and future certificates with this name
+    #[arg(long, requires = "keys", conflicts_with_all = ["enable_auth", "ttl", "out_dir"])]
+    no_credentials: bool,
     /// Also turn on authentication, without which the prefix is not enforced
     #[arg(long, conflicts_with_all = ["reissue", "delete", "list"])]
     enable_auth: bool,
@@ -74,14 +74,18 @@ impl ConnectArgs {
             let Empty {} = client.post(&format!("{APPLICATIONS}/delete"), &request)?;
             return Ok(format!("application {} is deleted\n", request.name));
         }
+        if self.no_credentials {
+            self.access.grant(&client, &name)?;
+            return Ok(format!("application {name} has the access\n"));
+        }
 
         let output = OutputDir::prepare(self.out_dir, &name, self.reissue)?;
-        let credentials: ApplicationCredentials = match self.prefix {
-            Some(prefix) => {
+        let credentials: ApplicationCredentials = match self.access.keys() {
+            Some(keys) => {
                 let request = CreateApplicationRequest {
                     name,
-                    prefix,
-                    read_only: self.read_only,
+                    keys,
+                    read_only: self.access.read_only,
                     ttl_s: self.ttl,
                     enable_auth: self.enable_auth,
                 };
@@ -142,7 +146,7 @@ fn format_application(application: &Application) -> String {
             GrantedAccess::Write => "write",
             GrantedAccess::ReadWrite => "readwrite",
         };
-        let prefix = escape_for_terminal(&String::from_utf8_lossy(&permission.keys.key.bytes()));
+        let prefix = escape_for_terminal(KeyScope::of(&permission.keys).label());
         format!("{access}, {prefix}, ")
     });
     let credentials = match application.expires_unix_s {
