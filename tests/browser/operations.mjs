@@ -162,7 +162,6 @@ await step("connects an application whose snippet works", "connect", async () =>
   await button("New application").click();
   await field("Name").fill("billing");
   await field("Key prefix").fill("/billing/");
-  await field("Turn on authentication").check();
   await button("Create", dialog).click();
 
   const [download] = await Promise.all([page.waitForEvent("download"), dialog.getByText(/^Download /).click()]);

@@ -1,12 +1,11 @@
-//! Who may manage users and roles in a cluster with a CA, and how that is audited.
+//! Administration of a cluster with a CA through etcd's API, and how it is audited.
 
-use kvorum_proto::METHODS;
-use kvorum_proto::authpb::Permission;
+use kvorum_proto::authpb::{Permission, permission};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{AuditEvent, CertificateKind};
-use kvorum_tests::rpc::{Raw, Rpc};
+use kvorum_tests::rpc::Rpc;
+use tonic::Code;
 use tonic::metadata::MetadataMap;
-use tonic::{Code, Status};
 
 use crate::in_process::InProcessMember;
 
@@ -33,54 +32,18 @@ pub(crate) async fn add_user(rpc: &Rpc, name: &str, role: &str) {
     rpc.with(&no_metadata, grant).await.expect("granted");
 }
 
-/// The root role administers the CA, so anyone who could grant it while authentication is disabled could take over the
-/// CA.
-#[tokio::test]
-async fn auth_management_requires_admin_while_auth_is_disabled() {
-    const OPEN: [&str; 6] = [
-        "AuthStatus",
-        "Authenticate",
-        "UserGet",
-        "UserList",
-        "RoleGet",
-        "RoleList",
-    ];
-
-    let cluster = InProcessMember::start().await;
-    let no_metadata = MetadataMap::new();
-    let anonymous = cluster.rpc(None).await;
-    let client = cluster.client("mallory").await;
-    let client = cluster.rpc(Some(&client)).await;
-    let changes = METHODS
-        .iter()
-        .filter(|method| method.service == "etcdserverpb.Auth" && !OPEN.contains(&method.name));
-    let mut count = 0;
-
-    for method in changes {
-        for (caller, part) in [
-            (&anonymous, "no client certificate"),
-            (&client, "\"mallory\" is not"),
-        ] {
-            let result: Result<Raw, Status> = caller
-                .first(method, Raw::default(), no_metadata.clone())
-                .await;
-            let error = result.expect_err(method.name);
-            assert_eq!(error.code(), Code::PermissionDenied, "{}", method.name);
-            assert!(error.message().contains(part), "{}: {error}", method.name);
-        }
-        count += 1;
-    }
-
-    assert_eq!(count, 11);
-    // As in etcd, keys are accessible to all clients until authentication is enabled.
-    let get = pb::RangeRequest {
-        key: "a".into(),
-        ..Default::default()
+/// Adds a user, and a role of the same name with access to all keys.
+pub(crate) async fn add_application(rpc: &Rpc, name: &str) {
+    add_user(rpc, name, name).await;
+    let grant = pb::AuthRoleGrantPermissionRequest {
+        name: name.to_owned(),
+        perm: Some(Permission {
+            perm_type: permission::Type::Readwrite.into(),
+            key: "\0".into(),
+            range_end: "\0".into(),
+        }),
     };
-    client
-        .with(&no_metadata, get)
-        .await
-        .expect("authentication is disabled");
+    rpc.call(grant).await.expect("the role exists");
 }
 
 fn events(cluster: &InProcessMember) -> Vec<AuditEvent> {

@@ -1,141 +1,96 @@
-//! All RPCs while authentication is disabled, on a member with a cluster CA. Calls that concern the CA, or could lead
-//! to access to it, need an administrator; all others are open, as in etcd.
+//! Roles limit the certificates of the cluster CA even while authentication is disabled. The access matrix of all RPCs
+//! is in `it/auth`.
 
-use std::time::Duration;
+use kvorum_proto::{etcdserverpb as pb, kvorumpb::CertificateKind};
 
-use kvorum_proto::{METHODS, Method, authpb, etcdserverpb as pb, kvorumpb::CertificateKind};
-use kvorum_tests::rpc::{Raw, Rpc};
-use tonic::{Code, Status, metadata::MetadataMap};
-
-use crate::administrators::add_user;
 use crate::in_process::InProcessMember;
+use crate::revoked::open_watch;
 
-/// A call that blocks for this long counts as admitted. Calls that are expected to be denied have no time limit.
-const BLOCKING_TIMEOUT: Duration = Duration::from_millis(300);
-
-/// Deliberately duplicates the server's access table, which is under test.
-fn is_for_administrators(method: &Method) -> bool {
-    const READ_ONLY: [&str; 6] = [
-        "AuthStatus",
-        "Authenticate",
-        "UserGet",
-        "UserList",
-        "RoleGet",
-        "RoleList",
-    ];
-    method.service == "etcdserverpb.Auth" && !READ_ONLY.contains(&method.name)
-}
-
-/// Returns `true` if the access rule rejects the call. The message is empty, so admitted calls fail for other reasons.
-async fn is_denied(rpc: &Rpc, method: &Method) -> bool {
-    let call = rpc.first(method, Raw::default(), MetadataMap::new());
-    let result: Result<Raw, Status> = if is_for_administrators(method) {
-        call.await
-    } else {
-        match tokio::time::timeout(BLOCKING_TIMEOUT, call).await {
-            Ok(result) => result,
-            Err(_) => return false,
-        }
-    };
-    match result {
-        Err(status) if status.message().starts_with("kvorum: only administrators") => {
-            assert_eq!(status.code(), Code::PermissionDenied, "{}", method.path());
-            true
-        }
-        Err(status) => {
-            let denied = status.message() == "etcdserver: permission denied";
-            assert!(!denied, "{}: {status}", method.path());
-            false
-        }
-        Ok(_) => false,
+fn put() -> pb::PutRequest {
+    pb::PutRequest {
+        key: "k".into(),
+        ..Default::default()
     }
 }
 
 #[tokio::test]
-async fn only_auth_management_is_restricted() {
+async fn watch_ends_with_its_permission() {
     let cluster = InProcessMember::start().await;
-    let anonymous = cluster.rpc(None).await;
-    let client = cluster.client("app").await;
-    let client = cluster.rpc(Some(&client)).await;
     let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
-    let mut mismatches = Vec::new();
+    let ann = cluster.rpc(Some(&cluster.application("ann").await)).await;
+    let bob = cluster.rpc(Some(&cluster.application("bob").await)).await;
+    let mut kept = open_watch(&ann, Default::default()).await;
+    let mut lost = open_watch(&bob, Default::default()).await;
 
-    for method in METHODS {
-        for (actor, rpc, is_admin) in [
-            ("an anonymous client", &anonymous, false),
-            ("a client", &client, false),
-            ("an administrator", &admin, true),
-        ] {
-            let expected = is_for_administrators(method) && !is_admin;
-            if is_denied(rpc, method).await != expected {
-                let path = method.path();
-                mismatches.push(format!("{path} as {actor}: expected denied = {expected}"));
-            }
-        }
-    }
+    let delete = pb::AuthUserDeleteRequest { name: "bob".into() };
+    admin.call(delete).await.expect("the user exists");
+    admin.call(put()).await.expect("an administrator");
 
-    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
-    println!(
-        "authentication disabled: {} calls as 3 callers",
-        METHODS.len()
+    assert_eq!(kept.next().await.expect("a response").events.len(), 1);
+    let response = lost.next().await.expect("a response");
+    assert!(
+        response.canceled && response.events.is_empty(),
+        "{response:?}"
     );
 }
 
-/// As in etcd, a watch created before authentication was enabled continues under the client certificate's user.
+/// As in etcd, enabling authentication ends only the watches of clients without permission.
 #[tokio::test]
 async fn watch_survives_auth_enable_if_permitted() {
     let cluster = InProcessMember::start().await;
-    let admin = cluster.issue(CertificateKind::Admin, "root", 0).await;
+    let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
-    let no_metadata = MetadataMap::new();
-    for name in ["root", "app", "stranger"] {
-        add_user(&admin, name, name).await;
-    }
+    crate::administrators::add_user(&admin, "root", "root").await;
+    let app = cluster.rpc(Some(&cluster.application("app").await)).await;
+    let anonymous = cluster.rpc(None).await;
+    let mut kept = open_watch(&app, Default::default()).await;
+    let mut lost = open_watch(&anonymous, Default::default()).await;
 
-    let permission = authpb::Permission {
-        perm_type: authpb::permission::Type::Read.into(),
-        key: "k".into(),
-        ..Default::default()
-    };
-    let grant = pb::AuthRoleGrantPermissionRequest {
-        name: "app".into(),
-        perm: Some(permission),
-    };
     admin
-        .with(&no_metadata, grant)
+        .call(pb::AuthEnableRequest {})
         .await
-        .expect("the role exists");
+        .expect("root exists");
+    admin.call(put()).await.expect("an administrator");
 
-    let mut watches = Vec::new();
-    for name in ["app", "stranger"] {
-        let rpc = cluster.rpc(Some(&cluster.client(name).await)).await;
-        let mut watch = rpc.open::<pb::WatchRequest>();
-        let create = pb::WatchCreateRequest {
-            key: "k".into(),
-            ..Default::default()
-        };
-        watch.create(create).await;
-        assert!(watch.next().await.expect("a response").created);
-        watches.push((rpc, watch));
-    }
+    assert_eq!(kept.next().await.expect("a response").events.len(), 1);
+    let response = lost.next().await.expect("a response");
+    assert!(
+        response.canceled && response.events.is_empty(),
+        "{response:?}"
+    );
+}
 
-    let enable = pb::AuthEnableRequest {};
-    admin.with(&no_metadata, enable).await.expect("root exists");
-    let put = pb::PutRequest {
-        key: "k".into(),
-        ..Default::default()
+/// A client without a token does not retry after `revision of auth store is old`.
+#[tokio::test]
+async fn changes_of_other_roles_fail_no_request() {
+    let cluster = InProcessMember::start().await;
+    let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
+    let admin = cluster.rpc(Some(&admin)).await;
+    let app = cluster.rpc(Some(&cluster.application("app").await)).await;
+
+    let changes = async {
+        for index in 0..50 {
+            let name = format!("role-{index}");
+            admin
+                .call(pb::AuthRoleAddRequest { name })
+                .await
+                .expect("a new role");
+        }
     };
-    admin
-        .with(&no_metadata, put)
-        .await
-        .expect("root has permission");
-
-    let mut first = Vec::new();
-    for (_, watch) in &mut watches {
-        let response = watch.next().await.expect("a response");
-        first.push((response.events.len(), response.canceled));
+    let requests = async {
+        loop {
+            let get = pb::RangeRequest {
+                key: "k".into(),
+                ..Default::default()
+            };
+            let (written, read) = tokio::join!(app.call(put()), app.call(get));
+            written.expect("the write succeeds");
+            read.expect("the read succeeds");
+        }
+    };
+    tokio::select! {
+        () = changes => {}
+        () = requests => {}
     }
-
-    assert_eq!(first, [(1, false), (0, true)]);
 }

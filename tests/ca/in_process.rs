@@ -25,6 +25,8 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::{WAIT_TIMEOUT, until_async};
 
+use crate::administrators::add_application;
+
 /// Waits until the member has a certificate from the cluster CA.
 async fn wait_for_ca(handle: &MemberHandle) {
     let id = handle.identity().member_id;
@@ -164,6 +166,16 @@ impl InProcessMember {
         }
     }
 
+    /// Issues a certificate for a user with access to all keys. The user's password is its name.
+    pub(crate) async fn application(&self, user: &str) -> ClientCredentials {
+        if self.handle.auth().store().user(user).is_none() {
+            let admin = self.issue(CertificateKind::Admin, "boss", 0).await;
+            add_application(&self.rpc(Some(&admin)).await, user).await;
+        }
+        self.client(user).await
+    }
+
+    /// Issues a certificate without creating its user.
     pub(crate) async fn client(&self, user: &str) -> ClientCredentials {
         self.issue(CertificateKind::Client, user, 0).await
     }

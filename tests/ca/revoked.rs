@@ -106,9 +106,9 @@ async fn wait_for_queue(rpc: &Rpc, clients: i64) {
 /// end.
 async fn assert_revocation_closes_streams(by_user: bool) {
     let cluster = InProcessMember::start().await;
-    let ann = cluster.client("ann").await;
-    let also_ann = cluster.client("ann").await;
-    let bob = cluster.client("bob").await;
+    let ann = cluster.application("ann").await;
+    let also_ann = cluster.application("ann").await;
+    let bob = cluster.application("bob").await;
     let ann_rpc = cluster.rpc(Some(&ann)).await;
     let bob_rpc = cluster.rpc(Some(&bob)).await;
     let also_rpc = cluster.rpc(Some(&also_ann)).await;
@@ -222,8 +222,8 @@ async fn is_served(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
 #[tokio::test]
 async fn ghsa_3wh4_j44w_pg92_every_listener_rejects_revoked_certificate() {
     let cluster = InProcessMember::start().await;
-    let ann = cluster.client("ann").await;
-    let bob = cluster.client("bob").await;
+    let ann = cluster.application("ann").await;
+    let bob = cluster.application("bob").await;
     let tls = |credentials: &ClientCredentials| cluster.tls(Some(credentials), b"http/1.1");
     let ann_tls = tls(&ann);
     let bob_tls = tls(&bob);
@@ -261,7 +261,7 @@ async fn ghsa_3wh4_j44w_pg92_every_listener_rejects_revoked_certificate() {
 async fn revocation_takes_effect_immediately() {
     let cluster = InProcessMember::start().await;
     for round in 0..40 {
-        let credentials = cluster.client("ann").await;
+        let credentials = cluster.application("ann").await;
         let rpc = cluster.rpc(Some(&credentials)).await;
         rpc.call(put()).await.expect("served");
         cluster.revoke_certificate(&credentials).await;
@@ -277,7 +277,7 @@ async fn unrevoke_restores_access() {
     use kvorum_proto::kvorumpb::revocation::Subject;
 
     let cluster = InProcessMember::start().await;
-    let credentials = cluster.client("ann").await;
+    let credentials = cluster.application("ann").await;
     cluster.revoke_user("ann").await;
     assert_rejected(&cluster, &credentials).await;
 
@@ -302,6 +302,7 @@ async fn unrevoke_restores_access() {
 async fn certificate_expiry_closes_streams() {
     let cluster = InProcessMember::start().await;
     // Long enough for the watch to start before the certificate expires, even on a busy host.
+    cluster.application("ann").await;
     let credentials = cluster.issue(CertificateKind::Client, "ann", 15).await;
     let rpc = cluster.rpc(Some(&credentials)).await;
     let mut watch = open_watch(&rpc, MetadataMap::new()).await;

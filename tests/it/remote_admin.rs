@@ -299,13 +299,68 @@ fn member_removes_itself() {
     });
 }
 
-fn is_denied(response: &Response) -> bool {
-    [401, 403].contains(&response.status)
-}
-
 fn plain_request(address: SocketAddr, request: &str, headers: &[&str], body: &str) -> Response {
     let stream = TcpStream::connect(address).expect("the member listens");
     http::request(stream, request, headers, body).expect("a response")
+}
+
+/// Client of the admin API.
+#[derive(Clone, Copy, Debug)]
+enum Client<'a> {
+    Socket,
+    /// Certificate and headers on the client port.
+    Remote(&'a Files, &'a [&'a str]),
+    /// Headers on the console's port.
+    Browser(SocketAddr, &'a [&'a str]),
+}
+
+impl Client<'_> {
+    fn is_denied(self, member: &Member, request: &str, body: &str) -> bool {
+        let response = match self {
+            Self::Socket => http::request(member.admin_socket(), request, &[], body),
+            Self::Remote(files, headers) => files.request(member.address(), request, headers, body),
+            Self::Browser(console, headers) => Ok(plain_request(console, request, headers, body)),
+        };
+        [401, 403].contains(&response.expect("a response").status)
+    }
+}
+
+/// Access rules that admit a client.
+const NONE: &[&str] = &[];
+const ANONYMOUS: &[&str] = &["public"];
+const USER: &[&str] = &["public", "session", "signed_in", "user"];
+const ROOT: &[&str] = &["public", "session", "signed_in", "user", "root"];
+const ADMINISTRATOR: &[&str] = &["signed_in", "user", "root", "administrator"];
+
+/// Calls every route as every client. `rules` are those that must admit it.
+fn assert_access(member: &Member, clients: &[(&str, Client<'_>, &[&str])]) {
+    let document = member.admin("GET /admin/v1/openapi.json", None).body;
+    let paths = document["paths"].as_object().expect("paths");
+    assert!(paths.len() > 80, "{}", paths.len());
+
+    let mut mismatches = Vec::new();
+    for (path, operations) in paths {
+        for (method, operation) in operations.as_object().expect("operations") {
+            // HEAD ends streams, and the invalid body keeps an admitted request from changing anything.
+            let (request, body) = match &**method {
+                "get" => (format!("HEAD {path}"), ""),
+                _ => (format!("POST {path}"), "["),
+            };
+            let rule = operation["x-access"].as_str().expect("an access rule");
+            assert!(
+                ROOT.contains(&rule) || ADMINISTRATOR.contains(&rule),
+                "{request}: {rule}"
+            );
+
+            for (name, client, rules) in clients {
+                let is_denied = client.is_denied(member, &request, body);
+                if is_denied == rules.contains(&rule) {
+                    mismatches.push(format!("{request} from {name}: denied = {is_denied}"));
+                }
+            }
+        }
+    }
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[test]
@@ -315,12 +370,23 @@ fn every_route_has_an_access_rule_on_every_listener() {
         "--listen-console-url=http://127.0.0.1:0",
         "--console-allow-plaintext=true",
         "--console-login=required",
+        "--bcrypt-cost=4",
     ];
     let member = Member::with_ca(&dir, "a").flags(console_flags).started();
     member.wait_for_ca();
     let administrator = member.issue(&dir.path().join("boss"), "boss", &["--admin"]);
-    // The name alone gives no rights while authentication is disabled.
-    let application = member.issue(&dir.path().join("app"), "root", &[]);
+    let application = member.issue(&dir.path().join("app"), "app", &["--all-keys"]);
+    let revoked = member.issue(&dir.path().join("eve"), "eve", &["--admin"]);
+    for line in [
+        "user add root:root",
+        "user grant-role root root",
+        "user add eve:eve",
+        "user grant-role eve root",
+        "user add ann:ann",
+        "user grant-role ann app:app",
+    ] {
+        member.run_ok(&line.split(' ').collect::<Vec<_>>());
+    }
 
     let url = member.console_url();
     let console = url
@@ -334,96 +400,62 @@ fn every_route_has_an_access_rule_on_every_listener() {
         "X-Kvorum: 1",
         "Content-Type: application/json",
     ];
-    let link = member
-        .admin("POST /admin/v1/setup/links", Some(&json!({})))
-        .body;
-    let code = link["url"]
-        .as_str()
-        .and_then(|url| url.split_once('#'))
-        .expect("a link")
-        .1;
-    let setup = json!({"code": code, "password": "vier gelbe Kähne"}).to_string();
-    let session = plain_request(console, "POST /admin/v1/setup", &browser, &setup);
-    let cookie = format!("Cookie: {}", session.cookie().expect("a session"));
-    let root = [&browser[..], &[&cookie]].concat();
+    let cookies = ["root", "ann", "eve"].map(|user| {
+        let login = json!({"user": user, "password": user}).to_string();
+        let session = plain_request(console, "POST /admin/v1/login", &browser, &login);
+        format!("Cookie: {}", session.cookie().expect("a session"))
+    });
+    let [root, ann, eve] = cookies
+        .each_ref()
+        .map(|cookie| [&browser[..], &[cookie]].concat());
+    member.run_ok(&["cert", "revoke", "--user", "eve"]);
 
-    let document = member.admin("GET /admin/v1/openapi.json", None).body;
-    let paths = document["paths"].as_object().expect("paths");
-    assert!(paths.len() > 80, "{}", paths.len());
-    for (path, operations) in paths {
-        for (method, operation) in operations.as_object().expect("operations") {
-            // HEAD ends streams, and the invalid body keeps an admitted request from changing anything.
-            let (request, body) = match &**method {
-                "get" => (format!("HEAD {path}"), ""),
-                _ => (format!("POST {path}"), "["),
-            };
-            let (anonymous_allowed, session_allowed, administrator_allowed) =
-                match operation["x-access"].as_str() {
-                    Some("public") => (true, true, false),
-                    Some("session") => (false, true, false),
-                    Some("signed_in" | "user" | "root") => (false, true, true),
-                    Some("administrator") => (false, false, true),
-                    other => panic!("{request} has no known access rule: {other:?}"),
-                };
+    let as_administrator = |headers| Client::Remote(&administrator, headers);
+    let root_cookie = [&*cookies[0]];
+    let clients = [
+        ("the socket", Client::Socket, ADMINISTRATOR),
+        ("an administrator", as_administrator(&[]), ADMINISTRATOR),
+        (
+            "a foreign page",
+            as_administrator(&["Origin: https://evil.example"]),
+            NONE,
+        ),
+        (
+            "a foreign link",
+            as_administrator(&["Sec-Fetch-Site: cross-site"]),
+            NONE,
+        ),
+        (
+            "a proxy",
+            as_administrator(&["Grpcgateway-Accept: */*"]),
+            NONE,
+        ),
+        ("an application", Client::Remote(&application, &[]), NONE),
+        (
+            "a cookie on the client port",
+            Client::Remote(&application, &root_cookie),
+            NONE,
+        ),
+        ("a browser", Client::Browser(console, &browser), ANONYMOUS),
+        (
+            "a revoked user's browser",
+            Client::Browser(console, &eve),
+            ANONYMOUS,
+        ),
+        ("a user's browser", Client::Browser(console, &ann), USER),
+        ("root's browser", Client::Browser(console, &root), ROOT),
+    ];
+    for switch in ["disable", "enable"] {
+        member.run_ok(&["auth", switch]);
+        assert_access(&member, &clients);
 
-            let socket =
-                http::request(member.admin_socket(), &request, &[], body).expect("a response");
-            let on_client_port = |files: &Files, headers| {
-                files
-                    .request(member.address(), &request, headers, body)
-                    .expect("a response")
-            };
-            let foreign = ["Origin: https://evil.example"];
-            for (client, response, is_allowed) in [
-                ("the socket", socket, administrator_allowed),
-                (
-                    "an administrator",
-                    on_client_port(&administrator, &[]),
-                    administrator_allowed,
-                ),
-                (
-                    "a foreign page",
-                    on_client_port(&administrator, &foreign),
-                    false,
-                ),
-                (
-                    "a foreign link",
-                    on_client_port(&administrator, &["Sec-Fetch-Site: cross-site"]),
-                    false,
-                ),
-                (
-                    "a proxy",
-                    on_client_port(&administrator, &["Grpcgateway-Accept: */*"]),
-                    false,
-                ),
-                ("an application", on_client_port(&application, &[]), false),
-                (
-                    "a cookie on the client port",
-                    on_client_port(&application, &[&cookie]),
-                    false,
-                ),
-                (
-                    "a browser",
-                    plain_request(console, &request, &browser, body),
-                    anonymous_allowed,
-                ),
-                (
-                    "root's browser",
-                    plain_request(console, &request, &root, body),
-                    session_allowed,
-                ),
-            ] {
-                assert_eq!(
-                    is_denied(&response),
-                    !is_allowed,
-                    "{request} from {client}: {response:?}"
-                );
-            }
-        }
+        // Rejected in the handshake, and so for every route.
+        let response = revoked.request(member.address(), "GET /admin/v1/users", &[], "");
+        response.expect_err("the user is revoked");
     }
 }
 
-/// While authentication is disabled, a certificate in a browser is all that protects the keys.
+/// A browser sends its certificate with the requests of any page.
 #[test]
 fn foreign_page_cannot_use_certificate_on_gateway() {
     let dir = TestDir::new("gateway-origin");
@@ -433,21 +465,32 @@ fn foreign_page_cannot_use_certificate_on_gateway() {
     member.wait_for_ca();
 
     let files = member.admin_files();
-    let put = |headers: &[&str]| {
-        files
-            .request(
-                member.address(),
-                "POST /v3/kv/put",
-                headers,
-                r#"{"key":"YQ=="}"#,
-            )
-            .expect("a response")
-            .status
+    let post = |path: &str, headers: &[&str], body: &str| {
+        let response = files.request(member.address(), &format!("POST {path}"), headers, body);
+        response.expect("a response")
     };
-    assert_eq!(put(&["Origin: https://evil.example"]), 403);
-    assert_eq!(put(&["Origin: https://app.example"]), 200);
-    assert_eq!(put(&["Origin: https://localhost"]), 200);
-    assert_eq!(put(&[]), 200);
+    let put = |headers: &[&str]| post("/v3/kv/put", headers, r#"{"key":"YQ=="}"#).status;
+    let assert_only_own_origin = || {
+        assert_eq!(put(&["Origin: https://evil.example"]), 403);
+        assert_eq!(put(&["Origin: https://app.example"]), 400);
+        assert_eq!(put(&["Origin: https://localhost"]), 200);
+        assert_eq!(put(&[]), 200);
+    };
+    assert_only_own_origin();
+    enable_auth(&member);
+    assert_only_own_origin();
+
+    // A listed origin brings its own credentials.
+    let login = post(
+        "/v3/auth/authenticate",
+        &["Origin: https://app.example"],
+        r#"{"name":"root","password":"root"}"#,
+    );
+    let token = format!(
+        "Authorization: {}",
+        login.body["token"].as_str().expect("a token")
+    );
+    assert_eq!(put(&["Origin: https://app.example", &token]), 200);
 }
 
 fn enable_auth(member: &Member) {

@@ -10,6 +10,9 @@ use crate::{ByteString, Secret};
 pub struct UsersResponse {
     /// True if authentication is enabled for the etcd API. The console's login does not depend on it.
     pub auth_enabled: bool,
+    /// True if roles limit all clients of this member: authentication is enabled, or each client needs a certificate of
+    /// the cluster CA.
+    pub is_enforced: bool,
     /// Users, sorted by name.
     pub users: Vec<UserSummary>,
     /// Roles, sorted by name.
@@ -154,8 +157,8 @@ pub struct AccessResponse {
     pub read: AccessDecision,
     /// Decision for writes.
     pub write: AccessDecision,
-    /// True if the decision is enforced for clients of the etcd API.
-    pub auth_enabled: bool,
+    /// True if the decision is enforced for all clients of the etcd API.
+    pub is_enforced: bool,
 }
 
 /// Access decision, with the permissions it is based on.

@@ -57,4 +57,10 @@ impl Admin {
             Ok(Ok(()))
         )
     }
+
+    /// Returns `true` if roles limit every client of this member's etcd API.
+    #[must_use]
+    pub fn enforces_roles(&self) -> bool {
+        self.member.auth().is_enabled() || self.process.host.client_tls.identifies_all_clients()
+    }
 }

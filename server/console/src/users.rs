@@ -52,6 +52,7 @@ pub(crate) async fn list(
 
     Ok(json_response(&UsersResponse {
         auth_enabled: store.is_enabled(),
+        is_enforced: console.admin.enforces_roles(),
         users: users.collect(),
         roles: roles.collect(),
     }))
@@ -79,7 +80,7 @@ pub(crate) async fn access(
         keys: key_range(&range.key, &range.range_end),
         read,
         write,
-        auth_enabled: store.is_enabled(),
+        is_enforced: console.admin.enforces_roles(),
         user,
     }))
 }

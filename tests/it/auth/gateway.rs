@@ -1,13 +1,14 @@
 //! Access matrix of the JSON gateway: every route must enforce the same rule as its RPC. As in etcd, a client with a
 //! common name in its certificate but no token can only call `Authenticate`.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kvorum_proto::{METHODS, Method};
 use rustls::{ClientConfig, pki_types::ServerName};
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::Code;
 
@@ -22,10 +23,10 @@ const COMMON_NAME_IGNORED: &str =
     "CommonName of client sending a request against gateway will be ignored";
 
 /// A route with a request that exercises its access rule, as in `requests`.
-struct Route {
-    path: &'static str,
-    rpc: &'static str,
-    access: ExpectedAccess,
+pub(super) struct Route {
+    pub(super) path: &'static str,
+    pub(super) rpc: &'static str,
+    pub(super) access: ExpectedAccess,
     body: Value,
 }
 
@@ -58,7 +59,7 @@ fn keys() -> Vec<Route> {
         route("/v3/kv/put", "KV/Put", ExpectedAccess::User, k.clone()),
         route("/v3/kv/deleterange", "KV/DeleteRange", ExpectedAccess::User, json!({ "key": base64("kx") })),
         route("/v3/kv/txn", "KV/Txn", ExpectedAccess::User, put),
-        empty("/v3/kv/compaction", "KV/Compact", ExpectedAccess::Root),
+        empty("/v3/kv/compaction", "KV/Compact", ExpectedAccess::Compaction),
         route("/v3/watch", "Watch/Watch", ExpectedAccess::User, json!({ "create_request": k })),
         route("/v3/lease/grant", "Lease/LeaseGrant", ExpectedAccess::Known, json!({ "TTL": "60" })),
         route("/v3/lease/revoke", "Lease/LeaseRevoke", ExpectedAccess::User, lease.clone()),
@@ -127,9 +128,9 @@ fn users() -> Vec<Route> {
 }
 
 #[rustfmt::skip]
-fn locks_and_elections(caller: CallerKind) -> Vec<Route> {
-    let lock = base64(&format!("k-lock-{caller:?}"));
-    let election = base64(&format!("k-vote-{caller:?}"));
+fn locks_and_elections(caller: &str) -> Vec<Route> {
+    let lock = base64(&format!("k-lock-{caller}"));
+    let election = base64(&format!("k-vote-{caller}"));
     let leader = json!({ "leader": { "name": election, "key": base64("k"), "rev": "1" } });
     let name = json!({ "name": election });
     vec![
@@ -143,14 +144,15 @@ fn locks_and_elections(caller: CallerKind) -> Vec<Route> {
     ]
 }
 
-fn routes(caller: CallerKind) -> Vec<Route> {
+/// Returns all routes. `caller` gives each caller its own lock and election.
+pub(super) fn routes(caller: &str) -> Vec<Route> {
     [keys(), members(), users(), locks_and_elections(caller)]
         .into_iter()
         .flatten()
         .collect()
 }
 
-fn method(rpc: &str) -> &'static Method {
+pub(super) fn method(rpc: &str) -> &'static Method {
     let found = METHODS.iter().find(|method| {
         let path = method.path();
         path.ends_with(&format!(".{rpc}"))
@@ -159,20 +161,32 @@ fn method(rpc: &str) -> &'static Method {
 }
 
 /// Returns the first message of the response, which may be a stream.
-async fn post(
-    member: &AuthTestServer,
-    tls: &Arc<ClientConfig>,
+pub(super) async fn post(
+    address: SocketAddr,
+    tls: Option<&ClientConfig>,
     route: &Route,
     token: Option<&str>,
 ) -> String {
-    let mut config = ClientConfig::clone(tls);
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-    let socket = TcpStream::connect(member.server.address())
+    let socket = TcpStream::connect(address)
         .await
         .expect("the server is listening");
-    let name = ServerName::from(member.server.address().ip());
-    let mut stream = connector.connect(name, socket).await.expect("accepted");
+    let Some(mut config) = tls.cloned() else {
+        return exchange(socket, route, token).await;
+    };
+
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+    let stream = connector
+        .connect(ServerName::from(address.ip()), socket)
+        .await;
+    exchange(stream.expect("accepted"), route, token).await
+}
+
+async fn exchange(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    route: &Route,
+    token: Option<&str>,
+) -> String {
     let path = route.path;
     let body = route.body.to_string();
     let token = token.map_or_else(String::new, |token| format!("Authorization: {token}\r\n"));
@@ -206,7 +220,7 @@ async fn post(
     }
 }
 
-fn outcome(response: &str, method: &Method) -> AccessOutcome {
+pub(super) fn outcome(response: &str, method: &Method) -> AccessOutcome {
     let Ok(response) = serde_json::from_str::<Value>(response) else {
         // A partial snapshot chunk.
         assert!(response.contains("result"), "{response}");
@@ -249,7 +263,7 @@ async fn routes_enforce_rpc_access_rules() {
     let mut mismatches = Vec::new();
     let mut calls = 0;
     for caller in ALL {
-        for route in routes(caller) {
+        for route in routes(&format!("{caller:?}")) {
             let method = method(route.rpc);
             // Calls to these two services may have revoked the lease or disabled auth.
             if matches!(method.service, "etcdserverpb.Auth" | "etcdserverpb.Lease") {
@@ -266,7 +280,7 @@ async fn routes_enforce_rpc_access_rules() {
             calls += 1;
 
             if caller == CallerKind::Certified {
-                let response = post(&member, &user, &route, None).await;
+                let response = post(member.server.address(), Some(&user), &route, None).await;
                 if method.name == "Authenticate" {
                     assert!(response.contains("\"token\":"), "{response}");
                     continue;
@@ -279,7 +293,13 @@ async fn routes_enforce_rpc_access_rules() {
                 continue;
             }
 
-            let response = post(&member, &nameless, &route, token.as_deref()).await;
+            let response = post(
+                member.server.address(),
+                Some(&nameless),
+                &route,
+                token.as_deref(),
+            )
+            .await;
             let outcome = outcome(&response, method);
             let expected = expected(caller, route.access);
             if outcome != expected {
@@ -303,7 +323,7 @@ async fn routes_enforce_rpc_access_rules() {
 /// Every RPC that the gateway serves must be in the list of this test.
 #[test]
 fn route_list_covers_all_rpcs() {
-    let routes = routes(CallerKind::Anonymous);
+    let routes = routes("");
     for method in METHODS {
         let path = method.path();
         let is_extension = ["grpc.health.v1.", "kvorumpb."]

@@ -1,4 +1,6 @@
-//! Access matrix: every RPC with every kind of caller.
+//! Access matrix: every RPC with every kind of caller. [`cluster_ca`] repeats it under the rules of the cluster CA.
+
+mod cluster_ca;
 
 use kvorum_proto::{METHODS, Method, etcdserverpb as pb};
 use kvorum_tests::rpc::{Raw, Rpc};
@@ -45,7 +47,9 @@ pub(super) fn expected(caller: CallerKind, access: ExpectedAccess) -> AccessOutc
         (_, CallerKind::Root)
         | (ExpectedAccess::Known, _)
         | (ExpectedAccess::User, CallerKind::User | CallerKind::Certified) => AccessOutcome::Passes,
-        (ExpectedAccess::User | ExpectedAccess::Root, _) => AccessOutcome::Denied,
+        (ExpectedAccess::User | ExpectedAccess::Compaction | ExpectedAccess::Root, _) => {
+            AccessOutcome::Denied
+        }
     }
 }
 
@@ -57,6 +61,11 @@ pub(super) fn verdict(code: Code, text: &str, method: &Method) -> AccessOutcome 
         "etcdserver: user name is empty" => (Code::InvalidArgument, AccessOutcome::UserRequired),
         "etcdserver: invalid auth token" => (Code::Unauthenticated, AccessOutcome::BadToken),
         "etcdserver: permission denied" => (Code::PermissionDenied, AccessOutcome::Denied),
+        _ if text.starts_with("kvorum: only administrators")
+            || text.contains("user was revoked") =>
+        {
+            (Code::PermissionDenied, AccessOutcome::Denied)
+        }
         _ => return AccessOutcome::Passes,
     };
     let expected_code = if relayed {
@@ -121,20 +130,29 @@ impl Matrix<'_> {
         }
 
         let (rpc, metadata) = self.caller(caller).await;
-        let message = Raw(case.message.clone());
-        if method.service == "etcdserverpb.Watch" {
-            let first: Result<pb::WatchResponse, _> = rpc.first(method, message, metadata).await;
-            let reason = first
-                .expect("the rejection is a stream message")
-                .cancel_reason;
-            return watch_verdict(&reason, method);
-        }
+        call(rpc, metadata, method, case).await
+    }
+}
 
-        let first: Result<Raw, _> = rpc.first(method, message, metadata).await;
-        match first {
-            Ok(_) => AccessOutcome::Passes,
-            Err(status) => verdict(status.code(), status.message(), method),
-        }
+async fn call(
+    rpc: &Rpc,
+    metadata: MetadataMap,
+    method: &Method,
+    case: &RequestCase,
+) -> AccessOutcome {
+    let message = Raw(case.message.clone());
+    if method.service == "etcdserverpb.Watch" {
+        let first: Result<pb::WatchResponse, _> = rpc.first(method, message, metadata).await;
+        let reason = first
+            .expect("the rejection is a stream message")
+            .cancel_reason;
+        return watch_verdict(&reason, method);
+    }
+
+    let first: Result<Raw, _> = rpc.first(method, message, metadata).await;
+    match first {
+        Ok(_) => AccessOutcome::Passes,
+        Err(status) => verdict(status.code(), status.message(), method),
     }
 }
 

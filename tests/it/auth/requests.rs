@@ -17,6 +17,8 @@ pub(crate) enum ExpectedAccess {
     Known,
     /// Users with permission for the keys from `k` on, and `root`.
     User,
+    /// `root` and, with the cluster CA, users with access to all keys.
+    Compaction,
     Root,
 }
 
@@ -90,7 +92,7 @@ fn kv(name: &str) -> Vec<RequestCase> {
             };
             case(ExpectedAccess::User, &txn)
         }
-        "Compact" => empty(ExpectedAccess::Root),
+        "Compact" => empty(ExpectedAccess::Compaction),
         _ => panic!("KV.{name}: no expected access rule"),
     }
 }

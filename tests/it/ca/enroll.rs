@@ -14,7 +14,13 @@ use kvorum_tests::tls::Files;
 
 /// Creates a client token and extracts it from the printed command.
 fn client_token(member: &Member, role: &str, user: &str) -> String {
-    let line = member.run_ok(&["token", "create", "--role", role, "--name", user]);
+    let access: &[&str] = if role == "client" {
+        &["--all-keys"]
+    } else {
+        &[]
+    };
+    let line =
+        member.run_ok(&[&["token", "create", "--role", role, "--name", user], access].concat());
     assert_eq!(line.lines().count(), 1, "{line}");
     let token = line.trim().strip_prefix("kvorum join --out-dir . ");
     let token = token.unwrap_or_else(|| panic!("not a join command: {line:?}"));

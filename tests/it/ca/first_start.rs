@@ -60,7 +60,7 @@ fn issues_and_renews_client_certificate() {
     let member = Member::with_ca(&dir, "a").started();
     let out = dir.path().join("out");
     let out_dir = out.to_string_lossy().into_owned();
-    let output = member.run_ok(&["cert", "client", "app", "--out-dir", &out_dir]);
+    let output = member.run_ok(&["cert", "client", "app", "--all-keys", "--out-dir", &out_dir]);
 
     for part in [
         format!("--endpoints={}", member.url()),

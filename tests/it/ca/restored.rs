@@ -39,8 +39,8 @@ async fn client_certificates_survive_restore() {
     let dir = TestDir::new("restored-authority");
     let mut old = Member::with_ca(&dir, "a").started();
     let out = dir.path().join("clients");
-    let app = old.issue(&out, "app", &[]);
-    let revoked = old.issue(&out, "gone", &[]);
+    let app = old.issue(&out, "app", &["--all-keys"]);
+    let revoked = old.issue(&out, "gone", &["--all-keys"]);
     old.run_ok(&["cert", "revoke", "--user", "gone"]);
 
     let rpc = app.connect(old.address()).await.expect("accepted");
@@ -108,8 +108,7 @@ async fn restore_keeps_later_revocations() {
 
     // All of this is after the only snapshot. A member saves the last changes when it stops.
     let out = dir.path().join("clients");
-    let [app, thief] = ["app", "thief"].map(|user| old.issue(&out, user, &[]));
-    old.run_ok(&["ctl", "user", "add", "thief", "--no-password"]);
+    let [app, thief] = ["app", "thief"].map(|user| old.issue(&out, user, &["--all-keys"]));
 
     let rpc = app.connect(old.address()).await.expect("accepted");
     let revision = rpc

@@ -200,8 +200,8 @@ async fn revocation_closes_all_connections() {
     let dir = TestDir::new("revocation");
     let cluster = Cluster::with_ca(&dir, 3, &[]);
     let out = dir.path().join("clients");
-    let app = cluster.members[0].issue(&out, "app", &[]);
-    let other = cluster.members[0].issue(&out, "other", &[]);
+    let app = cluster.members[0].issue(&out, "app", &["--all-keys"]);
+    let other = cluster.members[0].issue(&out, "other", &["--all-keys"]);
     let admin = cluster.members[0].admin_files();
     let root = admin
         .connect(cluster.members[0].address())
@@ -273,8 +273,8 @@ async fn revocation_closes_all_connections() {
 async fn revoking_serial_spares_other_certificates() {
     let dir = TestDir::new("revoke-serial");
     let member = Member::with_ca(&dir, "a").started();
-    let stolen = member.issue(&dir.path().join("1"), "app", &[]);
-    let valid = member.issue(&dir.path().join("2"), "app", &[]);
+    let stolen = member.issue(&dir.path().join("1"), "app", &["--all-keys"]);
+    let valid = member.issue(&dir.path().join("2"), "app", &["--all-keys"]);
     let serial = Serial::from_certificate(&certificates(&stolen.cert)[0]).expect("a certificate");
     let rpc = stolen.connect(member.address()).await.expect("accepted");
     let watched = watch(&rpc).await;

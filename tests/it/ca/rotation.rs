@@ -141,7 +141,7 @@ async fn rotation_survives_kills_under_load() {
     let dir = TestDir::new("rotation");
     let cluster = Cluster::with_ca(&dir, 3, &[]);
     let out = dir.path().join("client");
-    let files = cluster.members[0].issue(&out, "app", &[]);
+    let files = cluster.members[0].issue(&out, "app", &["--all-keys"]);
     let addresses: Vec<_> = cluster.members.iter().map(Member::address).collect();
     let mut test = RotationTest {
         load: Load::start(&addresses, &files, 2),

@@ -26,9 +26,13 @@ fn renews_expired_certificates_unless_revoked() {
     // Only the client port is reachable.
     site.network
         .configure(CLIENT, "rule add dport 2380 prohibit");
-    let line = site
-        .member(1)
-        .run_ok(&["token", "create", "--role=client", "--name=remote"]);
+    let line = site.member(1).run_ok(&[
+        "token",
+        "create",
+        "--role=client",
+        "--name=remote",
+        "--all-keys",
+    ]);
     let token = line
         .split_whitespace()
         .find(|word| word.starts_with("kv1."))

@@ -166,10 +166,13 @@ impl Site {
         self.cluster.wait_output(host - 1, args, is_expected);
     }
 
-    /// Issues a client certificate on host 1, into a directory with the name of its user.
+    /// Issues a client certificate for all keys on host 1, into a directory with the name of its user.
     pub(super) fn issue(&self, user: &str, flags: &[&str]) {
         let out_dir = format!("--out-dir={}", self.path(user).display());
-        self.eventually(1, &[&["cert", "client", user, &out_dir], flags].concat());
+        self.eventually(
+            1,
+            &[&["cert", "client", user, "--all-keys", &out_dir], flags].concat(),
+        );
     }
 
     /// Returns a request to the JSON gateway that puts a key. OpenSSL verifies the server by the client's clock.

@@ -44,20 +44,28 @@ fn assert_prints(output: &Output, parts: &[&str]) {
 #[test]
 fn example_works_and_is_limited_to_prefix() {
     // Without client certificate authentication, applications get a password.
-    for (flags, secret_file) in [
-        (&[][..], "shop.key"),
-        (&["--client-cert-auth=false"], "shop.password"),
+    for (flags, secret_file, option) in [
+        (&[][..], "shop.key", ""),
+        (
+            &["--client-cert-auth=false"],
+            "shop.password",
+            " --enable-auth",
+        ),
     ] {
         let dir = TestDir::new("connect");
         let member = Member::with_ca(&dir, "a").flags(flags).started();
         member.wait_for_ca();
         let files = dir.path().join("shop");
 
-        let shop = connect(&member, &files, "shop --prefix /it's/ --enable-auth");
-        let Some(output) = run_example(&shop, "etcdctl put /other x") else {
+        let shop = connect(&member, &files, &format!("shop --prefix /it's/{option}"));
+        let Some(output) = run_example(&shop, "etcdctl endpoint health; etcdctl put /other x")
+        else {
             return;
         };
-        assert_prints(&output, &["/it's/greeting\nhello", "permission denied"]);
+        assert_prints(
+            &output,
+            &["/it's/greeting\nhello", "is healthy", "permission denied"],
+        );
 
         let reader = connect(
             &member,
@@ -130,9 +138,11 @@ fn rejected_request_changes_nothing() {
         dir.path().to_str().expect("UTF-8"),
     ]);
     let created = connect(&member, &dir.path().join("shop"), "shop --prefix /shop/");
-    assert_prints(
-        &created,
-        &["Authentication is off", "would lose access: legacy."],
+    assert_prints(&created, &["Wrote"]);
+    assert!(
+        !text(&created).contains("not enforced"),
+        "{}",
+        text(&created)
     );
 
     let state = || {

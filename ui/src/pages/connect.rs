@@ -34,7 +34,7 @@ pub(crate) fn ConnectPage() -> impl IntoView {
             let enable = move |_| confirm.open(forms::enable_auth(warning.clone()));
             view! {
                 <p class="inline-notice" role="status">
-                    <span>"Authentication is off, so prefixes are not enforced: every client can read and write all keys."</span>
+                    <span>"Authentication is off, so prefixes are not enforced: this member accepts clients that it does not identify."</span>
                     <button on:click=enable>"Turn on…"</button>
                 </p>
             }

@@ -16,8 +16,7 @@ pub struct ApplicationsResponse {
     pub applications: Vec<Application>,
     /// True if applications get a certificate, false if they get a password.
     pub uses_certificates: bool,
-    /// Warning that prefixes are not enforced, with the clients that authentication would lock out. `None` while
-    /// authentication is on.
+    /// Warning that prefixes are not enforced, and whom authentication would lock out. `None` if they are enforced.
     pub auth_warning: Option<String>,
 }
 

@@ -20,6 +20,20 @@ pub struct ClientTls {
     pub requires_certificate: bool,
     /// The name in a client certificate selects the user.
     pub certificate_users: bool,
+    /// A client listener also accepts connections without TLS.
+    pub allows_plaintext: bool,
+}
+
+impl ClientTls {
+    /// Returns `true` if every client has a certificate of the cluster CA, so that roles are enforced even while
+    /// authentication is disabled.
+    #[must_use]
+    pub const fn identifies_all_clients(self) -> bool {
+        self.uses_cluster_ca
+            && self.requires_certificate
+            && self.certificate_users
+            && !self.allows_plaintext
+    }
 }
 
 /// How a member's process was started. Contains no secrets. Sent between members as JSON.

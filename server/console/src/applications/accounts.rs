@@ -1,9 +1,7 @@
 //! Users and roles of applications.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
-use kvorum_admin::AdminError;
+use kvorum_admin::{Admin, AdminError};
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::applications::Application;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
@@ -31,8 +29,6 @@ const RESERVED_NAMES: [&str; 7] = [
     "etcd",
     "kvorum",
 ];
-/// Maximum number of client names in the warning about authentication.
-const LISTED_CLIENTS_MAX: usize = 10;
 
 fn role_name(name: &str) -> String {
     format!("{ROLE_PREFIX}{name}")
@@ -99,50 +95,13 @@ pub(super) fn list(store: &AuthStore, ca_state: &CaState) -> Vec<Application> {
     applications.collect()
 }
 
-/// Explains that prefixes are not enforced and whom authentication would lock out. Returns `None` if it is on.
-pub(super) fn auth_warning(member: &MemberHandle) -> Option<String> {
-    let store = member.auth().store();
-    if store.is_enabled() {
-        return None;
-    }
+/// Explains that prefixes are not enforced and whom authentication would lock out. Returns `None` if they are enforced.
+pub(super) fn auth_warning(admin: &Admin) -> Option<String> {
+    const TEXT: &str = "Authentication is off, so prefixes are not enforced: this member accepts clients that it does \
+        not identify, and they can read and write all keys. Turning it on locks out clients without a user and a role. \
+        The console, the members and the kvorum command on their hosts keep working.";
 
-    let ca_state = member.ca().state();
-    let now_s = member.time().now_s();
-    let has_role = |name: &str| {
-        name == ROOT_USER || store.user(name).is_some_and(|user| !user.roles.is_empty())
-    };
-    let locked_out: BTreeSet<&str> = ca_state
-        .certificates
-        .values()
-        .filter(|entry| entry.not_after_unix_s > now_s && !has_role(&entry.subject))
-        .filter(|entry| {
-            !ca_state.is_serial_revoked(&entry.serial) && !ca_state.is_user_revoked(&entry.subject)
-        })
-        .map(|entry| entry.subject.as_str())
-        .collect();
-
-    let mut listed: Vec<&str> = locked_out
-        .iter()
-        .copied()
-        .take(LISTED_CLIENTS_MAX)
-        .collect();
-    if locked_out.len() > listed.len() {
-        listed.push("and others");
-    }
-    let known = if listed.is_empty() {
-        String::new()
-    } else {
-        format!(
-            " These certificates would lose access: {}.",
-            listed.join(", ")
-        )
-    };
-
-    Some(format!(
-        "Authentication is off, so prefixes are not enforced: every client can read and write all keys. Turning it on \
-         locks out clients without a user and a role, and JSON gateway clients without a password.{known} The console, \
-         the members and the kvorum command on their hosts keep working."
-    ))
+    (!admin.enforces_roles()).then(|| TEXT.to_owned())
 }
 
 /// Changes users and roles on behalf of an administrator.
@@ -330,8 +289,7 @@ impl Accounts<'_> {
         self.change(Op::RoleDelete(role_name(name))).await
     }
 
-    /// Turns on authentication. Adds the root user if it is missing, because the members' own administrator
-    /// certificates have that name.
+    /// Turns on authentication. Adds the root user if it is missing, because etcd's rules require it.
     pub(super) async fn enable_auth(&self) -> Result<(), ApiError> {
         if self.member.auth().store().user(ROOT_USER).is_none() {
             let root = UserAdd {

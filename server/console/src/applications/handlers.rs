@@ -49,7 +49,7 @@ pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
         applications: accounts::list(&member.auth().store(), &member.ca().state()),
         uses_certificates: Endpoints::of(member, console.admin.process.host.client_tls)
             .accept_certificates(),
-        auth_warning: accounts::auth_warning(member),
+        auth_warning: accounts::auth_warning(&console.admin),
     })
 }
 
@@ -181,7 +181,7 @@ pub(crate) async fn delete(
 fn respond(console: &ConsoleState, mut credentials: ApplicationCredentials) -> Response {
     credentials
         .warnings
-        .extend(accounts::auth_warning(&console.member));
+        .extend(accounts::auth_warning(&console.admin));
     json_response(&credentials)
 }
 

@@ -153,16 +153,19 @@ impl Gate {
         session.map_or(Caller::Anonymous, |session| self.signed_in(session))
     }
 
-    /// Returns the caller for an administrator whom a listener has verified.
+    /// Returns the caller for an administrator whom a listener has verified; anonymous if it no longer is one.
     pub(crate) fn administrator(&self, administrator: Administrator) -> Caller {
-        let auth_info = match &administrator {
-            // These have all rights even if no such user exists: either could issue a certificate for root.
-            Administrator::Local | Administrator::Certificate(_) => AuthInfo::internal(),
-            Administrator::RootRole(user) => {
-                AuthInfo::native_user(&**user, self.member.auth().store().revision())
-            }
-        };
-        Caller::Administrator(administrator, auth_info)
+        match self
+            .member
+            .auth()
+            .identify(&Credential::from(&administrator))
+        {
+            Ok(CallerIdentity {
+                auth_info,
+                administrator: Some(_),
+            }) => Caller::Administrator(administrator, auth_info),
+            _ => Caller::Anonymous,
+        }
     }
 
     /// Identifies a user who has signed in. Fails if the user is revoked.
@@ -223,11 +226,10 @@ impl Gate {
         match caller {
             Caller::AuthDisabled => self.login == Login::Off,
             Caller::Anonymous => false,
-            Caller::Administrator(Administrator::RootRole(user), _) => self
-                .identify(user)
-                .is_ok_and(|identity| identity.administrator.is_some()),
             // The listener closes the connection when its certificate is revoked.
-            Caller::Administrator(..) => true,
+            Caller::Administrator(administrator, _) => {
+                self.administrator(administrator.clone()).is_root()
+            }
             Caller::SignedIn(user) => self.is_live(&user.session, peer),
         }
     }

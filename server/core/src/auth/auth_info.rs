@@ -42,7 +42,7 @@ impl AuthInfo {
     }
 
     /// User to whom kvorum's rules apply instead of etcd's: permissions are checked even while authentication is
-    /// disabled.
+    /// disabled, and access to all keys includes compaction.
     #[must_use]
     pub fn native_user(name: impl Into<Arc<str>>, auth_revision: u64) -> Self {
         Self::new(name.into(), auth_revision, true)

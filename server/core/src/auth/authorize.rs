@@ -41,6 +41,7 @@ impl AuthStore {
             store: self,
             user,
             auth_revision: auth_info.auth_revision(),
+            has_native_rules: auth_info.has_native_rules(),
             permissions: self.user_permissions(user),
         };
         required
@@ -67,6 +68,7 @@ struct Authorizer<'a> {
     store: &'a AuthStore,
     user: &'a str,
     auth_revision: u64,
+    has_native_rules: bool,
     permissions: Option<&'a UserPermissions>,
 }
 
@@ -78,7 +80,10 @@ impl Authorizer<'_> {
     ) -> Result<(), Error> {
         match *permission {
             RequiredPermission::Authenticated => Ok(()),
-            RequiredPermission::RootRole => self.check_root(),
+            RequiredPermission::Compaction if self.has_native_rules => {
+                self.check_keys(UserPermissions::covers_all_keys)
+            }
+            RequiredPermission::RootRole | RequiredPermission::Compaction => self.check_root(),
             RequiredPermission::SelfOrRoot(name) if name == self.user => Ok(()),
             RequiredPermission::SelfOrRoot(_) => self.check_root(),
             RequiredPermission::RoleHolderOrRoot(role) if self.has_role(role) => Ok(()),
@@ -116,6 +121,8 @@ impl Authorizer<'_> {
 
     fn check_root(&self) -> Result<(), Error> {
         match self.permissions {
+            // To a certificate without a user, etcd's error would read as if the request named an unknown one.
+            None if self.has_native_rules => Err(Error::PermissionDenied),
             None => Err(Error::UserNotFound),
             Some(permissions) if permissions.root => Ok(()),
             Some(_) => Err(Error::PermissionDenied),

@@ -26,6 +26,8 @@ pub enum RequiredPermission<'a> {
     LeaseWrite(LeaseId),
     /// Read access to all keys attached to any lease.
     AllLeasesRead,
+    /// The root role or, under kvorum's rules, read and write access to all keys.
+    Compaction,
     /// Any authenticated user.
     Authenticated,
     /// The root role.
@@ -148,8 +150,8 @@ pub fn command(op: &Op) -> Vec<RequiredPermission<'_>> {
             ]);
         }
         Op::Alarm(r) => required.push(alarm(r)),
+        Op::Compaction(_) => required.push(RequiredPermission::Compaction),
         Op::Auth(_)
-        | Op::Compaction(_)
         | Op::MemberUpdate(_)
         | Op::LeaseExpire(_)
         | Op::LeaseCheckpoint(_)

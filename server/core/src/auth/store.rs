@@ -43,6 +43,14 @@ pub(super) struct UserPermissions {
     pub(super) write: IntervalSet,
 }
 
+impl UserPermissions {
+    /// Returns `true` if the permissions of the roles allow reading and writing all keys.
+    pub(super) fn covers_all_keys(&self) -> bool {
+        let all = Interval::FromKey(&[0]);
+        self.read.covers(all) && self.write.covers(all)
+    }
+}
+
 /// Replicated users and roles, and the flag that enables authentication.
 #[derive(Clone, PartialEq)]
 pub struct AuthStore {

@@ -12,14 +12,48 @@ use kvorum_core::ca::{CaError, CaState};
 use crate::handle::AuthHandle;
 use crate::net::connection_info::Administrator;
 
+/// Auth revision of a credential that no change of users or roles makes stale. Permissions are still checked against
+/// the latest roles. Clients without a token do not retry after `AuthOldRevision`, so one application's setup would
+/// otherwise fail the requests of all others.
+const ANY_REVISION: u64 = u64::MAX;
+
 /// What a listener has verified about a caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Credential {
     /// Nothing.
     #[default]
     None,
+    /// Root or the member's user, on the admin socket.
+    Socket,
+    /// Administrator certificate of the cluster CA.
+    AdministratorCertificate(Arc<str>),
+    /// Client certificate of the cluster CA. Its user's roles always apply.
+    ClusterCertificate(Arc<str>),
+    /// Certificate of the cluster CA that does not stand for this request, which a proxy or a foreign page has sent.
+    BorrowedCertificate,
+    /// Common name in a certificate of another CA. As in etcd, it counts only while authentication is enabled.
+    ExternalCertificate(Arc<str>),
+    /// Token from `Authenticate`.
+    Token {
+        /// User of the token, and the auth revision for which it is valid.
+        user: AuthInfo,
+        /// True if the listener uses the cluster CA.
+        has_cluster_ca: bool,
+    },
     /// This user's password, or a console session.
     Login(Arc<str>),
+}
+
+impl From<&Administrator> for Credential {
+    fn from(administrator: &Administrator) -> Self {
+        match administrator {
+            Administrator::Local => Self::Socket,
+            Administrator::Certificate(user) => {
+                Self::AdministratorCertificate(user.as_str().into())
+            }
+            Administrator::RootRole(user) => Self::Login(user.as_str().into()),
+        }
+    }
 }
 
 /// Who a caller is.
@@ -43,7 +77,7 @@ impl AuthHandle<'_> {
     /// Identifies a caller by the users and revocations that this member has applied.
     ///
     /// # Errors
-    /// Returns `UserRevoked` if the credential's user is revoked.
+    /// Returns `UserRevoked` if the credential's user is revoked, and `UserEmpty` for a borrowed certificate.
     pub fn identify(self, credential: &Credential) -> Result<CallerIdentity, Error> {
         let users = self.store();
         identify(credential, &users, &self.handle.shared.ca_state.borrow())
@@ -55,8 +89,38 @@ fn identify(
     users: &AuthStore,
     ca_state: &CaState,
 ) -> Result<CallerIdentity, Error> {
+    let check_not_revoked = |user: &str| {
+        if ca_state.is_user_revoked(user) {
+            return Err(Error::from(CaError::UserRevoked));
+        }
+        Ok(())
+    };
+    // Has all rights even if no such user exists, as it could issue a certificate for root.
+    let all_rights = |administrator| CallerIdentity {
+        auth_info: AuthInfo::internal(),
+        administrator: Some(administrator),
+    };
+
     let auth_info = match credential {
         Credential::None => return Ok(CallerIdentity::ANONYMOUS),
+        Credential::Socket => return Ok(all_rights(Administrator::Local)),
+        Credential::AdministratorCertificate(user) => {
+            check_not_revoked(user)?;
+            return Ok(all_rights(Administrator::Certificate(user.to_string())));
+        }
+        // Not anonymous: while authentication is disabled, that would lift the restrictions of the certificate.
+        Credential::BorrowedCertificate => return Err(Error::UserEmpty),
+        Credential::ClusterCertificate(user) => {
+            AuthInfo::native_user(Arc::clone(user), ANY_REVISION)
+        }
+        Credential::ExternalCertificate(user) => AuthInfo::user(Arc::clone(user), users.revision()),
+        Credential::Token {
+            user,
+            has_cluster_ca,
+        } => match user.user_name() {
+            Some(name) if *has_cluster_ca => AuthInfo::native_user(name, user.auth_revision()),
+            _ => user.clone(),
+        },
         Credential::Login(user) => AuthInfo::native_user(Arc::clone(user), users.revision()),
     };
 
@@ -64,9 +128,7 @@ fn identify(
     let user = auth_info
         .user_name()
         .filter(|_| users.is_checked(&auth_info));
-    if user.is_some_and(|user| ca_state.is_user_revoked(user)) {
-        return Err(CaError::UserRevoked.into());
-    }
+    user.map_or(Ok(()), check_not_revoked)?;
 
     let is_current = auth_info.auth_revision() >= users.revision();
     let root = user.filter(|user| is_current && users.is_root(user));

@@ -37,6 +37,7 @@ impl MemberHandle {
             matches!(
                 permission,
                 RequiredPermission::RootRole
+                    | RequiredPermission::Compaction
                     | RequiredPermission::SelfOrRoot(_)
                     | RequiredPermission::RoleHolderOrRoot(_)
             )
@@ -102,9 +103,12 @@ impl MemberHandle {
     ) -> Result<(), Error> {
         match permit.0 {
             Some(revision) if revision == self.auth().store().revision() => Ok(()),
-            Some(_) => Err(Error::AuthOldRevision),
-            // Authentication was enabled during the read.
-            None => self.begin_read(caller, required).map(drop),
+            // Credentials that outlast the change, such as a cluster certificate, are checked again.
+            Some(_) if caller.auth_revision() < self.auth().store().revision() => {
+                Err(Error::AuthOldRevision)
+            }
+            // `None`: authentication was enabled during the read.
+            Some(_) | None => self.begin_read(caller, required).map(drop),
         }
     }
 }

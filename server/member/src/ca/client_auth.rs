@@ -3,9 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use kvorum_core::Error;
-use kvorum_core::auth::AuthInfo;
-use kvorum_core::ca::{CaError, CaState};
+use kvorum_core::ca::CaState;
 use kvorum_pki::{CertificateError, CertificateIdentity, TrustStore, Validity};
 use rustls_pki_types::CertificateDer;
 use tokio::net::TcpStream;
@@ -154,15 +152,5 @@ impl CaHandle<'_> {
     #[must_use]
     pub fn watch_state(self) -> watch::Receiver<Arc<CaState>> {
         self.handle.shared.ca_state.subscribe()
-    }
-
-    /// Checks that the caller's user is not revoked, regardless of the authentication method.
-    pub fn check_user_not_revoked(self, caller: &AuthInfo) -> Result<(), Error> {
-        match caller.user_name() {
-            Some(user) if self.handle.shared.ca_state.borrow().is_user_revoked(user) => {
-                Err(CaError::UserRevoked.into())
-            }
-            _ => Ok(()),
-        }
     }
 }

@@ -3,7 +3,7 @@
 use std::{future::pending, rc::Rc, sync::Arc};
 
 use kvorum_core::auth::ROOT_USER;
-use kvorum_member::{AdminIdentity, ca::VerifiedClient};
+use kvorum_member::{AdminIdentity, Credential, ca::VerifiedClient};
 use rustls_pki_types::CertificateDer;
 use tokio::sync::SetOnce;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -18,8 +18,8 @@ pub(crate) enum ClientIdentity {
     Anonymous,
     /// Certificate that the listener has verified.
     Certificate(Rc<ClientCertificate>),
-    /// Client of the JSON gateway, with the certificate of its connection. Gateway calls authenticate by token only, so
-    /// the certificate identifies no user, but its revocation still applies.
+    /// Client of the JSON gateway that can authenticate by token only. The certificate of its connection identifies no
+    /// user, but its revocation still applies.
     Gateway(Option<Rc<ClientCertificate>>),
 }
 
@@ -29,6 +29,8 @@ pub(crate) struct ClientCertificate {
     user: Option<Arc<str>>,
     /// Set if the cluster CA has signed the certificate.
     cluster_client: Option<VerifiedClient>,
+    /// True for an administrator certificate of the cluster CA.
+    is_administrator: bool,
     /// Represents the administrator on the Unix socket, who needs no certificate.
     is_local: bool,
     /// Set once the certificate is no longer accepted, with the reason.
@@ -40,6 +42,7 @@ impl ClientCertificate {
     pub(crate) fn from_cluster_ca(client: VerifiedClient) -> Self {
         Self {
             user: client.user().map(Arc::from),
+            is_administrator: client.administrator().is_some(),
             cluster_client: Some(client),
             ..Self::default()
         }
@@ -88,9 +91,41 @@ impl ClientIdentity {
         matches!(self, Self::Certificate(certificate) if certificate.is_local)
     }
 
-    /// Returns the identity of this client's calls through the JSON gateway.
-    pub(crate) fn through_gateway(&self) -> Self {
-        Self::Gateway(self.certificate().cloned())
+    /// Returns `true` for a client of the Unix socket, and for one with a certificate of the cluster CA.
+    pub(crate) fn is_native(&self) -> bool {
+        self.certificate()
+            .is_some_and(|certificate| certificate.is_local || certificate.cluster_client.is_some())
+    }
+
+    /// Returns what the connection proves about a call. `is_forwarded` is true if a proxy has sent it, and
+    /// `certificate_users` if the names in certificates are user names.
+    pub(crate) fn credential(&self, is_forwarded: bool, certificate_users: bool) -> Credential {
+        let Some(certificate) = self.certificate() else {
+            return Credential::None;
+        };
+
+        let user = self.user().filter(|_| !is_forwarded).cloned();
+        match user {
+            Some(_) if certificate.is_local => Credential::Socket,
+            Some(user) if certificate.is_administrator => {
+                Credential::AdministratorCertificate(user)
+            }
+            _ if !certificate_users => Credential::None,
+            Some(user) if self.is_native() => Credential::ClusterCertificate(user),
+            Some(user) => Credential::ExternalCertificate(user),
+            None if certificate.cluster_client.is_some() => Credential::BorrowedCertificate,
+            None => Credential::None,
+        }
+    }
+
+    /// Returns the identity of this client's calls through the JSON gateway. As in etcd, the certificate of another CA
+    /// never authenticates them. A browser sends its certificate for any page, so that counts only for the own origin.
+    pub(crate) fn through_gateway(&self, is_cross_site: bool) -> Self {
+        if self.is_native() && !is_cross_site {
+            self.clone()
+        } else {
+            Self::Gateway(self.certificate().cloned())
+        }
     }
 
     /// Returns the certificate of the connection.
@@ -194,7 +229,7 @@ mod tests {
     #[test]
     fn gateway_ignores_common_name_but_honors_revocation() {
         let identity = ClientIdentity::from_chain(Some(&[certificate(&["alice"])]));
-        let forwarded = identity.through_gateway();
+        let forwarded = identity.through_gateway(false);
         assert_eq!(forwarded.user(), None);
         assert_eq!(forwarded.revocation_error(), None);
         identity.certificate().expect("certified").revoke("revoked");

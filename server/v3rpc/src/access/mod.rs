@@ -2,7 +2,6 @@
 //!
 //! Start reading at [`rule`].
 
-pub(crate) mod administrator;
 pub(crate) mod cert_connections;
 pub(crate) mod client_identity;
 pub(crate) mod credentials;

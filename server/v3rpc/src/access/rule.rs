@@ -4,13 +4,18 @@
 
 use bytes::Bytes;
 use kvorum_core::auth::required_permissions;
-use kvorum_member::{AuthInfo, MemberHandle, RequiredPermission};
+use kvorum_member::{CallerIdentity, MemberHandle, RequiredPermission};
 
-use crate::error::Status;
+use crate::error::{Code, Status};
 use crate::message_codec::decode;
 
-/// Permission that a call requires while authentication is enabled. While it is disabled every call is allowed, except
-/// for [`AccessRule::RootOrAdministrator`].
+const CERTIFICATE_ADVICE: &str = "pass --cert and --key with a member's pki/admin.crt and pki/admin.key, or with a \
+    certificate from `kvorum cert client NAME --admin`";
+
+/// Permission that a call requires.
+///
+/// While authentication is disabled, etcd's rules allow every call. With the cluster CA, the rules apply regardless to
+/// clients with a certificate, and other clients are never administrators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AccessRule {
     /// No authentication: health probes, scrapers and `Authenticate` itself.
@@ -21,13 +26,12 @@ pub(crate) enum AccessRule {
     Authenticated,
     /// Any authenticated user. The handler also checks the permissions for the keys of the lease.
     AuthenticatedWithLeaseKeys,
-    /// The role `root`.
-    Root,
-    /// The role `root`. That role may also use the admin API, so while authentication is disabled and the listener
-    /// verifies cluster certificates, only administrators may make these calls.
-    RootOrAdministrator,
-    /// The role `root`, except for reading, which any authenticated user may do.
-    RootExceptGet,
+    /// An administrator: the role `root`, an administrator certificate or the admin socket.
+    Administrator,
+    /// An administrator, except for reading, which any authenticated user may do.
+    AdministratorExceptGet,
+    /// An administrator or, with the cluster CA, a user with full access to the keys.
+    Compaction,
     /// Permission for the keys in the request. The member checks it when it receives the request and again when it
     /// applies the command.
     KeyPermissions,
@@ -42,9 +46,11 @@ impl AccessRule {
     pub(crate) fn check(
         self,
         handle: &MemberHandle,
-        auth_info: &AuthInfo,
+        has_cluster_ca: bool,
+        caller: &CallerIdentity,
         message: &Bytes,
     ) -> Result<(), Status> {
+        let is_auth_enabled = handle.auth().is_enabled();
         let required = match self {
             Self::Public
             | Self::OptionalToken
@@ -53,13 +59,58 @@ impl AccessRule {
             | Self::RoleHolderOrRoot => {
                 return Ok(());
             }
-            _ if !handle.auth().is_enabled() => return Ok(()),
+            _ if !is_auth_enabled && !has_cluster_ca => return Ok(()),
             Self::Authenticated | Self::AuthenticatedWithLeaseKeys => {
                 RequiredPermission::Authenticated
             }
-            Self::Root | Self::RootOrAdministrator => RequiredPermission::RootRole,
-            Self::RootExceptGet => required_permissions::alarm(&decode(message.clone())?),
+            Self::Administrator => RequiredPermission::RootRole,
+            Self::AdministratorExceptGet => required_permissions::alarm(&decode(message.clone())?),
+            Self::Compaction => RequiredPermission::Compaction,
         };
-        Ok(handle.authorize(auth_info, &[required])?)
+
+        let authorized = handle.authorize(&caller.auth_info, &[required]);
+        let lacks_administrator = has_cluster_ca
+            && required == RequiredPermission::RootRole
+            && caller.administrator.is_none();
+        match authorized {
+            // Clients match etcd's errors.
+            Err(error) if is_auth_enabled || !lacks_administrator => Err(error.into()),
+            _ if lacks_administrator => Err(not_administrator(handle, has_cluster_ca, caller)),
+            _ => Ok(()),
+        }
     }
+}
+
+/// Returns the error for a caller that is no administrator, with the reason and advice.
+pub(crate) fn not_administrator(
+    handle: &MemberHandle,
+    has_cluster_ca: bool,
+    caller: &CallerIdentity,
+) -> Status {
+    let is_auth_enabled = handle.auth().is_enabled();
+
+    let reason = match (
+        caller.auth_info.user_name(),
+        has_cluster_ca,
+        is_auth_enabled,
+    ) {
+        (_, false, false) => "this cluster has neither its own CA nor authentication".to_owned(),
+        (Some(user), ..) => {
+            format!("user {user:?} has neither the root role nor an administrator certificate")
+        }
+        (None, false, true) => "no user was specified".to_owned(),
+        (None, true, _) => "no administrator certificate was presented".to_owned(),
+    };
+    let advice = match (has_cluster_ca, is_auth_enabled) {
+        (true, false) => CERTIFICATE_ADVICE.to_owned(),
+        (true, true) => format!("{CERTIFICATE_ADVICE}, or log in as a user with the root role"),
+        (false, true) => "log in as a user with the root role (--user)".to_owned(),
+        (false, false) => "run the command on a member's host without --endpoints, or enable authentication and log in \
+            as a user with the root role (--user)".to_owned(),
+    };
+
+    Status::new(
+        Code::PermissionDenied,
+        format!("kvorum: only administrators may do this, but {reason}: {advice}"),
+    )
 }

@@ -207,8 +207,11 @@ async fn check_access<'a>(
 
     // Rules that apply to the individual requests of a stream are checked with each request.
     if !matches!(route.rule, AccessRule::Public | AccessRule::KeyPermissions) {
-        let auth_info = credentials.auth_info(&cx.handle).await?;
-        route.rule.check(&cx.handle, &auth_info, &Bytes::new())?;
+        let caller = credentials.identify(&cx.handle).await?;
+        let has_cluster_ca = cx.cert_connections.has_cluster_ca();
+        route
+            .rule
+            .check(&cx.handle, has_cluster_ca, &caller, &Bytes::new())?;
     }
 
     Ok(metadata)

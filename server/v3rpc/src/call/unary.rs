@@ -12,10 +12,9 @@ use std::{
 use bytes::Bytes;
 use http::HeaderMap;
 use kvorum_core::Error;
-use kvorum_member::AuthInfo;
+use kvorum_member::CallerIdentity;
 use tokio::{sync::SemaphorePermit, time::Sleep};
 
-use crate::access::administrator;
 use crate::access::client_identity::ClientIdentity;
 use crate::access::credentials::Credentials;
 use crate::access::rule::AccessRule;
@@ -110,24 +109,24 @@ async fn identify(
     let ConnectionInfo { identity, from, .. } = call_head.connection;
     let is_kv = rpc.is_kv();
     let mut caller = Caller {
-        auth_info: AuthInfo::anonymous(),
+        identity: CallerIdentity::ANONYMOUS,
         credentials: None,
-        admin_name: None,
         from: *from,
         cert_user: identity.user().filter(|_| !is_kv).cloned(),
         stream_guard: None,
     };
 
     // Public RPCs ignore the token: a client with an expired one must be able to get a new one.
-    let authenticates = rule != AccessRule::Public && cx.handle.auth().is_enabled();
+    let authenticates =
+        rule != AccessRule::Public && (identity.is_native() || cx.handle.auth().is_enabled());
 
     // Authentication may be enabled while a blocking call waits.
     if authenticates || rpc.is_blocking() {
         let credentials = Credentials::read(&cx.options, identity, call_head.headers);
         if authenticates {
-            caller.auth_info = credentials.auth_info(&cx.handle).await?;
+            caller.identity = credentials.identify(&cx.handle).await?;
         }
-        caller.credentials = Some(Box::new(credentials));
+        caller.credentials = (!is_kv).then(|| Box::new(credentials));
     }
 
     Ok(caller)
@@ -181,7 +180,10 @@ async fn handle_call<'a>(
     cx.cert_connections.check(&call_head.connection.identity)?;
     let caller = identify(cx, route.rule, rpc, call_head).await;
     let mut caller = caller.map_err(|error| route.error_status(error))?;
-    check_access(cx, route, call_head, &mut caller, &message)?;
+    let has_cluster_ca = cx.cert_connections.has_cluster_ca();
+    route
+        .rule
+        .check(&cx.handle, has_cluster_ca, &caller.identity, &message)?;
 
     if rpc.is_blocking() {
         let open = call_head.stream_guard.take();
@@ -225,7 +227,7 @@ async fn handle_call<'a>(
         rpc,
         connection: call_head.connection,
         headers: call_head.headers,
-        auth_info: &caller.auth_info,
+        auth_info: caller.auth_info(),
         message,
         arrived,
         completed: now,
@@ -239,29 +241,6 @@ async fn handle_call<'a>(
     traffic::record_call(cx, route, &completed, sent_bytes);
     slow_request::record(cx, route, completed);
     result.map(|response| (response, permit))
-}
-
-/// Checks the access rule of a call. Sets the name of the administrator if the rule requires one.
-fn check_access(
-    cx: &IoContext,
-    route: &Route,
-    call_head: &CallHead<'_>,
-    caller: &mut Caller,
-    message: &Bytes,
-) -> Result<(), Status> {
-    let needs_administrator = route.rule == AccessRule::RootOrAdministrator
-        && !cx.handle.auth().is_enabled()
-        && cx.cert_connections.has_cluster_ca();
-    if !needs_administrator {
-        return route.rule.check(&cx.handle, &caller.auth_info, message);
-    }
-
-    let identity = &call_head.connection.identity;
-    let headers = call_head.headers;
-    let administrator =
-        administrator::identify(&cx.handle, &caller.auth_info, identity, headers, true)?;
-    caller.admin_name = Some(administrator.name().to_owned());
-    Ok(())
 }
 
 /// Handles a blocking call, aborting it if the client is revoked.
@@ -293,7 +272,7 @@ async fn call(
     message: Bytes,
 ) -> Result<EncodedResponse, Status> {
     let handle = &cx.handle;
-    let auth_info = &caller.auth_info;
+    let auth_info = caller.auth_info();
     let response = match rpc {
         Unary::Range => {
             return Box::pin(response_writer::range(handle, auth_info, limiter, message)).await;

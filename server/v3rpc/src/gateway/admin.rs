@@ -16,8 +16,8 @@ use tower::ServiceExt as _;
 
 use super::access::is_cross_site;
 use super::reply::ReplyBody;
-use crate::access::administrator;
 use crate::access::credentials::Credentials;
+use crate::access::rule::not_administrator;
 use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::error::{Code, Status};
@@ -68,11 +68,11 @@ async fn admit(
         return Err(Status::new(Code::PermissionDenied, text));
     }
 
-    let (identity, headers) = (&info.identity, &head.headers);
-    let credentials = Credentials::read(&cx.options, identity, headers);
-    let auth_info = credentials.auth_info(&cx.handle).await?;
+    let credentials = Credentials::read(&cx.options, &info.identity, &head.headers);
+    let mut caller = credentials.identify(&cx.handle).await?;
+    let administrator = caller.administrator.take();
     let has_cluster_ca = cx.cert_connections.has_cluster_ca();
-    administrator::identify(&cx.handle, &auth_info, identity, headers, has_cluster_ca)
+    administrator.ok_or_else(|| not_administrator(&cx.handle, has_cluster_ca, &caller))
 }
 
 /// Runs on the thread of the control plane. The body is produced there too, so that an export delays no client.
@@ -100,7 +100,8 @@ async fn serve(api: AdminApi, request: Request<Body>) -> Response<Body> {
 /// Returns a rejection in the error format of the admin API.
 fn error(status: &Status) -> Response<ReplyBody> {
     let (http_status, code) = match status.code {
-        Code::PermissionDenied => (StatusCode::FORBIDDEN, "forbidden"),
+        // `InvalidArgument` is etcd's code for a missing user.
+        Code::PermissionDenied | Code::InvalidArgument => (StatusCode::FORBIDDEN, "forbidden"),
         Code::Unauthenticated => (StatusCode::UNAUTHORIZED, "invalid_credentials"),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
     };

@@ -6,7 +6,7 @@ mod unary;
 use std::{rc::Rc, sync::Arc, time::Duration};
 
 use futures_util::stream::{self, StreamExt as _};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
+use http::{HeaderMap, HeaderValue, Method, Response};
 use kvorum_core::Error;
 use prost_reflect::MessageDescriptor;
 use tokio::time::timeout;
@@ -29,7 +29,7 @@ const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// Call through the gateway.
 struct Call {
-    /// Client connection with a gateway identity, so that only the token authenticates the call.
+    /// Client connection, with its identity for the gateway.
     info: Rc<ConnectionInfo>,
     route: Rc<Route>,
     metadata: HeaderMap,
@@ -136,9 +136,6 @@ fn metadata(headers: &HeaderMap, has_timeout: bool) -> HeaderMap {
         }
     }
 
-    // Marks the call as forwarded, so that the client certificate does not authenticate it.
-    let marker = HeaderName::from_static("grpcgateway-accept");
-    metadata.insert(marker, HeaderValue::from_static("*/*"));
     metadata
 }
 
@@ -152,6 +149,8 @@ fn parse_timeout(value: &HeaderValue) -> Result<Duration, Status> {
 
 #[cfg(test)]
 mod tests {
+    use http::HeaderName;
+
     use super::*;
 
     #[test]
@@ -178,9 +177,7 @@ mod tests {
             "grpc-metadata-grpc-encoding",
             "range",
         ] {
-            let metadata = convert(name, "x");
-            assert_eq!(metadata.len(), 1, "{name}");
-            assert!(metadata.contains_key("grpcgateway-accept"));
+            assert!(convert(name, "x").is_empty(), "{name}");
         }
     }
 

@@ -77,7 +77,13 @@ pub(crate) async fn respond(
     let body: HttpBody = Box::pin(body.map_err(Into::into));
 
     let path = gateway_path(request.uri().path()).filter(|_| access.gateway);
-    if path.is_some() && borrows_certificate(cx, info, &request) {
+    let is_cross_site = access::is_cross_site(info.is_tls, request.uri(), request.headers());
+    if path.is_some()
+        && is_cross_site
+        && info.identity.is_native()
+        && !access.lists_origin(request.headers())
+    {
+        // Even without its user, the certificate would admit the page to this port. CORS would only hide the response.
         drain(body).await;
         return reply::text(StatusCode::FORBIDDEN, CROSS_SITE_TEXT);
     }
@@ -98,7 +104,7 @@ pub(crate) async fn respond(
         None => serve_endpoint(cx, info, &request).await,
         Some(path) => {
             let info = Rc::new(ConnectionInfo {
-                identity: info.identity.through_gateway(),
+                identity: info.identity.through_gateway(is_cross_site),
                 ..info.clone()
             });
             if websocket::is_upgrade_request(request.headers()) {
@@ -115,19 +121,9 @@ pub(crate) async fn respond(
     response
 }
 
-/// Returns `true` if a foreign page uses the browser's certificate from the cluster CA. Administrators install one for
-/// the console, and while authentication is disabled it alone gives access to all keys. CORS would only hide the
-/// response. With other certificates, the gateway behaves as etcd's does.
-fn borrows_certificate(cx: &IoContext, info: &ConnectionInfo, request: &Request<()>) -> bool {
-    cx.cert_connections.has_cluster_ca()
-        && info.identity.certificate().is_some()
-        && access::is_cross_site(info.is_tls, request.uri(), request.headers())
-        && !cx.options.access.lists_origin(request.headers())
-}
-
-/// Returns `true` if the client appears to expect its certificate to authenticate it, which the gateway does not
-/// support (etcd: `accessController` in server/embed/serve.go). Clients that send a token or request one are exempt:
-/// all client certificates of the cluster CA contain a user name, and they need one to connect.
+/// Returns `true` if the client appears to expect the certificate of another CA to authenticate it, which the gateway
+/// does not support (etcd: `accessController` in server/embed/serve.go). Clients that send a token or request one are
+/// exempt, as they may need their certificate to connect.
 fn relies_on_common_name(
     cx: &IoContext,
     info: &ConnectionInfo,
@@ -136,6 +132,7 @@ fn relies_on_common_name(
 ) -> bool {
     cx.options.certificate_users
         && info.identity.user().is_some()
+        && !info.identity.is_native()
         && !request.headers().contains_key(header::AUTHORIZATION)
         && path != AUTHENTICATE
         && cx.handle.auth().is_enabled()

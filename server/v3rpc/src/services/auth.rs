@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use kvorum_core::Error;
-use kvorum_member::{AuthInfo, AuthenticateError, PasswordError};
+use kvorum_member::{AuthenticateError, Credential, PasswordError};
 use kvorum_proto::{
     AuditOperation,
     etcdserverpb::*,
@@ -29,7 +29,7 @@ impl ServiceContext {
         op: Op,
     ) -> Result<Option<ResponseHeader>, Status> {
         let handle = self.handle.clone();
-        let auth_info = caller.auth_info.clone();
+        let auth_info = caller.auth_info().clone();
         let change = async move { Ok(handle.auth().change(&auth_info, op).await?) };
         self.run_audited(caller, description, change).await?;
         Ok(self.header())
@@ -76,8 +76,8 @@ impl Auth for ServiceContext {
 
         // Checked after the password, so that only the user learns of the revocation.
         self.handle
-            .ca()
-            .check_user_not_revoked(&AuthInfo::user(request.name, 0))
+            .auth()
+            .identify(&Credential::Login(request.name.into()))
             .map_err(to_status)?;
 
         Ok(Response::new(AuthenticateResponse {
@@ -117,7 +117,7 @@ impl Auth for ServiceContext {
         to_reply(
             self.handle
                 .auth()
-                .user_get(&caller.auth_info, &request.name)
+                .user_get(caller.auth_info(), &request.name)
                 .await,
         )
     }
@@ -127,7 +127,7 @@ impl Auth for ServiceContext {
         request: Request<AuthUserListRequest>,
     ) -> Reply<AuthUserListResponse> {
         let (caller, AuthUserListRequest {}) = unpack(request)?;
-        to_reply(self.handle.auth().user_list(&caller.auth_info).await)
+        to_reply(self.handle.auth().user_list(caller.auth_info()).await)
     }
 
     async fn user_delete(
@@ -214,7 +214,7 @@ impl Auth for ServiceContext {
         to_reply(
             self.handle
                 .auth()
-                .role_get(&caller.auth_info, &request.role)
+                .role_get(caller.auth_info(), &request.role)
                 .await,
         )
     }
@@ -224,7 +224,7 @@ impl Auth for ServiceContext {
         request: Request<AuthRoleListRequest>,
     ) -> Reply<AuthRoleListResponse> {
         let (caller, AuthRoleListRequest {}) = unpack(request)?;
-        to_reply(self.handle.auth().role_list(&caller.auth_info).await)
+        to_reply(self.handle.auth().role_list(caller.auth_info()).await)
     }
 
     async fn role_delete(

@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use kvorum_member::{AuthInfo, MemberHandle};
+use kvorum_member::{AuthInfo, CallerIdentity, MemberHandle};
 use tonic::{Request, Response};
 
 use crate::access::credentials::Credentials;
@@ -16,11 +16,9 @@ pub(crate) type Reply<M> = Result<Response<M>, tonic::Status>;
 /// User, credentials and origin of a call that has passed its access rule.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    pub(crate) auth_info: AuthInfo,
+    pub(crate) identity: CallerIdentity,
     /// For calls that check the user again later. `None` if that is not needed.
     pub(crate) credentials: Option<Box<Credentials>>,
-    /// Name of the administrator, for calls that require one.
-    pub(crate) admin_name: Option<String>,
     /// Client address. `None` for calls from within this process.
     pub(crate) from: Option<IpAddr>,
     /// User from the certificate of the connection. `None` for calls of the KV service.
@@ -30,6 +28,11 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
+    /// Returns the identity for permission checks.
+    pub(crate) const fn auth_info(&self) -> &AuthInfo {
+        &self.identity.auth_info
+    }
+
     /// Returns a client that acts for the caller. For blocking calls it holds a call permit during each step, and none
     /// in between.
     pub(crate) fn client(&self, handle: &MemberHandle) -> InternalClient {

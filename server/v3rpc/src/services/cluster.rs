@@ -25,7 +25,7 @@ impl Cluster for ServiceContext {
         let listing = self
             .handle
             .cluster()
-            .member_list(&caller.auth_info, request.linearizable);
+            .member_list(caller.auth_info(), request.linearizable);
         Ok(Response::new(MemberListResponse {
             members: listing.await.map_err(to_status)?,
             header: self.bare_header(),
@@ -39,7 +39,7 @@ impl Cluster for ServiceContext {
         let adding = self
             .handle
             .cluster()
-            .member_add(&caller.auth_info, urls, is_learner);
+            .member_add(caller.auth_info(), urls, is_learner);
         let added = adding.await.map_err(to_status)?;
 
         Ok(Response::new(MemberAddResponse {
@@ -55,7 +55,7 @@ impl Cluster for ServiceContext {
     ) -> Reply<MemberRemoveResponse> {
         let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
-        let removing = self.handle.cluster().member_remove(&caller.auth_info, id);
+        let removing = self.handle.cluster().member_remove(caller.auth_info(), id);
         Ok(Response::new(MemberRemoveResponse {
             members: removing.await.map_err(to_status)?,
             header: self.bare_header(),
@@ -72,7 +72,7 @@ impl Cluster for ServiceContext {
         let updating = self
             .handle
             .cluster()
-            .member_update(&caller.auth_info, id, urls);
+            .member_update(caller.auth_info(), id, urls);
         Ok(Response::new(MemberUpdateResponse {
             members: updating.await.map_err(to_status)?,
             header: self.bare_header(),
@@ -85,7 +85,7 @@ impl Cluster for ServiceContext {
     ) -> Reply<MemberPromoteResponse> {
         let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
-        let promoting = self.handle.cluster().member_promote(&caller.auth_info, id);
+        let promoting = self.handle.cluster().member_promote(caller.auth_info(), id);
         Ok(Response::new(MemberPromoteResponse {
             members: promoting.await.map_err(to_status)?,
             header: self.bare_header(),

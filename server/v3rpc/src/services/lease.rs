@@ -25,7 +25,7 @@ const RENEWALS_IN_FLIGHT_MAX: usize = 256;
 impl Lease for ServiceContext {
     async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Reply<LeaseGrantResponse> {
         let (caller, request) = unpack(request)?;
-        to_reply(self.handle.lease_grant(&caller.auth_info, request).await)
+        to_reply(self.handle.lease_grant(caller.auth_info(), request).await)
     }
 
     async fn lease_revoke(
@@ -33,7 +33,7 @@ impl Lease for ServiceContext {
         request: Request<LeaseRevokeRequest>,
     ) -> Reply<LeaseRevokeResponse> {
         let (caller, request) = unpack(request)?;
-        to_reply(self.handle.lease_revoke(&caller.auth_info, request).await)
+        to_reply(self.handle.lease_revoke(caller.auth_info(), request).await)
     }
 
     async fn lease_time_to_live(
@@ -43,7 +43,7 @@ impl Lease for ServiceContext {
         let (caller, request) = unpack(request)?;
         to_reply(
             self.handle
-                .lease_time_to_live(&caller.auth_info, request)
+                .lease_time_to_live(caller.auth_info(), request)
                 .await,
         )
     }
@@ -53,7 +53,7 @@ impl Lease for ServiceContext {
         request: Request<LeaseLeasesRequest>,
     ) -> Reply<LeaseLeasesResponse> {
         let (caller, LeaseLeasesRequest {}) = unpack(request)?;
-        to_reply(self.handle.lease_leases(&caller.auth_info).await)
+        to_reply(self.handle.lease_leases(caller.auth_info()).await)
     }
 }
 

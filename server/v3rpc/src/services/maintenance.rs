@@ -19,7 +19,7 @@ impl Maintenance for ServiceContext {
         to_reply(
             self.handle
                 .maintenance()
-                .alarm(&caller.auth_info, request)
+                .alarm(caller.auth_info(), request)
                 .await,
         )
     }
@@ -28,7 +28,7 @@ impl Maintenance for ServiceContext {
         let (caller, StatusRequest {}) = unpack(request)?;
         let status = self
             .handle
-            .client_status(&caller.auth_info)
+            .client_status(caller.auth_info())
             .map_err(to_status)?;
         Ok(Response::new(StatusResponse {
             header: Some(self.handle.header(status.revision)),
@@ -53,7 +53,7 @@ impl Maintenance for ServiceContext {
         let defragmented = self
             .handle
             .maintenance()
-            .defragment(&caller.auth_info)
+            .defragment(caller.auth_info())
             .await;
         to_reply(defragmented.map(|()| DefragmentResponse { header: None }))
     }
@@ -64,7 +64,7 @@ impl Maintenance for ServiceContext {
             hash: self
                 .handle
                 .maintenance()
-                .hash(&caller.auth_info)
+                .hash(caller.auth_info())
                 .await
                 .map_err(to_status)?,
             header: self.header(),
@@ -76,7 +76,7 @@ impl Maintenance for ServiceContext {
         let hashed = self
             .handle
             .maintenance()
-            .hash_kv(&caller.auth_info, request.revision)
+            .hash_kv(caller.auth_info(), request.revision)
             .await;
         let hashed = hashed.map_err(to_status)?;
         Ok(Response::new(HashKvResponse {
@@ -105,7 +105,7 @@ impl Maintenance for ServiceContext {
             let moved = self
                 .handle
                 .cluster()
-                .move_leader(&caller.auth_info, target)
+                .move_leader(caller.auth_info(), target)
                 .await;
             moved.map_err(to_status)?;
         }

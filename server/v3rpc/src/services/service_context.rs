@@ -4,7 +4,7 @@
 //! denies are not recorded, because unauthenticated clients could otherwise fill the audit log.
 
 use kvorum_core::Error;
-use kvorum_member::MemberHandle;
+use kvorum_member::{Administrator, MemberHandle};
 use kvorum_proto::{AuditOperation, etcdserverpb::ResponseHeader, kvorumpb::AuditEvent};
 
 use crate::error::Status;
@@ -31,8 +31,12 @@ impl ServiceContext {
         (operation, detail): (AuditOperation, impl Into<String>),
         change: impl Future<Output = Result<T, Status>> + Send + 'static,
     ) -> Result<T, Status> {
-        let name = caller.admin_name.as_deref();
-        let name = name.or(caller.auth_info.user_name());
+        let name = caller
+            .identity
+            .administrator
+            .as_ref()
+            .map(Administrator::name);
+        let name = name.or(caller.auth_info().user_name());
         let name = name.or(caller.cert_user.as_deref());
         let from = caller.from.map(|from| from.to_canonical().to_string());
         let event = AuditEvent {

@@ -79,7 +79,7 @@ pub(super) fn create_form() -> Form {
             .optional()
             .shown_if("type", &["member", "learner", "arbiter"]),
         FormField::text("name", "Username")
-            .hint("Subject of the certificate. With authentication enabled, the client acts as this user.")
+            .hint("The client acts as this user. Create it on the Users page, or it has no access to keys.")
             .shown_if("type", &["client"]),
         FormField::text("name", "Username")
             .hint("Administrators can create tokens, revoke certificates and rotate the root CA.")

@@ -138,10 +138,11 @@ fn describe(response: &AccessResponse) -> DataTable {
         }
     };
 
-    let note = if response.auth_enabled {
+    let note = if response.is_enforced {
         "Applies to the console and to etcd API clients."
     } else {
-        "Applies to the console only. Authentication is disabled, so etcd API clients have full access."
+        "Applies to the console and to certificates of the cluster CA. Authentication is disabled, so other etcd API \
+         clients have full access."
     };
 
     DataTable {
@@ -200,7 +201,7 @@ mod tests {
             },
             read: AccessDecision::Allowed(vec![permission.clone()]),
             write: AccessDecision::Denied(vec![permission]),
-            auth_enabled: true,
+            is_enforced: true,
         };
         let table = describe(&response);
         assert_eq!(table.title, "Access of ada to app/x");

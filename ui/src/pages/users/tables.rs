@@ -17,8 +17,8 @@ use crate::text::client_name::describe_client;
 pub(super) fn fetch_users(_: String) -> TablesFuture {
     Box::pin(async {
         let store = api::users().await?;
-        // The clients that would lose access matter only while authentication is disabled.
-        let watching = if store.auth_enabled {
+        // The clients that would lose access matter only while roles are not enforced.
+        let watching = if store.is_enforced {
             None
         } else {
             api::watches().await.ok()
@@ -86,10 +86,10 @@ fn or_dash(text: String) -> String {
 }
 
 fn delete_user(store: &UsersResponse, name: &str) -> (&'static str, Confirmation) {
-    let clients = if store.auth_enabled {
+    let clients = if store.is_enforced {
         "The user's tokens are invalidated, watches are canceled, and certificates no longer grant access."
     } else {
-        "Clients using this name keep their access, because authentication is disabled."
+        "Only certificates of the cluster CA lose their access, because authentication is disabled."
     };
     let delete = action(
         format!("Delete user {name}?"),
@@ -187,15 +187,22 @@ fn find_unknown_clients(
 fn authentication(store: &UsersResponse, clients: Option<(usize, Vec<String>)>) -> DataTable {
     let root = store.users.iter().find(|user| user.name == ROOT);
     let root = root.filter(|user| has_role(user, ROOT));
-    let disabled = Cell::Warning("Disabled".to_owned(), String::new());
+    let (disabled, effect) = if store.is_enforced {
+        (Cell::text("Certificates only"), CERTIFICATES_ONLY)
+    } else {
+        (
+            Cell::Warning("Disabled".to_owned(), String::new()),
+            AUTH_DISABLED,
+        )
+    };
     let (state, description, actions) = match (store.auth_enabled, root) {
         (true, _) => (
             Cell::Badge("good", "Enabled".to_owned(), String::new()),
             "Clients must authenticate and are limited by their roles.",
             vec![disable_auth()],
         ),
-        (false, Some(root)) => (disabled, AUTH_DISABLED, vec![enable_auth(root, clients)]),
-        (false, None) => (disabled, AUTH_DISABLED, Vec::new()),
+        (false, Some(root)) => (disabled, effect, vec![enable_auth(root, clients)]),
+        (false, None) => (disabled, effect, Vec::new()),
     };
 
     let mut notes = vec!["The console requires a login regardless of this setting.".to_owned()];
@@ -218,7 +225,9 @@ fn authentication(store: &UsersResponse, clients: Option<(usize, Vec<String>)>) 
     }
 }
 
-const AUTH_DISABLED: &str = "Any client that can connect can read and write all keys.";
+const AUTH_DISABLED: &str = "Any client that can connect without a certificate of the cluster CA can read and write all keys.";
+const CERTIFICATES_ONLY: &str = "Clients are limited by the roles of their certificate's user. Passwords are accepted only while \
+    authentication is enabled.";
 
 /// Members track only clients that have watches.
 const UNLISTED: &str = "Clients without watches are not listed, but must also authenticate.";
@@ -259,9 +268,9 @@ fn enable_auth(
 fn disable_auth() -> (&'static str, Confirmation) {
     action(
         "Disable authentication?".to_owned(),
-        "Any client that can connect will be able to read and write all keys and to add and remove members. It can \
-         also modify users and roles, unless the cluster CA is enabled, in which case that requires an administrator \
-         certificate. All tokens are invalidated. The console still requires a login."
+        "Certificates of the cluster CA stay limited by their roles. Any other client that can connect will be able to \
+         read and write all keys and, without the cluster CA, to change members, users and roles. All tokens are \
+         invalidated. The console still requires a login."
             .to_owned(),
         "Disable",
         UserChange::SetAuthentication { enabled: false },
@@ -339,6 +348,7 @@ mod tests {
 
         UsersResponse {
             auth_enabled: false,
+            is_enforced: false,
             users: vec![
                 user("ada", true, &["app", "root"]),
                 user("root", false, &["root"]),

@@ -143,6 +143,36 @@ fn native_users_are_checked_when_auth_disabled() {
 }
 
 #[test]
+fn access_to_all_keys_includes_compaction_only_under_native_rules() {
+    let tables = Tables::default()
+        .with_grant("all", Type::Readwrite, b"\0", b"\0")
+        .with_grant("reader", Type::Read, b"\0", b"\0")
+        .with_grant("most", Type::Readwrite, b"/", b"\0")
+        .with_user("all", &["all"])
+        .with_user("reader", &["reader"])
+        .with_user("most", &["most"])
+        .enabled();
+
+    let required = RequiredPermission::Compaction;
+    for (user, by_etcd_rules, by_native_rules) in [
+        ("root", true, true),
+        ("all", false, true),
+        ("reader", false, false),
+        ("most", false, false),
+        ("unknown", false, false),
+    ] {
+        let native = AuthInfo::native_user(user, tables.auth.revision());
+        let is_allowed = tables.auth.authorize(&native, &[required]).is_ok();
+        assert_eq!(is_allowed, by_native_rules, "{user}");
+        assert_eq!(
+            tables.authorize(user, required).is_ok(),
+            by_etcd_rules,
+            "{user}"
+        );
+    }
+}
+
+#[test]
 fn grants_and_revokes_roles() {
     let tables = || Tables::default().with_user("a", &["r"]);
     check(tables(), grant_role("a", "r"), Ok(0));

@@ -24,10 +24,8 @@ const APPLICATIONS: &str = "/admin/v1/applications";
 const AFTER_HELP: &str = "\
 The command creates the user NAME and the role app:NAME, and writes the credentials and a README.md
 with examples for etcdctl, Go, Python, Java and kube-apiserver. Without the cluster CA, the
-application gets a password instead of a certificate.
-
-Turning on authentication locks out all clients without a user and a role. `kvorum connect --list`
-names the affected certificates.";
+application gets a password instead of a certificate, and its prefix is enforced only while
+authentication is on. Turning that on locks out all clients without a user and a role.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
@@ -41,7 +39,7 @@ pub(crate) struct ConnectArgs {
     /// Only grant the access, to existing and future certificates with this name
     #[arg(long, requires = "keys", conflicts_with_all = ["enable_auth", "ttl", "out_dir"])]
     no_credentials: bool,
-    /// Also turn on authentication, without which the prefix is not enforced
+    /// Also turn on authentication, which an application with a password needs
     #[arg(long, conflicts_with_all = ["reissue", "delete", "list"])]
     enable_auth: bool,
     /// Issue a new certificate or password for an existing application
