@@ -196,3 +196,36 @@ async fn rate_limits_wrong_passwords_per_address() {
         .await;
     token.expect("another address is not limited");
 }
+
+#[tokio::test]
+async fn audits_alarm_changes_but_not_listings() {
+    use pb::alarm_request::AlarmAction;
+
+    let cluster = InProcessMember::start().await;
+    let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
+    let admin = cluster.rpc(Some(&admin)).await;
+    for action in [
+        AlarmAction::Activate,
+        AlarmAction::Get,
+        AlarmAction::Deactivate,
+    ] {
+        let request = pb::AlarmRequest {
+            action: action.into(),
+            member_id: 0xab,
+            alarm: pb::AlarmType::Corrupt.into(),
+        };
+        admin.call(request).await.expect("an administrator");
+    }
+
+    let records = events(&cluster).into_iter();
+    let records: Vec<_> = records
+        .map(|event| format!("{}: {}, {}", event.actor, event.operation, event.detail))
+        .collect();
+    assert_eq!(
+        records,
+        [
+            "boss: alarm cleared, CORRUPT of member ab",
+            "boss: alarm raised, CORRUPT of member ab"
+        ]
+    );
+}

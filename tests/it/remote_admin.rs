@@ -606,3 +606,56 @@ fn without_cluster_ca_remote_administration_needs_root_role() {
     succeeded(&run(&["config", "set", "cluster-name=shop"], &root)).expect("root may");
     assert_eq!(member.run_ok(&["config", "get", "cluster-name"]), "shop\n");
 }
+
+#[test]
+fn changes_through_etcd_api_are_audited() {
+    let dir = TestDir::new("audit-etcd-api");
+    let mut cluster = Cluster::with_ca(&dir, 3, &[]);
+    let boss = Workstation::new(Host::LOCAL, &cluster, "boss", &["--admin"]);
+    let apiserver = Workstation::new(Host::LOCAL, &cluster, "apiserver", &["--all-keys"]);
+    let run = |line: &str| until(|| succeeded(&boss.run(&format!("ctl {line}"))));
+    let id_of = |name: &str| first_word(&run("member list"), &format!(", {name}, "));
+
+    run("put a 1");
+    run("put a 2");
+    succeeded(&apiserver.run("ctl compaction 2")).expect("it has access to all keys");
+    run("compaction 3");
+    run(&format!(
+        "snapshot save copy.db --endpoints={}",
+        cluster.members[0].url()
+    ));
+    run("defrag");
+
+    let url = cluster.members[2].peer_url();
+    run(&format!("member update {} --peer-urls={url}", id_of("c")));
+    run(&format!("move-leader {}", id_of("b")));
+    run(&format!("move-leader {}", id_of("a")));
+    run("member add d --learner --peer-urls=https://127.0.0.1:1");
+    let learner = first_word(&run("member list"), "unstarted");
+    run(&format!("member remove {learner}"));
+    run(&format!(
+        "member remove {} --endpoints={}",
+        id_of("c"),
+        cluster.members[2].url()
+    ));
+    cluster.wait_exit(2);
+
+    let expected = [
+        "history compacted",
+        "snapshot downloaded",
+        "database defragmented",
+        "member updated",
+        "leadership transferred",
+        "member added",
+        "member removed",
+        "member removal requested",
+    ];
+    cluster.wait_output(0, &["audit"], |audit| {
+        let is_recorded = |operation: &&str| {
+            audit
+                .lines()
+                .any(|line| line.contains(operation) && line.contains("boss"))
+        };
+        expected.iter().all(is_recorded) && audit.matches("history compacted").count() == 1
+    });
+}

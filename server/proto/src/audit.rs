@@ -81,6 +81,8 @@ operations! {
     SettingUnset "setting unset",
     NotificationChannelTested "notification channel tested",
     HistoryCompacted "history compacted",
+    DatabaseDefragmented "database defragmented",
+    AlarmRaised "alarm raised",
     AlarmCleared "alarm cleared",
     SnapshotDownloaded "snapshot downloaded",
 

@@ -297,7 +297,7 @@ impl StreamCall {
             }
             Stream::HealthWatch => health::watch(messages, out).await,
             Stream::Snapshot => {
-                snapshot::snapshot(handle, limiter, &credentials, messages, out).await
+                snapshot::snapshot(handle, limiter, &credentials, &origin, messages, out).await
             }
         }
     }

@@ -294,7 +294,7 @@ async fn call(
             .await;
         }
         Unary::Put => Box::pin(kv::put(handle, auth_info, message)).await,
-        Unary::Compact => Box::pin(kv::compact(handle, auth_info, message)).await,
+        Unary::Compact => Box::pin(kv::compact(&cx.services.context, caller, message)).await,
         Unary::Service | Unary::Status | Unary::Blocking => {
             let response = cx.services.call(&route.uri, caller.clone(), &message);
             Box::pin(response).await

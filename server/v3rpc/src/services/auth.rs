@@ -28,10 +28,10 @@ impl ServiceContext {
         description: (AuditOperation, impl Into<String>),
         op: Op,
     ) -> Result<Option<ResponseHeader>, Status> {
-        let handle = self.handle.clone();
-        let auth_info = caller.auth_info().clone();
-        let change = async move { Ok(handle.auth().change(&auth_info, op).await?) };
-        self.run_audited(caller, description, change).await?;
+        self.run_audited(caller, description, async |handle, by| {
+            handle.auth().change(&by, op).await
+        })
+        .await?;
         Ok(self.header())
     }
 }

@@ -3,11 +3,13 @@
 use std::{net::IpAddr, sync::Arc};
 
 use kvorum_member::{AuthInfo, CallerIdentity, MemberHandle};
+use kvorum_proto::{AuditOperation, kvorumpb::AuditEvent};
 use tonic::{Request, Response};
 
 use crate::access::credentials::Credentials;
 use crate::error::Status;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
+use crate::services::audit;
 use crate::services::internal_client::InternalClient;
 
 /// Result of a service method.
@@ -31,6 +33,19 @@ impl Caller {
     /// Returns the identity for permission checks.
     pub(crate) const fn auth_info(&self) -> &AuthInfo {
         &self.identity.auth_info
+    }
+
+    /// Returns the audit record of a successful call.
+    pub(crate) fn audit_event(
+        &self,
+        description: (AuditOperation, impl Into<String>),
+    ) -> AuditEvent {
+        audit::event(
+            &self.identity,
+            self.cert_user.as_deref(),
+            self.from,
+            description,
+        )
     }
 
     /// Returns a client that acts for the caller. For blocking calls it holds a call permit during each step, and none

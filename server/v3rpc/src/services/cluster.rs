@@ -1,14 +1,24 @@
 //! Cluster service: lists and changes the members.
 
 use kvorum_core::MemberId;
-use kvorum_proto::etcdserverpb::*;
+use kvorum_proto::{AuditOperation, etcdserverpb::*};
 use tonic::{Request, Response};
 
 use crate::generated::etcdserverpb::cluster_server::Cluster;
+use crate::services::audit;
 use crate::services::caller::{Reply, to_status, unpack};
 use crate::services::service_context::ServiceContext;
 
 impl ServiceContext {
+    /// Returns a member's name and ID for the audit log.
+    pub(super) fn describe_member(&self, id: MemberId) -> String {
+        let mut members = self.handle.members().into_iter();
+        match members.find(|member| member.id == id.0 && !member.name.is_empty()) {
+            Some(member) => format!("{}, id {:x}", member.name, id.0),
+            None => format!("id {:x}", id.0),
+        }
+    }
+
     /// Returns a header without a revision, as etcd does for this service.
     fn bare_header(&self) -> Option<ResponseHeader> {
         Some(ResponseHeader {
@@ -34,13 +44,14 @@ impl Cluster for ServiceContext {
 
     async fn member_add(&self, request: Request<MemberAddRequest>) -> Reply<MemberAddResponse> {
         let (caller, request) = unpack(request)?;
-        let urls = &request.peer_ur_ls;
-        let is_learner = request.is_learner;
-        let adding = self
-            .handle
-            .cluster()
-            .member_add(caller.auth_info(), urls, is_learner);
-        let added = adding.await.map_err(to_status)?;
+        let description = (AuditOperation::MemberAdded, request.peer_ur_ls.join(","));
+        let adding = self.run_audited(&caller, description, async move |handle, by| {
+            handle
+                .cluster()
+                .member_add(&by, &request.peer_ur_ls, request.is_learner)
+                .await
+        });
+        let added = adding.await?;
 
         Ok(Response::new(MemberAddResponse {
             header: self.bare_header(),
@@ -55,9 +66,24 @@ impl Cluster for ServiceContext {
     ) -> Reply<MemberRemoveResponse> {
         let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
-        let removing = self.handle.cluster().member_remove(caller.auth_info(), id);
+        let detail = self.describe_member(id);
+
+        let members = if id == self.handle.identity().member_id {
+            // A member that has removed itself can no longer write to the audit log.
+            let event = caller.audit_event((AuditOperation::MemberRemovalRequested, detail));
+            audit::write(&self.handle, event).await;
+            let removing = self.handle.cluster().member_remove(caller.auth_info(), id);
+            removing.await.map_err(to_status)?
+        } else {
+            let description = (AuditOperation::MemberRemoved, detail);
+            let removing = self.run_audited(&caller, description, async move |handle, by| {
+                handle.cluster().member_remove(&by, id).await
+            });
+            removing.await?
+        };
+
         Ok(Response::new(MemberRemoveResponse {
-            members: removing.await.map_err(to_status)?,
+            members,
             header: self.bare_header(),
         }))
     }
@@ -68,13 +94,14 @@ impl Cluster for ServiceContext {
     ) -> Reply<MemberUpdateResponse> {
         let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
-        let urls = &request.peer_ur_ls;
-        let updating = self
-            .handle
-            .cluster()
-            .member_update(caller.auth_info(), id, urls);
+        let urls = request.peer_ur_ls;
+        let detail = format!("{} to {}", self.describe_member(id), urls.join(","));
+        let description = (AuditOperation::MemberUpdated, detail);
+        let updating = self.run_audited(&caller, description, async move |handle, by| {
+            handle.cluster().member_update(&by, id, &urls).await
+        });
         Ok(Response::new(MemberUpdateResponse {
-            members: updating.await.map_err(to_status)?,
+            members: updating.await?,
             header: self.bare_header(),
         }))
     }
@@ -85,9 +112,12 @@ impl Cluster for ServiceContext {
     ) -> Reply<MemberPromoteResponse> {
         let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
-        let promoting = self.handle.cluster().member_promote(caller.auth_info(), id);
+        let description = (AuditOperation::MemberPromoted, self.describe_member(id));
+        let promoting = self.run_audited(&caller, description, async move |handle, by| {
+            handle.cluster().member_promote(&by, id).await
+        });
         Ok(Response::new(MemberPromoteResponse {
-            members: promoting.await.map_err(to_status)?,
+            members: promoting.await?,
             header: self.bare_header(),
         }))
     }

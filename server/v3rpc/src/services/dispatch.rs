@@ -27,16 +27,19 @@ use crate::services::health::HealthService;
 use crate::services::service_context::ServiceContext;
 
 /// The services of one I/O thread.
-pub(crate) struct Services(Routes);
+pub(crate) struct Services {
+    routes: Routes,
+    pub(crate) context: Arc<ServiceContext>,
+}
 
 impl Services {
     /// Creates the services. Work that must outlive its call runs in `tasks`.
     pub(crate) fn new(handle: &MemberHandle, tasks: &DetachedTasks) -> Self {
-        let context = Arc::new(ServiceContext {
+        let shared = Arc::new(ServiceContext {
             handle: handle.clone(),
             tasks: tasks.clone(),
         });
-        let context = || Arc::clone(&context);
+        let context = || Arc::clone(&shared);
 
         // A candidate's value may be as large as any other. `unary.rs` has already checked the size.
         let election = ElectionServer::from_arc(context()).max_decoding_message_size(usize::MAX);
@@ -47,7 +50,10 @@ impl Services {
             .add_service(LockServer::from_arc(context()))
             .add_service(election)
             .add_service(HealthServer::new(HealthService));
-        Self(routes.prepare())
+        Self {
+            routes: routes.prepare(),
+            context: shared,
+        }
     }
 
     /// Calls the method at `path`. Returns the response message with its prefix.
@@ -60,7 +66,7 @@ impl Services {
         let mut request = Request::new(Full::new(framing::with_prefix(message)?));
         *request.uri_mut() = path.clone();
         request.extensions_mut().insert(caller);
-        let result = self.0.clone().oneshot(request).await;
+        let result = self.routes.clone().oneshot(request).await;
         let mut response = result.unwrap_or_else(|never| match never {});
         if let Some(error) = response.extensions_mut().remove::<tonic::Status>() {
             return Err(error.into());

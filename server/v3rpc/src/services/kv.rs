@@ -3,10 +3,13 @@
 
 use bytes::Bytes;
 use kvorum_member::{AuthInfo, MemberHandle};
+use kvorum_proto::{AuditOperation, etcdserverpb::CompactionRequest};
 
 use crate::error::Status;
 use crate::grpc::framing::encode_message;
 use crate::message_codec::decode;
+use crate::services::caller::Caller;
+use crate::services::service_context::ServiceContext;
 
 pub(crate) async fn put(
     handle: &MemberHandle,
@@ -16,10 +19,27 @@ pub(crate) async fn put(
     encode_message(&handle.put(auth_info, decode(message)?).await?)
 }
 
+/// Audits only the compactions of administrators under kvorum's rules. The others are routine: kube-apiserver sends one
+/// every five minutes, which would displace all other records, and under etcd's rules it has the root role.
 pub(crate) async fn compact(
-    handle: &MemberHandle,
-    auth_info: &AuthInfo,
+    context: &ServiceContext,
+    caller: &Caller,
     message: Bytes,
 ) -> Result<Bytes, Status> {
-    encode_message(&handle.compact(auth_info, decode(message)?).await?)
+    let request: CompactionRequest = decode(message)?;
+    let by = caller.auth_info();
+    let is_audited =
+        caller.identity.administrator.is_some() && (by.is_internal() || by.has_native_rules());
+    if !is_audited {
+        return encode_message(&context.handle.compact(by, request).await?);
+    }
+
+    let description = (
+        AuditOperation::HistoryCompacted,
+        format!("at revision {}", request.revision),
+    );
+    let compacting = context.run_audited(caller, description, async move |handle, by| {
+        handle.compact(&by, request).await
+    });
+    encode_message(&compacting.await?)
 }

@@ -2,7 +2,10 @@
 
 use kvorum_core::{Error, MemberId};
 use kvorum_member::MemberStatus;
-use kvorum_proto::etcdserverpb::{downgrade_request::DowngradeAction, *};
+use kvorum_proto::AuditOperation;
+use kvorum_proto::etcdserverpb::{
+    alarm_request::AlarmAction, downgrade_request::DowngradeAction, *,
+};
 use semver::Version;
 use tonic::{Request, Response};
 
@@ -16,12 +19,28 @@ use crate::version::{CLUSTER_VERSION, DOWNGRADE_VERSION, SERVER_VERSION, STORAGE
 impl Maintenance for ServiceContext {
     async fn alarm(&self, request: Request<AlarmRequest>) -> Reply<AlarmResponse> {
         let (caller, request) = unpack(request)?;
-        to_reply(
-            self.handle
-                .maintenance()
-                .alarm(caller.auth_info(), request)
-                .await,
-        )
+        let operation = match AlarmAction::try_from(request.action) {
+            Ok(AlarmAction::Activate) => AuditOperation::AlarmRaised,
+            Ok(AlarmAction::Deactivate) => AuditOperation::AlarmCleared,
+            Ok(AlarmAction::Get) | Err(_) => {
+                return to_reply(
+                    self.handle
+                        .maintenance()
+                        .alarm(caller.auth_info(), request)
+                        .await,
+                );
+            }
+        };
+
+        let detail = format!(
+            "{} of member {:x}",
+            request.alarm().as_str_name(),
+            request.member_id
+        );
+        let changing = self.run_audited(&caller, (operation, detail), async move |handle, by| {
+            handle.maintenance().alarm(&by, request).await
+        });
+        to_reply(changing.await)
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Reply<StatusResponse> {
@@ -50,12 +69,16 @@ impl Maintenance for ServiceContext {
     /// Defragments the state file. The response has no header; clients of the gateway expect exactly `{}`.
     async fn defragment(&self, request: Request<DefragmentRequest>) -> Reply<DefragmentResponse> {
         let (caller, DefragmentRequest {}) = unpack(request)?;
-        let defragmented = self
-            .handle
-            .maintenance()
-            .defragment(caller.auth_info())
-            .await;
-        to_reply(defragmented.map(|()| DefragmentResponse { header: None }))
+        let member = self.describe_member(self.handle.identity().member_id);
+        let description = (AuditOperation::DatabaseDefragmented, member);
+        let defragmenting = self.run_audited(&caller, description, async |handle, by| {
+            handle.maintenance().defragment(&by).await
+        });
+        to_reply(
+            defragmenting
+                .await
+                .map(|()| DefragmentResponse { header: None }),
+        )
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Reply<HashResponse> {
@@ -102,12 +125,14 @@ impl Maintenance for ServiceContext {
 
         if request.target_id != own_id {
             let target = MemberId(request.target_id);
-            let moved = self
-                .handle
-                .cluster()
-                .move_leader(caller.auth_info(), target)
-                .await;
-            moved.map_err(to_status)?;
+            let description = (
+                AuditOperation::LeadershipTransferred,
+                self.describe_member(target),
+            );
+            let moving = self.run_audited(&caller, description, async move |handle, by| {
+                handle.cluster().move_leader(&by, target).await
+            });
+            moving.await?;
         }
 
         Ok(Response::new(MoveLeaderResponse { header: None }))

@@ -2,7 +2,8 @@
 //!
 //! Start reading at [`kv`]; [`dispatch`] lists the services that tonic serves.
 
-pub(crate) mod auth;
+pub(crate) mod audit;
+mod auth;
 pub(crate) mod caller;
 pub(crate) mod cluster;
 pub(crate) mod detached_tasks;

@@ -1,6 +1,7 @@
 //! `Maintenance.Snapshot`: the file in chunks, followed by its checksum. As in etcd, responses have no header.
 
-use kvorum_member::MemberHandle;
+use kvorum_member::{ClientOrigin, MemberHandle};
+use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 
 use crate::access::credentials::Credentials;
@@ -8,6 +9,7 @@ use crate::error::Status;
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_stream::ResponseStream;
 use crate::limits::client::ClientLimiter;
+use crate::services::audit;
 use crate::version::STORAGE_VERSION;
 
 /// Sends the snapshot as fast as the client reads. Stops creating it when the client cancels the call.
@@ -15,17 +17,27 @@ pub(crate) async fn snapshot(
     handle: &MemberHandle,
     limiter: &ClientLimiter,
     credentials: &Credentials,
+    origin: &ClientOrigin,
     messages: &mut MessageStream,
     out: &mut ResponseStream,
 ) -> Result<(), Status> {
     let SnapshotRequest {} = out.receive_single(messages).await?;
     let permit = limiter.acquire_step().await;
-    let auth_info = credentials.auth_info(handle).await?;
+    let caller = credentials.identify(handle).await?;
 
     // The member creates only a few snapshots concurrently; no client may use all of them.
     let _snapshot_permit = limiter.acquire_snapshot()?;
-    let mut stream = handle.maintenance().snapshot(&auth_info).await?;
+    let mut stream = handle.maintenance().snapshot(&caller.auth_info).await?;
     drop(permit);
+
+    let cert_user = Some(&*origin.user).filter(|user| !user.is_empty());
+    let description = (AuditOperation::SnapshotDownloaded, "");
+    audit::write(
+        handle,
+        audit::event(&caller, cert_user, origin.address, description),
+    )
+    .await;
+
     while let Some(chunk) = stream.next().await? {
         let response = SnapshotResponse {
             header: None,
