@@ -45,6 +45,8 @@ pub enum CheckName {
     CertificateRenewal,
     /// A client certificate in use expires soon.
     ClientCertificate,
+    /// Roles restrict a user, but a member accepts clients without enforcing them.
+    AccessControl,
     /// A client of a member does not read its watch events.
     StuckWatcher,
     /// Backups are configured, but there is no recent one.
@@ -59,7 +61,7 @@ pub enum CheckName {
 
 impl CheckName {
     /// All checks, in order.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::Quorum,
         Self::NoLeader,
         Self::Alarm,
@@ -78,6 +80,7 @@ impl CheckName {
         Self::ClockOffset,
         Self::CertificateRenewal,
         Self::ClientCertificate,
+        Self::AccessControl,
         Self::StuckWatcher,
         Self::StaleBackups,
         Self::SettingNotApplied,
@@ -107,6 +110,7 @@ impl CheckName {
             Self::ClockOffset => "clock-offset",
             Self::CertificateRenewal => "certificate-renewal",
             Self::ClientCertificate => "client-certificate",
+            Self::AccessControl => "access-control",
             Self::StuckWatcher => "stuck-watcher",
             Self::StaleBackups => "stale-backups",
             Self::SettingNotApplied => "setting-not-applied",

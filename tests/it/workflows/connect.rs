@@ -10,6 +10,7 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::reference;
 use kvorum_tests::skip::skip;
+use kvorum_tests::until::until;
 
 /// Runs `kvorum connect` with `dir` as the output directory.
 fn connect(member: &Member, dir: &Path, args: &str) -> Output {
@@ -232,4 +233,41 @@ fn certificates_and_tokens_create_the_application_once() {
             .count(),
         1
     );
+}
+
+#[test]
+fn health_check_reports_unenforced_prefix() {
+    let dir = TestDir::new("connect-unenforced");
+    let enforcing = Member::with_ca(&dir, "a").started();
+    let open = Member::with_ca(&dir, "b")
+        .flag("--client-cert-auth=false")
+        .started();
+    let severity = |member: &Member| {
+        let checks = member.admin("GET /admin/v1/health", None).body;
+        let checks = checks.as_array().expect("a list").iter();
+        let mut checks = checks.filter(|check| check["name"] == "access-control");
+        checks.next().map(|check| check["severity"].to_string())
+    };
+    let wait_for = |member: &Member, expected: Option<&str>| {
+        until(|| {
+            let severity = severity(member);
+            (severity.as_deref() == expected)
+                .then_some(())
+                .ok_or(severity)
+        });
+    };
+
+    for member in [&enforcing, &open] {
+        member.wait_for_ca();
+        member.run_ok(&["connect", "shop", "--prefix=/shop/", "--no-credentials"]);
+    }
+    wait_for(&open, Some("\"warning\""));
+    wait_for(&enforcing, None);
+
+    let files = dir.path().join("till");
+    assert_prints(
+        &connect(&open, &files, "till --all-keys --enable-auth"),
+        &["Wrote"],
+    );
+    wait_for(&open, None);
 }

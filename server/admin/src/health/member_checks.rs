@@ -17,6 +17,7 @@ use super::stuck_watchers::StuckWatchers;
 use super::tracker::{Tracker, link};
 use crate::process::ProcessInfo;
 use crate::process::member_health::{MEMBER_CHECKS, MemberHealth};
+use crate::text::quote;
 use crate::time::unix_ms;
 
 /// Time without a connection after which a member reports a peer as unreachable.
@@ -144,6 +145,7 @@ impl MemberChecks {
         ));
         results.extend(self.error_rate(&points, now_ms / 1000));
         results.extend(self.watchers.evaluate(&self.handle, Instant::now()));
+        results.extend(self.access_control());
         results.extend(self.settings_not_applied());
 
         let warming_up = MEMBER_CHECKS.into_iter();
@@ -322,6 +324,30 @@ impl MemberChecks {
             })
         };
         notices.into_iter().filter_map(check).collect()
+    }
+
+    fn access_control(&self) -> Option<HealthCheck> {
+        let users = self.handle.auth().store();
+        let is_enforced =
+            users.is_enabled() || self.process.host.client_tls.identifies_all_clients();
+        if is_enforced || self.handle.is_self_arbiter() == Some(true) {
+            return None;
+        }
+
+        let user = users.restricted_users().next()?;
+        let detail = format!(
+            "Roles restrict users such as {}, but authentication is disabled, and {} accepts clients that it does not \
+             identify. They can read and write all keys.",
+            quote(user.as_bytes()),
+            self.handle.identity().name
+        );
+        let check = HealthCheck::new(
+            CheckName::AccessControl,
+            Warning,
+            "Roles not enforced",
+            detail,
+        );
+        Some(check.with_remedy(link("View users", "/users")))
     }
 
     fn settings_not_applied(&self) -> Option<HealthCheck> {

@@ -5,7 +5,7 @@ use kvorum_admin_api::health::{CheckName, HealthCheck};
 use serde::{Deserialize, Serialize};
 
 /// Checks that each member evaluates for itself.
-pub(crate) const MEMBER_CHECKS: [CheckName; 11] = [
+pub(crate) const MEMBER_CHECKS: [CheckName; 12] = [
     CheckName::ServerCertificate,
     CheckName::DiskSpace,
     CheckName::MemoryLimit,
@@ -15,6 +15,7 @@ pub(crate) const MEMBER_CHECKS: [CheckName; 11] = [
     CheckName::MemberRebuilt,
     CheckName::CertificateRenewal,
     CheckName::ClientCertificate,
+    CheckName::AccessControl,
     CheckName::StuckWatcher,
     CheckName::SettingNotApplied,
 ];

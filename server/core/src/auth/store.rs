@@ -166,6 +166,15 @@ impl AuthStore {
             .is_some_and(|permissions| permissions.root)
     }
 
+    /// Returns the names of the users whose roles deny access to some keys.
+    pub fn restricted_users(&self) -> impl Iterator<Item = &str> {
+        let restricted = self
+            .users
+            .iter()
+            .filter(|(_, entry)| !entry.permissions.root && !entry.permissions.covers_all_keys());
+        restricted.map(|(name, _)| name.as_str())
+    }
+
     /// Returns `true` if the permissions of this caller are checked.
     #[must_use]
     pub fn is_checked(&self, auth_info: &AuthInfo) -> bool {
