@@ -1,5 +1,7 @@
 //! What an administrator does: create a cluster, end faults, and follow the advice that kvorum prints.
 
+use std::fs;
+
 use serde_json::Value;
 
 use crate::checks::has_recovered;
@@ -107,6 +109,8 @@ pub(crate) fn end_faults(site: &mut Site) {
 pub(crate) fn settle(site: &mut Site) -> Outcome {
     loop {
         let next = site.wait(Invariant::Progress, |site| {
+            accept_reported_loss(site);
+
             match site
                 .model
                 .all()
@@ -125,6 +129,32 @@ pub(crate) fn settle(site: &mut Site) -> Outcome {
         if site.model.voters.is_empty() {
             return Ok(());
         }
+    }
+}
+
+/// Ends the timeline if a damaged single member reports a loss, and dismisses the report as it advises.
+fn accept_reported_loss(site: &mut Site) {
+    let [
+        Voter {
+            host,
+            damage: Some(_),
+            ..
+        },
+    ] = site.model.voters[..]
+    else {
+        return;
+    };
+
+    let status = site.status(host).unwrap_or_default();
+    let checks = status["checks"].as_array().into_iter().flatten();
+    let mut reports = checks.filter(|check| check["name"] == "data-loss");
+    let advice = reports.find_map(|report| report["detail"].as_str()?.rsplit_once(" remove "));
+
+    if let Some((_, file)) = advice {
+        site.note(&format!("  m{host} reports a loss"));
+        end_timeline(site);
+        // The report lasts a moment longer than its file.
+        let _ = fs::remove_file(file.trim_end_matches('.'));
     }
 }
 
