@@ -281,3 +281,18 @@ fn member_starts_with_an_index_above_its_memory_limit() {
             .ok_or(status)
     });
 }
+
+#[test]
+fn member_that_lost_the_promotion_of_its_peer_gets_the_entries_from_it() {
+    let dir = TestDir::new("lost-promotion");
+    let mut cluster = Cluster::with_ca(&dir, 2, &[]);
+    put(&cluster.members[0], "k", "value-in-a-lost-frame");
+    put(&cluster.members[0], "later", "v");
+    (0..2).for_each(|index| cluster.kill(index));
+
+    let segment = segments(&cluster.members[0]).min().expect("a segment");
+    corrupt(&segment, "value-in-a-lost-frame");
+    (0..2).for_each(|index| cluster.spawn(index));
+
+    assert_eq!(get(&cluster.members[0], "k"), "value-in-a-lost-frame");
+}

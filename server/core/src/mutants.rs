@@ -49,6 +49,8 @@ pub enum Mutant {
     CreatedFromCertificates,
     /// The request of a corrupt copy replaces the running original.
     ReplacedWhileConnected,
+    /// A member that has lost entries takes its configuration for complete.
+    ForgottenMembers,
 }
 
 #[cfg(feature = "mutants")]
@@ -62,7 +64,7 @@ mod selected {
 
     impl Mutant {
         /// All mutants.
-        pub const ALL: [Self; 22] = [
+        pub const ALL: [Self; 23] = [
             Self::ReplyBeforeSync,
             Self::LocalRead,
             Self::DuplicatedProposal,
@@ -85,6 +87,7 @@ mod selected {
             Self::StalledLeaderStays,
             Self::CreatedFromCertificates,
             Self::ReplacedWhileConnected,
+            Self::ForgottenMembers,
         ];
 
         /// Returns the name used on command lines.
@@ -113,6 +116,7 @@ mod selected {
                 Self::StalledLeaderStays => "stalled-leader-stays",
                 Self::CreatedFromCertificates => "created-from-certificates",
                 Self::ReplacedWhileConnected => "replaced-while-connected",
+                Self::ForgottenMembers => "forgotten-members",
             }
         }
     }

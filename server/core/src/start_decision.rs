@@ -44,7 +44,7 @@ pub struct StartEvidence {
     pub state: FileState,
     /// Condition of the log.
     pub log: FileState,
-    /// True if the log lacks synced entries, and this member is the only voter.
+    /// True if the log lacks synced entries, and this member knows no other.
     pub has_irrecoverable_entries: bool,
     /// True if the directory has certificates of a CA that a cluster has used.
     pub has_cluster_certificates: bool,

@@ -67,8 +67,9 @@ impl Member {
         let auth = machine.auth().clone();
         let run_id = run_id_of(random()?);
         let replica = replica_options(&options, opened.identity.member_id)?;
-        let replica = Replica::new(replica, opened.start, machine)
+        let mut replica = Replica::new(replica, opened.start, machine)
             .map_err(|error| StartError::Recovery(error.to_string()))?;
+        replica.set_known_members(opened.members.iter().map(|member| member.id));
         let published = published(&opened.restored);
         let recycler = opened.log.recycler();
         let metrics = MemberMetrics::new(&peers.registry());

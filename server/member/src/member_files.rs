@@ -151,7 +151,8 @@ impl FoundFiles {
             loss: recovered.loss,
         };
         evidence.log = FileState::Present;
-        evidence.has_irrecoverable_entries = start.has_irrecoverable_entries(identity.member_id);
+        evidence.has_irrecoverable_entries =
+            start.lacks_synced_entries() && identity.members.len() <= 1;
         self.log = Some((log, start));
         Ok(())
     }
@@ -293,7 +294,7 @@ fn lost_entries_error(dir: &DataDir, start: &RaftStart) -> StorageError {
         offset: None,
         first_missing: None,
         reason: format!(
-            "the log is corrupt: entries {first_lost} to at least {last_lost} are missing, and no other voter has them"
+            "the log is corrupt: entries {first_lost} to at least {last_lost} are missing, and no other member has them"
         ),
         action: lost_entries_advice(dir).into(),
     }

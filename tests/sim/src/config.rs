@@ -136,11 +136,13 @@ pub enum Profile {
     Files,
     /// Copies of running members.
     Copies,
+    /// Damaged logs in a growing cluster, whose membership changes are not in the state stores yet.
+    Growth,
 }
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Self); 13] = [
+    pub const ALL: [(&'static str, Self); 14] = [
         ("swarm", Self::Swarm),
         ("calm", Self::Calm),
         ("disks", Self::Disks),
@@ -154,6 +156,7 @@ impl Profile {
         ("reverts", Self::Reverts),
         ("files", Self::Files),
         ("copies", Self::Copies),
+        ("growth", Self::Growth),
     ];
 
     /// Looks up a profile by name.
@@ -237,6 +240,15 @@ impl Profile {
                 F::Isolate,
                 F::Crash,
                 F::Transfer,
+            ],
+            Self::Growth => &[
+                F::AddLearner,
+                F::Promote,
+                F::Promote,
+                F::Isolate,
+                F::Isolate,
+                F::LogBitFlip,
+                F::ZeroLogTail,
             ],
             Self::Copies => &[F::Copy],
             Self::Members => &[
@@ -341,6 +353,7 @@ impl SimConfig {
         let members = match profile {
             Profile::Swarm => rng.pick(&[1, 3, 3, 3, 3, 3, 3, 5, 5, 5]),
             Profile::Reverts => 1,
+            Profile::Growth => 2,
             _ => rng.pick(&[3, 3, 3, 5]),
         };
 
@@ -352,7 +365,7 @@ impl SimConfig {
             watchers: 1 + rng.index(5),
             keys: rng.pick(&[3, 8, 10, 10, 12]),
             think_us: match profile {
-                Profile::Leases | Profile::Reverts => (0, 100_000),
+                Profile::Leases | Profile::Reverts | Profile::Growth => (0, 100_000),
                 _ => rng.pick(&[(0, 2_000), (0, 20_000), (1_000, 60_000)]),
             },
             timeout_us: rng.pick(&[
@@ -364,7 +377,7 @@ impl SimConfig {
             fault_every_us: match profile {
                 // Checkpoints need a stable leader.
                 Profile::Leases => rng.pick(&[2_000_000, 8_000_000, 8_000_000]),
-                Profile::Reverts => 300_000,
+                Profile::Reverts | Profile::Growth => 300_000,
                 _ => rng.pick(&[300_000, 1_000_000, 1_000_000, 3_000_000]),
             },
             delay_us: match profile {
@@ -389,7 +402,10 @@ impl SimConfig {
             sync_us: rng.pick(&[(20, 200), (200, 2_000), (1_000, 8_000)]),
             sync_late_ppm: rng.pick(&[0, 1_000, 20_000]),
             turn_us: rng.pick(&[0, 20, 200]),
-            flush_every_us: rng.pick(&[30_000, 200_000, 1_000_000, 2_000_000]),
+            flush_every_us: match profile {
+                Profile::Growth => 20_000_000,
+                _ => rng.pick(&[30_000, 200_000, 1_000_000, 2_000_000]),
+            },
             tail_bytes: rng.pick(&[0, 2_000, 20_000, 4 << 20]),
             retained_segments: rng.pick(&[0, 2, 100]),
             segment_bytes: rng.pick(&[8, 16, 64, 256]) * 4096,
@@ -398,7 +414,7 @@ impl SimConfig {
             digest_interval_ms: rng.pick(&[200, 1_000, 5_000]),
             clock_permille: if calm { 0 } else { rng.pick(&[0, 20, 100]) },
             durable_log: rng.one_in(2),
-            strict: rng.one_in(2) && profile != Profile::Reverts,
+            strict: rng.one_in(2) && !matches!(profile, Profile::Reverts | Profile::Growth),
             auto_promote: rng.one_in(2),
             pauses_unnoticed: matches!(
                 profile,

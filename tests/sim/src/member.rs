@@ -149,6 +149,8 @@ pub(crate) struct Member {
     pub(crate) disks: Disks,
     /// Stands for the identity file. The certificates are never lost.
     pub(crate) identity: IdentityFile,
+    /// Member list in that file.
+    pub(crate) known_members: Vec<MemberId>,
     pub(crate) clock: Clock,
     pub(crate) running: Option<Box<Running>>,
     /// While the member is paused, its events are deferred.
@@ -260,6 +262,7 @@ impl Member {
             id,
             incarnation: 0,
             disks: Disks::new(config),
+            known_members: (1..=config.members.max(id)).map(MemberId).collect(),
             identity: if id <= config.members {
                 IdentityFile::Created
             } else {
@@ -374,12 +377,14 @@ impl Member {
             applied_term: restored.term,
             loss: recovered.loss,
         };
-        evidence.has_irrecoverable_entries = start.has_irrecoverable_entries(MemberId(self.id));
+        evidence.has_irrecoverable_entries =
+            start.lacks_synced_entries() && self.known_members.len() <= 1;
         expect_run(&evidence)?;
 
         let options = replica_options(self.id, config, boot, seed, supported);
-        let replica = Replica::new(options, start, state_machine)
+        let mut replica = Replica::new(options, start, state_machine)
             .map_err(|error| StartError::Corrupt(error.to_string()))?;
+        replica.set_known_members(self.known_members.iter().copied());
         let running = Running {
             replica,
             out: ReplicaOutput::default(),

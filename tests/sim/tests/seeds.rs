@@ -184,6 +184,11 @@ fn detects_trusted_torn_tail() {
 }
 
 #[test]
+fn detects_forgotten_members() {
+    assert_detected(Mutant::ForgottenMembers, Profile::Growth, 1_000, 400);
+}
+
+#[test]
 fn detects_unchecked_fork() {
     assert_detected(Mutant::UncheckedFork, Profile::Reverts, 2_000, 200);
 }

@@ -10,7 +10,7 @@ use super::convert;
 use super::error::RaftStateError;
 use super::evicted::EvictedEntries;
 use crate::raft_log;
-use crate::types::{Index, MemberId, Term};
+use crate::types::{Index, Term};
 
 /// Recovered state from which a node starts.
 #[derive(Clone, Debug, Default)]
@@ -37,11 +37,11 @@ impl RaftStart {
         last.max(self.applied.0)
     }
 
-    /// Returns `true` if synced entries are lost, and `id` is the only voter and so has no peer to get them from.
+    /// Returns `true` if synced entries are lost.
     #[must_use]
-    pub fn has_irrecoverable_entries(&self, id: MemberId) -> bool {
-        let synced_index = self.loss.map_or(0, |loss| loss.synced_index);
-        synced_index > self.last_index() && convert::sole_voter(&self.conf_state) == Some(id.0)
+    pub fn lacks_synced_entries(&self) -> bool {
+        self.loss
+            .is_some_and(|loss| loss.synced_index > self.last_index())
     }
 }
 

@@ -32,7 +32,8 @@ impl Replica {
         // Without a quorum of its own, this member can only catch up by following the sender. Only a voter notices
         // that its leader is gone.
         let has_other_leader = leader != 0 && leader != from.0 && self.node.is_voter(self.id());
-        let has_own_quorum = self.node.is_sole_voter() || has_other_leader;
+        let has_own_quorum =
+            self.node.is_sole_voter() && !self.may_lack_members() || has_other_leader;
         if !has_own_quorum || self.is_known_voter(from) || mutants::on(Mutant::UncheckedFork) {
             return true;
         }

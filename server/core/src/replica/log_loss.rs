@@ -7,8 +7,10 @@
 //! - It catches up with a leader.
 //! - It learns the last entry of every other voter from their vote requests. What none of them has is lost anyway, so
 //!   the best of those logs is good enough. This is how a cluster starts after a power failure has torn every log.
+//!
+//! If synced entries are lost, so may be membership changes. Every member that this one has known then counts as a voter.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_proto::kvorumpb::RaftMessage;
 use raft::eraftpb::MessageType;
@@ -25,6 +27,10 @@ pub(super) struct LossTracker {
     own: Option<LogLoss>,
     /// Last entry of each peer that has requested a vote since this process started.
     positions: BTreeMap<MemberId, LogPosition>,
+    /// Members that this one knew before it lost its entries.
+    known_members: BTreeSet<MemberId>,
+    /// Most recent log of the other voters, when all of them had last reported.
+    best_reported: Option<LogPosition>,
     /// Latest process of each peer that has reported a loss.
     sessions: BTreeMap<MemberId, u64>,
 }
@@ -43,6 +49,18 @@ impl Replica {
     #[must_use]
     pub fn has_log_loss(&self) -> bool {
         self.loss.own.is_some()
+    }
+
+    /// Sets the members that this one knew when it last ran, from a record outside the log and the state store. Call it
+    /// before the first input, and do not update that record while [`has_log_loss`](Self::has_log_loss).
+    pub fn set_known_members(&mut self, members: impl Iterator<Item = MemberId>) {
+        self.loss.known_members = members.collect();
+    }
+
+    /// Returns `true` while this member's configuration may be older than one that it has helped to commit.
+    pub(super) fn may_lack_members(&self) -> bool {
+        self.loss.own.is_some_and(|loss| loss.is_certain())
+            && !mutants::on(Mutant::ForgottenMembers)
     }
 
     pub(super) fn add_loss_session(&self, message: &mut RaftMessage) {
@@ -70,6 +88,7 @@ impl Replica {
                 index: message.index,
             };
             self.loss.positions.insert(from, position);
+            self.loss.best_reported = self.best_peer_position().or(self.loss.best_reported);
             return position >= self.required_position(loss);
         }
 
@@ -98,7 +117,7 @@ impl Replica {
         }
 
         // A leader that was elected without this member proves that the missing entries were not committed.
-        let best = self.best_peer_position();
+        let best = self.loss.best_reported;
         let is_lost = best.is_some_and(|best| best.index < loss.synced_index) && loss.is_certain();
         out.loss_outcome = Some(if is_lost {
             LossOutcome::Lost(loss.synced_index)
@@ -117,8 +136,16 @@ impl Replica {
     /// Returns the most recent last entry of the other voters, if all of them have reported theirs.
     fn best_peer_position(&self) -> Option<LogPosition> {
         let mut voters = self.node.voters();
-        let own = voters.iter().position(|id| *id == self.id())?;
-        voters.remove(own);
+        if !voters.contains(&self.id()) {
+            return None;
+        }
+        if self.may_lack_members() {
+            let members = self.state_machine.members();
+            let known = self.loss.known_members.iter().copied();
+            let all = known.chain(members.iter().map(|member| MemberId(member.id)));
+            voters.extend(all.filter(|id| !members.is_removed(*id)));
+        }
+        voters.retain(|id| *id != self.id());
 
         let mut positions = voters.iter().map(|id| self.loss.positions.get(id));
         positions.try_fold(LogPosition::default(), |best, position| {

@@ -282,7 +282,9 @@ impl Replica {
         self.detect_pause(now_ms);
         let is_stalled = self.check_slow_disk(now_ms);
         self.check_progress(now_ms);
-        if self.timeouts.tick(now_ms) {
+        // It would elect itself.
+        let is_held = self.node.is_sole_voter() && self.may_lack_members();
+        if self.timeouts.tick(now_ms) && !is_held {
             self.node
                 .tick(!is_stalled && !self.stall.is_abstaining(now_ms));
         } else {

@@ -80,7 +80,7 @@ fn connect(peers: &Peers, members: &[Member], removed: &BTreeSet<MemberId>) {
     }
 }
 
-/// Passes the member list to the transport.
+/// Passes the member list to the transport, and saves it in the data directory.
 pub(crate) fn set_members(shared: &MemberState) {
     let view = shared.view.read().clone();
     // A joining member uses the members in its directory until it has received a state.

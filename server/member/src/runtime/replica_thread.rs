@@ -61,7 +61,7 @@ impl ReplicaThread {
     pub(crate) fn new(shared: Arc<MemberState>, replica: Replica) -> Self {
         let dispatcher = OutputDispatcher::new(shared.clone());
         dispatcher.publish_view(replica.state_machine());
-        if replica.has_log_loss() && !replica.node().is_sole_voter() {
+        if replica.has_log_loss() {
             let notice = data_loss::waiting_notice(&shared.options.data_dir);
             shared.notices.set(NoticeKind::LogDamaged, Some(notice));
         }
@@ -322,7 +322,10 @@ impl ReplicaThread {
 
         if std::mem::take(&mut self.out.view_changed) {
             self.dispatcher.publish_view(self.replica.state_machine());
-            peer_bridge::set_members(&self.shared);
+            // While entries are missing, the saved member list may be more recent than the state's.
+            if !self.replica.has_log_loss() {
+                peer_bridge::set_members(&self.shared);
+            }
 
             let settings = &self.shared.settings;
             let quota_bytes = settings
@@ -386,6 +389,7 @@ impl ReplicaThread {
             }
             self.shared.notices.set(NoticeKind::LogDamaged, None);
             self.shared.log.push(LogInput::ClearLoss);
+            peer_bridge::set_members(&self.shared);
         }
     }
 

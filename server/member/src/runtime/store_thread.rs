@@ -205,7 +205,7 @@ impl StoreThread {
             ..stored
         });
         match result {
-            // The file is only for offline recovery and is written again with the next change.
+            // The list only helps after a loss of other files, and is written again with the next change.
             Err(DataDirError::Storage(e)) if e.is_out_of_space() => Ok(()),
             Err(DataDirError::Storage(e)) => Err(e.into()),
             result => result.map_err(|e| BackendError::io(e.to_string())),

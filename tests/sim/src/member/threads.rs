@@ -274,7 +274,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Persists that a loss is settled. The member counts as intact again once it has caught up.
+    /// Persists the member list, and that a loss is settled. The member counts as intact again once it has caught up.
     fn note_log_recovered(&mut self, id: u64, is_settled: bool) -> Checked {
         let Some(member) = self.members.get_mut(&id) else {
             return Ok(());
@@ -282,6 +282,14 @@ impl Simulation {
         let Some(running) = member.running.as_mut() else {
             return Ok(());
         };
+
+        let listed = running.replica.state_machine().members();
+        if !running.replica.has_log_loss() && listed.iter().next().is_some() {
+            member.known_members = listed
+                .iter()
+                .map(|listed| kvorum_core::MemberId(listed.id))
+                .collect();
+        }
 
         member.has_damaged_log &= !running.replica.has_caught_up();
         member.has_lost_files &= !running.replica.has_caught_up();
