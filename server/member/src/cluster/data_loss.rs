@@ -39,6 +39,16 @@ pub(crate) fn report_unknown_end(data_dir: &Path) {
     save(data_dir, report);
 }
 
+/// Reports that this member gives up a state that differs from the majority's, which need not be the wrong one.
+pub(crate) fn report_divergence(data_dir: &Path) {
+    let report = format!(
+        "This member's data differed from that of the majority, and is replaced with theirs. If the other members were \
+         reverted to a snapshot, acknowledged writes are lost, and their only copy is in {}.",
+        data_dir.join("corrupt").display()
+    );
+    save(data_dir, &report);
+}
+
 fn save(data_dir: &Path, report: &str) {
     tracing::error!(report, "log entries may be lost");
     if let Err(error) = write_report(data_dir, FILE, report) {
