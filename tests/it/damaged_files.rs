@@ -231,8 +231,9 @@ fn members_that_wait_for_replacement_are_shown_and_can_be_salvaged() {
     for index in [0, 1] {
         assert_eq!(get(&cluster.members[index], "c"), "after");
     }
+    (0..2).for_each(|index| cluster.stop(index));
+    let intact = fs::read(cluster.members[1].data_dir.join("state.redb")).expect("exists");
     for index in [0, 1] {
-        cluster.stop(index);
         corrupt(
             &cluster.members[index].data_dir.join("state.redb"),
             "value-of-a-bad-record",
@@ -244,10 +245,18 @@ fn members_that_wait_for_replacement_are_shown_and_can_be_salvaged() {
         status.contains("waits for its replacement")
     });
     cluster.wait_output(2, &["recover", "--plan"], |plan| {
-        plan.contains("Quorum lost") && plan.matches("waiting for replacement").count() == 2
+        plan.contains("Quorum lost")
+            && !plan.contains("Wait for")
+            && plan.matches("waiting for replacement").count() == 2
     });
 
-    (0..3).for_each(|index| cluster.kill(index));
+    // A member whose file is put back needs no replacement.
+    cluster.kill(0);
+    cluster.kill(1);
+    fs::write(cluster.members[1].data_dir.join("state.redb"), intact).expect("writes");
+    cluster.restart(1);
+
+    (1..3).for_each(|index| cluster.kill(index));
     let member = &mut cluster.members[0];
     let report = member.run_ok(&SALVAGE);
     assert!(

@@ -55,7 +55,10 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
     if let Ok(Some(reason)) = fence::reason(&options.data_dir) {
         return Err(StartError::Recovery(reason));
     }
-    self_replacement::resume_rebuild(options, peers)?;
+    let is_reexamined = self_replacement::may_be_obsolete(&options.data_dir);
+    if !is_reexamined {
+        self_replacement::resume_rebuild(options, peers)?;
+    }
 
     let mut files = FoundFiles::default();
     loop {
@@ -87,6 +90,9 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
                 Some(dir)
             }
             (StartDecision::Run, Some(dir), Some(state), Some(log)) => {
+                if is_reexamined {
+                    self_replacement::remove_marker(dir.path())?;
+                }
                 return finish(dir, state, log, options);
             }
             (StartDecision::Rebuild, dir, state, log) => {

@@ -56,6 +56,8 @@ struct RebuildMarker {
     attempt: u64,
     /// Old identity of this member, if it was readable.
     old: Option<(ClusterId, MemberId)>,
+    /// True if opening the files shows the damage, so that the next start would notice its repair.
+    is_found_at_start: bool,
     reason: String,
 }
 
@@ -65,7 +67,7 @@ impl RebuildMarker {
         let reason = rest.strip_prefix(numbers)?.strip_prefix('\n')?;
         let numbers = numbers.split(' ').map(|n| u64::from_str_radix(n, 16));
         let numbers = numbers.collect::<Result<Vec<_>, _>>().ok()?;
-        let [attempt, cluster, member] = numbers[..] else {
+        let [attempt, cluster, member, found_at_start] = numbers[..] else {
             return None;
         };
 
@@ -73,6 +75,7 @@ impl RebuildMarker {
         Some(Self {
             attempt,
             old: (member != 0).then_some(old),
+            is_found_at_start: found_at_start != 0,
             reason: reason.trim_end().to_owned(),
         })
     }
@@ -86,6 +89,7 @@ impl RebuildMarker {
         let marker = Self::parse(&String::from_utf8_lossy(&text));
         Ok(Some(marker.unwrap_or(Self {
             attempt: 0,
+            is_found_at_start: false,
             old: None,
             reason: "the rebuild marker is corrupt".into(),
         })))
@@ -93,7 +97,11 @@ impl RebuildMarker {
 
     fn save(&self, data_dir: &Path) -> io::Result<()> {
         let (cluster, member) = self.old.map_or((0, 0), |(c, m)| (c.0, m.0));
-        let numbers = format!("{:x} {cluster:x} {member:x}", self.attempt);
+        let numbers = format!(
+            "{:x} {cluster:x} {member:x} {}",
+            self.attempt,
+            u8::from(self.is_found_at_start)
+        );
         let new = data_dir.join(MARKER_NEW);
         let mut file = File::create(&new)?;
         writeln!(file, "{numbers}\n{numbers}\n{}", self.reason)?;
@@ -104,7 +112,7 @@ impl RebuildMarker {
 }
 
 /// Removes the marker once the member no longer needs it.
-fn remove_marker(dir: &Path) -> Result<(), StartError> {
+pub(crate) fn remove_marker(dir: &Path) -> Result<(), StartError> {
     cancel(dir).map_err(|e| prepare_error(dir, e))
 }
 
@@ -127,6 +135,22 @@ pub fn is_marked(data_dir: &Path) -> bool {
 
 /// Marks the files in a directory as corrupt, so that the next start rebuilds them.
 pub fn write_rebuild_marker(data_dir: &Path, reason: &str) -> io::Result<()> {
+    mark(data_dir, reason, false)
+}
+
+/// Returns `true` if the rebuild has changed nothing yet, and is unnecessary if the files are intact now.
+pub(crate) fn may_be_obsolete(data_dir: &Path) -> bool {
+    let marker = RebuildMarker::load(data_dir).ok().flatten();
+    marker
+        .filter(|marker| marker.is_found_at_start)
+        .is_some_and(|marker| {
+            let dir = DataDir::open(data_dir).ok();
+            let stored = dir.as_ref().and_then(DataDir::identity);
+            stored.is_some_and(|stored| marker.old.is_none_or(|(_, old)| old == stored.member_id))
+        })
+}
+
+fn mark(data_dir: &Path, reason: &str, is_found_at_start: bool) -> io::Result<()> {
     if is_marked(data_dir) {
         return Ok(());
     }
@@ -135,6 +159,7 @@ pub fn write_rebuild_marker(data_dir: &Path, reason: &str) -> io::Result<()> {
     let marker = RebuildMarker {
         attempt: attempt.max(1),
         old: None,
+        is_found_at_start,
         reason: reason.replace('\n', " "),
     };
     marker.save(data_dir)
@@ -191,7 +216,7 @@ pub(crate) fn rebuild(
     reason: &str,
 ) -> Result<(), StartError> {
     let dir = &options.data_dir;
-    write_rebuild_marker(dir, reason).map_err(|e| prepare_error(dir, e))?;
+    mark(dir, reason, true).map_err(|e| prepare_error(dir, e))?;
     resume_rebuild(options, peers)
 }
 
@@ -521,7 +546,7 @@ mod tests {
             Some(stored.clone())
         );
 
-        let numbers = format!("{:x} 7 {:x}", stored.attempt, u64::MAX);
+        let numbers = format!("{:x} 7 {:x} 0", stored.attempt, u64::MAX);
         let flipped = format!("{numbers}\n{}\nreason", numbers.replace(" 7 ", " 5 "));
         for corrupt in [flipped.as_bytes(), &[0xff, 0, 7]] {
             fs::write(dir.join(MARKER), corrupt).expect("writes");

@@ -50,7 +50,8 @@ pub(super) fn plan(situation: &Situation) -> RecoveryPlan {
 
     plan.title = format!("Quorum lost: {}", quorum.describe());
     plan.warnings = warnings(situation);
-    plan.options.push(wait(situation));
+    plan.options
+        .extend(situation.can_resume().then(|| wait(situation)));
     plan.options.extend(recover(situation));
     plan.options.extend(restore(situation));
 
@@ -147,7 +148,12 @@ fn recommend(situation: &Situation, is_recent: bool) -> (RecoveryAction, String)
         }
     };
 
-    if is_recent {
+    if !situation.can_resume() {
+        let advice = format!(
+            "Too many members have corrupt files, and only a quorum could replace them. Repair those files, or {last_resort}."
+        );
+        (action, advice)
+    } else if is_recent {
         let advice = format!(
             "Wait for {missing}: contact was lost less than {RESTART_MINUTES} minutes ago, and waiting loses nothing. \
              If the loss is permanent, {last_resort}."

@@ -61,6 +61,13 @@ impl Situation {
         }
     }
 
+    /// Returns `false` if the voters with usable files would not be a quorum, even if all of them returned.
+    pub(super) fn can_resume(&self) -> bool {
+        let voters = self.members.iter().filter(|member| member.is_voter());
+        let usable = voters.filter(|member| !member.status.is_awaiting_replacement);
+        usable.count() >= self.quorum().needed()
+    }
+
     pub(super) fn survivors(&self) -> impl Iterator<Item = Survivor<'_>> {
         self.members.iter().filter_map(|member| {
             let report = member.report.as_ref()?;
