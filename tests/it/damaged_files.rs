@@ -305,3 +305,18 @@ fn member_that_lost_the_promotion_of_its_peer_gets_the_entries_from_it() {
 
     assert_eq!(get(&cluster.members[0], "k"), "value-in-a-lost-frame");
 }
+
+#[test]
+fn data_is_salvaged_without_the_identity_file() {
+    let dir = TestDir::new("no-identity");
+    let mut member = Member::with_ca(&dir, "a").started();
+    put(&member, "k", "v");
+    member.stop();
+
+    fs::remove_file(member.data_dir.join("member.json")).expect("exists");
+    assert!(!member.start_failing().0.success());
+    member.run_ok(&SALVAGE);
+    member.start();
+
+    assert_eq!(get(&member, "k"), "v");
+}

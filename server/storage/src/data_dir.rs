@@ -210,6 +210,20 @@ impl DataDir {
         })
     }
 
+    /// Locks a directory whose identity is lost, so that a recovery can give it a new one.
+    ///
+    /// # Errors
+    /// Fails if the directory is in use or read-only.
+    pub fn open_without_identity(path: &Path) -> Result<Self, DataDirError> {
+        let path = create_dir(path)?;
+        Ok(Self {
+            _lock: lock(&path)?,
+            path,
+            identity: None,
+            warnings: Vec::new(),
+        })
+    }
+
     /// Returns the canonical path, without symbolic links.
     #[must_use]
     pub fn path(&self) -> &Path {

@@ -49,7 +49,9 @@ pub enum OfflineError {
     #[error(transparent)]
     Changes(Box<dyn std::error::Error + Send + Sync>),
     /// The directory contains no state.
-    #[error("the state store contains no voters: this member has never joined its cluster")]
+    #[error(
+        "the state store contains no voters: this member has never joined its cluster, or has lost state.redb"
+    )]
     NeverStarted,
 }
 

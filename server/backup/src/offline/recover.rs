@@ -13,11 +13,15 @@ use std::sync::Arc;
 
 use kvorum_core::alarm::META_PREFIX as META_ALARM;
 use kvorum_core::backend::MetadataWrite;
+use kvorum_core::membership::ClusterMembership;
 use kvorum_core::raft_log::{EntryKind, LogPosition};
 use kvorum_core::{ClusterId, MemberId, StateMachine};
+use kvorum_member::ca::has_certificate_for;
 use kvorum_member::internals::known_member;
 use kvorum_member::{fence, self_replacement};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_storage::DataDirError;
+use kvorum_storage::data_dir::IDENTITY;
 use kvorum_storage::{
     DataDir, LostRecords, MayLose, MemberOrigin, RealDisk, StateStore, StateStoreOptions,
     StoredIdentity, catch_panic, salvage,
@@ -27,6 +31,9 @@ use super::initial_state::initial_metadata;
 use super::inspect::OfflineMember;
 use super::replay::Replay;
 use super::{OfflineError, random, rejected};
+
+/// Reason of the fence that keeps a half-salvaged member from starting.
+const INTERRUPTED: &str = "`kvorum recover --force-single` was interrupted: run it again";
 
 /// Options for [`force_new_cluster`].
 #[derive(Clone, Debug)]
@@ -70,6 +77,9 @@ pub struct ForcedCluster {
 /// Fails if another survivor has a more recent log, the state of the others is unknown, this member is already the only
 /// voter, or the state store cannot be opened.
 pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedCluster, OfflineError> {
+    if options.sole_survivor {
+        salvage_identity(&options.data_dir)?;
+    }
     let records_lost = salvage_state(options)?;
     let files = OfflineMember::open_damaged(&options.data_dir, MayLose::Anything)?;
     check_options(options, &files)?;
@@ -82,6 +92,44 @@ pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedClust
         records_lost,
         ..forced
     })
+}
+
+/// If the identity file is missing or corrupt, writes one for a member of the state store. The old cluster ID is lost.
+fn salvage_identity(path: &Path) -> Result<(), OfflineError> {
+    if !path.join("state.redb").exists() {
+        return Ok(());
+    }
+    let is_lost = match DataDir::open(path).map(drop) {
+        Err(DataDirError::Storage(error)) => error.is_corruption(),
+        opened => opened.is_err() && !path.join(IDENTITY).exists(),
+    };
+    if !is_lost {
+        return Ok(());
+    }
+
+    let mut dir = DataDir::open_without_identity(path)?;
+    let disk = dir.state_disk();
+    let restored = catch_panic(path, move || {
+        Ok(StateStore::open(disk, StateStoreOptions::default())?.1)
+    })?;
+    let mut members = ClusterMembership::default();
+    for (key, row) in &restored.meta {
+        members.restore(key, row);
+    }
+
+    // Without a certificate, any member's ID will do for a new cluster.
+    let is_certified =
+        |member: &&pb::Member| has_certificate_for(path, MemberId(member.id)).unwrap_or(false);
+    let own = members.iter().find(is_certified).or(members.iter().next());
+    let own = known_member(own.ok_or(OfflineError::NeverStarted)?);
+    fence::write(path, INTERRUPTED).map_err(|error| rejected(error.to_string()))?;
+    Ok(dir.replace_identity(StoredIdentity {
+        cluster_id: ClusterId(1),
+        member_id: own.id,
+        name: own.name.clone(),
+        origin: MemberOrigin::Bootstrapped,
+        members: vec![own],
+    })?)
 }
 
 /// If the state store is corrupt, replaces it with its readable part, and keeps the original in `corrupt/`.
@@ -126,14 +174,11 @@ fn salvage_state(options: &ForceNewClusterOptions) -> Result<LostRecords, Offlin
     let lost = salvage(dir.state_disk(), Arc::new(RealDisk::new(&staging)))?;
 
     // After a crash, the member must not run on the incomplete state as if nothing had happened.
-    fence::write(
-        path,
-        "`kvorum recover --force-single` was interrupted: run it again",
-    )
-    .and_then(|()| fs::rename(staging.join(FILE), path.join(FILE)))
-    .and_then(|()| File::open(&path)?.sync_all())
-    .and_then(|()| fs::remove_dir(&staging))
-    .map_err(failed)?;
+    fence::write(path, INTERRUPTED)
+        .and_then(|()| fs::rename(staging.join(FILE), path.join(FILE)))
+        .and_then(|()| File::open(path)?.sync_all())
+        .and_then(|()| fs::remove_dir(&staging))
+        .map_err(failed)?;
 
     Ok(lost)
 }

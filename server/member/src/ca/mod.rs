@@ -38,4 +38,5 @@ pub use listener_tls::ListenerTlsConfigs;
 pub use new_member::create_ca;
 pub use new_member::migrate_ca;
 pub use options::CaOptions;
-pub(crate) use replacement::{ReplacementCert, has_certificate_for};
+pub(crate) use replacement::ReplacementCert;
+pub use replacement::has_certificate_for;

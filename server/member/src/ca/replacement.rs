@@ -76,10 +76,7 @@ impl ReplacementCert {
 }
 
 /// Returns `true` if the certificate in this data directory belongs to `member`.
-pub(crate) fn has_certificate_for(
-    data_dir: &Path,
-    member: MemberId,
-) -> Result<bool, MemberCertError> {
+pub fn has_certificate_for(data_dir: &Path, member: MemberId) -> Result<bool, MemberCertError> {
     let files = PkiDir::open(&data_dir.join(PKI))?;
     let identity = parse_identity(&files.node()?.chain.certificates, &files.domain()?);
     Ok(identity.is_ok_and(|identity| identity.member_id() == Some(member.0)))
