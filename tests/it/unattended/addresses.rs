@@ -77,7 +77,15 @@ fn member_keeps_address_that_no_interface_has() {
     site.power_off(&[2]);
     site.start(&[2]);
 
-    until(|| site.put(APP, PUBLIC));
+    // A real NAT would deliver the connection to the private address.
+    until(|| {
+        let mut put = site.put_command(APP, PUBLIC);
+        succeeded(
+            &put.args(["--connect-to", "::10.77.0.2:"])
+                .output()
+                .expect("starts"),
+        )
+    });
     let members = site.eventually(2, &["member", "list"]);
     assert!(!members.contains("10.77.0.2:"), "{members}");
 }

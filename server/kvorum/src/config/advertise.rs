@@ -27,12 +27,17 @@ pub(super) struct AdvertiseAddress {
 }
 
 impl AdvertiseAddress {
-    /// Parses the setting; `None` if it is unset.
-    pub(super) fn read(parser: &mut ConfigParser) -> Option<Self> {
+    /// Parses the setting; `None` if it is unset. `is_translated` says that no interface has the address.
+    pub(super) fn read(parser: &mut ConfigParser, is_translated: bool) -> Option<Self> {
         if !parser.is_set(catalog::ADVERTISE) {
             return None;
         }
-        parser.read(catalog::ADVERTISE, parse)
+
+        let mut parsed = parser.read(catalog::ADVERTISE, parse)?;
+        if is_translated {
+            parsed.bound = vec![Ipv6Addr::UNSPECIFIED.into()];
+        }
+        Some(parsed)
     }
 
     /// Returns the client listeners: at these addresses and on loopback.

@@ -146,6 +146,21 @@ pub(super) fn add(merged: &mut MergedConfig) {
     }
 }
 
+/// Returns `true` if the saved address has never been on an interface of this host, as behind NAT.
+pub(super) fn is_translated(parser: &ConfigParser) -> bool {
+    let Some(RawValue {
+        value,
+        source: ConfigSource::Saved(file),
+    }) = parser.merged().get(catalog::ADVERTISE)
+    else {
+        return false;
+    };
+    SingleAddress::parse(value).is_some()
+        && file
+            .parent()
+            .is_some_and(|pki| saved_interface(pki).is_none())
+}
+
 /// Returns the interface on which the member was set up.
 pub(crate) fn saved_interface(pki: &Path) -> Option<String> {
     read(&pki.join(SAVED_INTERFACE_FILE))

@@ -20,7 +20,7 @@ use super::cluster::{self, ClusterSettings};
 use super::error::ConfigError;
 use super::parser::ConfigParser;
 use super::peers::{self, PeerSettings};
-use super::saved_address::SavedAddress;
+use super::saved_address::{self, SavedAddress};
 use super::sources::MergedConfig;
 use super::traces::{self, TraceConfig};
 use super::url::{ClientAddress, ListenUrl, ListenUrls, Scheme};
@@ -147,7 +147,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
     let data_dir = data_dir(parser);
     let name = parser.name(catalog::NAME);
     let cluster = cluster::read(parser);
-    let advertised = AdvertiseAddress::read(parser);
+    let advertised = AdvertiseAddress::read(parser, saved_address::is_translated(parser));
     let advertise = advertised
         .as_ref()
         .and_then(|parsed| SavedAddress::read(parser, parsed));
