@@ -92,6 +92,7 @@ const RULES: &[Rule] = &[
             "data-encoding",
             "prost",
             "raft",
+            "sha2",
             "slog",
             "thiserror",
         ]),

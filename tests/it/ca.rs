@@ -27,6 +27,7 @@ mod secret_leaks;
 mod secrets;
 mod self_replacement;
 mod strict_chain;
+mod theft;
 
 use std::process::Output;
 

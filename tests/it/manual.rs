@@ -20,7 +20,7 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 20] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 21] = [
     "console-tour.md",
     "contributing.md",
     "differences-from-etcd.md",
@@ -40,6 +40,7 @@ const PAGES_WITHOUT_COMMANDS: [&str; 20] = [
     "project/releasing.md",
     "project/security-policy.md",
     "small-hardware.md",
+    "threat-model.md",
     "unattended-operation.md",
 ];
 

@@ -38,7 +38,9 @@ use crate::polling::use_hidden;
 pub(crate) use health::{dismiss_advice, set_quota};
 pub(crate) use leases::{grant_lease, leases, locks, renew_lease, revoke_lease};
 pub(crate) use maintenance::{check_snapshot, clear_alarm, compact, compactions};
-pub(crate) use members::{change_member, log, member_processes, settings};
+pub(crate) use members::{
+    change_member, dismiss_lockout, lock_out, lockout_review, log, member_processes, settings,
+};
 pub(crate) use metrics::{
     disk_reports, leader_changes, metrics_history, prefix_usage, slow_requests, traffic,
 };

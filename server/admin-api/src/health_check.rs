@@ -39,6 +39,8 @@ pub enum CheckName {
     DataLoss,
     /// A member has replaced its corrupt files.
     MemberRebuilt,
+    /// A stolen host is being locked out, or tasks remain afterward.
+    CompromisedHost,
     /// A clock is wrong.
     ClockOffset,
     /// A member cannot renew the client certificates that it manages.
@@ -61,7 +63,7 @@ pub enum CheckName {
 
 impl CheckName {
     /// All checks, in order.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::Quorum,
         Self::NoLeader,
         Self::Alarm,
@@ -77,6 +79,7 @@ impl CheckName {
         Self::MixedVersions,
         Self::DataLoss,
         Self::MemberRebuilt,
+        Self::CompromisedHost,
         Self::ClockOffset,
         Self::CertificateRenewal,
         Self::ClientCertificate,
@@ -107,6 +110,7 @@ impl CheckName {
             Self::MixedVersions => "mixed-versions",
             Self::DataLoss => "data-loss",
             Self::MemberRebuilt => "member-rebuilt",
+            Self::CompromisedHost => "compromised-host",
             Self::ClockOffset => "clock-offset",
             Self::CertificateRenewal => "certificate-renewal",
             Self::ClientCertificate => "client-certificate",
@@ -195,6 +199,8 @@ pub enum CheckRemedy {
         /// New quota, in bytes.
         bytes: u64,
     },
+    /// Confirm that the tasks after a lockout are done.
+    DismissLockout,
     /// Cancel a watch.
     CancelWatch(CancelWatchRequest),
     /// Clear an alarm.

@@ -23,6 +23,7 @@ mod health_check;
 mod history;
 mod keys;
 mod leases;
+pub mod lockout;
 mod log;
 mod login;
 mod maintenance;

@@ -39,6 +39,20 @@ impl From<AuditRecord> for AuditEvent {
     }
 }
 
+/// Converts a stored event for the admin API.
+#[must_use]
+pub fn api_event(event: &AuditEvent) -> kvorum_admin_api::AuditEvent {
+    kvorum_admin_api::AuditEvent {
+        number: event.number,
+        unix_ms: event.unix_ms,
+        actor: event.actor.clone(),
+        source: event.from.clone(),
+        operation: event.operation.clone(),
+        result: event.result.clone(),
+        detail: event.detail.clone(),
+    }
+}
+
 /// Runs `change` in its own task, so that it completes and is audited even if the client disconnects.
 pub async fn run_to_completion<T, E>(
     change: impl Future<Output = Result<T, E>> + Send + 'static,

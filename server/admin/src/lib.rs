@@ -10,6 +10,7 @@ pub mod ca;
 mod context;
 mod error;
 pub mod health;
+pub mod lockout;
 pub mod members;
 pub mod notifications;
 mod overview;

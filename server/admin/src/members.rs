@@ -296,7 +296,12 @@ async fn apply(
             if let Some(successor) = find_successor(overview, member) {
                 transfer_leadership(admin, actor, successor).await?;
             }
-            cluster.member_remove(&by, id).await
+            let removed = cluster.member_remove(&by, id).await;
+            if removed.is_ok() && !member.is_self && admin.member.ca().state().is_initialized() {
+                // The members retry this by themselves.
+                let _replaced = admin.member.ca().replace_exposed_cluster_key().await;
+            }
+            removed
         }
     };
     changed.map(drop).map_err(explain)

@@ -132,7 +132,7 @@ impl From<SettingsError> for AdminError {
             SettingsError::Unknown(_)
             | SettingsError::Invalid { .. }
             | SettingsError::CheckFailed(_) => ErrorCode::Unprocessable,
-            SettingsError::NoSealKey(_) | SettingsError::RecordChanged => ErrorCode::Conflict,
+            SettingsError::NoClusterKey(_) | SettingsError::RecordChanged => ErrorCode::Conflict,
             SettingsError::RecordTooLarge => ErrorCode::TooLarge,
             SettingsError::Request(ConsoleRequestError::Cluster(error)) => {
                 return error.into();

@@ -7,7 +7,6 @@ use axum::response::{IntoResponse, Response};
 use kvorum_admin::time;
 use kvorum_admin_api::{AuditEvent, AuditPage, format};
 use kvorum_core::console::ConsoleStore;
-use kvorum_proto::kvorumpb;
 use serde::Deserialize;
 
 use crate::error::ApiError;
@@ -52,24 +51,12 @@ impl AuditQuery {
         let is_ok = self.result.map(|result| result == ResultFilter::Ok);
         let words = self.text.as_deref().unwrap_or_default().to_lowercase();
 
-        let events = store.events(before).map(event);
+        let events = store.events(before).map(kvorum_admin::audit::api_event);
         events.filter(move |event| {
             since_unix_ms.is_none_or(|since| event.unix_ms >= since)
                 && is_ok.is_none_or(|is_ok| is_ok == (event.result == "ok"))
                 && contains_all(event, &words)
         })
-    }
-}
-
-fn event(event: &kvorumpb::AuditEvent) -> AuditEvent {
-    AuditEvent {
-        number: event.number,
-        unix_ms: event.unix_ms,
-        actor: event.actor.clone(),
-        source: event.from.clone(),
-        operation: event.operation.clone(),
-        result: event.result.clone(),
-        detail: event.detail.clone(),
     }
 }
 

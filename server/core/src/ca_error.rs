@@ -48,4 +48,7 @@ pub enum CaError {
     /// Members or clients still need the old root.
     #[error("the rotation is still waiting for members or clients")]
     RotationNotReady,
+    /// Nothing is granted while a stolen host is being locked out.
+    #[error("a compromised member is being locked out; try again in a few seconds")]
+    LockoutInProgress,
 }

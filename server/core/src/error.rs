@@ -182,7 +182,7 @@ pub enum Error {
 }
 
 /// All errors, in the order of their codes in messages between members. Append new ones at the end.
-const CODES: [Error; 72] = [
+const CODES: [Error; 73] = [
     Error::EmptyKey,
     Error::KeyNotFound,
     Error::ValueProvided,
@@ -252,6 +252,7 @@ const CODES: [Error; 72] = [
     Error::Ca(CaError::RotationNotReady),
     Error::Ca(CaError::MemberRemoved),
     Error::Ca(CaError::UserRevoked),
+    Error::Ca(CaError::LockoutInProgress),
     Error::NotExecuted,
     Error::TransfereeIsArbiter,
     Error::OnlyArbitersLeft,

@@ -11,12 +11,13 @@ use kvorum_proto::kvorumpb::{self, command::Op, console_op::Op as ConsoleChange}
 use crate::alarm::{self, AlarmStore};
 use crate::auth::{self, AuthInfo, AuthStore, RequiredPermission, required_permissions};
 use crate::backend::{BackendError, MetadataWrite};
-use crate::ca::CaState;
+use crate::ca::{CaError, CaState};
 use crate::command_result::{AuthResult, CommandResult};
-use crate::console::ConsoleStore;
+use crate::console::{ConsoleStore, SESSION_KEY_BYTES};
 use crate::error::Error;
 use crate::feature_level::{FeatureLevel, FeatureLevelState, META_FEATURE_LEVEL};
 use crate::lease::Lessor;
+use crate::lockout;
 use crate::membership::ClusterMembership;
 use crate::mvcc::flush::decode_meta_i64;
 use crate::mvcc::store::{META_DIGEST, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT};
@@ -350,7 +351,7 @@ impl StateMachine {
             }
             Op::DigestCheck(_) => Ok(self.start_digest(store)),
             Op::Auth(op) => self.change_auth(store, context, op, effects),
-            Op::Ca(r) => self.change_ca(store, r),
+            Op::Ca(r) => self.change_ca(store, r, effects),
             Op::Console(change) => Ok(self.change_console(store, change, effects)),
             Op::FeatureLevel(update) => {
                 self.feature_level.apply(update, store);
@@ -490,11 +491,31 @@ impl StateMachine {
         &mut self,
         store: &mut MvccStore,
         r: &kvorumpb::CaOp,
+        effects: &mut CommandEffects,
     ) -> Result<CommandResult, ReadError> {
+        let session_key = match &r.op {
+            Some(kvorumpb::ca_op::Op::LockoutAdvance(advance)) => Some(&advance.session_key),
+            _ => None,
+        };
+        if session_key.is_some_and(|key| key.len() != SESSION_KEY_BYTES) {
+            return Err(Error::Ca(CaError::Malformed).into());
+        }
+
         let mut writes = Vec::new();
         let ca = Arc::make_mut(&mut self.ca);
         let response = ca.apply(r, &self.members, &mut writes);
         let response = response.map_err(Error::Ca)?;
+        if let Some(key) = session_key {
+            let console = Arc::make_mut(&mut self.console);
+            effects.auth = lockout::withdraw_unconfirmed(
+                ca,
+                &mut self.auth,
+                console,
+                (key, r.now_unix_s),
+                &mut writes,
+            );
+        }
+
         writes
             .into_iter()
             .for_each(|write| store.add_metadata_write(write));

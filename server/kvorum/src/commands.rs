@@ -161,6 +161,18 @@ fn read_settings(flags: &Flags) -> Result<Config, InvalidSettings> {
     config::read(flags.clone(), std::env::vars_os()).map_err(InvalidSettings)
 }
 
+/// Asks a question on the terminal. Returns `false` without one.
+fn confirm(question: &str) -> Result<bool> {
+    if !io::stdin().is_terminal() {
+        return Ok(false);
+    }
+
+    eprint!("{question} [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
+}
+
 /// Writes to standard output, ignoring errors such as a closed pipe.
 pub(crate) fn print(text: &str) -> ProcessExit {
     let _ = io::stdout().write_all(text.as_bytes());

@@ -191,7 +191,7 @@ fn check_no_leftovers(dir: &Path) -> Result<()> {
     let names = [
         PENDING_CA,
         JOINING_KEY,
-        secret_files::SEAL_KEY,
+        secret_files::MEMBER_KEY,
         secret_files::CA_PEM,
         secret_files::MEMBER_PEM,
     ];

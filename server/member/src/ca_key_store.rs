@@ -1,17 +1,20 @@
-//! Cluster CA keys: replicated in encrypted form, and decrypted with the member's seal key.
+//! Cluster CA keys: replicated in encrypted form, and decrypted with the cluster key.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_core::Error;
 use kvorum_core::ca::{CaError, CaState, ISSUING_KEY_AAD, ROOT_KEY_AAD};
-use kvorum_pki::seal::{self, SealKey};
+use kvorum_pki::age_keys::{PrivateKey, PublicKey};
+use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_pki::secret_files::SecretFileError;
 use kvorum_pki::{
     CertificateChain, CertificateSubject, IssuingCa, KeyPair, KeyPairChain, PkiError, RetiredRoots,
     RootCa, Serial, TrustDomain, TrustStore, Validity, csr, spki_sha256,
 };
-use kvorum_proto::kvorumpb::{IssuingCaRecord, JoinErrorCode, revocation::Subject};
+use kvorum_proto::kvorumpb::{
+    ClusterKeyUpdate, IssuingCaRecord, JoinErrorCode, revocation::Subject,
+};
 use rustls_pki_types::CertificateDer;
 
 /// Error in a member's certificates or keys. The message includes recovery steps.
@@ -101,6 +104,45 @@ fn retired_roots(ca_state: &CaState) -> RetiredRoots {
     }
 }
 
+/// Returns a root CA as stored: certificate and encrypted key.
+pub(crate) fn sealed_root(
+    key: &ClusterKey,
+    root: &RootCa,
+) -> Result<(Bytes, Bytes), MemberCertError> {
+    let sealed = seal::seal(key, root.key.pkcs8(), ROOT_KEY_AAD)?;
+    Ok((root.certificate.to_vec().into(), sealed.into()))
+}
+
+/// Returns an issuing CA as stored.
+pub(crate) fn sealed_issuer(
+    key: &ClusterKey,
+    issuer: &IssuingCa,
+    root: u64,
+) -> Result<IssuingCaRecord, MemberCertError> {
+    let sealed = seal::seal(key, issuer.key.pkcs8(), ISSUING_KEY_AAD)?;
+    Ok(IssuingCaRecord {
+        der: issuer.certificate.to_vec().into(),
+        sealed_key: sealed.into(),
+        root,
+        cross_der: to_bytes(&issuer.cross),
+        since_unix_s: 0,
+    })
+}
+
+/// Encrypts the cluster key to each holder of an update.
+pub(crate) fn with_envelopes(
+    key: &ClusterKey,
+    mut update: ClusterKeyUpdate,
+) -> Result<ClusterKeyUpdate, MemberCertError> {
+    for holder in &mut update.holders {
+        // A member that reports an invalid key gets nothing, and must not hold up the others.
+        if let Ok(public_key) = holder.public_key.parse::<PublicKey>() {
+            holder.envelope = key.to_envelope(&public_key)?.into();
+        }
+    }
+    Ok(update)
+}
+
 /// Combines a key with a received certificate chain.
 pub(crate) fn received(key: KeyPair, chain_der: &[Bytes]) -> Result<KeyPairChain, PkiError> {
     let chain = CertificateChain::new(chain_der.iter().map(der).collect())?;
@@ -118,22 +160,55 @@ pub struct CertificateLifetimes {
     pub console: Duration,
 }
 
-/// Seal key for the CA's keys, trust domain of the cluster, and lifetimes of the certificates that this member signs.
+/// This member's key, trust domain of the cluster, and lifetimes of the certificates that this member signs.
 #[derive(Debug)]
 pub(crate) struct CaKeyStore {
     pub(crate) domain: TrustDomain,
-    pub(crate) seal_key: SealKey,
+    pub(crate) member_key: PrivateKey,
+    /// Cluster key from `pki/`, for as long as the CA state has no envelope for this member, as after a restore.
+    pub(crate) saved_key: Option<ClusterKey>,
     pub(crate) lifetimes: CertificateLifetimes,
     /// The client listener uses the cluster CA, so that clients can enroll there.
     pub(crate) serves_clients: bool,
 }
 
 impl CaKeyStore {
-    fn open(&self, sealed: &Bytes, aad: &[u8], what: &str) -> Result<KeyPair, MemberCertError> {
-        let opened = seal::open(&self.seal_key, sealed, aad).ok_or_else(|| {
+    /// Returns the public key to which this member's envelope is encrypted.
+    pub(crate) fn public_key(&self) -> String {
+        self.member_key.public_key().to_string()
+    }
+
+    /// Returns this member's envelope of the cluster key, if it has received one.
+    pub(crate) fn envelope<'a>(&self, ca_state: &'a CaState) -> Option<&'a Bytes> {
+        let own = self.public_key();
+        let mut holders = ca_state.key_holders().iter();
+        Some(&holders.find(|holder| holder.public_key == own)?.envelope)
+    }
+
+    /// Returns the cluster key.
+    pub(crate) fn cluster_key(&self, ca_state: &CaState) -> Result<ClusterKey, MemberCertError> {
+        let envelope = self.envelope(ca_state);
+        let received =
+            envelope.and_then(|envelope| ClusterKey::from_envelope(envelope, &self.member_key));
+        received.or_else(|| self.saved_key.clone()).ok_or_else(|| {
+            MemberCertError(
+                "this member does not have the cluster key. Another member sends it within seconds; if there is none, \
+                 pki/member.key is not this member's file: restore it from a backup"
+                    .into(),
+            )
+        })
+    }
+
+    fn open(
+        &self,
+        ca_state: &CaState,
+        sealed: &Bytes,
+        aad: &[u8],
+        what: &str,
+    ) -> Result<KeyPair, MemberCertError> {
+        let opened = seal::open(&self.cluster_key(ca_state)?, sealed, aad).ok_or_else(|| {
             MemberCertError(format!(
-                "failed to decrypt {what} with pki/seal.key; the file may belong to another cluster: replace it with \
-                 pki/seal.key from another member of this cluster, and restart this member"
+                "failed to decrypt {what}: the files in pki/ are older than this data, or belong to another cluster"
             ))
         })?;
         Ok(KeyPair::from_pkcs8(&opened)?)
@@ -143,7 +218,12 @@ impl CaKeyStore {
     pub(crate) fn issuer(&self, ca_state: &CaState) -> Result<(IssuingCa, u64), MemberCertError> {
         let record = ca_state.issuer();
         let record = record.ok_or_else(|| MemberCertError::corrupt_state("no issuer"))?;
-        let key = self.open(&record.sealed_key, ISSUING_KEY_AAD, "the issuing key")?;
+        let key = self.open(
+            ca_state,
+            &record.sealed_key,
+            ISSUING_KEY_AAD,
+            "the issuing key",
+        )?;
         let cross = record.cross_der.iter().map(der).collect();
         let issuer = IssuingCa::from_parts(der(&record.der), key, cross)?;
         Ok((issuer, record.root))
@@ -153,30 +233,8 @@ impl CaKeyStore {
     pub(crate) fn root(&self, ca_state: &CaState, id: u64) -> Result<RootCa, MemberCertError> {
         let root = ca_state.roots.get(&id);
         let root = root.ok_or_else(|| MemberCertError::corrupt_state("a root is missing"))?;
-        let key = self.open(&root.sealed_key, ROOT_KEY_AAD, "a root's key")?;
+        let key = self.open(ca_state, &root.sealed_key, ROOT_KEY_AAD, "a root's key")?;
         Ok(RootCa::from_parts(der(&root.der), key)?)
-    }
-
-    /// Returns a root CA as stored: certificate and encrypted key.
-    pub(crate) fn sealed_root(&self, root: &RootCa) -> Result<(Bytes, Bytes), MemberCertError> {
-        let sealed = seal::seal(&self.seal_key, root.key.pkcs8(), ROOT_KEY_AAD)?;
-        Ok((root.certificate.to_vec().into(), sealed.into()))
-    }
-
-    /// Returns an issuing CA as stored.
-    pub(crate) fn to_record(
-        &self,
-        issuer: &IssuingCa,
-        root: u64,
-    ) -> Result<IssuingCaRecord, MemberCertError> {
-        let sealed = seal::seal(&self.seal_key, issuer.key.pkcs8(), ISSUING_KEY_AAD)?;
-        Ok(IssuingCaRecord {
-            der: issuer.certificate.to_vec().into(),
-            sealed_key: sealed.into(),
-            root,
-            cross_der: to_bytes(&issuer.cross),
-            since_unix_s: 0,
-        })
     }
 
     /// Signs a certificate for a client or a joining member. Only the public key is taken from the request; subject and

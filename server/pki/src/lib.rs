@@ -10,6 +10,7 @@
 //! parameter, and only [`safe_path`], [`secret_files`] and [`local_socket`] access files.
 
 pub mod acme;
+pub mod age_keys;
 pub mod csr;
 pub mod local_socket;
 pub mod safe_path;

@@ -1,76 +1,74 @@
-//! Encryption of secrets that are stored in the replicated state. The key is not part of that state.
+//! Encryption of secrets that are stored in the replicated state. That state has the key only in envelopes,
+//! one for each member.
 //!
 //! A sealed secret is a version byte, a random nonce of 12 bytes, and the ciphertext with its tag (ChaCha20-Poly1305).
 
 use std::fmt;
 
-use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use zeroize::Zeroizing;
 
 use crate::PkiError;
+use crate::age_keys::{PrivateKey, PublicKey};
 
 const VERSION: u8 = 1;
 
-/// Encryption key of a cluster's secrets. Erased from memory on drop.
+const KEY_BYTES: usize = 32;
+
+/// Encryption key of a cluster's secrets, with all its earlier generations. Erased from memory on drop.
+///
+/// The newest generation seals, and all of them open. A new generation therefore needs no re-encryption: whoever held an
+/// earlier one has already had what it sealed.
 #[derive(Clone)]
-pub struct SealKey(Zeroizing<[u8; 32]>);
+pub struct ClusterKey(Zeroizing<Vec<u8>>);
 
-impl SealKey {
-    /// Generates a key.
+impl ClusterKey {
+    /// Generates the first generation.
     pub fn generate() -> Result<Self, PkiError> {
-        let mut key = Zeroizing::new([0; 32]);
-        getrandom::fill(&mut *key).map_err(PkiError::Random)?;
-        Ok(Self(key))
+        Self(Zeroizing::default()).with_new_generation()
     }
 
-    /// Creates a key from the bytes returned by [`SealKey::as_bytes`].
+    /// Returns this key with one more generation.
+    pub fn with_new_generation(&self) -> Result<Self, PkiError> {
+        let mut keys = Zeroizing::new(vec![0; KEY_BYTES + self.0.len()]);
+        let (newest, earlier) = keys.split_at_mut(KEY_BYTES);
+        getrandom::fill(newest).map_err(PkiError::Random)?;
+        earlier.copy_from_slice(&self.0);
+        Ok(Self(keys))
+    }
+
+    /// Encrypts this key to one holder, in the age format.
+    pub fn to_envelope(&self, holder: &PublicKey) -> Result<Vec<u8>, PkiError> {
+        let envelope = holder.encrypt(&self.0);
+        envelope
+            .map_err(|error| PkiError::Key(format!("failed to encrypt the cluster key: {error}")))
+    }
+
+    /// Decrypts the result of [`to_envelope`](Self::to_envelope). Returns `None` if it is corrupt or for another holder.
     #[must_use]
-    pub fn from_bytes(bytes: [u8; 32]) -> Self {
-        Self(Zeroizing::new(bytes))
+    pub fn from_envelope(envelope: &[u8], holder: &PrivateKey) -> Option<Self> {
+        let keys = holder.decrypt(envelope)?;
+        (!keys.is_empty() && keys.len() % KEY_BYTES == 0).then_some(Self(keys))
     }
 
-    /// Returns the key bytes, to be sent to a joining member.
-    #[must_use]
-    pub fn as_bytes(&self) -> &[u8; 32] {
-        &self.0
-    }
-
-    /// Encodes the key for its file: hexadecimal digits and a line break.
-    #[must_use]
-    pub fn to_text(&self) -> Zeroizing<String> {
-        let mut text = Zeroizing::new(String::with_capacity(80));
-        HEXLOWER.encode_append(&*self.0, &mut text);
-        text.push('\n');
-        text
-    }
-
-    /// Parses the content of a key file. The error does not contain the text.
-    pub fn from_text(text: &[u8]) -> Result<Self, PkiError> {
-        let bytes = HEXLOWER_PERMISSIVE.decode(text.trim_ascii());
-        let bytes = Zeroizing::new(bytes.unwrap_or_default());
-        let key = <[u8; 32]>::try_from(&bytes[..]).map(Self::from_bytes);
-        key.map_err(|_| {
-            PkiError::Key(
-                "a seal key must be 64 hex digits on one line: restore pki/seal.key".to_owned(),
-            )
-        })
-    }
-
-    fn cipher(&self) -> LessSafeKey {
-        let key = UnboundKey::new(&CHACHA20_POLY1305, &*self.0);
-        LessSafeKey::new(key.expect("the key has 32 bytes"))
+    /// Returns a cipher for each generation, newest first.
+    fn ciphers(&self) -> impl Iterator<Item = LessSafeKey> {
+        let keys = self
+            .0
+            .chunks(KEY_BYTES)
+            .map(|key| UnboundKey::new(&CHACHA20_POLY1305, key));
+        keys.map(|key| LessSafeKey::new(key.expect("the key has 32 bytes")))
     }
 }
 
-impl fmt::Debug for SealKey {
+impl fmt::Debug for ClusterKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SealKey(…)")
+        f.write_str("ClusterKey(…)")
     }
 }
 
 /// Encrypts a secret. [`open`] requires the same `purpose`, so that one secret cannot be substituted for another.
-pub fn seal(key: &SealKey, plain: &[u8], purpose: &[u8]) -> Result<Vec<u8>, PkiError> {
+pub fn seal(key: &ClusterKey, plain: &[u8], purpose: &[u8]) -> Result<Vec<u8>, PkiError> {
     let mut nonce = [0; NONCE_LEN];
     getrandom::fill(&mut nonce).map_err(PkiError::Random)?;
 
@@ -78,27 +76,29 @@ pub fn seal(key: &SealKey, plain: &[u8], purpose: &[u8]) -> Result<Vec<u8>, PkiE
     let mut text = Zeroizing::new(plain.to_vec());
     let unique_nonce = Nonce::assume_unique_for_key(nonce);
     let purpose = Aad::from(purpose);
-    let tag = key
-        .cipher()
-        .seal_in_place_separate_tag(unique_nonce, purpose, &mut text);
+    let newest = key.ciphers().next().expect("a key has a generation");
+    let tag = newest.seal_in_place_separate_tag(unique_nonce, purpose, &mut text);
     let tag = tag.map_err(|_| PkiError::Key("too long to be sealed".to_owned()))?;
     Ok([&[VERSION][..], &nonce, &text, tag.as_ref()].concat())
 }
 
 /// Decrypts a secret. Returns `None` if the data is corrupt, or was encrypted with another key or for another purpose.
 #[must_use]
-pub fn open(key: &SealKey, sealed: &[u8], purpose: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+pub fn open(key: &ClusterKey, sealed: &[u8], purpose: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let (nonce, text) = sealed
         .strip_prefix(&[VERSION])?
         .split_at_checked(NONCE_LEN)?;
-    let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
-    let mut text = Zeroizing::new(text.to_vec());
-    let opened = key
-        .cipher()
-        .open_in_place(nonce, Aad::from(purpose), &mut text);
-    let length = opened.ok()?.len();
-    text.truncate(length);
-    Some(text)
+
+    key.ciphers().find_map(|cipher| {
+        let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
+        let mut text = Zeroizing::new(text.to_vec());
+        let length = cipher
+            .open_in_place(nonce, Aad::from(purpose), &mut text)
+            .ok()?
+            .len();
+        text.truncate(length);
+        Some(text)
+    })
 }
 
 #[cfg(test)]
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn open_requires_same_key_and_purpose() {
-        let key = SealKey::generate().expect("random");
+        let key = ClusterKey::generate().expect("random");
         for length in [0, 1, 138, 4096] {
             let plain = vec![7; length];
             let sealed = seal(&key, &plain, b"root").expect("sealed");
@@ -116,14 +116,14 @@ mod tests {
                 plain
             );
             assert_eq!(open(&key, &sealed, b"issuing"), None);
-            let other = SealKey::generate().expect("random");
+            let other = ClusterKey::generate().expect("random");
             assert_eq!(open(&other, &sealed, b"root"), None);
         }
     }
 
     #[test]
     fn detects_bit_flips_and_truncation() {
-        let key = SealKey::from_bytes([9; 32]);
+        let key = ClusterKey::generate().expect("random");
         let sealed = seal(&key, b"secret", b"").expect("sealed");
         assert_ne!(
             sealed,
@@ -143,22 +143,18 @@ mod tests {
     }
 
     #[test]
-    fn key_round_trips_and_is_redacted() {
-        let key = SealKey::generate().expect("random");
-        let text = key.to_text();
-        assert_eq!(
-            SealKey::from_text(text.as_bytes())
-                .expect("valid key")
-                .as_bytes(),
-            key.as_bytes()
-        );
-        assert_eq!(format!("{key:?}"), "SealKey(…)");
+    fn new_generation_opens_old_secrets_but_not_the_reverse() {
+        let (holder, other) = (PrivateKey::generate(), PrivateKey::generate());
+        let old = ClusterKey::generate().expect("random");
+        let envelope = old
+            .with_new_generation()
+            .and_then(|new| new.to_envelope(&holder.public_key()));
+        let envelope = envelope.expect("encrypts");
+        assert!(ClusterKey::from_envelope(&envelope, &other).is_none());
 
-        for invalid in ["", "zz", &text[2..], &format!("{}00", text.trim())] {
-            let error = SealKey::from_text(invalid.as_bytes())
-                .expect_err("no key")
-                .to_string();
-            assert!(invalid.is_empty() || !error.contains(invalid.trim()));
-        }
+        let new = ClusterKey::from_envelope(&envelope, &holder).expect("decrypts");
+        assert!(open(&new, &seal(&old, b"x", b"").expect("sealed"), b"").is_some());
+        assert!(open(&old, &seal(&new, b"x", b"").expect("sealed"), b"").is_none());
+        assert_eq!(format!("{new:?}"), "ClusterKey(…)");
     }
 }

@@ -17,8 +17,10 @@ use crate::safe_path;
 pub const DOMAIN: &str = "domain";
 /// File with the trusted root certificates.
 pub const CA_PEM: &str = "ca.pem";
-/// File with the encryption key of the cluster's secrets.
-pub const SEAL_KEY: &str = "seal.key";
+/// File with the private key to which the cluster key is encrypted. It never leaves its host.
+pub const MEMBER_KEY: &str = "member.key";
+/// File with this member's latest envelope of the cluster key, for a restore.
+pub const CLUSTER_KEY: &str = "cluster-key.age";
 /// File with the member's private key and certificate chain.
 pub const MEMBER_PEM: &str = "node.pem";
 /// File with the console's private key and certificate chain.

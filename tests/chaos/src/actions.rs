@@ -15,7 +15,7 @@ use kvorum_tests::requests::{get, put};
 use crate::invariant::{Invariant, Outcome};
 use crate::model::{Damage, Fault, HostId, Model, Role};
 use crate::operator;
-use crate::site::Site;
+use crate::site::{Site, client_url};
 use crate::{checks, files};
 
 #[derive(Clone, Copy, Debug)]
@@ -104,6 +104,12 @@ pub(crate) const ACTIONS: &[Action] = &[
         |model| model.is_calm() && !model.has_rotated,
         rotate_ca,
     ),
+    action(
+        "lock-out",
+        2,
+        |model| model.is_calm() && model.servers().len() > 1 && model.voters.len() > 2,
+        lock_out,
+    ),
     action("recover", 1, is_calm_with_peers, recover),
 ];
 
@@ -137,7 +143,8 @@ fn is_calm_with_peers(model: &Model) -> bool {
 }
 
 fn others_know_better(model: &Model) -> bool {
-    is_calm_with_peers(model) && model.allows_damage()
+    // After a rotation, the others reject the certificate in an old image, and so cannot tell it anything.
+    is_calm_with_peers(model) && model.allows_damage() && !model.has_rotated
 }
 
 fn kill(site: &mut Site, host: HostId) -> Outcome {
@@ -427,6 +434,35 @@ fn rotate_ca(site: &mut Site, host: HostId) -> Outcome {
     operator::run(site, host, "kvorum ca export > client/ca.crt")?;
     site.set_endpoints(&site.model.servers());
     Ok(())
+}
+
+/// Locks out a host, whether it still runs or not, and joins it again. The clients keep their files.
+fn lock_out(site: &mut Site, host: HostId) -> Outcome {
+    operator::settle(site)?;
+    let role = site.model.voter_mut(host).role;
+    operator::forget(site, host);
+    site.model.has_rotated = true;
+    let through = site.pick(&site.model.servers());
+    if site.pick(&[true, false]) {
+        site.kill(host);
+    }
+
+    let pki = site.data_dir(host).join("pki").display().to_string();
+    let thief = format!(
+        "kvorum member list --endpoints {} --cacert client/ca.crt --cert {pki}/admin.crt --key {pki}/admin.key",
+        client_url(through)
+    );
+    let remove = format!("kvorum member remove m{host} --compromised");
+    let confirmed = format!("{remove} --confirm $({remove} 2>&1 | tail -1 | awk '{{print $NF}}')");
+    operator::run(site, through, &confirmed)?;
+    if site.shell(through, &thief).is_ok() {
+        return Err(Invariant::TruthfulStatus
+            .violated(format!("m{host} still has access after its lockout")));
+    }
+
+    operator::run(site, through, &format!("{remove} --done"))?;
+    operator::join(site, through, host, operator::token_command(role))?;
+    operator::settle(site)
 }
 
 /// Loses all other hosts, and follows `kvorum recover --plan`.

@@ -446,6 +446,6 @@ pub(crate) fn identity_flags(host: HostId) -> String {
     format!("--name=m{host} --advertise={}", address(host))
 }
 
-fn client_url(host: HostId) -> String {
+pub(crate) fn client_url(host: HostId) -> String {
     format!("https://{}:2379", address(host))
 }

@@ -3,6 +3,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"os"
 	"strings"
@@ -16,10 +18,30 @@ import (
 
 const steadyWorkers = 8
 
+// loadTLS reads app.crt, app.key and ca.crt from dir once, as most programs do. It returns nil if dir is empty.
+func loadTLS(dir string) (*tls.Config, error) {
+	if dir == "" {
+		return nil, nil
+	}
+	certificate, err := tls.LoadX509KeyPair(dir+"/app.crt", dir+"/app.key")
+	if err != nil {
+		return nil, err
+	}
+	pem, err := os.ReadFile(dir + "/ca.crt")
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(pem)
+	return &tls.Config{Certificates: []tls.Certificate{certificate}, RootCAs: roots}, err
+}
+
 // runSteady runs puts, transactions and gets until stdin is closed, leaving all retries to the client library. It
 // prints each failure and the totals.
 func runSteady(endpoints string) error {
+	tlsConfig, err := loadTLS(os.Getenv("CERTIFICATES"))
+	if err != nil {
+		return err
+	}
 	client, err := clientv3.New(clientv3.Config{
+		TLS:         tlsConfig,
 		Endpoints:   strings.Split(endpoints, ","),
 		DialTimeout: 10 * time.Second,
 		// Recommended by the documentation for clusters whose members restart.

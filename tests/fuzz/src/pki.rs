@@ -48,16 +48,15 @@ pub(crate) fn run(bytes: &[u8]) {
         }
         4 => drop(KeyPairChain::from_pem(input.rest())),
         5 => {
-            let key = seal::SealKey::from_bytes([1; 32]);
+            let key = seal::ClusterKey::generate().expect("random");
             assert!(
                 seal::open(&key, input.rest(), b"").is_none(),
                 "a forged secret was accepted"
             );
         }
         6 => {
-            if let Ok(key) = seal::SealKey::from_text(input.rest()) {
-                assert_eq!(key.to_text().len(), 65);
-            }
+            let holder = kvorum_pki::age_keys::PrivateKey::generate();
+            assert!(seal::ClusterKey::from_envelope(input.rest(), &holder).is_none());
         }
         _ => {
             let text = String::from_utf8_lossy(input.rest());
@@ -120,7 +119,8 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     }
 
     let request = CertificateSigningRequestDer::from_pem_slice(SEEDS).expect("a request");
-    let key = seal::SealKey::from_bytes([3; 32]);
+    let holder = kvorum_pki::age_keys::PrivateKey::generate().public_key();
+    let envelope = seal::ClusterKey::generate().and_then(|key| key.to_envelope(&holder));
     vec![
         with(0, TOKEN.as_bytes()),
         with(1, &request),
@@ -128,7 +128,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         with(3, SEEDS),
         with(4, SEEDS),
         with(5, &[&[1][..], &[0; 60]].concat()),
-        with(6, key.to_text().as_bytes()),
+        with(6, &envelope.expect("encrypts")),
         with(7, b"4a:0b:ff"),
         with(7, FIXTURE.trust.domain.to_string().as_bytes()),
     ]

@@ -41,7 +41,7 @@ fn generated_certificates_work_with_etcdctl() {
     for name in [
         "domain",
         "ca.pem",
-        "seal.key",
+        "member.key",
         "node.pem",
         "console.pem",
         "admin.pem",

@@ -23,7 +23,7 @@ fn reports_missing_or_truncated_file_with_advice() {
     initialize(&mut member);
     let backup = dir.path().join("kept");
     for (name, advice) in [
-        ("seal.key", "copy it from another one (mode 600)"),
+        ("member.key", "`kvorum rejoin TOKEN`"),
         ("ca.pem", "copy it from another one (mode 600)"),
         ("node.pem", "`kvorum rejoin TOKEN`"),
     ] {
@@ -80,13 +80,13 @@ fn recovers_from_interrupted_first_start() {
     member.run_ok(&["token", "list"]);
 }
 
-/// Only the seal key can decrypt the CA's keys, so a member that lost its domain file must not regenerate them.
+/// Only the member's key can decrypt the CA's keys, so a member that lost its domain file must not regenerate them.
 #[test]
 fn missing_domain_file_preserves_keys() {
     let dir = TestDir::new("lost-domain");
     let mut member = Member::with_ca(&dir, "a");
     initialize(&mut member);
-    let names = ["seal.key", "ca.pem", "node.pem", "admin.key"];
+    let names = ["member.key", "ca.pem", "node.pem", "admin.key"];
     let paths = names.map(|name| member.pki(name));
     let keys = || {
         paths
@@ -124,17 +124,17 @@ fn missing_domain_file_preserves_keys() {
 }
 
 #[test]
-fn logs_foreign_seal_key_and_keeps_serving() {
+fn logs_foreign_member_key_and_keeps_serving() {
     let dir = TestDir::new("foreign-seal");
     let mut member = Member::with_ca(&dir, "a");
     let mut other = Member::with_ca(&dir, "b");
     initialize(&mut member);
     initialize(&mut other);
-    fs::copy(other.pki("seal.key"), member.pki("seal.key"))
+    fs::copy(other.pki("member.key"), member.pki("member.key"))
         .expect("the test directory is writable");
 
     member.start();
-    let part = "with pki/seal.key; the file may belong to another cluster";
+    let part = "pki/member.key is not this member's file";
     member.wait_log(|line| line.contains(part));
     fs::copy(other.pki("domain"), member.pki("domain")).expect("the test directory is writable");
     member.kill();
@@ -204,13 +204,13 @@ fn moved_data_dir_gets_certificates_for_new_names() {
     assert!(copied.expect("cp starts").success());
 
     // On the new host, the file belongs to another user.
-    let log = match std::os::unix::fs::chown(moved.pki("seal.key"), Some(65_534), None) {
+    let log = match std::os::unix::fs::chown(moved.pki("member.key"), Some(65_534), None) {
         Ok(()) => moved.start_failing().1,
         Err(_) => "chown 0 ".to_owned(),
     };
     assert!(log.contains("chown 0 "), "{log}");
 
-    let _ = std::os::unix::fs::chown(moved.pki("seal.key"), Some(0), None);
+    let _ = std::os::unix::fs::chown(moved.pki("member.key"), Some(0), None);
     let url = format!("https://127.0.0.2:{}", moved.address().port());
     let moved = moved.flags(["--advertise-client-urls", &url]).started();
     moved.wait_log(|line| line.contains("renewed member certificates"));

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_core::ca::{ISSUING_KEY_AAD, ROOT_KEY_AAD};
-use kvorum_pki::seal::{SealKey, seal};
+use kvorum_pki::age_keys::PrivateKey;
+use kvorum_pki::seal::{ClusterKey, seal};
 use kvorum_pki::{
     CertificateSubject, IssuingCa, KeyPair, KeyPairChain, RootCa, TrustDomain, TrustStore,
     Validity, certificates_to_pem, secret_files, tls,
@@ -29,7 +30,6 @@ pub(crate) struct KnownCa {
     pub(crate) domain: TrustDomain,
     pub(crate) root: RootCa,
     pub(crate) issuer: IssuingCa,
-    seal_key: SealKey,
 }
 
 impl KnownCa {
@@ -38,13 +38,11 @@ impl KnownCa {
         let root = RootCa::generate(&domain, Validity::UNLIMITED).expect("a root");
         let issuer = root.new_issuing_ca(&domain, Validity::UNLIMITED);
         let issuer = issuer.expect("an issuer");
-        let seal_key = SealKey::generate().expect("random");
 
         Self {
             domain,
             root,
             issuer,
-            seal_key,
         }
     }
 
@@ -74,8 +72,11 @@ impl KnownCa {
 
     /// Installs this CA for the member in `data_dir`, which must not have one yet.
     pub(crate) fn install(&self, data_dir: &Path, node: &KeyPairChain) {
+        let cluster_key = ClusterKey::generate().expect("random");
+        let member_key = PrivateKey::generate();
+        let envelope = cluster_key.to_envelope(&member_key.public_key());
         let sealed = |key: &KeyPair, aad| {
-            let sealed = seal(&self.seal_key, key.pkcs8(), aad);
+            let sealed = seal(&cluster_key, key.pkcs8(), aad);
             sealed.expect("sealed").into()
         };
         let init = CaInit {
@@ -87,13 +88,15 @@ impl KnownCa {
                 sealed_key: sealed(&self.issuer.key, ISSUING_KEY_AAD),
                 ..IssuingCaRecord::default()
             }),
+            holder: None,
         };
 
         let dir = data_dir.join("pki");
         secret_files::create_dir(&dir).expect("a directory");
         let ca = certificates_to_pem(std::slice::from_ref(&self.root.certificate));
         for (name, bytes) in [
-            (secret_files::SEAL_KEY, self.seal_key.to_text().as_bytes()),
+            (secret_files::MEMBER_KEY, member_key.to_text().as_bytes()),
+            (secret_files::CLUSTER_KEY, &envelope.expect("encrypts")),
             (secret_files::CA_PEM, ca.as_bytes()),
             (secret_files::MEMBER_PEM, node.to_pem().as_bytes()),
             ("pending-ca", &init.encode_to_vec()),

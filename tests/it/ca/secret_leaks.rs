@@ -243,9 +243,9 @@ fn use_process(member: &Member, canaries: &mut LeakCheck, outputs: &mut Outputs)
         canaries.add_keys(&member.pki(name));
     }
 
-    let seal = fs::read_to_string(member.pki("seal.key")).expect("valid UTF-8");
-    let lines = seal.lines().filter(|line| line.len() >= 32);
-    lines.for_each(|line| canaries.add("a seal key", line));
+    let key = fs::read_to_string(member.pki("member.key")).expect("valid UTF-8");
+    let lines = key.lines().filter(|line| line.len() >= 32);
+    lines.for_each(|line| canaries.add("a member's key", line));
     let proc = format!("/proc/{}", member.process().pid());
     outputs.add(
         "the command line",

@@ -10,7 +10,7 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::{POLL_INTERVAL, WAIT_TIMEOUT, within};
 
-/// Returns the secrets to search for: the lines of all private keys, the seal key, and the secret of a token.
+/// Returns the secrets to search for: the lines of all private keys, the member's key, and the secret of a token.
 fn canaries(member: &Member, token: &str) -> Vec<String> {
     let mut all = Vec::new();
     for entry in fs::read_dir(member.data_dir.join("pki")).expect("the path exists") {
@@ -26,9 +26,9 @@ fn canaries(member: &Member, token: &str) -> Vec<String> {
         }
     }
 
-    let seal = fs::read_to_string(member.pki("seal.key")).expect("valid UTF-8");
+    let key = fs::read_to_string(member.pki("member.key")).expect("valid UTF-8");
     all.extend(
-        seal.lines()
+        key.lines()
             .filter(|line| line.len() >= 32)
             .map(str::to_owned),
     );

@@ -1,10 +1,5 @@
 //! Members that are stopped normally: the leader first transfers leadership, and clients notice nothing.
 
-use std::{
-    io::Read as _,
-    process::{Child, Command, Stdio},
-};
-
 use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
 
@@ -12,6 +7,7 @@ use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
 use super::{history_check, lock_cluster, seed};
 use crate::client_libraries;
+use crate::support::background_client::BackgroundClient;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopping_leader_transfers_leadership() {
@@ -53,38 +49,6 @@ async fn stopping_leader_transfers_leadership() {
     history_check::assert_consistent(&cluster, &history, "handover").await;
 }
 
-/// A client process that runs until its stdin is closed.
-pub(super) struct BackgroundClient(Child);
-
-impl BackgroundClient {
-    pub(super) fn start(program: &std::path::Path, endpoints: &str) -> Self {
-        let mut command = Command::new(program);
-        command.args(["steady", endpoints]);
-        let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        Self(pipes.spawn().expect("the client starts"))
-    }
-
-    /// Ends the process and returns its output.
-    pub(super) fn end(mut self) -> String {
-        drop(self.0.stdin.take());
-        let mut printed = String::new();
-        let mut stdout = self.0.stdout.take().expect("piped");
-        stdout
-            .read_to_string(&mut printed)
-            .expect("the output is UTF-8");
-        self.0.wait().expect("the child can be reaped");
-        printed
-    }
-}
-
-impl Drop for BackgroundClient {
-    fn drop(&mut self) {
-        // The process has already exited unless the test failed.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Waits until the client has written some more.
 async fn wait_for_writes(cluster: &Cluster) {
     let before = cluster.status(0).await.revision;
@@ -103,7 +67,7 @@ async fn rolling_restart_fails_no_go_client_call() {
     let mut cluster = Cluster::start("rolling", 3);
     let rounds = crate::number_from_env("KVORUM_TEST_CLUSTER_ROLLS", 1);
     let endpoints = cluster.urls().join(",");
-    let steady = BackgroundClient::start(&program, &endpoints);
+    let steady = BackgroundClient::start(&program, &endpoints, None);
     wait_for_writes(&cluster).await;
 
     for _ in 0..rounds {

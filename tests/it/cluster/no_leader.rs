@@ -7,9 +7,9 @@ use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
 use tonic::Code;
 
-use super::graceful_stop::BackgroundClient;
 use super::lock_cluster;
 use crate::client_libraries::go_client;
+use crate::support::background_client::BackgroundClient;
 use crate::support::compare::put;
 
 /// Runs the client for longer than a request timeout, and returns its summary. `on_writing` runs once it is writing.
@@ -20,7 +20,7 @@ async fn run_client(
 ) -> String {
     let leader = cluster.leader().await;
     let before = cluster.status(leader).await.revision;
-    let client = BackgroundClient::start(program, &cluster.urls().join(","));
+    let client = BackgroundClient::start(program, &cluster.urls().join(","), None);
     let is_writing =
         async || (cluster.try_status(leader).await?.revision > before + 1).then_some(());
     cluster.until("the client writes", is_writing).await;

@@ -1,5 +1,6 @@
 //! Helpers that several features share. The harness itself is the library `kvorum_tests`.
 
+pub(crate) mod background_client;
 pub(crate) mod compare;
 
 /// Removes the padding from the lines of a table, so that cells are separated by one space.

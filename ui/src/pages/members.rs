@@ -3,6 +3,7 @@
 mod actions;
 mod card;
 mod join;
+mod lockout;
 mod replace;
 
 use kvorum_admin_api::MemberStatus;
@@ -21,6 +22,7 @@ use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
 use card::MemberCard;
 use join::{JoinSteps, NewMemberEffect};
+use lockout::LockoutSteps;
 use replace::ReplaceSteps;
 
 /// Polling interval for the members' version and uptime.
@@ -28,6 +30,7 @@ const REFRESH_MS: u32 = 10_000;
 const HREF: &str = "/members";
 const ADD: &str = "add";
 const REPLACE: &str = "replace";
+const LOCK_OUT: &str = "lock-out";
 
 /// Step-by-step guide selected by the URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,18 +38,23 @@ enum Guide {
     Add,
     /// Replaces the member with this ID.
     Replace(String),
+    /// Locks out the stolen host of the member with this ID.
+    LockOut(String),
 }
 
 impl Guide {
     fn parse(get: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let old = get(REPLACE).filter(|id| !id.is_empty());
+        let stolen = get(LOCK_OUT).filter(|id| !id.is_empty());
         old.map(Self::Replace)
+            .or(stolen.map(Self::LockOut))
             .or_else(|| get(ADD).map(|_| Self::Add))
     }
 
     fn href(&self) -> String {
         match self {
             Self::Add => format!("{HREF}?{ADD}=1"),
+            Self::LockOut(id) => format!("{HREF}?{LOCK_OUT}={}", escape(id)),
             Self::Replace(id) => format!("{HREF}?{REPLACE}={}", escape(id)),
         }
     }
@@ -129,6 +137,10 @@ fn GuideCard(guide: Guide, confirm: ConfirmContext) -> impl IntoView {
             let steps = view! { <NewMemberEffect/> <JoinSteps/> }.into_any();
             ("Add member", steps)
         }
+        Guide::LockOut(id) => (
+            "Lock out a stolen host",
+            view! { <LockoutSteps id confirm/> }.into_any(),
+        ),
         Guide::Replace(id) => {
             let steps = view! { <ReplaceSteps id confirm/> }.into_any();
             ("Replace failed member", steps)
@@ -233,7 +245,11 @@ mod tests {
 
     #[test]
     fn url_round_trips() {
-        for guide in [Guide::Add, Guide::Replace("8e9e05c52164694d".into())] {
+        for guide in [
+            Guide::Add,
+            Guide::Replace("8e9e05c52164694d".into()),
+            Guide::LockOut("1".into()),
+        ] {
             let href = guide.href();
             let query = href.split_once('?').map_or("", |(_, query)| query);
             let parameter = query.split_once('=');

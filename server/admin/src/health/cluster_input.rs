@@ -1,5 +1,6 @@
 //! Input of the cluster's checks.
 
+use kvorum_admin_api::health::HealthCheck;
 use kvorum_admin_api::{MemberReport, MemberStatus, Overview};
 
 use crate::process::member_health::MemberHealth;
@@ -12,6 +13,8 @@ pub(super) struct ClusterInput<'a> {
     pub(super) clock_notice: Option<String>,
     /// Description of the users whose last certificate is about to expire, if there are any.
     pub(super) last_certificates: Option<String>,
+    /// Check of the last lockout, until it is dismissed.
+    pub(super) lockout: Option<HealthCheck>,
     /// True if a notification channel is configured.
     pub(super) has_channels: bool,
     /// Names of the checks whose advice is dismissed.

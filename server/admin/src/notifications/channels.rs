@@ -16,7 +16,7 @@ use crate::context::Admin;
 use crate::error::AdminError;
 use crate::time::unix_ms;
 
-const NO_SEAL_KEY: &str = "Slack and ntfy URLs, URL queries, tokens and passwords are credentials, which only clusters \
+const NO_CLUSTER_KEY: &str = "Slack and ntfy URLs, URL queries, tokens and passwords are credentials, which only clusters \
     with kvorum's own CA can store; use a webhook without a token or query, or email without a login";
 
 impl From<ChannelError> for AdminError {
@@ -95,7 +95,7 @@ async fn change(
     let secrets = new.secrets_setting();
     if secrets != old.secrets_setting() {
         if !settings.can_store_secrets() {
-            return Err(AdminError::new(ErrorCode::Conflict, NO_SEAL_KEY));
+            return Err(AdminError::new(ErrorCode::Conflict, NO_CLUSTER_KEY));
         }
         changes.0.insert(NOTIFICATION_SECRETS.to_owned(), secrets);
     }

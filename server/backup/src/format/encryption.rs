@@ -1,8 +1,6 @@
 //! Public-key encryption of backup files in the [age](https://age-encryption.org/v1) format, which the `age` tool can
 //! also decrypt. The payload is authenticated in chunks, so files of any size need little memory.
 
-mod keys;
-
 use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::sync::mpsc;
 
@@ -10,7 +8,7 @@ use age::DecryptError;
 use age::stream::StreamWriter;
 use bytes::Bytes;
 
-pub use keys::{DecryptionKeys, KeyError, PrivateKey, PublicKey};
+pub use kvorum_pki::age_keys::{DecryptionKeys, KeyError, PrivateKey, PublicKey};
 
 /// Size of a plaintext chunk in the age format.
 const CHUNK_BYTES: usize = 64 << 10;

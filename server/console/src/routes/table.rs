@@ -15,6 +15,7 @@ use kvorum_admin_api::backups::{
     BackupViewStatus, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
 };
 use kvorum_admin_api::health::{DismissAdviceRequest, HealthCheck};
+use kvorum_admin_api::lockout::{LockoutReport, LockoutRequest, LockoutReview};
 use kvorum_admin_api::members::{
     AddMemberRequest, AddedMember, MemberAddress, MemberUrlsRequest, Membership, RelocateRequest,
 };
@@ -335,6 +336,30 @@ pub(crate) const RULES: &[RouteRule] = &[
         Root,
         || post(members::remove),
         || json::<Empty>("Removes a member permanently").body::<ChangeMemberRequest>(),
+    ),
+    reads(
+        "/admin/v1/members/lockout/review",
+        Root,
+        || get(members::lockout_review),
+        || {
+            json::<LockoutReview>("All that has access, to be confirmed for a lockout")
+                .query::<members::ReviewQuery>()
+        },
+    ),
+    changes(
+        "/admin/v1/members/lockout",
+        Root,
+        || post(members::lock_out),
+        || {
+            json::<LockoutReport>("Removes a compromised member, and replaces all keys")
+                .body::<LockoutRequest>()
+        },
+    ),
+    changes(
+        "/admin/v1/members/lockout/dismiss",
+        Root,
+        || post(members::dismiss_lockout),
+        || json::<Empty>("Ends the health check of the last lockout").body::<Empty>(),
     ),
     changes(
         "/admin/v1/members/transfer-leadership",

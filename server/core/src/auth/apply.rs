@@ -121,6 +121,39 @@ impl AuthStore {
         }
     }
 
+    /// Deletes users, takes all permissions from roles, and invalidates all tokens. `root` loses only its password, and
+    /// roles stay granted, so that the other users do not change.
+    pub(crate) fn withdraw(
+        this: &mut std::sync::Arc<Self>,
+        users: &[String],
+        roles: &[String],
+        writes: &mut Vec<crate::backend::MetadataWrite>,
+    ) -> AuthApplyResult {
+        let users = users.iter().map(|name| match this.user(name) {
+            Some(root) if name == ROOT_USER => AuthMutation::PutUser(User {
+                password: Bytes::new(),
+                ..root.clone()
+            }),
+            _ => AuthMutation::DropUser(name.clone()),
+        });
+        let roles = roles.iter().map(|name| {
+            AuthMutation::PutRole(Role {
+                name: name.clone().into(),
+                key_permission: Vec::new(),
+            })
+        });
+
+        let mutations: Vec<_> = users.chain(roles).collect();
+        let tables_changed = !mutations.is_empty();
+        if tables_changed {
+            std::sync::Arc::make_mut(this).apply_mutations(mutations, writes);
+        }
+        AuthApplyResult {
+            tables_changed,
+            event: Some(AuthEvent::AllTokensRevoked),
+        }
+    }
+
     fn plan(&self, op: &Op, index: u64) -> Result<ValidatedAuthChange, Error> {
         match op {
             Op::Enable(_) => self.plan_enable(),

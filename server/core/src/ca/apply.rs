@@ -9,8 +9,8 @@ use prost::Message as _;
 
 use super::join_tokens::NAME_BYTES;
 use super::persistence::{CaTableKey, METADATA_KEY};
-use super::rotation::{CROSS_SIGNED_MAX, DER_BYTES, is_der};
-use super::{CaError, CaState};
+use super::rotation::{DER_BYTES, is_der, is_issuer};
+use super::{CaError, CaState, KeyStep};
 use crate::backend::MetadataWrite;
 use crate::command_result::CommandResult;
 use crate::membership::ClusterMembership;
@@ -37,6 +37,8 @@ impl CaState {
         if !self.is_initialized() && !matches!(op, Op::Init(_)) {
             return Err(CaError::NotInitialized);
         }
+
+        self.check_not_frozen(op)?;
 
         let now_unix_s = change.now_unix_s;
         let previous = self.metadata.clone();
@@ -71,6 +73,10 @@ impl CaState {
             Op::Unrevoke(revocation) => self.undo_revocation(revocation)?,
             Op::CertificateIssued(certificate) => self.add_certificate(certificate, now_unix_s)?,
             Op::IssuerChange(change) => self.change_issuer(change, members, now_unix_s)?,
+            // The new root would be sealed with a key that a discarded disk has.
+            Op::RotationBegin(_) if self.key_step(members) == Some(KeyStep::Replace) => {
+                return Err(CaError::VersionMismatch);
+            }
             Op::RotationBegin(begin) => self.begin_rotation(begin, now_unix_s)?,
             Op::RotationForce(force) => self.force_rotation(force)?,
             Op::RotationFinish(drop) => {
@@ -79,6 +85,10 @@ impl CaState {
             Op::MemberStatus(status) => self.store_member_status(status, members),
             Op::PurgeExpired(purge) => self.purge_expired(*purge, now_unix_s),
             Op::CertificatesSeen(seen) => self.record_seen(seen, now_unix_s)?,
+            Op::ClusterKeyUpdate(update) => self.update_cluster_key(update, members, now_unix_s)?,
+            Op::LockoutBegin(request) => self.begin_lockout(request, members, now_unix_s)?,
+            Op::LockoutAdvance(advance) => self.advance_lockout(advance, members, now_unix_s)?,
+            Op::LockoutDismiss(_) => self.dismiss_lockout(),
         }
         Ok(CommandResult::Done)
     }
@@ -103,6 +113,7 @@ impl CaState {
         let issuer = init.issuer.as_ref().filter(|issuer| is_issuer(issuer));
         let issuer = issuer.filter(|_| is_valid).ok_or(CaError::Malformed)?;
         self.metadata.domain = init.domain.clone();
+        self.set_holders(init.holder.as_slice(), now_unix_s);
 
         let root = self.add_root(&init.root_der, &init.sealed_root_key, now_unix_s);
         self.metadata.issuer = Some(IssuingCaRecord {
@@ -195,6 +206,8 @@ impl CaState {
             && certificate.not_after_unix_s > now_unix_s
             && certificate.replaces.len() <= REPLACES_MAX
             && certificate.replaces.iter().all(is_serial)
+            && certificate.host.len() <= NAME_BYTES
+            && certificate.root >= self.metadata.first_safe_root
             && self.roots.contains_key(&certificate.root);
         if !is_valid {
             return Err(CaError::Malformed);
@@ -238,11 +251,4 @@ impl CaState {
 
 fn is_serial(serial: &Bytes) -> bool {
     (1..=SERIAL_BYTES).contains(&serial.len())
-}
-
-fn is_issuer(issuer: &IssuingCaRecord) -> bool {
-    is_der(&issuer.der)
-        && is_der(&issuer.sealed_key)
-        && issuer.cross_der.len() <= CROSS_SIGNED_MAX
-        && issuer.cross_der.iter().all(is_der)
 }

@@ -144,6 +144,7 @@ mod tests {
         };
 
         let init = CaInit {
+            holder: None,
             domain: vec![7; 16].into(),
             root_der: Bytes::from_static(b"root"),
             sealed_root_key: Bytes::from_static(b"key"),

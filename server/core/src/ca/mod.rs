@@ -1,5 +1,5 @@
-//! Replicated state of the cluster CA: roots, issuing CA, join tokens, revocations, issued certificates and root
-//! rotation.
+//! Replicated state of the cluster CA: roots, issuing CA, join tokens, revocations, issued certificates, root
+//! rotation, the holders of the cluster key, and the lockout of a stolen host.
 //!
 //! Nothing here parses certificates or generates keys. The member that proposes a change supplies them, with private
 //! keys sealed, together with the current time.
@@ -7,8 +7,10 @@
 //! [`CaState`] holds the tables. Start reading at `CaState::apply` in `apply.rs`.
 
 mod apply;
+mod cluster_key;
 mod garbage_collection;
 mod join_tokens;
+mod lockout;
 mod old_root_usage;
 mod persistence;
 mod removed_members;
@@ -22,16 +24,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    CaMetadata, CertificateEntry, IssuingCaRecord, JoinToken, MemberCaStatus, Revocation,
-    RootCaRecord,
+    CaMetadata, CertificateEntry, ClusterKeyRecord, IssuingCaRecord, JoinToken, Lockout,
+    MemberCaStatus, Revocation, RootCaRecord,
 };
 
 use crate::backend::MetadataWrite;
 use crate::types::MemberId;
 
 pub use crate::ca_error::CaError;
+pub use cluster_key::KeyStep;
 pub use join_tokens::TOKEN_LIFETIME_MAX_S;
 pub use kvorum_proto::kvorumpb::RotationStage;
+pub use lockout::{LockoutStep, certificate_fingerprint};
 pub use old_root_usage::SEEN_CERTIFICATES_MAX;
 pub use removed_members::{REVOKED_BY_REMOVAL, member_issuer_name, self_issuer};
 pub use renewal::{RENEWAL_GRACE_S, RenewalError, first_serial, renewal_issuer_name};
@@ -46,6 +50,8 @@ pub const ISSUING_KEY_AAD: &[u8] = b"kvorum issuing key";
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CaState {
     metadata: CaMetadata,
+    cluster_key: ClusterKeyRecord,
+    lockout: Option<Lockout>,
     /// Trusted roots by ID, oldest first.
     pub roots: BTreeMap<u64, RootCaRecord>,
     /// Join tokens by ID, including used and recently expired ones.

@@ -18,6 +18,8 @@ pub(super) const METADATA_KEY: &str = "ca/metadata";
 
 /// Key of one CA row in the meta table.
 pub(super) enum CaTableKey<'a> {
+    ClusterKey,
+    Lockout,
     Root(u64),
     Token(&'a str),
     RevokedSerial(&'a Bytes),
@@ -29,6 +31,8 @@ pub(super) enum CaTableKey<'a> {
 impl CaTableKey<'_> {
     fn name(&self) -> String {
         match self {
+            Self::ClusterKey => format!("{PREFIX}cluster-key"),
+            Self::Lockout => format!("{PREFIX}lockout"),
             Self::Root(id) => format!("{PREFIX}root/{id:016x}"),
             Self::Token(id) => format!("{PREFIX}token/{id}"),
             Self::RevokedSerial(serial) => format!("{PREFIX}revoked-serial/{serial:x}"),
@@ -58,6 +62,8 @@ impl CaState {
         let value = value.clone();
         match table.unwrap_or_default() {
             "metadata" => self.metadata = CaMetadata::decode(value).unwrap_or_default(),
+            "cluster-key" => self.cluster_key = Message::decode(value).unwrap_or_default(),
+            "lockout" => self.lockout = Message::decode(value).ok(),
             "root" => {
                 let row = RootCaRecord::decode(value);
                 self.roots.extend(row.map(|row| (row.id, row)));
@@ -91,7 +97,8 @@ impl CaState {
 
         let head =
             MetadataWrite::MetaPut(METADATA_KEY.into(), self.metadata.encode_to_vec().into());
-        let mut writes = vec![head];
+        let mut writes = vec![head, Key::ClusterKey.put(&self.cluster_key)];
+        writes.extend(self.lockout.iter().map(|row| Key::Lockout.put(row)));
         writes.extend(self.roots.iter().map(|(id, row)| Key::Root(*id).put(row)));
         writes.extend(self.tokens.iter().map(|(id, row)| Key::Token(id).put(row)));
 
@@ -115,6 +122,7 @@ impl CaState {
         let mut next = self.clone();
         next.tokens.clear();
         next.member_statuses.clear();
+        next.lockout = None;
 
         // The new cluster does not know the removed members, so their revocations must be stored.
         for revocation in self.revoked_serials() {

@@ -126,6 +126,7 @@ mod tests {
     fn initialized_ca() -> CaState {
         let mut ca = CaState::default();
         let init = CaInit {
+            holder: None,
             domain: vec![7; 16].into(),
             root_der: vec![1; 300].into(),
             sealed_root_key: vec![2; 80].into(),

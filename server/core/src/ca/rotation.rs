@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    CaRotation, MemberCaStatus, RootCaRecord, RotationBegin, RotationForce, RotationProgress,
-    RotationStage,
+    CaRotation, IssuingCaRecord, MemberCaStatus, RootCaRecord, RotationBegin, RotationForce,
+    RotationProgress, RotationStage,
 };
 
 use super::join_tokens::NAME_BYTES;
@@ -24,6 +24,13 @@ const GRACE_MAX_S: i64 = 366 * 24 * 3600;
 /// Returns `true` if the length is valid for a certificate or sealed key.
 pub(super) fn is_der(der: &Bytes) -> bool {
     (1..=DER_BYTES).contains(&der.len())
+}
+
+pub(super) fn is_issuer(issuer: &IssuingCaRecord) -> bool {
+    is_der(&issuer.der)
+        && is_der(&issuer.sealed_key)
+        && issuer.cross_der.len() <= CROSS_SIGNED_MAX
+        && issuer.cross_der.iter().all(is_der)
 }
 
 impl CaState {

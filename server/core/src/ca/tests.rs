@@ -40,6 +40,7 @@ fn init() -> Op {
         root_der: bytes(1, 300),
         sealed_root_key: bytes(2, 80),
         issuer: Some(issuer(0)),
+        holder: None,
     })
 }
 

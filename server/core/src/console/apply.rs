@@ -45,6 +45,18 @@ impl ConsoleStore {
 
         Ok(())
     }
+
+    /// Deletes all setup links.
+    pub(crate) fn remove_links(&mut self, auth: &AuthStore, writes: &mut Vec<MetadataWrite>) {
+        let digests: Vec<_> = self.links.keys().cloned().collect();
+        let mut txn = ConsoleTxn {
+            console_store: self,
+            writes,
+            auth,
+            now_ms: 0,
+        };
+        digests.iter().for_each(|digest| txn.remove_link(digest));
+    }
 }
 
 impl ConsoleTxn<'_> {

@@ -28,7 +28,7 @@ pub mod validate;
 pub mod version_sample;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use flush::{CompactionCursor, FlushPlan};
 pub use index_builder::{IndexBuilder, IndexTooLarge};

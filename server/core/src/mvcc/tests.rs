@@ -16,7 +16,7 @@ use crate::types::{Index, Revision, Term};
 
 /// State store without records.
 #[derive(Debug)]
-struct EmptyReader;
+pub(crate) struct EmptyReader;
 
 impl RecordReader for EmptyReader {
     fn get(&self, _: Revision) -> Result<Option<Record>, BackendError> {

@@ -1,5 +1,7 @@
 //! `kvorum member`: lists and changes the members of a running cluster.
 
+mod lockout;
+
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use kvorum_admin_api::members::{
@@ -7,7 +9,7 @@ use kvorum_admin_api::members::{
     RelocateRequest,
 };
 use kvorum_admin_api::{
-    ChangeMemberRequest, Empty, MemberRole, MemberStatus, Overview, parse_hex_id,
+    CaResponse, ChangeMemberRequest, Empty, MemberRole, MemberStatus, Overview, parse_hex_id,
 };
 use kvorum_pki::shell_quote;
 use serde::de::DeserializeOwned;
@@ -16,6 +18,7 @@ use serde_json::{Value, json};
 use super::client::{AdminClient, EndpointArgs, split_list, warn_if_stale};
 use super::output::escape::escape_for_terminal;
 use super::status::columns;
+use lockout::LockoutArgs;
 
 const REPLACE_HELP: &str = "\
 The old member's ID is never reused. The new member starts as a learner and is promoted
@@ -42,7 +45,13 @@ pub(crate) enum MemberCommand {
     #[command(after_help = REPLACE_HELP)]
     Replace(ReplaceArgs),
     /// Remove a member permanently
-    Remove(Target),
+    #[command(after_help = lockout::HELP)]
+    Remove {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        lockout: LockoutArgs,
+    },
     /// Promote a caught-up learner to a voter
     Promote(Target),
     /// Update a member's peer URLs
@@ -152,12 +161,10 @@ impl MemberCommand {
             }
             Self::Add(args) => add(&args),
             Self::Replace(args) => replace(&args),
-            Self::Remove(target) => {
-                let id = target.change("/admin/v1/members/remove")?;
-                Ok(format!(
-                    "member {id} is removed permanently and stops automatically\n"
-                ))
+            Self::Remove { target, lockout } if lockout.compromised => {
+                lockout.run(&target.cluster.client()?, &target.member)
             }
+            Self::Remove { target, .. } => remove(&target),
             Self::Promote(target) => {
                 let id = target.change("/admin/v1/members/promote")?;
                 Ok(format!("member {id} is now a voter\n"))
@@ -208,6 +215,21 @@ impl Target {
         let response = client.post(path, &request)?;
         Ok((request.member_id, response))
     }
+}
+
+fn remove(target: &Target) -> Result<String> {
+    // Requested first, because the member may be removing itself.
+    let ca: CaResponse = target.cluster.client()?.get("/admin/v1/ca")?;
+    let id = target.change("/admin/v1/members/remove")?;
+
+    let mut text = format!("member {id} is removed permanently and stops automatically\n");
+    if ca.cluster_ca.is_some() {
+        text += &format!(
+            "Its disk still holds the key of the cluster CA. Wipe it, or if it is out of your control, run:\n  \
+             kvorum member remove {id} --compromised\n"
+        );
+    }
+    Ok(text)
 }
 
 fn add(args: &AddArgs) -> Result<String> {

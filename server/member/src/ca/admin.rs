@@ -159,6 +159,7 @@ impl CaHandle<'_> {
             CaChange::Revoke(subject) => Op::Revoke(revocation(subject)),
             CaChange::Unrevoke(subject) => Op::Unrevoke(revocation(subject)),
             CaChange::Rotate { grace_s } => {
+                self.replace_exposed_cluster_key().await?;
                 let (keys, ca_state) = self.keys_and_state().await?;
                 let grace_s = (grace_s != 0).then_some(grace_s);
                 rotation::start_op(&keys, &ca_state, grace_s, by)?
@@ -308,16 +309,17 @@ impl CaHandle<'_> {
         let _ = self.keys().await;
     }
 
-    /// Returns the CA keys. In a new cluster, waits briefly for the CA to be created.
+    /// Returns the CA keys. Waits briefly for the CA of a new cluster, and for the cluster key of a new member.
     pub(super) async fn keys(self) -> Result<Arc<CaKeyStore>, CaError> {
         let keys = self.handle.shared.ca_keys.get().cloned();
         let keys = keys.ok_or(CaError::NotInitialized)?;
         let mut changes = self.handle.shared.ca_state.subscribe();
-        let ready = changes.wait_for(|ca_state| ca_state.is_initialized());
-        match timeout(CA_INIT_TIMEOUT, ready).await {
-            Ok(Ok(_)) => Ok(keys),
-            _ => Err(CaError::NotInitialized),
-        }
+        let ready = changes.wait_for(|ca_state| keys.envelope(ca_state).is_some());
+        let _ = timeout(CA_INIT_TIMEOUT, ready).await;
+        let is_initialized = self.state().is_initialized();
+        is_initialized
+            .then_some(keys)
+            .ok_or(CaError::NotInitialized)
     }
 
     /// Returns the CA keys and the latest CA state.
@@ -395,6 +397,7 @@ impl CaHandle<'_> {
         }
 
         order.entry.issued_by = MANAGED_ISSUER.to_owned();
+        order.entry.host.clone_from(&self.handle.identity().name);
         let mut managed = Managed(ManagedCertificate {
             dir: dir.to_owned(),
             user: order.entry.subject.clone(),

@@ -4,9 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use kvorum_core::ca::{CaError, CaState, member_issuer_name, self_issuer};
 use kvorum_core::{Error, MemberId};
-use kvorum_pki::secret_files::PENDING_CA;
+use kvorum_pki::secret_files::{CLUSTER_KEY, PENDING_CA};
 use kvorum_pki::{CertificateChain, TrustStore};
 use kvorum_proto::kvorumpb::{
     CaInit, CertificateEntry, CertificateKind, MemberCaStatus, ca_op::Op,
@@ -51,6 +52,8 @@ pub struct CertificateManager {
     is_current: bool,
     /// When this member was first observed to be the leader.
     leader_since: Option<Instant>,
+    /// Envelope of the cluster key that this process has saved last.
+    envelope: Bytes,
     /// Last logged error.
     last_error: Option<String>,
 }
@@ -74,6 +77,7 @@ impl CertificateManager {
             certs,
             is_current: false,
             leader_since: None,
+            envelope: Bytes::new(),
             last_error: None,
         })
     }
@@ -165,9 +169,9 @@ impl CertificateManager {
     fn log_error(&mut self, error: Option<CaRequestError>) {
         let persistent = error.filter(|error| match error {
             // Another member won the race.
-            CaRequestError::Rejected(Error::Ca(CaError::VersionMismatch | CaError::Exists)) => {
-                false
-            }
+            CaRequestError::Rejected(Error::Ca(
+                CaError::VersionMismatch | CaError::Exists | CaError::LockoutInProgress,
+            )) => false,
             CaRequestError::Rejected(error) => !error.is_temporary(),
             _ => true,
         });
@@ -211,6 +215,13 @@ impl CertificateManager {
         self.publish_validity(handle);
         let reported = propose_all(handle, self.reports(&view)).await;
 
+        let saved = self.save_envelope(handle, ca_state);
+        if self.is_current {
+            handle
+                .ca()
+                .run_key_step(&self.keys, &handle.ca().state())
+                .await?;
+        }
         if handle.is_leader() {
             self.run_leader_step(handle, &view).await?
         } else {
@@ -218,7 +229,26 @@ impl CertificateManager {
         }
 
         reported?;
-        Ok(renewed?)
+        Ok(renewed.and(saved)?)
+    }
+
+    /// Saves a new envelope of the cluster key. A restore needs it for snapshots from before this member joined.
+    fn save_envelope(
+        &mut self,
+        handle: &MemberHandle,
+        ca_state: &CaState,
+    ) -> Result<(), MemberCertError> {
+        let envelope = self.keys.envelope(ca_state);
+        let Some(envelope) = envelope.filter(|new| **new != self.envelope && self.is_current)
+        else {
+            return Ok(());
+        };
+
+        // Secret settings may have become readable.
+        handle.shared.settings.notify();
+        self.files.write(CLUSTER_KEY, envelope)?;
+        self.envelope = envelope.clone();
+        Ok(())
     }
 
     /// Renews the certificates that are due, and updates listeners and files.
@@ -324,6 +354,8 @@ impl CertificateManager {
             not_after_unix_s: chain.validity.not_after_unix,
             names: self.options.names.clone(),
             key_sha256: key_digest(chain),
+            public_key: self.keys.public_key(),
+            member_name: view.member_name.to_owned(),
         };
         let is_new = ca_state.member_statuses.get(&self.options.member_id) != Some(&status);
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_core::{ClusterId, MemberId};
-use kvorum_pki::seal::SealKey;
 use kvorum_pki::secret_files::{self as on_disk, JOINING_KEY};
 use kvorum_pki::tls::{describe_io_error, renewal_client_config};
 use kvorum_pki::{JoinToken, KeyPair, KeyPairChain, PkiError, TrustDomain, csr};
@@ -24,7 +23,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::pki_dir::{PKI, PkiDir};
-use crate::ca_key_store::{MemberCertError, der, received};
+use crate::ca_key_store::{CertificateLifetimes, MemberCertError, der, received};
 use crate::cluster::identity::known_member;
 use crate::peer::send_join_request;
 
@@ -197,12 +196,14 @@ fn get_certificate(
         }
     }
 
-    let seal_key = <[u8; 32]>::try_from(&accepted.seal_key[..])
-        .map_err(|_| JoinError::InvalidResponse("invalid seal key".to_owned()))?;
     let bundle = received(key, &accepted.chain_der).map_err(invalid_response)?;
     let roots: Vec<_> = accepted.bundle_der.iter().map(der).collect();
-    let seal_key = SealKey::from_bytes(seal_key);
-    files.write_member(&domain, &seal_key, &roots, &[(on_disk::MEMBER_PEM, bundle)])?;
+
+    // The member gets the cluster key once it has reported this key. One that rejoins may be the only holder.
+    if own.is_none() || files.keys(CertificateLifetimes::default()).is_err() {
+        files.create_member_key()?;
+    }
+    files.write_member(&domain, &roots, &[(on_disk::MEMBER_PEM, bundle)])?;
     Ok((files, accepted))
 }
 

@@ -43,9 +43,9 @@ fn reason(error: &CaRequestError) -> JoinErrorCode {
         CaRequestError::Rejected(Error::Ca(CaError::TokenExpired)) => JoinErrorCode::TokenExpired,
         CaRequestError::Rejected(Error::Ca(CaError::TokenUsed)) => JoinErrorCode::TokenUsed,
         CaRequestError::Rejected(Error::Ca(CaError::TokenRole)) => JoinErrorCode::TokenRole,
-        CaRequestError::Rejected(Error::Ca(CaError::NotInitialized | CaError::VersionMismatch)) => {
-            JoinErrorCode::Unavailable
-        }
+        CaRequestError::Rejected(Error::Ca(
+            CaError::NotInitialized | CaError::VersionMismatch | CaError::LockoutInProgress,
+        )) => JoinErrorCode::Unavailable,
         CaRequestError::Rejected(error) if error.is_temporary() => JoinErrorCode::Unavailable,
         _ => JoinErrorCode::Member,
     }
@@ -567,7 +567,6 @@ async fn sign(
 
     Ok(JoinAccepted {
         chain_der,
-        seal_key: keys.seal_key.as_bytes().to_vec().into(),
         member_id: id.0,
         members,
         name,

@@ -135,6 +135,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 /// Renews the managed certificates for as long as the member runs.
 pub(super) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<CaKeyStore>) {
     handle.ready().await;
+    handle.ca().wait_created().await;
     loop {
         let (all, mut failures) = match Managed::load_all(&files) {
             Ok(all) => (all, Vec::new()),
@@ -175,9 +176,10 @@ async fn renew(
     let now_s = handle.time().now_s();
     let checked = managed.clone();
     let state = ca_state.clone();
-    let Some(order) = blocking(move || checked.check(&state, now_s)).await? else {
+    let Some(mut order) = blocking(move || checked.check(&state, now_s)).await? else {
         return Ok(());
     };
+    order.entry.host.clone_from(&handle.identity().name);
 
     let chain = handle.ca().issue_to_client(keys, &ca_state, order).await?;
     let user = managed.0.user.clone();

@@ -14,6 +14,7 @@ mod client_auth;
 mod issue;
 mod join;
 mod join_server;
+mod key_changes;
 mod listener_tls;
 mod managed;
 mod new_member;

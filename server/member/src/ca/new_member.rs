@@ -4,18 +4,20 @@
 use std::path::Path;
 
 use kvorum_core::ca::CaState;
-use kvorum_pki::seal::SealKey;
+use kvorum_pki::seal::ClusterKey;
 use kvorum_pki::secret_files::{self as on_disk, PENDING_CA};
 use kvorum_pki::{MEMBER_CERT_LIFETIME_S, RootCa, TrustDomain, Validity};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::kvorumpb::CaInit;
+use kvorum_proto::kvorumpb::{CaInit, KeyHolder};
 use prost::Message as _;
 use zeroize::Zeroizing;
 
 use super::options::{CaOptions, CertUse};
-use super::pki_dir::PkiDir;
+use super::pki_dir::{PkiDir, member_key_credential, parse_member_key};
 use super::replacement::member_subject;
-use crate::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertError, der};
+use crate::ca_key_store::{
+    CaKeyStore, CertificateLifetimes, MemberCertError, der, sealed_issuer, sealed_root,
+};
 use crate::clocks::wall::WallClock;
 
 /// Names included in addition to the peer URL hosts. The running member adds any others.
@@ -26,25 +28,39 @@ const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 pub fn create_ca(options: &CaOptions, member_name: &str) -> Result<TrustDomain, MemberCertError> {
     let files = PkiDir::create(&options.pki_dir)?;
     let time = options.clock.time();
+    let domain = TrustDomain::generate()?;
+    let cluster_key = ClusterKey::generate()?;
+    let root = RootCa::generate(&domain, Validity::UNLIMITED)?;
+    let issuer = root.new_issuing_ca(&domain, Validity::UNLIMITED)?;
+
+    // Written first: while this file exists, a restart may overwrite all other files.
+    files.write(PENDING_CA, &[])?;
     let keys = CaKeyStore {
-        domain: TrustDomain::generate()?,
-        seal_key: SealKey::generate()?,
+        domain,
+        member_key: files.create_member_key()?,
+        saved_key: None,
         lifetimes: options.lifetimes,
         serves_clients: options.serves_clients,
     };
-    let root = RootCa::generate(&keys.domain, Validity::UNLIMITED)?;
-    let issuer = root.new_issuing_ca(&keys.domain, Validity::UNLIMITED)?;
-    let (root_der, sealed_root_key) = keys.sealed_root(&root)?;
 
+    let (root_der, sealed_root_key) = sealed_root(&cluster_key, &root)?;
     let init = CaInit {
-        domain: keys.domain.0.to_vec().into(),
+        domain: domain.0.to_vec().into(),
         root_der,
         sealed_root_key,
-        issuer: Some(keys.to_record(&issuer, 0)?),
+        issuer: Some(sealed_issuer(&cluster_key, &issuer, 0)?),
+        holder: Some(KeyHolder {
+            member_id: options.member_id.0,
+            member_name: member_name.to_owned(),
+            public_key: keys.public_key(),
+            envelope: cluster_key
+                .to_envelope(&keys.member_key.public_key())?
+                .into(),
+            since_unix_s: 0,
+        }),
     };
-
-    // Written first: while this file exists, a restart may overwrite all other files.
     files.write(PENDING_CA, &init.encode_to_vec())?;
+
     let mut bundles = Vec::new();
     for kind in CertUse::ALL {
         if let Some(file) = kind.file() {
@@ -55,14 +71,15 @@ pub fn create_ca(options: &CaOptions, member_name: &str) -> Result<TrustDomain, 
         }
     }
 
-    files.write_member(&keys.domain, &keys.seal_key, &[root.certificate], &bundles)?;
+    files.write_member(&keys.domain, &[root.certificate], &bundles)?;
     Ok(keys.domain)
 }
 
 /// Creates a restored member's `pki/` directory at `to`, with a certificate for its new identity. Uses the secrets in
 /// `from` and the CA in the snapshot.
 ///
-/// The snapshot contains the CA's keys, encrypted; every member of the old cluster has the seal key.
+/// The snapshot contains the CA's keys, encrypted. A member of the old cluster has the cluster key for all snapshots up
+/// to its removal.
 pub fn migrate_ca(
     from: &Path,
     to: &Path,
@@ -92,7 +109,14 @@ pub fn migrate_ca(
     let node = issuer.issue(&node, &keys.domain, validity)?;
     let roots: Vec<_> = ca_state.roots.values().map(|root| der(&root.der)).collect();
     let bundles = [(on_disk::MEMBER_PEM, node)];
-    PkiDir::create(to)?.write_member(&keys.domain, &keys.seal_key, &roots, &bundles)
+
+    // Several members may be restored with the same files, and each needs a key that no other host has.
+    let files = PkiDir::create(to)?;
+    let envelope = keys
+        .cluster_key(ca_state)?
+        .to_envelope(&files.create_member_key()?.public_key())?;
+    files.write(on_disk::CLUSTER_KEY, &envelope)?;
+    files.write_member(&keys.domain, &roots, &bundles)
 }
 
 /// Reads the CA keys from a stopped member's directory or a copy of it. The operator chose the directory, so its owner
@@ -102,11 +126,18 @@ fn saved_keys(dir: &Path) -> Result<CaKeyStore, MemberCertError> {
         let text = std::fs::read(dir.join(name)).map(Zeroizing::new);
         text.map_err(|error| MemberCertError(format!("{name}: {error}")))
     };
+    let member_key = match read(on_disk::MEMBER_KEY) {
+        Ok(text) => parse_member_key(&text)?,
+        Err(error) => member_key_credential()?.ok_or(error)?,
+    };
+    let envelope = read(on_disk::CLUSTER_KEY).unwrap_or_default();
+
     Ok(CaKeyStore {
         domain: String::from_utf8_lossy(&read(on_disk::DOMAIN)?)
             .trim()
             .parse()?,
-        seal_key: SealKey::from_text(&read(on_disk::SEAL_KEY)?)?,
+        saved_key: ClusterKey::from_envelope(&envelope, &member_key),
+        member_key,
         lifetimes: CertificateLifetimes::default(),
         serves_clients: false,
     })

@@ -3,7 +3,8 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use kvorum_pki::seal::SealKey;
+use kvorum_pki::age_keys::PrivateKey;
+use kvorum_pki::seal::ClusterKey;
 use kvorum_pki::secret_files as on_disk;
 use kvorum_pki::{CertificateChain, KeyPairChain, PkiError, TrustDomain, certificates_to_pem};
 use rustls_pki_types::CertificateDer;
@@ -23,7 +24,7 @@ pub(crate) struct PkiDir(PathBuf);
 /// Returns recovery instructions for a missing or corrupt file.
 fn recovery_hint(name: &str) -> &'static str {
     match name {
-        on_disk::MEMBER_PEM => {
+        on_disk::MEMBER_PEM | on_disk::MEMBER_KEY => {
             "to get a new one, run `kvorum token create --role rejoin --member ID` on another member and `kvorum rejoin \
              TOKEN` here; a single member must be restored from a backup"
         }
@@ -32,6 +33,30 @@ fn recovery_hint(name: &str) -> &'static str {
             "it is the same on all members of the cluster: copy it from another one (mode 600), or restore it from a \
              backup"
         }
+    }
+}
+
+pub(super) fn parse_member_key(text: &[u8]) -> Result<PrivateKey, PkiError> {
+    let keys = PrivateKey::parse_file(std::str::from_utf8(text).unwrap_or_default());
+    let key = keys.ok().and_then(|mut keys| keys.pop());
+    key.ok_or_else(|| PkiError::Key("not an age private key".to_owned()))
+}
+
+/// Loads this member's key from the service's systemd credential, if it has one.
+pub(super) fn member_key_credential() -> Result<Option<PrivateKey>, MemberCertError> {
+    let Some(credentials) = std::env::var_os(CREDENTIALS) else {
+        return Ok(None);
+    };
+
+    let path = Path::new(&credentials).join(on_disk::MEMBER_KEY);
+    let unusable =
+        |error: &dyn std::fmt::Display| MemberCertError(format!("{}: {error}", path.display()));
+    match std::fs::read(&path).map(Zeroizing::new) {
+        Ok(text) => parse_member_key(&text)
+            .map(Some)
+            .map_err(|error| unusable(&error)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(unusable(&error)),
     }
 }
 
@@ -96,40 +121,37 @@ impl PkiDir {
         MemberCertError(format!("{} is {reason}: {hint}", path.display()))
     }
 
-    /// Loads the trust domain and the seal key.
+    /// Loads the trust domain, this member's key, and the cluster key that it has saved.
     pub(crate) fn keys(
         &self,
         lifetimes: CertificateLifetimes,
     ) -> Result<CaKeyStore, MemberCertError> {
+        let member_key = self.parse(on_disk::MEMBER_KEY, parse_member_key)?;
+        let member_key = member_key.map_or_else(member_key_credential, |key| Ok(Some(key)))?;
+        let member_key = member_key.ok_or_else(|| self.unusable(on_disk::MEMBER_KEY, "missing"))?;
+        let envelope = self.read(on_disk::CLUSTER_KEY)?.unwrap_or_default();
+
         Ok(CaKeyStore {
             domain: self.domain()?,
-            seal_key: self.seal_key()?,
+            saved_key: ClusterKey::from_envelope(&envelope, &member_key),
+            member_key,
             lifetimes,
             serves_clients: false,
         })
+    }
+
+    /// Generates and stores a new key for this member.
+    pub(crate) fn create_member_key(&self) -> Result<PrivateKey, MemberCertError> {
+        let key = PrivateKey::generate();
+        let text = Zeroizing::new([key.to_text().as_bytes(), b"\n"].concat());
+        self.write(on_disk::MEMBER_KEY, &text)?;
+        Ok(key)
     }
 
     pub(crate) fn domain(&self) -> Result<TrustDomain, MemberCertError> {
         self.require(on_disk::DOMAIN, |text| {
             String::from_utf8_lossy(text).trim().parse()
         })
-    }
-
-    /// Loads the seal key from the systemd credential, or from the file if there is none.
-    fn seal_key(&self) -> Result<SealKey, MemberCertError> {
-        let file = || self.require(on_disk::SEAL_KEY, SealKey::from_text);
-        let Some(credentials) = std::env::var_os(CREDENTIALS) else {
-            return file();
-        };
-
-        let path = Path::new(&credentials).join(on_disk::SEAL_KEY);
-        let unusable =
-            |error: &dyn std::fmt::Display| MemberCertError(format!("{}: {error}", path.display()));
-        match std::fs::read(&path).map(Zeroizing::new) {
-            Ok(text) => SealKey::from_text(&text).map_err(|error| unusable(&error)),
-            Err(error) if error.kind() == ErrorKind::NotFound => file(),
-            Err(error) => Err(unusable(&error)),
-        }
     }
 
     /// Returns the roots that this member trusts.
@@ -178,11 +200,9 @@ impl PkiDir {
     pub(crate) fn write_member(
         &self,
         domain: &TrustDomain,
-        seal_key: &SealKey,
         roots: &[CertificateDer<'static>],
         bundles: &[(&str, KeyPairChain)],
     ) -> Result<(), MemberCertError> {
-        self.write(on_disk::SEAL_KEY, seal_key.to_text().as_bytes())?;
         self.write_roots(roots)?;
         for (name, bundle) in bundles {
             self.write_bundle(name, bundle)?;

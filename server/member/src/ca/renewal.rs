@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use kvorum_core::ca::CaState;
+use kvorum_core::membership::ClusterMembership;
 use kvorum_pki::secret_files::ADMIN_PEM;
 use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, PkiError, Validity, spki_sha256};
 use kvorum_proto::etcdserverpb as pb;
@@ -54,6 +55,14 @@ pub(super) fn is_of_issuer(ca_state: &CaState, chain: &CertificateChain) -> bool
 }
 
 impl RenewalContext<'_> {
+    /// Returns `true` if another member has yet to send the cluster key to this one.
+    fn awaits_cluster_key(&self) -> bool {
+        let ca_state = self.view.ca_state;
+        let members = ClusterMembership::initial(self.view.members.to_vec());
+        let mut holders = ca_state.members_with_key(&members).into_iter();
+        self.keys.envelope(ca_state).is_none() && holders.any(|id| id != self.options.member_id)
+    }
+
     /// Returns `true` if a certificate with this validity is expiring or was issued with a wrong clock.
     fn is_outdated(&self, kind: CertUse, validity: Validity) -> bool {
         let time = self.view.time;
@@ -173,7 +182,7 @@ impl MemberCerts {
             .into_iter()
             .filter(|kind| !is_valid(*kind) && !is_deferred(*kind));
         let due: Vec<CertUse> = due.collect();
-        if due.is_empty() || !self.may_sign(context) {
+        if due.is_empty() || context.awaits_cluster_key() || !self.may_sign(context) {
             return Ok(());
         }
 

@@ -8,14 +8,14 @@ use kvorum_core::ca::{CROSS_SIGNED_MAX, CaState, REVOKED_BY_REMOVAL, RotationSta
 use kvorum_core::command_result::CommandResult;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::{Error, MemberId};
-use kvorum_pki::{RootCa, Validity};
+use kvorum_pki::{IssuingCa, RootCa, Validity};
 use kvorum_proto::kvorumpb::{
     CaOp, IssuerChange, Revocation, RotationBegin, RotationFinish, RotationForce, ca_op::Op,
     command, revocation::Subject,
 };
 
 use super::renewal::ClusterView;
-use crate::ca_key_store::{CaKeyStore, MemberCertError};
+use crate::ca_key_store::{CaKeyStore, MemberCertError, sealed_issuer, sealed_root};
 use crate::handle::{CaHandle, ClusterHandle, MemberHandle};
 
 const DAY_S: i64 = 24 * 3600;
@@ -79,7 +79,7 @@ pub(super) fn start_op(
     by: &str,
 ) -> Result<Op, MemberCertError> {
     let root = RootCa::generate(&keys.domain, Validity::UNLIMITED)?;
-    let (root_der, sealed_root_key) = keys.sealed_root(&root)?;
+    let (root_der, sealed_root_key) = sealed_root(&keys.cluster_key(ca_state)?, &root)?;
     Ok(Op::RotationBegin(RotationBegin {
         expected_version: ca_state.version(),
         root_der,
@@ -88,6 +88,23 @@ pub(super) fn start_op(
         started_by: by.to_owned(),
         waits_for_clients: grace_s.is_none(),
     }))
+}
+
+/// Creates an issuing CA for a new root, whose chain also leads to the roots of the current one. Clients that have loaded
+/// an earlier root keep working.
+pub(super) fn successor_issuer(
+    keys: &CaKeyStore,
+    ca_state: &CaState,
+    root: &RootCa,
+) -> Result<IssuingCa, MemberCertError> {
+    let (current, current_root) = keys.issuer(ca_state)?;
+    let mut issuer = root.new_issuing_ca(&keys.domain, Validity::UNLIMITED)?;
+    issuer
+        .cross
+        .push(keys.root(ca_state, current_root)?.cross_sign(root)?);
+    issuer.cross.extend(current.cross);
+    issuer.cross.truncate(CROSS_SIGNED_MAX);
+    Ok(issuer)
 }
 
 /// Operation for the leader to propose, with a description for logging.
@@ -139,7 +156,8 @@ impl Leader<'_> {
     fn rotation_step(&self) -> Result<Option<Step>, MemberCertError> {
         let keys = self.keys;
         let ca_state = self.view.ca_state;
-        let (expected_version, Some(rotation)) = (ca_state.version(), ca_state.rotation()) else {
+        let rotation = ca_state.rotation().filter(|_| !ca_state.is_locking_out());
+        let (expected_version, Some(rotation)) = (ca_state.version(), rotation) else {
             return Ok(None);
         };
 
@@ -159,17 +177,14 @@ impl Leader<'_> {
         match ca_state.rotation_progress(&members, settled_s).stage() {
             RotationStage::SwitchIssuer => {
                 let root = keys.root(ca_state, rotation.new_root)?;
-                let mut issuer = root.new_issuing_ca(&keys.domain, Validity::UNLIMITED)?;
-
-                // For clients that have loaded an earlier root and are still running.
-                let old_root = keys.root(ca_state, rotation.old_root)?;
-                issuer.cross.push(old_root.cross_sign(&root)?);
-                issuer.cross.extend(keys.issuer(ca_state)?.0.cross);
-                issuer.cross.truncate(CROSS_SIGNED_MAX);
-
+                let issuer = successor_issuer(keys, ca_state, &root)?;
                 let change = Op::IssuerChange(IssuerChange {
                     expected_version,
-                    issuer: Some(keys.to_record(&issuer, rotation.new_root)?),
+                    issuer: Some(sealed_issuer(
+                        &keys.cluster_key(ca_state)?,
+                        &issuer,
+                        rotation.new_root,
+                    )?),
                 });
                 Ok(self.step_now(change, "switched issuance to the new root"))
             }

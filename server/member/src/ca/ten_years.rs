@@ -26,6 +26,7 @@ use rustls::client::danger::ServerCertVerifier as _;
 use rustls_pki_types::{ServerName, UnixTime};
 
 use super::issue::ClientCertificateOrder;
+use super::key_changes::cluster_key_update;
 use super::managed::{MANAGED_ISSUER, Managed};
 use super::options::{CaOptions, CertUse};
 use super::renewal::ClusterView;
@@ -342,7 +343,13 @@ impl Simulation {
                 .reports(&view)
                 .into_iter()
                 .map(|op| at(time.now_s(), op));
-            for change in step.flatten().into_iter().chain(reports) {
+            let members = ClusterMembership::initial(self.members.clone());
+            let key_update =
+                cluster_key_update(&manager.keys, &host.ca_state, &members).expect("encrypts");
+            let key_update = key_update
+                .filter(|_| is_current)
+                .map(|op| at(time.now_s(), op));
+            for change in key_update.or(step.flatten()).into_iter().chain(reports) {
                 self.apply(&change);
             }
 

@@ -22,12 +22,12 @@ pub enum SettingsError {
     /// This member cannot apply the values, for this reason.
     #[error("{0}")]
     CheckFailed(String),
-    /// The cluster has no seal key.
+    /// The cluster has no cluster key.
     #[error(
         "{0} is a secret, and this cluster has no key to seal it with: only clusters that use kvorum's own CA store \
          credentials"
     )]
-    NoSealKey(&'static str),
+    NoClusterKey(&'static str),
     /// A record does not have the expected version.
     #[error("the record was changed by another member")]
     RecordChanged,

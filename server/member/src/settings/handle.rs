@@ -31,7 +31,7 @@ use crate::settings::view::SettingsView;
 /// Time limit for all checks of one update on one member.
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
-const UNREADABLE_SECRET: &str = "failed to decrypt the secret: if other members can, copy their pki/seal.key and restart this one; otherwise set the secret again";
+const UNREADABLE_SECRET: &str = "failed to decrypt the secret: if this lasts, set it again";
 
 /// Requester of a change.
 #[derive(Clone, Debug)]
@@ -69,7 +69,8 @@ impl SettingsHandle {
     #[must_use]
     pub fn view(&self) -> SettingsView {
         let mut view = self.state().view.read().clone();
-        view.keys = self.handle.shared.ca_keys.get().cloned();
+        let keys = self.handle.shared.ca_keys.get().cloned();
+        view.keys = keys.map(|keys| (keys, self.handle.shared.ca_state.borrow().clone()));
         view
     }
 
@@ -90,7 +91,7 @@ impl SettingsHandle {
         self.state().set_local(local);
     }
 
-    /// Returns `true` if the cluster has a seal key.
+    /// Returns `true` if the cluster has a cluster key.
     #[must_use]
     pub fn can_store_secrets(&self) -> bool {
         self.handle.shared.ca_keys.get().is_some()
@@ -118,7 +119,7 @@ impl SettingsHandle {
         cluster_settings().map(describe).collect()
     }
 
-    /// Returns an update that sets all replicated values, for a cluster with the same seal key.
+    /// Returns an update that sets all replicated values, for a cluster with the same cluster key.
     #[must_use]
     pub fn export(&self) -> PreparedUpdate {
         let table = self.view().table;
@@ -188,8 +189,7 @@ impl SettingsHandle {
     /// # Errors
     /// Returns an error if a name or value is invalid, or the cluster cannot store the values.
     pub fn prepare(&self, changes: &SettingChanges) -> Result<PreparedUpdate, SettingsError> {
-        let keys = self.handle.shared.ca_keys.get();
-        let update = PreparedUpdate::new(changes, keys.map(|keys| &keys.seal_key))?;
+        let update = PreparedUpdate::new(changes, self.view().cluster_key().as_ref())?;
 
         // Without overrides, because the mode and the retention must also fit together on members that join later.
         let mut view = update.preview(self.view());

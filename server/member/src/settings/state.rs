@@ -23,7 +23,7 @@ pub(super) type Check =
     Arc<dyn Fn(SettingsView) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 pub(crate) struct SettingsState {
-    /// Replicated and local values, without the seal key.
+    /// Replicated and local values, without the cluster key.
     pub(super) view: RwLock<SettingsView>,
     changed: watch::Sender<()>,
     /// Errors by setting name.
@@ -74,6 +74,11 @@ impl SettingsState {
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
+    }
+
+    /// Makes the subscribers read the settings again.
+    pub(crate) fn notify(&self) {
+        self.changed.send_replace(());
     }
 
     /// Makes the replicated table effective, if it has changed.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kvorum_admin_api::base64;
 use kvorum_admin_api::settings::SettingChanges;
-use kvorum_pki::seal::{self, SealKey};
+use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_proto::kvorumpb::{ClusterSetting, SettingsUpdate};
 use kvorum_settings::{self as catalog, SettingDefinition, SettingTopic};
@@ -22,7 +22,7 @@ pub struct PreparedUpdate(pub(super) SettingsUpdate);
 impl PreparedUpdate {
     pub(super) fn new(
         changes: &SettingChanges,
-        key: Option<&SealKey>,
+        key: Option<&ClusterKey>,
     ) -> Result<Self, SettingsError> {
         let mut update = SettingsUpdate::default();
         for (name, text) in &changes.0 {
@@ -88,7 +88,7 @@ impl PreparedUpdate {
 fn stored_value(
     definition: &SettingDefinition,
     text: &str,
-    key: Option<&SealKey>,
+    key: Option<&ClusterKey>,
 ) -> Result<Value, SettingsError> {
     let name = definition.name;
     values::validate(definition, text).map_err(|error| SettingsError::Invalid {
@@ -99,7 +99,7 @@ fn stored_value(
         return Ok(Value::Text(text.to_owned()));
     }
 
-    let key = key.ok_or(SettingsError::NoSealKey(name))?;
+    let key = key.ok_or(SettingsError::NoClusterKey(name))?;
     let sealed = seal::seal(key, text.as_bytes(), &seal_purpose(name));
     let sealed = sealed.map_err(|_| ConsoleRequestError::NoRandom)?;
     Ok(Value::Sealed(sealed.into()))

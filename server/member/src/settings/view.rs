@@ -5,8 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use kvorum_admin_api::settings::LocalSetting;
+use kvorum_core::ca::CaState;
 use kvorum_core::console::SettingsTable;
-use kvorum_pki::seal;
+use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_settings as catalog;
 
@@ -17,7 +18,7 @@ use crate::ca_key_store::CaKeyStore;
 pub struct SettingsView {
     pub(super) table: Arc<SettingsTable>,
     pub(super) local: Arc<BTreeMap<String, LocalSetting>>,
-    pub(super) keys: Option<Arc<CaKeyStore>>,
+    pub(super) keys: Option<(Arc<CaKeyStore>, Arc<CaState>)>,
 }
 
 impl SettingsView {
@@ -64,17 +65,21 @@ impl SettingsView {
         old != new
     }
 
-    /// Returns the names of the secrets that this member's seal key does not open.
+    /// Returns the names of the secrets that this member cannot decrypt.
     pub(super) fn unreadable(&self) -> impl Iterator<Item = &String> {
         self.table.keys().filter(|name| self.get(name).is_none())
+    }
+
+    pub(super) fn cluster_key(&self) -> Option<ClusterKey> {
+        let (keys, ca_state) = self.keys.as_ref()?;
+        keys.cluster_key(ca_state).ok()
     }
 
     fn replicated(&self, name: &str) -> Option<String> {
         match self.table.get(name)?.value.as_ref()? {
             Value::Text(text) => Some(text.clone()),
             Value::Sealed(sealed) => {
-                let key = &self.keys.as_ref()?.seal_key;
-                let opened = seal::open(key, sealed, &seal_purpose(name))?;
+                let opened = seal::open(&self.cluster_key()?, sealed, &seal_purpose(name))?;
                 String::from_utf8(opened.to_vec()).ok()
             }
         }

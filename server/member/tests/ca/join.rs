@@ -52,7 +52,7 @@ async fn host_joins_and_becomes_voter() {
     .await;
     joiner.put("after").await.expect("served by the new member");
 
-    // It has received the seal key and can sign.
+    // It has received the cluster key and can sign.
     until("it has the CA state", || {
         handle.ca().state().is_initialized()
     })

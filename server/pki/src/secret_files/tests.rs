@@ -80,12 +80,12 @@ fn writes_file_set_atomically() {
 fn written_files_are_readable_by_the_owner_only() {
     let dir = TempDir::new();
     for bytes in [&b"one"[..], b"", b"another"] {
-        write_secret(&dir.0, SEAL_KEY, bytes).expect("written");
-        let read = read_secret(&dir.0, SEAL_KEY)
+        write_secret(&dir.0, MEMBER_KEY, bytes).expect("written");
+        let read = read_secret(&dir.0, MEMBER_KEY)
             .expect("accessible")
             .expect("present");
         assert_eq!(read.as_slice(), bytes);
-        assert_eq!(dir.mode(SEAL_KEY), 0o600);
+        assert_eq!(dir.mode(MEMBER_KEY), 0o600);
     }
 
     assert_eq!(dir.mode(""), 0o700);
@@ -97,22 +97,22 @@ fn written_files_are_readable_by_the_owner_only() {
 
     check_all(&dir.0).expect("valid permissions");
     assert!(read_secret(&dir.0, "absent").expect("no error").is_none());
-    remove(&dir.0, SEAL_KEY).expect("accessible");
-    remove(&dir.0, SEAL_KEY).expect("already removed");
-    assert!(read_secret(&dir.0, SEAL_KEY).expect("no error").is_none());
+    remove(&dir.0, MEMBER_KEY).expect("accessible");
+    remove(&dir.0, MEMBER_KEY).expect("already removed");
+    assert!(read_secret(&dir.0, MEMBER_KEY).expect("no error").is_none());
 }
 
 #[test]
 fn rejects_symlinked_directory() {
     let dir = TempDir::new();
     let outside = TempDir::new();
-    write_secret(&outside.0, SEAL_KEY, b"theirs").expect("written");
+    write_secret(&outside.0, MEMBER_KEY, b"theirs").expect("written");
     let link = dir.0.join("linked");
     symlink(&outside.0, &link).expect("accessible");
 
     let written = write_secret(&link, MEMBER_PEM, b"secret");
     assert!(fails_with(written, "is a symbolic link"));
-    let removed = remove(&link, SEAL_KEY);
+    let removed = remove(&link, MEMBER_KEY);
     assert!(fails_with(removed, "is a symbolic link"));
     assert_eq!(fs::read_dir(&outside.0).expect("accessible").count(), 1);
 
@@ -237,9 +237,9 @@ fn files_of_other_users_are_rejected() {
     }
 
     let dir = TempDir::new();
-    write_secret(&dir.0, SEAL_KEY, b"key").expect("written");
-    chown(dir.0.join(SEAL_KEY), Some(65_534), None).expect("running as root");
-    let error = read_secret(&dir.0, SEAL_KEY)
+    write_secret(&dir.0, MEMBER_KEY, b"key").expect("written");
+    chown(dir.0.join(MEMBER_KEY), Some(65_534), None).expect("running as root");
+    let error = read_secret(&dir.0, MEMBER_KEY)
         .expect_err("another owner")
         .to_string();
     assert!(error.contains("chown 0 "), "{error}");

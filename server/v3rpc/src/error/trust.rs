@@ -8,7 +8,7 @@ impl From<CaError> for Status {
     fn from(error: CaError) -> Self {
         let code = match error {
             CaError::Malformed => Code::InvalidArgument,
-            CaError::VersionMismatch => Code::Aborted,
+            CaError::VersionMismatch | CaError::LockoutInProgress => Code::Aborted,
             CaError::TokenUnknown | CaError::NotRevoked => Code::NotFound,
             CaError::TokenExpired
             | CaError::TokenUsed

@@ -95,12 +95,27 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
         })
     };
 
+    let is_other = Memo::new(move |_| {
+        context.live.with(|live| {
+            id.with_value(|id| find_member(live, id))
+                .is_some_and(|member| !member.is_self)
+        })
+    });
+    let lock_out = move || {
+        (is_other.get() && can_modify.get()).then(|| {
+            let href = Guide::LockOut(id.get_value()).href();
+            let label = name().map(|name| format!("Lock out: {name}"));
+            view! { <a class="button" href=href data-noscroll="" aria-label=label title="For a stolen or breached host">"Lock out"</a> }
+        })
+    };
+
     view! {
         <div class="actions">
             <For each=move || actions.get().iter().copied() key=|action| *action let:action>
                 {button(action)}
             </For>
             {replace}
+            {lock_out}
         </div>
         {move || {
             let reasons = blockers.get().into_iter();
@@ -132,7 +147,8 @@ pub(super) fn confirm_action(
         MemberAction::Remove => {
             let text = format!(
                 "{effect} The removed member shuts down and cannot rejoin. To reuse its host, delete its data \
-                 directory and add it as a new member."
+                 directory and add it as a new member. Its disk keeps the key of the cluster CA: if the host was \
+                 stolen, choose Lock out instead."
             );
             let command = format!("kvorum member remove {id}");
             (format!("Remove {name}?"), text, command)

@@ -223,6 +223,14 @@ fn remedy_view(state: Attention, remedy: CheckRemedy) -> Option<AnyView> {
         _ if !is_root => return None,
         CheckRemedy::Compact(request) => confirm_compact(request.revision, request.clear_alarm),
         CheckRemedy::RaiseQuota { bytes } => confirm_quota(bytes),
+        CheckRemedy::DismissLockout => Confirmation::new(
+            "Mark the tasks as done?".to_owned(),
+            "The warning about the compromised host ends, whether or not the tasks are done.".to_owned(),
+            "Mark as done",
+            "kvorum member remove NAME --compromised --done".to_owned(),
+            || async { api::dismiss_lockout().await.map(drop) },
+        )
+        .non_destructive(),
         CheckRemedy::CancelWatch(request) => Confirmation::new(
             "Cancel the stuck watch?".to_owned(),
             "The client is notified that an administrator canceled the watch. Many clients then create a new one."

@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
-use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
@@ -183,7 +182,7 @@ impl RestoreKeysArgs {
                     .to_owned(),
             );
         }
-        if !self.yes && !confirm()? {
+        if !self.yes && !crate::commands::confirm("Restore these keys?")? {
             return Ok(
                 "Nothing was written. To restore without confirmation, add --yes.\n".to_owned(),
             );
@@ -203,17 +202,6 @@ impl RestoreKeysArgs {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
-}
-
-fn confirm() -> Result<bool> {
-    if !io::stdin().is_terminal() {
-        return Ok(false);
-    }
-
-    eprint!("Restore these keys? [y/N] ");
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
 fn describe_preview(preview: &RestorePreview, revision: i64) -> Result<String> {

@@ -1,4 +1,4 @@
-//! X25519 key pairs for encrypted backups, in age's text encoding.
+//! X25519 key pairs of members and of encrypted backups, in age's text encoding.
 
 #![expect(
     deprecated,
@@ -39,12 +39,19 @@ pub enum KeyError {
     InvalidPrivateKey(usize),
 }
 
-/// Public key that backups are encrypted to.
+/// Public key to which backups or the cluster key are encrypted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublicKey(x25519::Recipient);
 
 impl PublicKey {
-    pub(super) fn as_recipient(&self) -> &dyn age::Recipient {
+    /// Encrypts a small secret to this key.
+    pub(crate) fn encrypt(&self, plain: &[u8]) -> Result<Vec<u8>, age::EncryptError> {
+        age::encrypt(&self.0, plain)
+    }
+
+    /// Returns the key for age's streaming API.
+    #[must_use]
+    pub fn as_recipient(&self) -> &dyn age::Recipient {
         &self.0
     }
 }
@@ -80,7 +87,7 @@ impl Display for PublicKey {
     }
 }
 
-/// Private key that decrypts backups.
+/// Private key that decrypts backups or the cluster key.
 #[derive(Clone)]
 pub struct PrivateKey(x25519::Identity);
 
@@ -93,6 +100,11 @@ impl PrivateKey {
     #[must_use]
     pub fn public_key(&self) -> PublicKey {
         PublicKey(self.0.to_public())
+    }
+
+    /// Decrypts the result of [`PublicKey::encrypt`]. Returns `None` if it is corrupt or for another key.
+    pub(crate) fn decrypt(&self, encrypted: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+        age::decrypt(&self.0, encrypted).ok().map(Zeroizing::new)
     }
 
     /// Returns the secret key in its text encoding.
@@ -142,11 +154,14 @@ impl DecryptionKeys {
         Self(keys)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Returns `true` if there is no key.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn identities(&self) -> impl Iterator<Item = &dyn age::Identity> {
+    /// Returns the keys for age's streaming API.
+    pub fn identities(&self) -> impl Iterator<Item = &dyn age::Identity> {
         self.0.iter().map(|key| &key.0 as &dyn age::Identity)
     }
 }

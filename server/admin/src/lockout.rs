@@ -1,0 +1,219 @@
+//! Lockout of a stolen host: the review, the checks before it starts, and the tasks afterward. The members carry it out;
+//! see `kvorum_core::lockout`.
+
+mod review;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck, member_label};
+use kvorum_admin_api::lockout::{AccessGroup, LockoutReport, LockoutRequest, LockoutReview};
+use kvorum_admin_api::quorum::Quorum;
+use kvorum_admin_api::{ErrorCode, MemberRole, MemberStatus};
+use kvorum_core::lockout::{ExposedSecrets, exposed_secrets};
+use kvorum_member::MemberHandle;
+use kvorum_member::ca::CaRequestError;
+use kvorum_pki::shell_quote;
+use kvorum_proto::AuditOperation;
+use tokio::time::{sleep, timeout};
+
+use crate::audit::{Actor, AuditRecord, run_to_completion};
+use crate::context::Admin;
+use crate::error::AdminError;
+
+pub use review::review;
+
+/// How long a request waits for the lockout. Each removal may first wait five seconds for stable connections.
+const TIMEOUT: Duration = Duration::from_secs(45);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Locks out a stolen host, and returns once none of its keys opens anything.
+///
+/// # Errors
+/// Fails without a change if the confirmed members could not continue. After a timeout, the lockout still completes.
+pub async fn lock_out(
+    admin: Admin,
+    actor: Actor,
+    request: LockoutRequest,
+) -> Result<LockoutReport, AdminError> {
+    run_to_completion(async move {
+        let begun = begin(&admin, &actor, &request).await;
+        let attempt = AuditRecord {
+            operation: AuditOperation::LockoutStarted,
+            detail: request.member.clone(),
+        };
+        actor.record(&admin.member, attempt, &begun).await;
+        let name = begun?;
+
+        let finished = async {
+            while admin.member.ca().state().is_locking_out() {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        let has_finished = timeout(TIMEOUT, finished).await.is_ok();
+
+        // Until the keys are replaced, the thief can start a lockout too.
+        let ca_state = admin.member.ca().state();
+        let own = ca_state.lockout().filter(|lockout| (&lockout.member_name, &lockout.started_by) == (&name, &actor.name));
+        match own {
+            Some(lockout) if has_finished => Ok(LockoutReport {
+                withdrawn: lockout.withdrawn.clone(),
+                tasks: tasks(&admin.member),
+            }),
+            Some(_) => Err(AdminError::new(
+                ErrorCode::Unavailable,
+                "the lockout has not finished yet, and the host still has access. It continues while the cluster has a \
+                 quorum: `kvorum status` shows when it is done",
+            )),
+            None => Err(conflict("another lockout has replaced this one: check `kvorum audit`, and start again")),
+        }
+    })
+    .await
+}
+
+/// Checks and starts the lockout. Returns the name of the member.
+async fn begin(
+    admin: &Admin,
+    actor: &Actor,
+    request: &LockoutRequest,
+) -> Result<String, AdminError> {
+    let current = review(admin, &request.member, i64::MAX).await?;
+    let requested: BTreeSet<&String> = request.confirmed.iter().collect();
+    let items = current
+        .items
+        .iter()
+        .filter(|item| item.group != AccessGroup::Stolen);
+    let kept: Vec<_> = items
+        .filter(|item| requested.contains(&item.fingerprint))
+        .collect();
+
+    let mut members = admin.overview().members;
+    members.retain(|member| {
+        kept.iter()
+            .any(|item| item.id == format!("member/{}", member.id))
+    });
+    check_remaining(&members)?;
+
+    let decode = |fingerprint: &String| {
+        HEXLOWER
+            .decode(fingerprint.as_bytes())
+            .ok()
+            .map(Bytes::from)
+    };
+    let confirmed = kept
+        .iter()
+        .filter_map(|item| decode(&item.fingerprint))
+        .collect();
+    let LockoutReview { member_name, .. } = &current;
+    let begun = admin
+        .member
+        .ca()
+        .begin_lockout(&actor.name, member_name, confirmed)
+        .await;
+    begun.map_err(CaRequestError::from)?;
+    Ok(member_name.clone())
+}
+
+/// Checks that the confirmed members can serve by themselves.
+fn check_remaining(members: &[MemberStatus]) -> Result<(), AdminError> {
+    let is_server =
+        |member: &MemberStatus| member.role != MemberRole::Learner && !member.is_arbiter;
+    let quorum = Quorum::of(members);
+    if !members.iter().any(|member| member.is_self) {
+        Err(conflict(
+            "the member that received this request is not confirmed, or has changed since the review: review again on a member that you keep",
+        ))
+    } else if !quorum.is_met() || !members.iter().any(is_server) {
+        let names: Vec<_> = members.iter().map(member_label).collect();
+        Err(conflict(&format!(
+            "the confirmed members ({}) could not serve by themselves, with {}: start them, or confirm more members",
+            names.join(", "),
+            quorum.describe()
+        )))
+    } else {
+        Ok(())
+    }
+}
+
+fn conflict(message: &str) -> AdminError {
+    AdminError::new(ErrorCode::Conflict, message)
+}
+
+/// Ends the health check of the last lockout.
+pub async fn dismiss(admin: Admin, actor: Actor) -> Result<(), AdminError> {
+    run_to_completion(async move {
+        let ca_state = admin.member.ca().latest_state().await?;
+        let lockout = ca_state
+            .lockout()
+            .ok_or_else(|| conflict("no lockout has remaining tasks"))?;
+
+        let dismissed = admin.member.ca().dismiss_lockout().await;
+        let attempt = AuditRecord {
+            operation: AuditOperation::LockoutDismissed,
+            detail: lockout.member_name.clone(),
+        };
+        actor.record(&admin.member, attempt, &dismissed).await;
+        Ok(dismissed.map_err(CaRequestError::from)?)
+    })
+    .await
+}
+
+/// Returns what only a person can do after a lockout. A password or credential leaves the list once it has changed.
+fn tasks(member: &MemberHandle) -> Vec<String> {
+    let ExposedSecrets { users, settings } = exposed_secrets(
+        &member.ca().state(),
+        &member.auth().store(),
+        &member.console(),
+    );
+
+    let mut tasks = Vec::new();
+    if !users.is_empty() {
+        tasks.push(format!(
+            "Change the passwords of these users, whose hashes the thief has: {}.",
+            users.join(", ")
+        ));
+    }
+    if !settings.is_empty() {
+        tasks.push(format!(
+            "Revoke these credentials where they were issued, and set new ones: {}.",
+            settings.join(", ")
+        ));
+    }
+    tasks.extend([
+        "Give all clients and browsers the new CA certificate from `kvorum ca export`, and restart them; until then, the \
+         thief can pose as a server."
+            .to_owned(),
+        "Replace all other keys that were on that host: client keys issued there, the console's public certificate, a JWT \
+         signing key, and credentials in its configuration."
+            .to_owned(),
+    ]);
+    tasks
+}
+
+/// Returns the check that stays from the start of a lockout until its tasks are dismissed.
+pub(crate) fn health_check(member: &MemberHandle) -> Option<HealthCheck> {
+    let name = CheckName::CompromisedHost;
+    let ca_state = member.ca().state();
+    let stolen = &ca_state.lockout()?.member_name;
+    if ca_state.is_locking_out() {
+        let detail = format!(
+            "{stolen} is being locked out, and may still have access. This needs a quorum."
+        );
+        return Some(HealthCheck::new(
+            name,
+            CheckSeverity::Warning,
+            "Lockout in progress",
+            detail,
+        ));
+    }
+
+    let detail = format!(
+        "{stolen} is locked out. {} Then run `kvorum member remove {} --compromised --done`.",
+        tasks(member).join(" "),
+        shell_quote(stolen)
+    );
+    let check = HealthCheck::new(name, CheckSeverity::Warning, "Compromised host", detail);
+    Some(check.with_remedy(CheckRemedy::DismissLockout))
+}

@@ -1,0 +1,257 @@
+//! Lists all that has access to the cluster, and marks what the thief may have created.
+
+use data_encoding::HEXLOWER;
+use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview};
+use kvorum_admin_api::{AuditEvent, ErrorCode, format, parse_hex_id};
+use kvorum_core::MemberId;
+use kvorum_core::auth::{AuthStore, ROOT_ROLE};
+use kvorum_core::ca::{CaState, certificate_fingerprint, self_issuer};
+use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerprint};
+use kvorum_member::console_changes::digest;
+use kvorum_proto::etcdserverpb::Member;
+use kvorum_proto::kvorumpb::{CertificateKind, ClusterSetting, cluster_setting::Value};
+use kvorum_settings::{SettingTopic, cluster_setting};
+
+use crate::audit::api_event;
+use crate::context::Admin;
+use crate::error::AdminError;
+
+/// Characters of a setting's value that are shown.
+const VALUE_CHARS_MAX: usize = 400;
+
+/// Member whose host was stolen.
+struct StolenHost {
+    name: String,
+    id: u64,
+}
+
+/// Returns the review for the member with this name or ID. Changes from `since_unix_ms` on are marked.
+///
+/// # Errors
+/// Fails if the cluster has no CA of its own or no quorum, or if the member is unknown or this one.
+pub async fn review(
+    admin: &Admin,
+    member: &str,
+    since_unix_ms: i64,
+) -> Result<LockoutReview, AdminError> {
+    let handle = &admin.member;
+    let ca = handle.ca().latest_state().await?;
+    if !ca.is_initialized() {
+        return Err(AdminError::new(
+            ErrorCode::Conflict,
+            "this cluster does not use kvorum's own CA: remove the member, and replace its certificates at your CA",
+        ));
+    }
+
+    let members = handle.members();
+    let stolen = find_host(&ca, &members, member)?;
+    if stolen.id == handle.identity().member_id.0 {
+        let message = "a member cannot lock out its own host: use another member";
+        return Err(AdminError::new(ErrorCode::Conflict, message));
+    }
+
+    let console = handle.console();
+    let events = console
+        .events(u64::MAX)
+        .filter(|event| event.unix_ms >= since_unix_ms && event.result == "ok");
+    let events: Vec<_> = events.map(api_event).collect();
+
+    let mut items: Vec<_> = members
+        .iter()
+        .map(|member| member_item(&ca, member, &stolen, since_unix_ms))
+        .collect();
+    items.extend(certificate_items(&ca, &stolen, since_unix_ms));
+    items.extend(account_items(&handle.auth().store(), &events));
+    items.extend(
+        console
+            .settings()
+            .values()
+            .map(|setting| setting_item(setting, since_unix_ms)),
+    );
+
+    let fingerprints: String = items.iter().map(|item| &*item.fingerprint).collect();
+    Ok(LockoutReview {
+        is_member: members.iter().any(|member| stolen.id == member.id),
+        member_id: format!("{:x}", stolen.id),
+        member_name: stolen.name,
+        since_unix_ms,
+        code: HEXLOWER.encode(&digest(fingerprints.as_bytes())[..8]),
+        items,
+        events,
+    })
+}
+
+/// Finds a host by the name or ID of a member. A current member wins over a former one of the same name.
+fn find_host(ca: &CaState, members: &[Member], name_or_id: &str) -> Result<StolenHost, AdminError> {
+    let current = members.iter().map(|member| (member.id, &member.name));
+    let holders = ca
+        .key_holders()
+        .iter()
+        .chain(ca.former_key_holders().iter().rev());
+    let mut known = current.chain(holders.map(|holder| (holder.member_id, &holder.member_name)));
+    let found = known.find(|(id, name)| {
+        Some(*id) == parse_hex_id(name_or_id) || (*name == name_or_id && !name.is_empty())
+    });
+
+    let removed =
+        parse_hex_id(name_or_id).filter(|id| ca.removed_members().contains(&MemberId(*id)));
+    let found = found
+        .map(|(id, name)| (id, name.clone()))
+        .or(removed.map(|id| (id, String::new())));
+    let (id, name) = found.ok_or_else(|| {
+        let message = "no current or former member has this name or ID; `kvorum member list` and `kvorum audit` show them";
+        AdminError::new(ErrorCode::NotFound, message)
+    })?;
+    Ok(StolenHost {
+        name: if name.is_empty() {
+            format!("{id:x}")
+        } else {
+            name
+        },
+        id,
+    })
+}
+
+fn item(
+    id: String,
+    fingerprint: &[u8],
+    detail: String,
+    group: AccessGroup,
+    is_recent: bool,
+) -> AccessItem {
+    AccessItem {
+        id,
+        fingerprint: HEXLOWER.encode(fingerprint),
+        detail,
+        group,
+        is_recent,
+    }
+}
+
+fn member_item(
+    ca: &CaState,
+    member: &Member,
+    stolen: &StolenHost,
+    since_unix_ms: i64,
+) -> AccessItem {
+    let status = ca.member_statuses.get(&MemberId(member.id));
+    let is_holder = |key: &String| status.is_none_or(|status| status.public_key == *key);
+    let mut holders = ca.key_holders().iter();
+    let holder =
+        holders.find(|holder| holder.member_id == member.id && is_holder(&holder.public_key));
+    let since_ms = holder.map(|holder| holder.since_unix_s.saturating_mul(1000));
+
+    let key = since_ms.map_or_else(
+        || "has no key yet".to_owned(),
+        |ms| format!("has had its key since {}", format::moment(ms)),
+    );
+    let group = if stolen.id == member.id {
+        AccessGroup::Stolen
+    } else {
+        AccessGroup::Member
+    };
+    item(
+        format!("member/{:x}", member.id),
+        &ca.member_fingerprint(MemberId(member.id)),
+        format!("{} at {}, {key}", member.name, member.peer_ur_ls.join(",")),
+        group,
+        since_ms.is_none_or(|ms| ms >= since_unix_ms),
+    )
+}
+
+fn certificate_items(ca: &CaState, stolen: &StolenHost, since_unix_ms: i64) -> Vec<AccessItem> {
+    // Those of a revoked user are listed, because the revocation can be lifted.
+    let entries = ca
+        .certificates
+        .values()
+        .filter(|entry| !ca.is_serial_revoked(&entry.serial));
+    let items = entries.map(|entry| {
+        let is_own = self_issuer(entry) == Some(MemberId(stolen.id));
+        let group = match entry.kind() {
+            _ if is_own || entry.host == stolen.name => AccessGroup::Stolen,
+            CertificateKind::Admin => AccessGroup::Administrator,
+            _ => AccessGroup::Other,
+        };
+
+        let issued_ms = entry.issued_unix_s.saturating_mul(1000);
+        let detail = format!(
+            "for {}, issued {} ({})",
+            entry.subject,
+            format::moment(issued_ms),
+            entry.issued_by
+        );
+        let id = format!("certificate/{:x}", entry.serial);
+        item(
+            id,
+            &certificate_fingerprint(entry),
+            detail,
+            group,
+            issued_ms >= since_unix_ms,
+        )
+    });
+    items.collect()
+}
+
+/// Returns the users and roles. They have no timestamps, so one counts as recent if a recent event names it.
+fn account_items(auth: &AuthStore, events: &[AuditEvent]) -> Vec<AccessItem> {
+    let is_recent = |name: &str| events.iter().any(|event| event.detail.contains(name));
+    let users = auth.users().map(|user| {
+        let name = String::from_utf8_lossy(&user.name);
+        let is_root = user.roles.iter().any(|role| role == ROOT_ROLE);
+        let password = if user.password.is_empty() { "no" } else { "a" };
+        item(
+            format!("user/{name}"),
+            &user_fingerprint(user),
+            format!("has {password} password; roles: {}", user.roles.join(", ")),
+            if is_root {
+                AccessGroup::Administrator
+            } else {
+                AccessGroup::Other
+            },
+            is_recent(&name),
+        )
+    });
+
+    let roles = auth.roles().map(|role| {
+        let name = String::from_utf8_lossy(&role.name);
+        let keys: Vec<_> = role
+            .key_permission
+            .iter()
+            .map(|granted| granted.key.escape_ascii().to_string())
+            .collect();
+        let detail = format!("permissions from these keys on: {}", keys.join(", "));
+        item(
+            format!("role/{name}"),
+            &role_fingerprint(role),
+            detail,
+            AccessGroup::Other,
+            is_recent(&name),
+        )
+    });
+    users.chain(roles).collect()
+}
+
+fn setting_item(setting: &ClusterSetting, since_unix_ms: i64) -> AccessItem {
+    let value = match &setting.value {
+        Some(Value::Text(text)) => text.chars().take(VALUE_CHARS_MAX).collect(),
+        Some(Value::Sealed(_)) | None => "(secret)".to_owned(),
+    };
+    let is_backup =
+        cluster_setting(&setting.name).is_some_and(|known| known.topic == SettingTopic::Backups);
+
+    item(
+        format!("setting/{}", setting.name),
+        &setting_fingerprint(setting),
+        format!(
+            "{value}, set {} by {}",
+            format::moment(setting.changed_unix_ms),
+            setting.changed_by
+        ),
+        if is_backup {
+            AccessGroup::Backup
+        } else {
+            AccessGroup::Other
+        },
+        setting.changed_unix_ms >= since_unix_ms,
+    )
+}

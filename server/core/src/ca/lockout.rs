@@ -1,0 +1,305 @@
+//! The CA's part of a [lockout](crate::lockout). The next step follows from the replicated state, so any confirmed member
+//! continues where another one stopped.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use kvorum_proto::kvorumpb::{
+    CaRotation, CertificateEntry, IssuingCaRecord, Lockout, LockoutAdvance, LockoutStage,
+    ReplacedKeys, ca_op::Op,
+};
+
+use super::join_tokens::NAME_BYTES;
+use super::persistence::CaTableKey;
+use super::removed_members::self_issuer;
+use super::rotation::{is_der, is_issuer};
+use super::{CaError, CaState};
+use crate::fingerprint::{FINGERPRINT_BYTES, fingerprint};
+use crate::membership::ClusterMembership;
+use crate::types::MemberId;
+
+/// Grace period from which the time is derived after which a replaced certificate counts as unused.
+const GRACE_S: i64 = 90 * 24 * 3600;
+
+/// Next step of a lockout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockoutStep {
+    /// Remove this member, which was not confirmed.
+    RemoveMember(MemberId),
+    /// Replace the root, the issuing CA and the cluster key.
+    ReplaceKeys,
+    /// Withdraw whatever the thief has added while the members were learning the new keys.
+    Finish,
+}
+
+/// Returns the fingerprint by which an administrator confirms a certificate.
+#[must_use]
+pub fn certificate_fingerprint(entry: &CertificateEntry) -> Bytes {
+    // A renewal takes the user and the kind from the record, not from the certificate.
+    let kind = entry.kind.to_be_bytes();
+    fingerprint(
+        "certificate",
+        &[
+            &entry.serial,
+            &entry.sha256,
+            entry.subject.as_bytes(),
+            &kind,
+        ],
+    )
+}
+
+impl CaState {
+    /// Returns the latest lockout, until it is dismissed.
+    #[must_use]
+    pub const fn lockout(&self) -> Option<&Lockout> {
+        self.lockout.as_ref()
+    }
+
+    /// Returns `true` while a lockout is in progress.
+    #[must_use]
+    pub fn is_locking_out(&self) -> bool {
+        self.lockout()
+            .is_some_and(|lockout| lockout.stage() != LockoutStage::Finished)
+    }
+
+    /// Returns the fingerprint by which an administrator confirms a member and its keys.
+    #[must_use]
+    pub fn member_fingerprint(&self, id: MemberId) -> Bytes {
+        let status = self.member_statuses.get(&id).cloned().unwrap_or_default();
+        let id = id.0.to_be_bytes();
+        fingerprint(
+            "member",
+            &[&id, status.public_key.as_bytes(), &status.key_sha256],
+        )
+    }
+
+    /// Returns the members that the lockout in progress removes.
+    #[must_use]
+    pub fn unconfirmed_members(&self, members: &ClusterMembership) -> Vec<MemberId> {
+        let is_unconfirmed = |id: &MemberId| {
+            self.lockout().is_some_and(|lockout| {
+                // Members get new certificate keys along with the new issuer, and are then confirmed by their ID.
+                lockout.stage() != LockoutStage::Finished
+                    && !lockout.confirmed.contains(&self.member_fingerprint(*id))
+                    && !lockout.confirmed.contains(&kept_member(*id))
+            })
+        };
+        members
+            .iter()
+            .map(|member| MemberId(member.id))
+            .filter(is_unconfirmed)
+            .collect()
+    }
+
+    /// Returns the step that is due. `unreachable` members are removed first, and are not waited for.
+    #[must_use]
+    pub fn lockout_step(
+        &self,
+        members: &ClusterMembership,
+        unreachable: &[MemberId],
+    ) -> Option<LockoutStep> {
+        let unconfirmed = self.unconfirmed_members(members).into_iter();
+        if let Some(id) = unconfirmed.max_by_key(|id| unreachable.contains(id)) {
+            return Some(LockoutStep::RemoveMember(id));
+        }
+
+        let has_new_keys = |id: MemberId| {
+            let status = self.member_statuses.get(&id);
+            status.is_none_or(|status| status.bundle_version >= self.bundle_version())
+        };
+        let mut ids = members.iter().map(|member| MemberId(member.id));
+        match self.lockout()?.stage() {
+            LockoutStage::Removing => Some(LockoutStep::ReplaceKeys),
+            LockoutStage::Settling => ids
+                .all(|id| unreachable.contains(&id) || has_new_keys(id))
+                .then_some(LockoutStep::Finish),
+            LockoutStage::Finished => None,
+        }
+    }
+
+    /// Rejects all that could give the thief something new while a member may still accept a forged certificate.
+    pub(super) fn check_not_frozen(&self, op: &Op) -> Result<(), CaError> {
+        let stage = self
+            .lockout()
+            .map_or(LockoutStage::Finished, Lockout::stage);
+        let is_allowed = match op {
+            _ if stage == LockoutStage::Finished => true,
+            // Their private keys are on the hosts of members.
+            Op::CertificateIssued(entry) => self_issuer(entry).is_some() || !entry.host.is_empty(),
+            // The way out if a member cannot be removed.
+            Op::LockoutBegin(_) => stage == LockoutStage::Removing,
+            Op::LockoutAdvance(_)
+            | Op::MemberStatus(_)
+            | Op::Revoke(_)
+            | Op::TokenRevoke(_)
+            | Op::CertificatesSeen(_)
+            | Op::PurgeExpired(_) => true,
+            _ => false,
+        };
+        is_allowed.then_some(()).ok_or(CaError::LockoutInProgress)
+    }
+
+    pub(super) fn begin_lockout(
+        &mut self,
+        request: &Lockout,
+        members: &ClusterMembership,
+        now_unix_s: i64,
+    ) -> Result<(), CaError> {
+        let is_valid = request.member_name.len() <= NAME_BYTES
+            && request.started_by.len() <= NAME_BYTES
+            && request
+                .confirmed
+                .iter()
+                .all(|item| item.len() == FINGERPRINT_BYTES);
+        if !is_valid {
+            return Err(CaError::Malformed);
+        }
+
+        // Otherwise no member could continue.
+        let is_confirmed =
+            |id: &MemberId| request.confirmed.contains(&self.member_fingerprint(*id));
+        if !self.members_with_key(members).iter().any(is_confirmed) {
+            return Err(CaError::VersionMismatch);
+        }
+
+        let ids = members.iter().map(|member| MemberId(member.id));
+        let withdrawn = ids
+            .filter(|id| !is_confirmed(id))
+            .map(|id| format!("member/{:x}", id.0));
+        self.put_lockout(Lockout {
+            started_unix_s: now_unix_s,
+            stage: LockoutStage::Removing.into(),
+            withdrawn: withdrawn.collect(),
+            exposed: Vec::new(),
+            ..request.clone()
+        });
+        Ok(())
+    }
+
+    pub(super) fn advance_lockout(
+        &mut self,
+        advance: &LockoutAdvance,
+        members: &ClusterMembership,
+        now_unix_s: i64,
+    ) -> Result<(), CaError> {
+        self.check_version(advance.expected_version)?;
+        let mut lockout = self.lockout.clone().ok_or(CaError::VersionMismatch)?;
+        if !self.unconfirmed_members(members).is_empty() {
+            return Err(CaError::VersionMismatch);
+        }
+
+        match (lockout.stage(), &advance.keys) {
+            (LockoutStage::Removing, Some(keys)) => {
+                self.replace_keys(keys, &lockout.started_by, members, now_unix_s)?;
+                self.forget_unconfirmed(&mut lockout);
+                let ids = members
+                    .iter()
+                    .map(|member| kept_member(MemberId(member.id)));
+                lockout.confirmed.extend(ids);
+                lockout.set_stage(LockoutStage::Settling);
+            }
+            (LockoutStage::Settling, None) => lockout.set_stage(LockoutStage::Finished),
+            _ => return Err(CaError::VersionMismatch),
+        }
+
+        self.put_lockout(lockout);
+        Ok(())
+    }
+
+    /// Switches to a new root at once. A routine rotation first waits until all members trust it; here they accept it
+    /// through its cross-signed certificate. That rotation's last stages then remove the old roots.
+    fn replace_keys(
+        &mut self,
+        keys: &ReplacedKeys,
+        by: &str,
+        members: &ClusterMembership,
+        now_unix_s: i64,
+    ) -> Result<(), CaError> {
+        let issuer = keys.issuer.as_ref().filter(|issuer| is_issuer(issuer));
+        let issuer = issuer.filter(|_| is_der(&keys.root_der) && is_der(&keys.sealed_root_key));
+        let update = keys
+            .cluster_key
+            .as_ref()
+            .filter(|update| update.is_new_generation);
+        let (issuer, update) = issuer.zip(update).ok_or(CaError::Malformed)?;
+        self.update_cluster_key(update, members, now_unix_s)?;
+
+        let old_root = self.issuer().map_or(0, |issuer| issuer.root);
+        let new_root = self.add_root(&keys.root_der, &keys.sealed_root_key, now_unix_s);
+        self.metadata.first_safe_root = new_root;
+        self.metadata.issuer = Some(IssuingCaRecord {
+            root: new_root,
+            since_unix_s: now_unix_s,
+            ..issuer.clone()
+        });
+        self.metadata.rotation = Some(CaRotation {
+            old_root,
+            new_root,
+            started_unix_s: now_unix_s,
+            grace_s: GRACE_S,
+            started_by: by.to_owned(),
+            waits_for_clients: true,
+            ..CaRotation::default()
+        });
+        Ok(())
+    }
+
+    /// Deletes all tokens, and the records of unconfirmed certificates. That rejects them under a retired root. A
+    /// revocation would also end the series of a real client in which the thief has obtained a renewal.
+    fn forget_unconfirmed(&mut self, lockout: &mut Lockout) {
+        let tokens = std::mem::take(&mut self.tokens).into_keys();
+        self.writes
+            .extend(tokens.map(|id| CaTableKey::Token(&id).delete()));
+
+        let confirmed: BTreeSet<Bytes> = lockout.confirmed.iter().cloned().collect();
+        let is_unconfirmed = |_: &Bytes, entry: &mut CertificateEntry| {
+            !confirmed.contains(&certificate_fingerprint(entry))
+        };
+        let forgotten: Vec<_> = self.certificates.extract_if(.., is_unconfirmed).collect();
+        for (serial, entry) in forgotten {
+            self.writes.push(CaTableKey::Certificate(&serial).delete());
+            if !self.revoked_serials.contains_key(&serial) {
+                lockout
+                    .withdrawn
+                    .push(format!("certificate/{serial:x} of {}", entry.subject));
+            }
+        }
+        self.update_removal_revocations();
+    }
+
+    /// Adds what the other tables have withdrawn, and what they hold that the thief knows.
+    pub(crate) fn record_lockout_result(
+        &mut self,
+        withdrawn: Vec<String>,
+        exposed: Vec<Bytes>,
+        writes: &mut Vec<crate::backend::MetadataWrite>,
+    ) {
+        let Some(mut lockout) = self.lockout.take() else {
+            return;
+        };
+
+        lockout.withdrawn.retain(|known| !withdrawn.contains(known));
+        lockout.withdrawn.extend(withdrawn);
+        lockout.exposed = exposed;
+        if lockout.stage() == LockoutStage::Finished {
+            lockout.confirmed.clear();
+        }
+        self.put_lockout(lockout);
+        writes.append(&mut self.writes);
+    }
+
+    pub(super) fn dismiss_lockout(&mut self) {
+        self.lockout = None;
+        self.writes.push(CaTableKey::Lockout.delete());
+    }
+
+    fn put_lockout(&mut self, lockout: Lockout) {
+        self.writes.push(CaTableKey::Lockout.put(&lockout));
+        self.lockout = Some(lockout);
+    }
+}
+
+/// Returns the fingerprint of a member that has received the new keys.
+fn kept_member(id: MemberId) -> Bytes {
+    fingerprint("kept member", &[&id.0.to_be_bytes()])
+}

@@ -1,0 +1,156 @@
+//! `kvorum member remove --compromised`: shows all that has access, and locks out whatever is not confirmed.
+
+use std::fmt::Write as _;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result, bail};
+use clap::Args;
+use kvorum_admin_api::lockout::{AccessGroup, LockoutReport, LockoutReview, REVIEW_DAYS};
+use kvorum_admin_api::{Empty, format};
+
+use crate::commands::client::AdminClient;
+use crate::commands::output::escape::escape_for_terminal;
+use crate::commands::{confirm, print};
+
+pub(super) const HELP: &str = "\
+With --compromised, the command first shows the members, the administrators, the backup settings and
+all recent changes. Only what you confirm keeps its access. It then removes the member, replaces the
+CA and the cluster key, and ends all sessions and tokens. Clients on other hosts keep working.";
+
+#[derive(Debug, Args)]
+pub(crate) struct LockoutArgs {
+    /// The host was stolen or breached: also replace all keys that it had. It may have been removed earlier
+    #[arg(long)]
+    pub(super) compromised: bool,
+    /// Show the changes since this long ago (such as 12h), or since this time (RFC 3339) [default: 30d]
+    #[arg(long, value_name = "TIME", requires = "compromised", value_parser = parse_since)]
+    since: Option<i64>,
+    /// Also lock out this item of the review, such as user/mallory; may be repeated
+    #[arg(long, value_name = "ITEM", requires = "compromised")]
+    reject: Vec<String>,
+    /// Confirm the review that printed this code, instead of asking
+    #[arg(long, value_name = "CODE", requires = "compromised")]
+    confirm: Option<String>,
+    /// Confirm that the tasks after the lockout are done, which ends its health check
+    #[arg(long, requires = "compromised", conflicts_with_all = ["since", "reject", "confirm"])]
+    done: bool,
+}
+
+/// Returns a time in Unix milliseconds.
+fn parse_since(text: &str) -> Result<i64> {
+    let Ok(age) = kvorum_member::settings::values::days(text) else {
+        return kvorum_backup::parse_time(text)
+            .context("expected a duration such as 12h, or a time");
+    };
+
+    let since = SystemTime::now()
+        .duration_since(UNIX_EPOCH)?
+        .saturating_sub(age);
+    Ok(i64::try_from(since.as_millis())?)
+}
+
+impl LockoutArgs {
+    pub(super) fn run(&self, client: &AdminClient, member: &str) -> Result<String> {
+        if self.done {
+            let Empty {} = client.post("/admin/v1/members/lockout/dismiss", &Empty {})?;
+            return Ok("The tasks after the lockout are marked as done.\n".to_owned());
+        }
+
+        let since = self
+            .since
+            .map_or_else(|| parse_since(&format!("{REVIEW_DAYS}d")), Ok)?;
+        let member: String = form_urlencoded::byte_serialize(member.as_bytes()).collect();
+        let review: LockoutReview = client.get(&format!(
+            "/admin/v1/members/lockout/review?member={member}&since_unix_ms={since}"
+        ))?;
+        if let Some(unknown) = self
+            .reject
+            .iter()
+            .find(|id| review.items.iter().all(|item| item.id != **id))
+        {
+            bail!("--reject: the review has no item {unknown:?}; nothing was changed");
+        }
+
+        if self.confirm.as_ref() != Some(&review.code) {
+            print(&describe_review(&review, &self.reject)?);
+            if self.confirm.is_some() || !confirm("Keep what is listed, and replace all keys?")? {
+                let changed = if self.confirm.is_some() {
+                    "the cluster has changed since that review; "
+                } else {
+                    ""
+                };
+                bail!(
+                    "{changed}nothing was changed\nAdd --reject ITEM for each item that you do not recognize, and \
+                     repeat this command with --confirm {}",
+                    review.code
+                );
+            }
+        }
+
+        let report = client.post("/admin/v1/members/lockout", &review.confirm(&self.reject))?;
+        describe_report(&review.member_name, &report)
+    }
+}
+
+fn describe_review(review: &LockoutReview, rejected: &[String]) -> Result<String> {
+    let since = format::moment(review.since_unix_ms);
+    let mut text = format!("Audit log since {since}:\n");
+    for event in review.events.iter().rev() {
+        let time = format::moment(event.unix_ms);
+        let line = format!(
+            "{time}  {} {}  {} {}",
+            event.user_label(),
+            event.source,
+            event.operation,
+            event.detail
+        );
+        writeln!(text, "    {}", escape_for_terminal(&line))?;
+    }
+
+    for (group, heading) in AccessGroup::ALL {
+        writeln!(text, "\n{heading}:")?;
+        for item in review.section(group) {
+            let mark = match (rejected.contains(&item.id), item.is_recent) {
+                (true, _) => "REJECTED",
+                (false, true) => "*",
+                (false, false) => " ",
+            };
+            writeln!(
+                text,
+                "  {mark} {}",
+                escape_for_terminal(&format!("{}  {}", item.id, item.detail))
+            )?;
+        }
+        if review.section(group).next().is_none() {
+            text += "    none\n";
+        }
+    }
+
+    let unlisted = format::plural(review.unlisted() as u64, "older item", "older items");
+    writeln!(
+        text,
+        "\n* Created or changed since {since}. Also kept: {unlisted}, which an earlier --since shows."
+    )?;
+    Ok(text)
+}
+
+fn describe_report(name: &str, report: &LockoutReport) -> Result<String> {
+    let name = escape_for_terminal(name);
+    let mut text = format!(
+        "{name} is locked out: the CA, the cluster key and all sessions and tokens are replaced.\n"
+    );
+    for item in &report.withdrawn {
+        writeln!(text, "  locked out: {}", escape_for_terminal(item))?;
+    }
+
+    text += "\nWhat remains for you to do:\n";
+    for (number, task) in (1..).zip(&report.tasks) {
+        writeln!(text, "{number}. {}", escape_for_terminal(task))?;
+    }
+    let name = kvorum_pki::shell_quote(&name);
+    writeln!(
+        text,
+        "`kvorum status` warns until you run: kvorum member remove {name} --compromised --done"
+    )?;
+    Ok(text)
+}

@@ -1,0 +1,392 @@
+//! A thief with the whole disk of a member. Each attempt succeeds after an ordinary removal, and fails after a lockout.
+
+use std::fs;
+use std::io::Read as _;
+use std::net::{SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
+use kvorum_core::StateMachine;
+use kvorum_core::ca::ISSUING_KEY_AAD;
+use kvorum_pki::age_keys::PrivateKey;
+use kvorum_pki::seal::{self, ClusterKey};
+use kvorum_pki::{
+    CertificateSubject, IssuingCa, KeyPair, KeyPairChain, TrustDomain, TrustStore, Validity, tls,
+};
+use kvorum_storage::{RealDisk, StateStore, StateStoreOptions};
+use kvorum_tests::cli::{run_cli, succeeded, text, token_of};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, free_port, write_private};
+use kvorum_tests::tls::{Files, certificates};
+use kvorum_tests::until::{WAIT_TIMEOUT, until};
+use ring::hmac;
+use rustls::{ClientConnection, StreamOwned};
+use serde_json::json;
+
+use super::known_ca::{DAY_S, now};
+use crate::client_libraries;
+use crate::support::background_client::BackgroundClient;
+
+/// Reads the replicated tables of a stopped member.
+fn read_tables(data_dir: &Path) -> StateMachine {
+    let opened = StateStore::open(
+        Arc::new(RealDisk::new(data_dir)),
+        StateStoreOptions::default(),
+    );
+    let mut machine = StateMachine::new(kvorum_core::StateMachineOptions {
+        quota_bytes: 0,
+        lease_ttl_min_s: 1,
+    });
+    machine.restore_tables(&opened.expect("readable").1);
+    machine
+}
+
+struct Thief {
+    disk: PathBuf,
+    tables: StateMachine,
+    domain: TrustDomain,
+    issuer: IssuingCa,
+}
+
+impl Thief {
+    fn new(disk: &Path) -> Self {
+        let tables = read_tables(disk);
+        let domain = fs::read_to_string(disk.join("pki/domain")).expect("exists");
+        Self {
+            issuer: Self::open_issuer(disk, &tables).expect("every member has the CA's key"),
+            domain: domain.parse().expect("valid"),
+            disk: disk.to_owned(),
+            tables,
+        }
+    }
+
+    /// Tries the stolen key on every envelope, and the results on the issuing key in `tables`.
+    fn open_issuer(disk: &Path, tables: &StateMachine) -> Option<IssuingCa> {
+        let key = fs::read_to_string(disk.join("pki/member.key")).expect("exists");
+        let key = PrivateKey::parse_file(&key).expect("valid").remove(0);
+        let saved = fs::read(disk.join("pki/cluster-key.age")).expect("exists");
+        let envelopes = tables
+            .ca()
+            .key_holders()
+            .iter()
+            .map(|holder| &holder.envelope[..]);
+
+        let record = tables.ca().issuer()?;
+        let mut keys = envelopes
+            .chain([&saved[..]])
+            .filter_map(|envelope| ClusterKey::from_envelope(envelope, &key));
+        let opened = keys.find_map(|key| seal::open(&key, &record.sealed_key, ISSUING_KEY_AAD))?;
+        let key = KeyPair::from_pkcs8(&opened).expect("valid");
+        IssuingCa::from_parts(record.der.to_vec().into(), key, Vec::new()).ok()
+    }
+
+    fn forge(&self, subject: &CertificateSubject) -> KeyPairChain {
+        self.issuer
+            .issue(subject, &self.domain, Validity::from_now(now(), DAY_S))
+            .expect("signs")
+    }
+
+    fn forge_files(&self, subject: &CertificateSubject) -> Files {
+        let forged = self.forge(subject);
+        let files = Files {
+            roots: self.disk.join("pki/ca.pem"),
+            ..Files::in_dir(&self.disk, "forged")
+        };
+        write_private(&files.key, forged.key.to_pem().as_bytes());
+        fs::write(&files.cert, forged.chain.to_pem()).expect("writes");
+        files
+    }
+
+    /// Returns `true` if the peer port accepts a forged member. Only such a peer can make a member fence itself.
+    fn passes_as_member(&self, member: &Member, member_id: u64) -> bool {
+        let subject = CertificateSubject::Member {
+            member_id,
+            member_name: "b".into(),
+            names: vec!["127.0.0.1".into()],
+        };
+        let trust = TrustStore::new(self.domain, certificates(&member.pki("ca.pem")));
+        let configs = tls::peer_tls_configs(&self.forge(&subject), Arc::new(trust)).expect("valid");
+        let at = member.peer_address();
+        let connection = ClientConnection::new(configs.client, at.ip().into()).expect("valid");
+        let socket = TcpStream::connect(at).expect("listening");
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("valid");
+        StreamOwned::new(connection, socket)
+            .read_exact(&mut [0])
+            .is_ok()
+    }
+
+    /// Returns the cookie of a session of root, signed with the key on the disk.
+    fn forge_cookie(&self) -> String {
+        let key = hmac::Key::new(
+            hmac::HMAC_SHA256,
+            self.tables.console().session_key().expect("exists"),
+        );
+        let hash = self.tables.auth().password_hash("root").expect("exists");
+        let password = hmac::sign(&key, &[b"password\0root\0", &hash[..]].concat());
+        let session = json!({
+            "user": "root", "id": "00", "via": "password", "password": HEXLOWER.encode(&password.as_ref()[..16]),
+            "opened_unix_ms": now() * 1000, "used_unix_ms": now() * 1000,
+        });
+
+        let content = BASE64URL_NOPAD.encode(session.to_string().as_bytes());
+        let signature = hmac::sign(&key, format!("session\0{content}").as_bytes());
+        format!(
+            "Cookie: kvorum-session={content}.{}",
+            BASE64URL_NOPAD.encode(signature.as_ref())
+        )
+    }
+}
+
+fn is_served(at: SocketAddr, files: &Files, path: &str) -> bool {
+    let response = files.request(at, &format!("GET {path}"), &[&format!("Host: {at}")], "");
+    response.is_ok_and(|response| response.status == 200)
+}
+
+/// What the thief has besides the disk.
+struct Loot {
+    /// Managed certificate on the stolen host.
+    managed: Files,
+    /// Administrator certificate and join token that the thief has had issued.
+    planted: Files,
+    token: String,
+}
+
+/// Returns each attempt with its success.
+fn attack(
+    thief: &Thief,
+    loot: &Loot,
+    member: &Member,
+    console: SocketAddr,
+    scratch: &Path,
+) -> [(&'static str, bool); 9] {
+    let at = member.address();
+    let (root, app) = ("root".to_owned(), "app".to_owned());
+    let known_id = thief
+        .tables
+        .members()
+        .iter()
+        .find(|member| member.name == "b")
+        .expect("listed")
+        .id;
+    let headers = [format!("Host: {console}"), thief.forge_cookie()];
+    let socket = TcpStream::connect(console).expect("listening");
+    let session =
+        kvorum_tests::http::request(socket, "GET /admin/v1/ca", &[&headers[0], &headers[1]], "");
+
+    fs::create_dir(scratch).expect("creates");
+    let path = |name: &str| scratch.join(name).display().to_string();
+    let enrolled = run_cli(
+        scratch,
+        &["join", &loot.token, "--out-dir", &path("enrolled")],
+    );
+    member.run_ok(&["snapshot", "save", &path("later.db")]);
+    let stolen_pki = thief.disk.join("pki").display().to_string();
+    let restored = run_cli(
+        &scratch.join("restored"),
+        &[
+            "snapshot",
+            "restore",
+            &path("later.db"),
+            "--pki-dir",
+            &stolen_pki,
+        ],
+    );
+
+    [
+        (
+            "forged administrator",
+            is_served(
+                at,
+                &thief.forge_files(&CertificateSubject::Admin { user: root }),
+                "/admin/v1/ca",
+            ),
+        ),
+        (
+            "forged client",
+            is_served(
+                at,
+                &thief.forge_files(&CertificateSubject::Client { user: app }),
+                "/version",
+            ),
+        ),
+        (
+            "forged known member",
+            thief.passes_as_member(member, known_id),
+        ),
+        (
+            "forged unknown member",
+            thief.passes_as_member(member, 0x77),
+        ),
+        (
+            "forged session",
+            session.is_ok_and(|response| response.status == 200),
+        ),
+        (
+            "managed certificate",
+            is_served(at, &loot.managed, "/version"),
+        ),
+        (
+            "planted administrator",
+            is_served(at, &loot.planted, "/admin/v1/ca"),
+        ),
+        ("open token", enrolled.status.success()),
+        ("CA key in a later snapshot", restored.status.success()),
+    ]
+}
+
+/// Reviews and confirms the lockout of `c`, as a script would, and returns the output.
+fn lock_out(member: &Member, rejected: &[String]) -> String {
+    let mut args = vec!["member", "remove", "c", "--compromised"];
+    args.extend(rejected.iter().flat_map(|item| ["--reject", item]));
+
+    until(|| {
+        let review = succeeded(&member.run_cli(&args)).expect_err("a lockout needs a confirmation");
+        assert!(
+            rejected
+                .iter()
+                .all(|item| review.contains(&format!("REJECTED {item}"))),
+            "{review}"
+        );
+        let code = review
+            .split_whitespace()
+            .last()
+            .expect("ends with the code");
+        succeeded(&member.run_cli(&[&args[..], &["--confirm", code]].concat()))
+    })
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn stolen_disk_opens_nothing_after_a_lockout() {
+    let Some(go_client) = client_libraries::go_client() else {
+        return;
+    };
+    let dir = TestDir::new("theft");
+    let console = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let mut members = ["a", "b", "c", "d"].map(|name| Member::with_ca(&dir, name));
+    members[0].set_flags([
+        format!("--listen-console-url=http://{console}"),
+        "--console-allow-plaintext=true".into(),
+    ]);
+    let mut cluster = Cluster::joined(members);
+
+    let [first, _, stolen, _] = &cluster.members[..] else {
+        unreachable!()
+    };
+    first.run_ok(&["user", "add", "root:vier gelbe Kaehne"]);
+    first.run_ok(&["user", "grant-role", "root", "root"]);
+    first.run_ok(&["admin", "login-link"]);
+    first.issue(&dir.path().join("app"), "app", &["--prefix", "steady/"]);
+    let managed = stolen.issue(&dir.path().join("managed"), "till", &["--managed"]);
+    let endpoints = [0, 1, 3]
+        .map(|index| cluster.members[index].url())
+        .join(",");
+    let client = BackgroundClient::start(&go_client, &endpoints, Some(&dir.path().join("app")));
+
+    cluster.stop(2);
+    let thief = Thief::new(&cluster.members[2].data_dir);
+    let first = &cluster.members[0];
+    let new_token = || {
+        token_of(&first.run_ok(&["token", "create", "--role", "admin", "--name", "mallory"]))
+            .to_owned()
+    };
+    let mut loot = Loot {
+        managed,
+        planted: first.issue(&dir.path().join("planted"), "mallory", &["--admin"]),
+        token: new_token(),
+    };
+    let removal = until(|| succeeded(&first.run_cli(&["member", "remove", "c"])));
+    assert!(
+        removal.contains("still holds the key of the cluster CA"),
+        "{removal}"
+    );
+
+    let attempts = attack(&thief, &loot, first, console, &dir.path().join("before"));
+    assert!(
+        attempts.iter().all(|(_, has_worked)| *has_worked),
+        "{attempts:?}"
+    );
+
+    loot.token = new_token();
+    let list = first.run_ok(&["cert", "list"]);
+    let planted = list.lines().filter(|line| line.contains("mallory"));
+    let planted: Vec<_> = planted
+        .filter_map(|line| Some(format!("certificate/{}", line.split_once(' ')?.0)))
+        .collect();
+    let report = lock_out(first, &planted);
+    assert!(
+        report.contains("whose hashes the thief has: root."),
+        "{report}"
+    );
+
+    let attempts = attack(&thief, &loot, first, console, &dir.path().join("after"));
+    assert!(
+        attempts.iter().all(|(_, has_worked)| !has_worked),
+        "{attempts:?}"
+    );
+
+    // The client must also be able to reconnect with its old files.
+    for index in [0, 1, 3] {
+        cluster.stop(index);
+        assert!(
+            Thief::open_issuer(&thief.disk, &read_tables(&cluster.members[index].data_dir))
+                .is_none()
+        );
+        cluster.restart(index);
+        cluster.wait_output(index, &["status"], |status| {
+            status.starts_with("Compromised host") && !status.contains("down")
+        });
+    }
+    let printed = client.end();
+    assert!(
+        printed.starts_with("ok ") && printed.ends_with(" 0 failed\n"),
+        "{printed}"
+    );
+
+    let first = &cluster.members[0];
+    first.run_ok(&["member", "remove", "c", "--compromised", "--done"]);
+    cluster.wait_output(0, &["status"], |status| status.starts_with("Healthy"));
+}
+
+#[test]
+fn lockout_removes_a_running_leader_and_reaches_a_member_that_was_offline() {
+    let dir = TestDir::new("theft-online");
+    let mut cluster = Cluster::joined(["c", "a", "b", "d"].map(|name| Member::with_ca(&dir, name)));
+    cluster.stop(3);
+
+    let refused = text(&cluster.members[0].run_cli(&["member", "remove", "c", "--compromised"]));
+    assert!(
+        refused.contains("cannot lock out its own host"),
+        "{refused}"
+    );
+    let old_admin = cluster.members[0].admin_files();
+    lock_out(&cluster.members[1], &[]);
+
+    // The peers reject its certificate, so it does not even learn of its removal.
+    let put = cluster.members[0].run_cli(&["ctl", "--command-timeout", "1s", "put", "k", "v"]);
+    assert!(!put.status.success(), "{}", text(&put));
+
+    cluster.restart(3);
+    let returned = &cluster.members[3];
+    let fresh = until(|| {
+        let out_dir = dir.path().join("fresh");
+        let issued = returned.run_cli(&[
+            "cert",
+            "client",
+            "app",
+            "--out-dir",
+            &out_dir.display().to_string(),
+        ]);
+        succeeded(&issued).map(|_| Files::in_dir(&out_dir, "app"))
+    });
+    for member in &cluster.members[1..] {
+        until(|| {
+            is_served(member.address(), &fresh, "/version")
+                .then_some(())
+                .ok_or(member.name())
+        });
+        assert!(!is_served(member.address(), &old_admin, "/version"));
+    }
+}
