@@ -353,7 +353,7 @@ impl SimConfig {
         let members = match profile {
             Profile::Swarm => rng.pick(&[1, 3, 3, 3, 3, 3, 3, 5, 5, 5]),
             Profile::Reverts => 1,
-            Profile::Growth => 2,
+            Profile::Growth => rng.pick(&[1, 1, 2]),
             _ => rng.pick(&[3, 3, 3, 5]),
         };
 

@@ -7,7 +7,7 @@ use kvorum_core::start_decision::IdentityFile;
 use kvorum_storage::{Disk as _, MemDisk, OpenMode};
 
 use crate::check::{Checked, fail};
-use crate::config::{Fault, within};
+use crate::config::{Fault, Profile, within};
 use crate::member::Disks;
 use crate::simulation::{Event, Simulation};
 
@@ -111,7 +111,12 @@ impl Simulation {
         };
 
         let any = &frames[self.rng.index(frames.len())];
+        // The first frames have the membership changes.
+        let early = &frames[self.rng.index(frames.len().min(8))];
         let (file, offset, len) = match self.rng.below(8) {
+            _ if self.config.params.profile == Profile::Growth => {
+                (early.file.as_str(), early.offset, early.len)
+            }
             0 => ("sync-marker", self.rng.pick(&[0, BLOCK as u64]), 64),
             1 => (any.file.as_str(), 0, 24),
             2 | 3 => (any.file.as_str(), any.offset, any.len),
