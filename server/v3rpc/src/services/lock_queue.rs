@@ -9,6 +9,7 @@ use std::{array, convert::Infallible, time::Duration};
 
 use bytes::Bytes;
 use kvorum_core::Error;
+use kvorum_member::AuthInfo;
 use kvorum_proto::{
     etcdserverpb::{
         Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
@@ -91,13 +92,13 @@ impl LockQueue {
         // If the key was already first before this call, its owner holds the lock and must keep it.
         let is_held = own_key.is_first && !own_key.is_new;
         if result.is_err() && !is_held {
-            let deleted = execute_if_created_at(
-                client,
-                &own_key.key,
-                own_key.create_revision,
-                delete(&own_key.key),
-            );
-            if let Err(error) = deleted.await {
+            let request = TxnRequest {
+                compare: vec![is_created_at(&own_key.key, own_key.create_revision)],
+                success: operations([delete(&own_key.key)]),
+                failure: Vec::new(),
+            };
+            // The caller was allowed to create the key, but its credentials may have ended the call.
+            if let Err(error) = client.handle.txn(&AuthInfo::internal(), request).await {
                 // The key is deleted when its lease expires.
                 tracing::warn!(%error, "failed to delete lock or election key");
             }
