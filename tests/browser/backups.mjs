@@ -1,8 +1,8 @@
 // Sets up encrypted backups, deletes a prefix, compacts the history, and brings the prefix back from the backup.
 //
-//   node tests/browser/backups.mjs http://127.0.0.1:2382/setup#CODE target/browser backup.key
+//   node tests/browser/backups.mjs http://127.0.0.1:2382/setup#CODE target/browser
 //
-// Requires a member with the keys of seed.sh, and a file from `kvorum backup-key`.
+// Requires a member with the keys of seed.sh, and `backup-key-file`. operations.mjs creates a recovery key.
 
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,16 +10,15 @@ import { audit } from "./audit.mjs";
 import { Browser } from "./browser.mjs";
 import { check, expect, finish } from "./checks.mjs";
 
-const [link, out, keyFile] = process.argv.slice(2);
-if (!link?.includes("/setup#") || !keyFile) {
-  console.error("usage: node backups.mjs LINK OUT_DIR KEY_FILE");
+const [link, out] = process.argv.slice(2);
+if (!link?.includes("/setup#")) {
+  console.error("usage: node backups.mjs LINK OUT_DIR");
   process.exit(2);
 }
 const base = new URL(link).origin;
 mkdirSync(out, { recursive: true });
 const PASSWORD = "vier gelbe Kähne";
 const PREFIX = "app/config/";
-const privateKey = readFileSync(keyFile, "utf8");
 
 const browser = await Browser.launch(base);
 const { page } = browser;
@@ -65,11 +64,10 @@ await check("sets up backups after a connection test", async () => {
   await dialog.getByText(/not under a path that this host allows/).waitFor();
 
   await field("Directory").fill(allowed);
-  await field("Encryption public key").fill(privateKey.match(/age1\w+/)[0]);
   await button("Test connection").click();
   await dialog.getByText(/Connection test passed/).waitFor();
   await button("Save").click();
-  await page.getByText("Verified", { exact: true }).waitFor();
+  await page.getByRole("link", { name: "Download" }).waitFor();
 });
 
 await check("backs up on request and downloads the snapshot", async () => {
@@ -80,7 +78,7 @@ await check("backs up on request and downloads the snapshot", async () => {
   await change("compactions", { revision: (await read("keys")).revision, clear_alarm: false });
 
   await button("Back up now").click();
-  await page.getByText("Verified", { exact: true }).nth(1).waitFor();
+  await page.getByRole("link", { name: "Download" }).nth(1).waitFor();
   await capture("status");
   const download = page.waitForEvent("download");
   await page.getByRole("link", { name: "Download" }).first().click();
@@ -88,13 +86,8 @@ await check("backs up on request and downloads the snapshot", async () => {
   expect(file.startsWith("age-encryption.org/v1"), "the download is not the encrypted snapshot");
 });
 
-await check("asks for the private key and finds the deleted prefix", async () => {
-  await browser.expectingErrors(async () => {
-    await follow("Browse and restore keys");
-    await field("Private key").fill(privateKey);
-    await capture("key");
-  });
-  await button("Decrypt").click();
+await check("finds the deleted prefix", async () => {
+  await follow("Browse and restore keys");
   await follow("app/");
   await follow("config/");
   await page.getByText("Deleted", { exact: true }).first().waitFor();
@@ -106,6 +99,8 @@ await check("asks for the private key and finds the deleted prefix", async () =>
 
 await check("restores the prefix, except a key that changed after the preview", async () => {
   await button("Restore prefix").click();
+  await button("Restore 7 keys").waitFor();
+  await dialog.getByLabel("Overwrite keys that exist").check();
   await dialog.getByText("7 to create, 1 to overwrite, 0 unchanged").waitFor();
   await capture("preview");
   await change("key", { key: bytes(`${PREFIX}mailer`), value: bytes("newer"), expected_revision: 0 });

@@ -8,7 +8,7 @@
 // curl, etcdctl and minio.
 
 import { EventEmitter, once } from "node:events";
-import { mkdirSync } from "node:fs";
+import { mkdirSync, readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join, resolve } from "node:path";
 import { json } from "node:stream/consumers";
@@ -119,8 +119,15 @@ await step("backs up to S3", "backups", async () => {
   await field("Secret key").fill(s3.secretKey);
   await button("Test connection").click();
   await dialog.getByText(/^Connection test passed/).waitFor();
-  await submit("Save");
-  await page.getByRole("row").getByText("Verified", { exact: true }).waitFor();
+  await button("Save").click();
+
+  const download = page.waitForEvent("download");
+  await button("Download key").click();
+  const recoveryKey = readFileSync(await (await download).path(), "utf8");
+  await page.screenshot({ path: join(out, "operations", "recovery-key.png") });
+  await field("Contents of the saved file").fill(recoveryKey);
+  await submit("Use this key");
+  await page.getByRole("row").getByRole("link", { name: "Download" }).waitFor();
 });
 
 await step("upgrades all members, including the one that serves the page", "upgrade", async () => {

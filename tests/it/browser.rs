@@ -6,6 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin, lock_tool_dir, repo_path};
 use kvorum_tests::reference;
@@ -57,16 +58,17 @@ fn restores_prefix_from_backup() {
 
     let [dir, backups] = ["browser-backups", "browser-backups-target"].map(TestDir::new);
     let allowed = format!("--backup-allowed-paths={}", backups.path().display());
-    let member = Member::plain(&dir).flag(LOGIN).flag(&allowed).started();
+    let member = Member::plain(&dir)
+        .flag(LOGIN)
+        .flag(&allowed)
+        .flag(BackupKeys::new(&dir).member_flag())
+        .started();
     scripts.seed(&member);
-    let key_file = backups.path().join("backup.key");
-    run(Command::new(kvorum_bin()).arg("backup-key").arg(&key_file));
 
     run(scripts
         .node("backups.mjs")
         .arg(setup_link(&member))
-        .arg(screenshots())
-        .arg(key_file));
+        .arg(screenshots()));
 }
 
 #[test]

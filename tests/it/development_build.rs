@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{run_cli, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{Process, TestDir, free_port, kvorum_bin, repo_path};
@@ -107,7 +108,11 @@ fn rejects_data_dir_with_corrupt_identity() {
 #[test]
 fn rejects_backups_without_changes() {
     let dir = unpack("development-backup");
-    assert_rejected(&dir, "restore --from backup --data-dir new");
+    BackupKeys::new(&dir);
+    assert_rejected(
+        &dir,
+        "restore --from backup --recovery-key recovery.key --data-dir new",
+    );
 
     // The change logs alone identify the folder.
     let is_marker = |path: &PathBuf| {
@@ -117,7 +122,10 @@ fn rejects_backups_without_changes() {
     for path in tree(dir.path()).into_keys().filter(is_marker) {
         fs::remove_file(path).expect("remove");
     }
-    assert_rejected(&dir, "restore --from backup --data-dir new");
+    assert_rejected(
+        &dir,
+        "restore --from backup --recovery-key recovery.key --data-dir new",
+    );
 }
 
 #[test]
@@ -128,6 +136,7 @@ fn rejects_backup_target_without_changes() {
 
     let member = Member::plain(&dir)
         .flag(format!("--backup-target={}", target.display()))
+        .flag(BackupKeys::new(&dir).member_flag())
         .started();
     member.wait_log(|log| log.contains("by a development build") && log.contains("snapshot save"));
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
@@ -267,6 +268,7 @@ async fn scrape_with_all_features() -> String {
     std::fs::create_dir(&backups).expect("a new directory");
     let server = member
         .flag(format!("--backup-target={}", backups.display()))
+        .flag(BackupKeys::new(&dir).member_flag())
         .started();
     let has_started = |text: &str| {
         text.contains("certificate=")

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 /// Commands that work on the files of their own host, or that belong to etcdctl and so use etcd's API.
 const NOT_ADMINISTRATIVE: &str = "serve, etcd, etcdutl, etcdctl, init, join, rejoin, demo, doctor, verify, restore, import, convert-to-etcd, \
-    backup-key, snapshot, ca create, recover inspect, ctl, get, put, del, watch, shadow, completions, man, version, help";
+    snapshot, ca create, recover inspect, ctl, get, put, del, watch, shadow, completions, man, version, help";
 
 /// A host that has only a certificate and `client.toml`.
 struct Workstation {
@@ -233,7 +233,9 @@ fn manage_access(session: &mut Session) {
 
 fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
     let target = dir.join("backups").display().to_string();
-    session.ok(&format!("config set backup-target={target}"));
+    session.ok(&format!(
+        "backup setup {target} --recovery-key recovery.key"
+    ));
     assert_eq!(session.ok("config get backup-target").trim(), target);
     session.ok("backup test");
 
@@ -249,6 +251,7 @@ fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
     ));
     assert!(session.ok("backup browse").contains("motd"));
     session.ok("backup restore-keys motd --yes");
+    session.ok("config set backup-retention=48h");
     session.ok("config unset backup-target");
 
     session.rejected("revision-at 2100-01-01T00:00Z", "no revision is recorded");

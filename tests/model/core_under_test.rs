@@ -236,6 +236,7 @@ impl CoreUnderTest {
             request_id: self.index.0,
             op: Some(op),
             proposal_id: None,
+            access_epoch: 0,
             caller: None,
         };
 

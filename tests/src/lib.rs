@@ -20,6 +20,7 @@
 //! assert_eq!(cluster.members[2].run_ok(&["get", "k"]), "k\nv\n");
 //! ```
 
+pub mod backup;
 pub mod cli;
 pub mod cluster;
 pub mod http;

@@ -110,12 +110,11 @@ on a "$request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
 echo 'machines: survived a power cut, an upgrade, and the purge of one member'
 
 on a 'install -d -o kvorum /mnt/backups
-    printf "backup-target = \"/mnt/backups\"\nbackup-member = \"a\"\n" >>/etc/kvorum/kvorum.toml
-    systemctl restart kvorum
+    kvorum backup setup /mnt/backups --member a --recovery-key /root/recovery.key
     until kvorum status | grep "last verified 2"; do sleep 0.2; done'
 cut_power c
 on a 'systemctl stop kvorum; mv /var/lib/kvorum /var/lib/kvorum.old'
-on a 'kvorum restore --pki-dir /var/lib/kvorum.old/pki'
+on a 'kvorum restore --from /mnt/backups --recovery-key /root/recovery.key --original-is-gone'
 on a "$request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
 mv "$dir/c/var/lib/kvorum" "$dir/c/var/lib/kvorum.old"
 boot c

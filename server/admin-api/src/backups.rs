@@ -17,12 +17,14 @@ pub struct BackupReport {
     pub is_stale: bool,
     /// Latest revision that can be restored; 0 if it is not known.
     pub archived_revision: i64,
-    /// This cluster's folder in the target, as `kvorum restore --from` takes it.
+    /// The site's folder in the target, as `kvorum restore --from` takes it.
     pub folder: Option<String>,
     /// Time of the latest state that can be restored, in Unix milliseconds.
     pub latest_unix_ms: Option<u64>,
-    /// True if restoring the latest state requires a private key.
-    pub is_encrypted: bool,
+    /// True if the responding member cannot read the files, so that the other fields are the last known values.
+    pub is_last_known: bool,
+    /// True if the target is on the same file system as the member's data.
+    pub is_on_data_disk: bool,
     /// Number of change files queued on the member until the target is writable.
     pub pending_files: u64,
     /// True if no member can save backups now, for example without a quorum. The other fields then show what the
@@ -42,6 +44,8 @@ pub struct BackupOverview {
     pub allowed_paths: Vec<String>,
     /// True if the responding member's host defines the S3 connection, so that it ignores the `backup-s3-*` settings.
     pub is_s3_from_host: bool,
+    /// Public half of the recovery key, as in its file; `None` until one is set up.
+    pub recovery_public_key: Option<String>,
     /// Names of the members that can take backups.
     pub members: Vec<String>,
     /// Name of the member that `state` is from.
@@ -96,7 +100,10 @@ impl BackupState {
     /// Returns the reason if there is none.
     pub fn describe_new_snapshot(&self, before: &Self) -> Result<String, String> {
         let is_new = |snapshot: &&BackupSnapshot| {
-            snapshot.is_verified && !before.snapshots().contains(snapshot)
+            before
+                .snapshots()
+                .iter()
+                .all(|old| old.name != snapshot.name)
         };
         match (
             self.snapshots().iter().find(is_new),
@@ -113,13 +120,17 @@ impl BackupState {
     }
 }
 
-/// Contents of a cluster's folder in the backup target.
+/// Contents of a site's folder in the backup target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BackupInventory {
     /// Path or URL of the folder, for `kvorum restore --from`.
     pub folder: String,
-    /// Periods in which every revision can be restored, oldest first. There are several if changes were lost.
+    /// Time at which the target was listed, in Unix milliseconds.
+    pub listed_unix_ms: i64,
+    /// True if the responding member cannot read the files, and this is the last list of the member that could.
+    pub is_last_known: bool,
+    /// Periods in which every revision can be restored, one for each timeline, newest first.
     pub ranges: Vec<RestorableRange>,
     /// The newest snapshots, newest first.
     pub snapshots: Vec<BackupSnapshot>,
@@ -130,9 +141,11 @@ pub struct BackupInventory {
 }
 
 /// Period without gaps in the backups. Both ends are inclusive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RestorableRange {
+    /// ID of the timeline.
+    pub timeline: String,
     /// First revision.
     pub from_revision: i64,
     /// Time of the first revision's snapshot, in Unix milliseconds.
@@ -143,22 +156,30 @@ pub struct RestorableRange {
     pub to_unix_ms: i64,
 }
 
-/// Snapshot in the backup target.
+/// Snapshot in the backup target that was read back and matched the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BackupSnapshot {
     /// File name.
     pub name: String,
+    /// ID of its timeline.
+    pub timeline: String,
     /// Store revision.
     pub revision: i64,
     /// Time, in Unix milliseconds.
     pub unix_ms: i64,
-    /// File size, if known.
-    pub bytes: Option<u64>,
-    /// True if the file was read back and matched the store's hash.
-    pub is_verified: bool,
-    /// True if reading the file requires a private key.
-    pub is_encrypted: bool,
+    /// File size.
+    pub bytes: u64,
+}
+
+/// Response of `POST /admin/v1/backups/recovery-key`. Neither part is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct NewRecoveryKey {
+    /// Contents of the key file, for the administrator to keep outside of the cluster.
+    pub recovery_key: Secret,
+    /// Value for the setting `backup-key`, which makes the key effective.
+    pub backup_key: Secret,
 }
 
 /// Request to test the backup target that would be effective after changing settings. Nothing is saved.
@@ -191,8 +212,8 @@ pub struct OpenBackupRequest {
     pub unix_ms: Option<i64>,
     /// Store revision.
     pub revision: Option<i64>,
-    /// Contents of the private key file, for encrypted backups. It is neither stored nor sent to another member.
-    pub private_key: Option<Secret>,
+    /// ID of the timeline; by default the newest one that has the time or revision.
+    pub timeline: Option<String>,
 }
 
 /// Reference to an open backup.
@@ -258,6 +279,9 @@ pub struct RestoreKeysRequest {
     pub key: ByteString,
     /// True if `key` is a prefix.
     pub is_prefix: bool,
+    /// True to also replace the values of existing keys. By default only missing keys are written. Ignored by the preview.
+    #[serde(default)]
+    pub overwrite: bool,
     /// `expected_revision` of the preview; keys that changed after it are skipped. Ignored by the preview.
     #[serde(default)]
     pub expected_revision: i64,
@@ -281,10 +305,11 @@ pub enum RestoreAction {
 impl RestoreAction {
     /// Returns the name for display.
     #[must_use]
-    pub const fn label(self) -> &'static str {
+    pub const fn label(self, is_overwriting: bool) -> &'static str {
         match self {
             Self::Create => "Create",
-            Self::Overwrite => "Overwrite",
+            Self::Overwrite if is_overwriting => "Overwrite",
+            Self::Overwrite => "Keep current",
             Self::Unchanged => "Unchanged",
             Self::SkipLeased => "Skip (leased)",
         }

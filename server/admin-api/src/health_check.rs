@@ -53,17 +53,21 @@ pub enum CheckName {
     StuckWatcher,
     /// Backups are configured, but there is no recent one.
     StaleBackups,
+    /// This is a restored cluster whose backups and notifications are paused.
+    RestoreDrill,
     /// A member could not apply a cluster setting.
     SettingNotApplied,
     /// Backups are not configured.
     NoBackups,
+    /// The backups are on the same disk as the data.
+    BackupDisk,
     /// No notification channel is configured.
     NoNotifications,
 }
 
 impl CheckName {
     /// All checks, in order.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 27] = [
         Self::Quorum,
         Self::NoLeader,
         Self::Alarm,
@@ -86,8 +90,10 @@ impl CheckName {
         Self::AccessControl,
         Self::StuckWatcher,
         Self::StaleBackups,
+        Self::RestoreDrill,
         Self::SettingNotApplied,
         Self::NoBackups,
+        Self::BackupDisk,
         Self::NoNotifications,
     ];
 
@@ -117,6 +123,8 @@ impl CheckName {
             Self::AccessControl => "access-control",
             Self::StuckWatcher => "stuck-watcher",
             Self::StaleBackups => "stale-backups",
+            Self::RestoreDrill => "restore-drill",
+            Self::BackupDisk => "backup-disk",
             Self::SettingNotApplied => "setting-not-applied",
             Self::NoBackups => "no-backups",
             Self::NoNotifications => "no-notifications",

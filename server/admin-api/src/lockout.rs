@@ -56,6 +56,8 @@ pub enum AccessGroup {
     Administrator,
     /// Decides where backups go and who can read them.
     Backup,
+    /// Any other user or role. All are shown, because they have no dates and a thief can flush the audit log.
+    Account,
     /// Anything else.
     #[default]
     Other,
@@ -63,15 +65,13 @@ pub enum AccessGroup {
 
 impl AccessGroup {
     /// All sections with their headings, in order.
-    pub const ALL: [(Self, &str); 5] = [
+    pub const ALL: [(Self, &str); 6] = [
         (Self::Stolen, "On the stolen host; always locked out"),
         (Self::Member, "Members that receive the new keys"),
         (Self::Administrator, "Administrators"),
         (Self::Backup, "Backup target and keys"),
-        (
-            Self::Other,
-            "Other recent certificates, users, roles and settings",
-        ),
+        (Self::Account, "Other users and roles"),
+        (Self::Other, "Other recent certificates and settings"),
     ];
 }
 

@@ -61,7 +61,7 @@ where
     T: Send + 'static,
     E: From<AdminError> + Send + 'static,
 {
-    let finished = tokio::spawn(change).await;
+    let finished = tokio::spawn(kvorum_member::Admission::current().scope(change)).await;
     finished
         .unwrap_or_else(|error| Err(AdminError::new(ErrorCode::Internal, error.to_string()).into()))
 }

@@ -13,10 +13,10 @@ use kvorum_admin_api::lockout::{AccessGroup, LockoutReport, LockoutRequest, Lock
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{ErrorCode, MemberRole, MemberStatus};
 use kvorum_core::lockout::{ExposedSecrets, exposed_secrets};
-use kvorum_member::MemberHandle;
 use kvorum_member::ca::CaRequestError;
 use kvorum_pki::shell_quote;
 use kvorum_proto::AuditOperation;
+use kvorum_settings::BACKUP_KEY;
 use tokio::time::{sleep, timeout};
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
@@ -60,7 +60,7 @@ pub async fn lock_out(
         match own {
             Some(lockout) if has_finished => Ok(LockoutReport {
                 withdrawn: lockout.withdrawn.clone(),
-                tasks: tasks(&admin.member),
+                tasks: tasks(&admin),
             }),
             Some(_) => Err(AdminError::new(
                 ErrorCode::Unavailable,
@@ -161,14 +161,35 @@ pub async fn dismiss(admin: Admin, actor: Actor) -> Result<(), AdminError> {
 }
 
 /// Returns what only a person can do after a lockout. A password or credential leaves the list once it has changed.
-fn tasks(member: &MemberHandle) -> Vec<String> {
-    let ExposedSecrets { users, settings } = exposed_secrets(
+fn tasks(admin: &Admin) -> Vec<String> {
+    let member = &admin.member;
+    let ExposedSecrets {
+        users,
+        mut settings,
+    } = exposed_secrets(
         &member.ca().state(),
         &member.auth().store(),
         &member.console(),
     );
 
+    // The key is exposed if it is unchanged, or comes from a file that the stolen host had too.
+    let view = member.settings().view();
+    let is_unchanged = settings.extract_if(.., |name| name == BACKUP_KEY).count() > 0;
+    let is_from_file = view.get(BACKUP_KEY).is_none()
+        && admin
+            .process
+            .backup_service
+            .recovery_public_key(&view)
+            .is_some();
+
     let mut tasks = Vec::new();
+    if is_unchanged || is_from_file {
+        tasks.push(
+            "Replace the recovery key now, with `kvorum backup setup --recovery-key NEW_FILE`: until then, the thief can \
+             write backups that restore."
+                .to_owned(),
+        );
+    }
     if !users.is_empty() {
         tasks.push(format!(
             "Change the passwords of these users, whose hashes the thief has: {}.",
@@ -193,7 +214,8 @@ fn tasks(member: &MemberHandle) -> Vec<String> {
 }
 
 /// Returns the check that stays from the start of a lockout until its tasks are dismissed.
-pub(crate) fn health_check(member: &MemberHandle) -> Option<HealthCheck> {
+pub(crate) fn health_check(admin: &Admin) -> Option<HealthCheck> {
+    let member = &admin.member;
     let name = CheckName::CompromisedHost;
     let ca_state = member.ca().state();
     let stolen = &ca_state.lockout()?.member_name;
@@ -211,7 +233,7 @@ pub(crate) fn health_check(member: &MemberHandle) -> Option<HealthCheck> {
 
     let detail = format!(
         "{stolen} is locked out. {} Then run `kvorum member remove {} --compromised --done`.",
-        tasks(member).join(" "),
+        tasks(admin).join(" "),
         shell_quote(stolen)
     );
     let check = HealthCheck::new(name, CheckSeverity::Warning, "Compromised host", detail);

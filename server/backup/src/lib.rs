@@ -1,7 +1,7 @@
 //! Backup and restore, and all other operations on the files of a stopped member.
 //!
-//! A backup consists of snapshots in etcd's format and logs of the changes between them, stored in a directory or an S3
-//! bucket. Start reading at `service` for backups, and at `restore` for restores.
+//! A backup consists of snapshots in etcd's format and a chain of the changes between them, encrypted and authenticated,
+//! in a directory or an S3 bucket. Start reading at `service` for backups, and at `restore` for restores.
 //!
 //! | Module | Content |
 //! |---|---|
@@ -10,28 +10,30 @@
 //! | `browse` | view of the keys at one point of the backups |
 //! | `etcd` | conversion of a member's files from and to etcd's |
 //! | `offline` | inspection of a stopped member, and recovery from quorum loss |
+//! | `site`, `keys` | the authenticated files of one site, and the keys of its members |
 //! | `target` | access to the directory or bucket, and the local spool |
-//! | `catalog` | restore planning, snapshot scheduling and retention, without I/O |
+//! | `catalog` | timelines, restore planning and retention, without I/O |
 //! | `format` | file names, file formats and encryption |
 
 mod browse;
 mod catalog;
 mod etcd;
 mod format;
+mod keys;
 mod offline;
 mod restore;
 mod service;
+mod site;
 mod target;
 
 pub use kvorum_member::{SnapshotStatus, StoreHash};
 
 pub use browse::{BackupView, KeyVersion, ViewEntry, ViewError, ViewPlan, ViewSource};
-pub use catalog::{Catalog, PlanError, RestorePlan, RestorePoint};
+pub use catalog::{Catalog, PlanError, RestorablePoint, RestorePlan, RestorePoint};
 pub use etcd::{ConvertedMember, FIRST_WAL_FILE, StoppedEtcd, convert_to_etcd};
 pub use format::{
-    Access, BackupFile, ChangeLog, ChangeLogError, Changes, DecryptionKeys, EncryptionError,
-    Encryptor, KeyError, Mark, ParseTimeError, PrivateKey, PublicKey, Snapshot, format_time,
-    parse_time,
+    BackupFile, ChangeLogError, DecryptionKeys, EncryptionError, Entry, ParseTimeError, PrivateKey,
+    SnapshotFile, TimelineId, format_time, parse_time,
 };
 pub use offline::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, MemberFilesSummary, OfflineError,
@@ -40,11 +42,12 @@ pub use offline::{
     snapshot_status, temp_file, verify,
 };
 pub use restore::{
-    InitialCluster, RESTORING, RestoreError, RestoreOptions, RestoredCluster, RestoredMember,
-    SnapshotCopy, auto_restore, check_empty, is_own_entry, parse_initial_cluster,
-    reject_development_build, restore, restore_backup,
+    InitialCluster, PreparedRestore, RESTORING, RestoreError, RestoreOptions, RestoredMember,
+    SiteOptions, SnapshotCopy, auto_restore, check_empty, is_own_entry, parse_initial_cluster,
+    reject_development_build, restore, restore_snapshot_file,
 };
-pub use service::{BackupConfig, BackupService, Backups, CheckError, HostConfig, InvalidSetting};
-pub use target::{
-    AllowedPaths, BackupTarget, LocalFile, S3Config, TargetConfig, TargetError, Upload,
+pub use service::{
+    BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,
 };
+pub use site::Site;
+pub use target::{AllowedPaths, BackupTarget, S3Config, TargetConfig, TargetError};

@@ -51,6 +51,7 @@ fn restored(
         skip_hash_check: false,
         bump_revision: 0,
         pki_dir,
+        site: None,
     };
     restore(&options).map_err(|error| error.to_string())
 }

@@ -20,7 +20,9 @@ use crate::lease::Lessor;
 use crate::lockout;
 use crate::membership::ClusterMembership;
 use crate::mvcc::flush::decode_meta_i64;
-use crate::mvcc::store::{META_DIGEST, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT};
+use crate::mvcc::store::{
+    META_DIGEST, META_FINISHED_COMPACT, META_HISTORY_DIGEST, META_SCHEDULED_COMPACT,
+};
 use crate::mvcc::{Event, MvccStore, OpCounts, ReadError, WriteTxn};
 use crate::proposal_dedup::ProposalSessions;
 use crate::types::{LeaseId, RequestId};
@@ -255,6 +257,10 @@ impl StateMachine {
         command: &kvorumpb::Command,
         op: &Op,
     ) -> Result<Result<(), Error>, Error> {
+        if ![0, self.ca.access_epoch()].contains(&command.access_epoch) {
+            return Err(CaError::LockoutInProgress.into());
+        }
+
         let guarded = matches!(
             op,
             Op::Put(_)
@@ -379,6 +385,7 @@ impl StateMachine {
         if std::mem::take(&mut self.is_imported) {
             store.add_metadata_write(MetadataWrite::MetaDelete(META_IMPORTED.into()));
             store.set_digest(0);
+            store.set_history_digest(0);
         }
         CommandResult::Done
     }
@@ -594,10 +601,11 @@ pub fn restored_finished_compaction(restored: &crate::backend::RecoveredState) -
     meta_revision(restored, META_FINISHED_COMPACT)
 }
 
-/// Returns the rolling state digest stored in the meta table.
-#[must_use]
-pub fn restored_digest(restored: &crate::backend::RecoveredState) -> u64 {
-    meta_revision(restored, META_DIGEST).map_or(0, i64::cast_unsigned)
+/// Sets the rolling digests of a store to those in the meta table.
+pub fn restore_digests(store: &mut MvccStore, restored: &crate::backend::RecoveredState) {
+    let stored = |name| meta_revision(restored, name).map_or(0, i64::cast_unsigned);
+    store.set_digest(stored(META_DIGEST));
+    store.set_history_digest(stored(META_HISTORY_DIGEST));
 }
 
 fn meta_revision(restored: &crate::backend::RecoveredState, name: &str) -> Option<i64> {

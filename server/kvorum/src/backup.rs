@@ -24,10 +24,7 @@ pub(crate) fn host_config(settings: &Config) -> HostConfig {
             data_dir: settings.data_dir.clone(),
         },
         has_s3_environment: HostConfig::S3_VARIABLES.iter().any(is_set),
-        auto_restore: settings
-            .backup
-            .as_ref()
-            .is_some_and(|backup| backup.auto_restore),
+        key_file: settings.backup.key_file.clone(),
     }
 }
 
@@ -48,6 +45,7 @@ pub(crate) fn first_member(settings: &Config) -> RestoreOptions {
         skip_hash_check: false,
         bump_revision: 0,
         pki_dir: None,
+        site: None,
     }
 }
 
@@ -64,11 +62,12 @@ pub(crate) fn prepare_auto_restore(settings: &Config) -> Result<(), ProcessExit>
     };
     auto_restore::swap_in(data_dir).map_err(|error| failed(&error))?;
 
-    let backup = settings
+    let target = settings
         .backup
+        .target
         .as_ref()
-        .filter(|backup| backup.auto_restore);
-    let (Some(backup), Some(source)) = (backup, auto_restore::source(data_dir)) else {
+        .filter(|_| settings.backup.auto_restore);
+    let (Some(target), Some(source)) = (target, auto_restore::source(data_dir)) else {
         return Ok(());
     };
 
@@ -87,7 +86,7 @@ pub(crate) fn prepare_auto_restore(settings: &Config) -> Result<(), ProcessExit>
     };
 
     let _progress = systemd::extend_start();
-    auto_restore::restore(first_member(settings), &backup.target, &source, &reason)
+    auto_restore::restore(first_member(settings), target, &source, &reason)
         .map_err(|error| failed(&error))?;
     auto_restore::swap_in(data_dir).map_err(|error| failed(&error))
 }

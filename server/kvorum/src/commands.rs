@@ -5,7 +5,6 @@
 
 mod admin;
 mod backup;
-mod backup_key;
 mod ca;
 mod cert;
 mod client;
@@ -97,12 +96,10 @@ pub(crate) enum Command {
     /// Save, inspect and restore snapshots in etcd's file format
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
-    /// List, take and browse backups, and restore keys from them
+    /// Set up, list and browse backups, and restore keys from them
     #[command(subcommand)]
     Backup(backup::BackupCommand),
-    /// Generate a key pair for backup encryption
-    BackupKey(backup_key::BackupKeyArgs),
-    /// Restore a cluster from backups, optionally to a point in time
+    /// Restore a cluster from backups or a snapshot, optionally to a point in time
     Restore(restore::RestoreArgs),
     /// Import data from etcd, preserving revisions
     Import(import::ImportArgs),
@@ -140,7 +137,6 @@ impl Command {
             Self::Ca(command) => report(command.run()),
             Self::Snapshot(command) => report(command.run()),
             Self::Backup(command) => report(command.run()),
-            Self::BackupKey(args) => report(args.run()),
             Self::Restore(args) => report(args.run()),
             Self::Import(args) => report(args.run()),
             Self::ConvertToEtcd(args) => report(args.run()),

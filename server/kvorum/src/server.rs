@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
-use kvorum_backup::{BackupService, Backups, auto_restore};
+use kvorum_backup::{BackupService, Backups};
 use kvorum_console::Login;
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::peer::Peers;
@@ -405,17 +405,6 @@ fn start_backups(
     let handle = member
         .spawn_handle()
         .map_err(|error| system_error("start a thread", &error))?;
-    if settings
-        .backup
-        .as_ref()
-        .is_some_and(|backup| backup.auto_restore)
-    {
-        tokio::spawn(auto_restore::keep_settings(
-            handle.clone(),
-            settings.data_dir.clone(),
-        ));
-    }
-
     Ok((Some(service.start(handle)), service))
 }
 

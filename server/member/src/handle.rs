@@ -328,6 +328,12 @@ impl ClusterHandle<'_> {
 }
 
 impl MaintenanceHandle<'_> {
+    /// Returns the current position in the history of the keys.
+    #[must_use]
+    pub fn history_position(self) -> kvorum_core::mvcc::HistoryPosition {
+        self.handle.shared.store.read().history_position()
+    }
+
     /// Returns about `limit` changes starting at revision `from`, ending at a revision boundary. If `complete_to` is
     /// less than `from`, the changes are temporarily unavailable.
     ///

@@ -39,7 +39,7 @@ mod start_error;
 mod version;
 
 pub use crate::cluster::{arbiter, data_loss, fence};
-pub use auth::access_rows::AccessRows;
+pub use auth::admission::Admission;
 pub use auth::authentication::AuthenticateError;
 pub use auth::identity::{CallerIdentity, Credential};
 pub use auth::password_hasher::PasswordError;
@@ -89,6 +89,7 @@ pub use runtime::memory_budget::{
 };
 pub use settings::SettingsHandle;
 pub use snapshot::download::{SnapshotChunk, SnapshotError, SnapshotStream};
+pub use snapshot::site_state::{SITE_RECORD, SiteState, StateRows};
 pub use snapshot::status::SnapshotStatus;
 pub use snapshot::upload_check::{SnapshotUpload, SnapshotUploadError};
 pub use start_error::{BootstrapError, StartError};

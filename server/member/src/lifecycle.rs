@@ -67,8 +67,12 @@ impl Member {
         let auth = machine.auth().clone();
         let run_id = run_id_of(random()?);
         let replica = replica_options(&options, opened.identity.member_id)?;
+        // A new cluster starts in term 1.
+        let may_have_grown = peers.has_listener && opened.start.hard_state.term > 1;
+        let delay_ms = replica.election_timeout_ms * u64::from(may_have_grown);
         let mut replica = Replica::new(replica, opened.start, machine)
             .map_err(|error| StartError::Recovery(error.to_string()))?;
+        replica.delay_sole_election(delay_ms);
         replica.set_known_members(opened.members.iter().map(|member| member.id));
         let published = published(&opened.restored);
         let recycler = opened.log.recycler();
@@ -99,6 +103,7 @@ impl Member {
             auth: SharedAuthStore::new(auth),
             ca_state: watch::channel(Arc::default()).0,
             ca_keys: OnceLock::new(),
+            recovery_recipient: Default::default(),
             server_certificate: Mutex::default(),
             authentication,
             budget: MemoryBudget::new(response_bytes, REPLY_FREE_BYTES, timeout),

@@ -326,7 +326,7 @@ fn missing_file_error(options: &MemberOptions, evidence: &StartEvidence) -> Star
 fn only_certificates_error(options: &MemberOptions) -> StartError {
     StartError::Recovery(format!(
         "{} contains the certificates of a member, but not its data. If the cluster has other members, run {}. \
-         Otherwise move it aside and restore a backup with `kvorum restore --pki-dir`",
+         Otherwise move it aside and restore a backup with `kvorum restore`",
         options.data_dir.display(),
         fence::join_again(&options.name, &options.data_dir)
     ))

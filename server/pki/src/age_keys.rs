@@ -10,33 +10,32 @@ use std::str::FromStr;
 
 use age::secrecy::ExposeSecret as _;
 use age::x25519;
+use ring::hkdf;
 use zeroize::Zeroizing;
 
-const PRIVATE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
+pub(crate) const PRIVATE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
 
-/// Error parsing a key. The message is meant to follow the name of the value or file.
+/// Error parsing a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    #[error(
-        "is not a valid backup public key: keys from `kvorum backup-key` and age-keygen have 62 characters and start \
-         with age1"
-    )]
+    #[error("invalid public key")]
     InvalidPublicKey,
-    #[error(
-        "is a low-order point and provides no encryption: generate a key with `kvorum backup-key`"
-    )]
+    /// It would provide no encryption.
+    #[error("the public key is a low-order point")]
     LowOrderPublicKey,
     #[error(
-        "is a private key, which members must not have: use the matching public key, which starts with age1"
-    )]
-    UnexpectedPrivateKey,
-    #[error(
-        "contains no backup private key: key files from `kvorum backup-key` and age-keygen have a line that starts \
-         with AGE-SECRET-KEY-1"
+        "not a recovery key: the file from `kvorum backup setup` has a line that starts with AGE-SECRET-KEY-1"
     )]
     NoPrivateKey,
-    #[error("invalid private key on line {0}: check that it was copied completely")]
+    #[error("invalid key on line {0}: check that it was copied completely")]
     InvalidPrivateKey(usize),
+    #[error(
+        "this is the recovery key, which members must not have: `kvorum backup setup --recovery-key FILE` derives \
+         their part of it"
+    )]
+    UnexpectedPrivateKey,
+    #[error("not a backup key: `kvorum backup setup` creates one")]
+    InvalidBackupKey,
 }
 
 /// Public key to which backups or the cluster key are encrypted.
@@ -60,10 +59,6 @@ impl FromStr for PublicKey {
     type Err = KeyError;
 
     fn from_str(text: &str) -> Result<Self, KeyError> {
-        if text.to_ascii_uppercase().starts_with(PRIVATE_KEY_PREFIX) {
-            return Err(KeyError::UnexpectedPrivateKey);
-        }
-
         // Bech32 allows either case, but age accepts only one.
         let key = text.to_ascii_lowercase().parse();
         match key {
@@ -87,6 +82,17 @@ impl Display for PublicKey {
     }
 }
 
+/// Derives 256 bits from a secret with HKDF-SHA-256 (RFC 5869).
+pub(crate) fn derive_bytes(secret: &[u8], purpose: &str) -> Zeroizing<[u8; 32]> {
+    let key = hkdf::Salt::new(hkdf::HKDF_SHA256, b"kvorum").extract(secret);
+    let mut bytes = Zeroizing::new([0; 32]);
+    let filled = key
+        .expand(&[purpose.as_bytes()], hkdf::HKDF_SHA256)
+        .and_then(|output| output.fill(&mut *bytes));
+    filled.expect("the length is that of the hash");
+    bytes
+}
+
 /// Private key that decrypts backups or the cluster key.
 #[derive(Clone)]
 pub struct PrivateKey(x25519::Identity);
@@ -95,6 +101,14 @@ impl PrivateKey {
     #[must_use]
     pub fn generate() -> Self {
         Self(x25519::Identity::generate())
+    }
+
+    /// Derives a key from a secret with 256 bits of entropy. Different purposes give unrelated keys.
+    pub(crate) fn derive(secret: &[u8], purpose: &str) -> Self {
+        let prefix = bech32::Hrp::parse_unchecked(PRIVATE_KEY_PREFIX);
+        let text = bech32::encode_upper::<bech32::Bech32>(prefix, &*derive_bytes(secret, purpose));
+        let text = Zeroizing::new(text.expect("32 bytes fit"));
+        Self(text.parse().expect("any 32 bytes are a key"))
     }
 
     #[must_use]
@@ -144,7 +158,7 @@ impl fmt::Debug for PrivateKey {
     }
 }
 
-/// Private keys to try on encrypted files. May be empty if the backups are not encrypted.
+/// Private keys to try on encrypted files.
 #[derive(Clone, Debug, Default)]
 pub struct DecryptionKeys(Vec<PrivateKey>);
 
@@ -154,10 +168,32 @@ impl DecryptionKeys {
         Self(keys)
     }
 
-    /// Returns `true` if there is no key.
+    /// Adds the keys of another set.
+    pub fn extend(&mut self, other: Self) {
+        let known: Vec<_> = self.0.iter().map(PrivateKey::public_key).collect();
+        self.0.extend(
+            other
+                .0
+                .into_iter()
+                .filter(|key| !known.contains(&key.public_key())),
+        );
+    }
+
+    /// Returns the public key of the first key.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub fn first_public_key(&self) -> Option<PublicKey> {
+        self.0.first().map(PrivateKey::public_key)
+    }
+
+    /// Returns the keys in the format of [`PrivateKey::parse_file`].
+    #[must_use]
+    pub fn to_text(&self) -> Zeroizing<String> {
+        Zeroizing::new(
+            self.0
+                .iter()
+                .map(|key| format!("{}\n", *key.to_text()))
+                .collect(),
+        )
     }
 
     /// Returns the keys for age's streaming API.

@@ -13,6 +13,7 @@ pub mod acme;
 pub mod age_keys;
 pub mod csr;
 pub mod local_socket;
+pub mod recovery_key;
 pub mod safe_path;
 pub mod seal;
 pub mod secret_files;

@@ -9,7 +9,7 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundK
 use zeroize::Zeroizing;
 
 use crate::PkiError;
-use crate::age_keys::{PrivateKey, PublicKey};
+use crate::age_keys::{DecryptionKeys, PrivateKey, PublicKey};
 
 const VERSION: u8 = 1;
 
@@ -49,6 +49,16 @@ impl ClusterKey {
     pub fn from_envelope(envelope: &[u8], holder: &PrivateKey) -> Option<Self> {
         let keys = holder.decrypt(envelope)?;
         (!keys.is_empty() && keys.len() % KEY_BYTES == 0).then_some(Self(keys))
+    }
+
+    /// Returns the keys with which members read backups: one for each generation, newest first.
+    #[must_use]
+    pub fn backup_readers(&self) -> DecryptionKeys {
+        let keys = self
+            .0
+            .chunks(KEY_BYTES)
+            .map(|key| PrivateKey::derive(key, "backup reader"));
+        DecryptionKeys::new(keys.collect())
     }
 
     /// Returns a cipher for each generation, newest first.

@@ -133,6 +133,7 @@ fn entry_batch_round_trips() {
             term: 2,
         })),
         proposal_id: None,
+        access_epoch: 0,
         caller: None,
     };
     let batch = kvorumpb::EntryBatch {

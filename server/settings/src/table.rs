@@ -219,12 +219,14 @@ settings! {
         BACKUP_MEMBER "backup-member" text("NAME") "Member that writes the backups"
             .defaults_to("the leader").example("node1")
             .scope(Both, "Backup member");
-        BACKUP_PUBLIC_KEYS "backup-public-keys" text("KEYS")
-
-            "Public keys for backup encryption, from `kvorum backup-key`; separated by commas"
-            .defaults_to("no encryption").example("age1...")
-            .see("[Encryption](backup-and-recovery.md#encrypt-the-backups)")
-            .scope(Both, "Encryption keys");
+        BACKUP_KEY "backup-key" text("KEY") "The members' part of the recovery key; `kvorum backup setup` sets it"
+            .scope(Cluster, "Backup key").secret();
+        BACKUP_KEY_FILE "backup-key-file" text("FILE")
+            "File from `kvorum backup setup --backup-key-file`; used until the cluster has a `backup-key`"
+            .example("/etc/kvorum/backup.key").see("[Unattended setup](backup-and-recovery.md#set-up-backups)");
+        RESTORE_DRILL "restore-drill" boolean()
+            "Pauses backups and notifications in a restored cluster, whose original may still be running"
+            .default("false").scope(Cluster, "Restore drill");
         BACKUP_ALLOWED_PATHS "backup-allowed-paths" text("PATHS")
             "Paths under which a backup directory from the cluster settings must lie, or `none`"
             .defaults_to("/mnt, /srv, and the data directory with -backups appended").example("/mnt/backups");

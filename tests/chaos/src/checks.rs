@@ -1,11 +1,14 @@
 //! The checks that compare a cluster with its model.
 
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::requests::put;
 use serde_json::Value;
 
+use crate::files;
 use crate::history_check::{self, CheckStats, Log};
 use crate::invariant::{Invariant, Outcome};
 use crate::model::{Fault, HostId};
-use crate::site::Site;
+use crate::site::{Site, identity_flags};
 
 /// Low, because outages leave many indeterminate writes, and the history is checked after every episode.
 const SEARCH_STEPS_MAX: usize = 20_000;
@@ -143,6 +146,72 @@ pub(crate) fn check_history(site: &mut Site) -> Outcome<Option<CheckStats>> {
         .and_then(|()| history_check::check_log_within(&site.history, log, SEARCH_STEPS_MAX))
         .map(Some)
         .map_err(|error| Invariant::NoSilentLoss.violated(error))
+}
+
+/// Destroys all hosts, restores their backups with the recovery key, and compares the keys at the last revision.
+pub(crate) fn check_restore(site: &mut Site) -> Outcome {
+    let Some(host) = site
+        .model
+        .servers()
+        .into_iter()
+        .find(|host| site.model.intact().contains(host))
+    else {
+        return Ok(());
+    };
+    site.note("restore the backups");
+    site.stop_load();
+
+    let all = pb::RangeRequest {
+        key: vec![0].into(),
+        range_end: vec![0].into(),
+        ..Default::default()
+    };
+    let before = site.wait(Invariant::Progress, |site| {
+        site.call(host, put("last", ""))
+            .and_then(|_| site.call(host, all.clone()))
+    })?;
+    let revision = before.header.map_or(0, |header| header.revision);
+
+    // The backups may have later revisions, in which leases expire.
+    let restore = "kvorum restore --from backups --recovery-key recovery.key";
+    let timeline = site.wait(Invariant::Progress, |site| {
+        site.shell(host, "kvorum backup now")?;
+        let plan = site.shell(host, &format!("{restore} --dry-run"))?;
+        let field = |before: &str| plan.split_once(before)?.1.split_whitespace().next();
+        let reached = field("revision ").and_then(|reached| reached.parse().ok());
+        field("Timeline:")
+            .filter(|_| reached >= Some(revision))
+            .map(str::to_owned)
+            .ok_or(plan.clone())
+    })?;
+    for lost in site.model.all() {
+        site.kill(lost);
+        files::remove(&site.data_dir(lost));
+    }
+
+    let flags = identity_flags(host);
+    let restored = site.shell(
+        host,
+        &format!("{restore} --timeline {timeline} --bump-revision 0 {flags}"),
+    );
+    restored.map_err(|error| Invariant::NoSilentLoss.violated(error))?;
+    site.start(host);
+    let after = site.wait(Invariant::Progress, |site| {
+        site.call(
+            host,
+            pb::RangeRequest {
+                revision,
+                ..all.clone()
+            },
+        )
+    });
+
+    if after?.kvs != before.kvs {
+        return Err(
+            Invariant::NoSilentLoss.violated(format!("the restore differs at revision {revision}"))
+        );
+    }
+    Ok(())
 }
 
 fn read_log(site: &Site, host: HostId) -> Result<Log, String> {

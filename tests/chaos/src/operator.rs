@@ -25,6 +25,11 @@ pub(crate) fn create_cluster(site: &mut Site, roles: &[Role], has_auth: bool) ->
         run(site, 1, "kvorum user add root --no-password")?;
         run(site, 1, "kvorum auth enable")?;
     }
+    run(
+        site,
+        1,
+        "kvorum backup setup $PWD/backups --recovery-key recovery.key",
+    )?;
     settle(site)?;
 
     for (host, role) in (1..).zip(roles).skip(1) {

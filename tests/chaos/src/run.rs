@@ -180,7 +180,7 @@ fn round(
     loop {
         episode(site, actions)?;
         if site.model.has_timeline_ended || Instant::now() >= end {
-            return Ok(());
+            return checks::check_restore(site);
         }
     }
 }

@@ -198,6 +198,7 @@ impl Site {
             "--auto-compaction-retention=0",
             "--log-format=json",
         ]);
+        command.arg("--backup-allowed-paths").arg(&self.dir);
         command.args(identity_flags(host).split(' ')).args(flags);
         command
             .stdout(self.append_to_log(host))

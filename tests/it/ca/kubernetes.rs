@@ -90,7 +90,11 @@ fn apiserver_runs_through_rotation_and_rolling_restart() {
     // The rotation ends by itself once the old certificates have expired, which by default takes days.
     let dir = TestDir::new("kube-apiserver");
     let mut cluster = Cluster::with_ca(&dir, 3, &["--client-cert-ttl=90s"]);
-    let files = cluster.members[0].issue(&dir.path().join("etcd"), "apiserver", &["--managed"]);
+    let files = cluster.members[0].issue(
+        &dir.path().join("etcd"),
+        "apiserver",
+        &["--managed", "--all-keys"],
+    );
     let loaded = certificates(&files.roots);
     let urls: Vec<String> = cluster.members.iter().map(|member| member.url()).collect();
     let port = free_port();

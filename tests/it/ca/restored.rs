@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{run_cli, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
@@ -101,8 +102,9 @@ async fn restore_keeps_later_revocations() {
     let dir = TestDir::new("restored-revocations");
     let target = dir.path().join("backups").display().to_string();
     std::fs::create_dir(&target).expect("the target is created");
+    let keys = BackupKeys::new(&dir);
     let mut old = Member::with_ca(&dir, "a")
-        .flags(["--backup-target", &target])
+        .flags(["--backup-target", &target, &keys.member_flag()])
         .started();
     old.wait_log(|line| line.contains("saved and verified backup snapshot"));
 
@@ -129,7 +131,6 @@ async fn restore_keeps_later_revocations() {
     old.stop();
 
     let mut member = Member::with_ca(&dir, "again");
-    let pki = old.data_dir.join("pki").display().to_string();
     let revision = revision.to_string();
     let args = [
         "restore",
@@ -137,8 +138,7 @@ async fn restore_keeps_later_revocations() {
         member.name(),
         "--from",
         &target,
-        "--pki-dir",
-        &pki,
+        &keys.recovery_flag(),
         "--to-revision",
         &revision,
     ];

@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Read as _;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
@@ -15,10 +16,10 @@ use kvorum_pki::{
     CertificateSubject, IssuingCa, KeyPair, KeyPairChain, TrustDomain, TrustStore, Validity, tls,
 };
 use kvorum_storage::{RealDisk, StateStore, StateStoreOptions};
-use kvorum_tests::cli::{run_cli, succeeded, text, token_of};
+use kvorum_tests::cli::{output, run_cli, succeeded, text, token_of};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::{TestDir, free_port, write_private};
+use kvorum_tests::process::{TestDir, free_port, kvorum_bin, write_private};
 use kvorum_tests::tls::{Files, certificates};
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use ring::hmac;
@@ -92,7 +93,7 @@ impl Thief {
         let forged = self.forge(subject);
         let files = Files {
             roots: self.disk.join("pki/ca.pem"),
-            ..Files::in_dir(&self.disk, "forged")
+            ..Files::in_dir(&self.disk, &format!("forged-{}", forged.chain.serial))
         };
         write_private(&files.key, forged.key.to_pem().as_bytes());
         fs::write(&files.cert, forged.chain.to_pem()).expect("writes");
@@ -177,10 +178,13 @@ fn attack(
 
     fs::create_dir(scratch).expect("creates");
     let path = |name: &str| scratch.join(name).display().to_string();
-    let enrolled = run_cli(
-        scratch,
-        &["join", &loot.token, "--out-dir", &path("enrolled")],
-    );
+    let enrolled = output(Command::new(kvorum_bin()).args([
+        "join",
+        &loot.token,
+        "--out-dir",
+        &path("enrolled"),
+    ]));
+    eprintln!("{}", text(&enrolled));
     member.run_ok(&["snapshot", "save", &path("later.db")]);
     let stolen_pki = thief.disk.join("pki").display().to_string();
     let restored = run_cli(
@@ -301,6 +305,18 @@ fn stolen_disk_opens_nothing_after_a_lockout() {
     assert!(
         removal.contains("still holds the key of the cluster CA"),
         "{removal}"
+    );
+
+    let renew = ["cert", "renew", "till", "--out-dir"];
+    let renewed = output(
+        Command::new(kvorum_bin())
+            .args(renew)
+            .arg(dir.path().join("managed")),
+    );
+    assert!(
+        text(&renewed).contains("without the right to renew"),
+        "{}",
+        text(&renewed)
     );
 
     let attempts = attack(&thief, &loot, first, console, &dir.path().join("before"));

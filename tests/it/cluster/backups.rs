@@ -8,6 +8,7 @@ use std::{
 };
 
 use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
+use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{run_cli, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
@@ -33,12 +34,12 @@ async fn restores_random_revisions_under_load() {
     let _guard = lock_cluster().await;
     let seconds = crate::number_from_env("KVORUM_TEST_CLUSTER_BACKUP_SECONDS", 20);
     let dir = TestDir::new("backups");
-    let target = dir.path().join("place");
+    let target = dir.path().join("target");
     fs::create_dir(&target).expect("a directory");
 
     let to = format!("--backup-target={}", target.display());
-    let public_key = format!("--backup-public-keys={}", generate_key(&key_file(&dir)));
-    let flags = [&to, "--backup-interval=60s", &public_key];
+    let keys = BackupKeys::new(&dir);
+    let flags = [&to, "--backup-interval=60s", &keys.member_flag()];
     let mut cluster = Cluster::start_with("backed-up", 3, &flags);
     let mut random = seed();
     let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
@@ -92,9 +93,9 @@ async fn restores_random_revisions_under_load() {
     );
 
     drop(cluster);
-    assert_decrypts_with_age(&dir, &target);
+    assert_decrypts_with_age(&keys, &target);
     for (revision, before) in &samples {
-        let after = restore(&dir, &target, *revision).await;
+        let after = restore(&dir, &keys, &target, *revision).await;
         assert!(after == *before, "restored revision {revision} differs");
     }
 }
@@ -152,7 +153,7 @@ async fn wait_until_saved(cluster: &Cluster, target: &Path, revision: i64) {
 
 fn last_saved_revision(target: &Path) -> Option<i64> {
     let last = |name: &String| {
-        let revisions = name.strip_prefix("changes-")?;
+        let revisions = name.split_once("-changes-")?.1;
         revisions.split('-').nth(1)?.parse().ok()
     };
     names(target).iter().filter_map(last).max()
@@ -175,34 +176,18 @@ fn names(target: &Path) -> Vec<String> {
     names.collect()
 }
 
-fn key_file(dir: &TestDir) -> PathBuf {
-    dir.path().join("backup.key")
-}
-
-/// Generates a key pair and returns the public key.
-fn generate_key(file: &Path) -> String {
-    let created = Command::new(kvorum_bin())
-        .arg("backup-key")
-        .arg(file)
-        .output();
-    let printed = String::from_utf8(created.expect("starts").stdout).expect("valid UTF-8");
-    let key = printed.split('"').nth(1);
-    key.unwrap_or_else(|| panic!("no key in {printed:?}"))
-        .to_owned()
-}
-
 /// Backups must be decryptable with the `age` tool alone.
-fn assert_decrypts_with_age(dir: &TestDir, target: &Path) {
+fn assert_decrypts_with_age(keys: &BackupKeys, target: &Path) {
     let Some(age) = program_or_skip("age") else {
         return;
     };
 
     let mut files = files(target).into_iter();
-    let file = files.find(|path| path.to_string_lossy().ends_with(".delta.age"));
+    let file = files.find(|path| path.to_string_lossy().contains("-changes-"));
     let opened = Command::new(age)
         .arg("--decrypt")
         .arg("-i")
-        .arg(key_file(dir))
+        .arg(&keys.recovery_key)
         .arg(file.expect("there are changes"))
         .output()
         .expect("starts");
@@ -210,14 +195,13 @@ fn assert_decrypts_with_age(dir: &TestDir, target: &Path) {
 }
 
 /// Restores a revision, starts a member from it, and returns its keys.
-async fn restore(dir: &TestDir, target: &Path, revision: i64) -> Vec<KeyValue> {
+async fn restore(dir: &TestDir, keys: &BackupKeys, target: &Path, revision: i64) -> Vec<KeyValue> {
     let mut member = Member::plain(dir).in_dir(dir.path().join(format!("restored-{revision}")));
     let restored = Command::new(kvorum_bin())
         .args(["restore", "--name", "default", "--bump-revision", "0"])
         .arg("--from")
         .arg(target)
-        .arg("--private-key")
-        .arg(key_file(dir))
+        .arg(keys.recovery_flag())
         .args(["--to-revision", &revision.to_string(), "--data-dir"])
         .arg(&member.data_dir)
         .output()
@@ -225,7 +209,6 @@ async fn restore(dir: &TestDir, target: &Path, revision: i64) -> Vec<KeyValue> {
 
     let errors = String::from_utf8_lossy(&restored.stderr);
     assert!(restored.status.success(), "revision {revision}: {errors}");
-    assert!(String::from_utf8_lossy(&restored.stdout).contains("no cluster settings"));
     member.start();
     let rpc = member.rpc().await;
 
@@ -243,7 +226,11 @@ async fn status_shows_backups_without_quorum() {
     let _guard = lock_cluster().await;
     let target = TestDir::new("no-quorum-target");
     let flag = format!("--backup-target={}", target.path().display());
-    let mut cluster = Cluster::start_with("no-quorum-backups", 3, &[&flag]);
+    let mut cluster = Cluster::start_with(
+        "no-quorum-backups",
+        3,
+        &[&flag, &BackupKeys::new(&target).member_flag()],
+    );
     let leader = cluster.wait_for_stable_leader().await;
     cluster.members[leader].wait_log(|line| line.contains("saved and verified backup snapshot"));
     cluster.wait_converged().await;

@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::{Command, Output};
 
+use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::text;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
@@ -52,11 +53,9 @@ fn finished(browser: &mut Browser) -> Value {
     })
 }
 
-/// Sets up encrypted backups in a directory that only `m0` may use. Returns the path of the private key.
-fn set_up(dir: &TestDir, member: &Member, browser: &mut Browser) -> String {
-    let key_file = dir.path().join("backup.key").display().to_string();
-    let generated = cli_ok(member, &["backup-key", &key_file]);
-    let public_key = generated.split('"').nth(1).expect("a public key");
+/// Sets up encrypted backups in a directory that only `m0` may use.
+fn set_up(dir: &TestDir, member: &Member, browser: &mut Browser) {
+    let key_file = dir.path().join("recovery.key").display().to_string();
     let target = dir.path().join("m0-backups/a").display().to_string();
 
     let changes = json!({"changes": {"backup-target": target}});
@@ -73,31 +72,28 @@ fn set_up(dir: &TestDir, member: &Member, browser: &mut Browser) -> String {
     );
     assert_eq!(fs::read_dir(&target).expect("was created").count(), 0);
 
-    let to = format!("backup-target={target}");
-    let rejected = text(&cli(member, &["config", "set", &to]));
+    let setup = ["backup", "setup", &target, "--recovery-key", &key_file];
+    let rejected = text(&cli(member, &setup));
     assert!(rejected.contains("backup-allowed-paths"), "{rejected}");
 
-    let keys = format!("backup-public-keys={public_key}");
+    cli_ok(member, &[&setup[..], &["--member", "m0"]].concat());
     let masked = r#"masked-prefixes=["app/secret"]"#;
-    cli_ok(
-        member,
-        &["config", "set", &to, &keys, "backup-member=m0", masked],
-    );
+    cli_ok(member, &["config", "set", masked]);
     until(|| {
         let overview = browser.get(OVERVIEW).body;
-        let is_verified = overview["state"]["inventory"]["snapshots"][0]["is_verified"] == true;
+        let is_verified = overview["state"]["inventory"]["snapshots"][0].is_object();
         is_verified.then_some(()).ok_or(overview)
     });
-    key_file
 }
 
 #[test]
 fn restores_deleted_prefix_after_compaction() {
     let dir = TestDir::new("console-backups");
-    let members = start(&dir, ["", "", ""]);
+    let key = BackupKeys::new(&dir).member_flag();
+    let members = start(&dir, [key.as_str(); 3]);
     let member = &members[1];
     let mut browser = sign_up(member);
-    let key_file = set_up(&dir, member, &mut browser);
+    set_up(&dir, member, &mut browser);
 
     let keys = ["app/a", "app/b", "app/c", "app/secret"];
     let [.., written] = keys.map(|key| put(&mut browser, key, &format!("old {key}"), &json!(0)));
@@ -117,18 +113,12 @@ fn restores_deleted_prefix_after_compaction() {
     );
     cli_ok(member, &["backup", "now"]);
 
-    let locked = text(&cli(member, &["backup", "browse"]));
-    assert!(locked.contains("private key is required"), "{locked}");
-    let listed = cli_ok(
-        member,
-        &["backup", "browse", "app/", "--private-key", &key_file],
-    );
+    let listed = cli_ok(member, &["backup", "browse", "app/"]);
     assert!(listed.contains("app/c\t(deleted)"), "{listed}");
 
-    let private_key = fs::read_to_string(&key_file).expect("exists");
-    let request = json!({"revision": written, "private_key": private_key});
+    let request = json!({"revision": written});
     let view = post_ok(&mut browser, "backups/view", &request)["view"].clone();
-    let mut request = json!({"view": view, "key": prefix, "is_prefix": true});
+    let mut request = json!({"view": view, "key": prefix, "is_prefix": true, "overwrite": true});
     let preview = until(|| {
         let response = browser.post("/admin/v1/backups/restore/preview", &request);
         (response.status == 200)
@@ -165,16 +155,36 @@ fn restores_deleted_prefix_after_compaction() {
             .text
             .contains("keys restored from backup")
     );
-    for member in &members {
-        assert!(!is_stored(&member.data_dir, "AGE-SECRET-KEY"));
-        assert!(!member.log().contains("AGE-SECRET-KEY"));
-    }
 
     cli_ok(member, &["config", "unset", "backup-target"]);
     until(|| {
         let overview = browser.get(OVERVIEW).body;
         overview["state"].is_null().then_some(()).ok_or(overview)
     });
+}
+
+#[test]
+fn setup_seals_the_backup_key_or_generates_none() {
+    let dir = TestDir::new("backup-setup");
+    let file = dir.path().join("recovery.key");
+    let setup = [
+        "backup",
+        "setup",
+        "--recovery-key",
+        &file.display().to_string(),
+    ];
+
+    let plain = Member::plain(&dir).started();
+    let rejected = text(&plain.run_cli(&setup));
+    assert!(rejected.contains("--backup-key-file"), "{rejected}");
+    assert!(!file.exists());
+
+    let member = Member::with_ca(&dir, "a").started();
+    member.wait_for_ca();
+    member.run_ok(&setup);
+    assert!(member.run_ok(&setup).contains("nothing changed"));
+    assert!(!is_stored(&member.data_dir, "kvorum-backup-key:"));
+    assert!(!member.log().contains("kvorum-backup-key:"));
 }
 
 #[test]

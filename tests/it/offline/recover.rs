@@ -67,6 +67,7 @@ fn append(data: &Path, last: u64, commit: u64) {
         let command = Command {
             request_id: 1 << 44 | index,
             proposal_id: None,
+            access_epoch: 0,
             caller: None,
             op: Some(Op::Put(put(&format!("tail/{index}"), "v"))),
         };

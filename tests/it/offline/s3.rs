@@ -1,12 +1,14 @@
-//! Backups on an S3 server whose TLS certificate is from a private CA.
+//! Backups on an S3 server whose TLS certificate is from a private CA, or self-signed.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpListener};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::{fs, thread};
 
+use kvorum_tests::backup::BackupKeys;
+use kvorum_tests::cli::{output, text};
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
@@ -15,11 +17,18 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 const EMPTY_BUCKET: &str = "<ListBucketResult><Name>b</Name><KeyCount>0</KeyCount>\
                             <IsTruncated>false</IsTruncated></ListBucketResult>";
 
-/// Starts a server with an empty bucket and returns its port. It runs until the process exits.
+/// Starts a server with an empty bucket and a certificate from `authority`, and returns its port.
 fn serve(authority: &CertifiedIssuer<'_, KeyPair>, name: &str) -> u16 {
     let key = KeyPair::generate().expect("a key");
     let certificate = CertificateParams::new([name.to_owned()]).expect("a name");
-    let certificate = certificate.signed_by(&key, authority).expect("signs");
+    serve_with(
+        &certificate.signed_by(&key, authority).expect("signs"),
+        &key,
+    )
+}
+
+/// The server runs until the process exits.
+fn serve_with(certificate: &rcgen::Certificate, key: &KeyPair) -> u16 {
     let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
     let config =
         ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
@@ -50,24 +59,82 @@ fn serve(authority: &CertifiedIssuer<'_, KeyPair>, name: &str) -> u16 {
     port
 }
 
-/// Tries to restore from the server and returns the error.
-fn restore(dir: &Path, port: u16, ca_file: Option<&Path>) -> String {
+/// Starts a proxy that connects every tunnel to a local port, and returns its URL.
+fn serve_proxy(port: u16) -> String {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("bound"));
+    thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let head = BufReader::new(&client)
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty());
+            assert!(
+                head.collect::<String>()
+                    .starts_with("CONNECT s3.invalid:443 ")
+            );
+            client
+                .write_all(b"HTTP/1.1 200 OK\r\n\r\n")
+                .expect("the client waits");
+
+            let server = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("is running");
+            for (from, to) in [(&client, &server), (&server, &client)] {
+                let [mut from, mut to] =
+                    [from, to].map(|socket| socket.try_clone().expect("is open"));
+                thread::spawn(move || {
+                    (
+                        std::io::copy(&mut from, &mut to),
+                        to.shutdown(Shutdown::Write),
+                    )
+                });
+            }
+        }
+    });
+    url
+}
+
+fn restore_command(dir: &TestDir, endpoint: &str, ca_file: Option<&Path>) -> Command {
     let mut command = Command::new(kvorum_bin());
     command
-        .args(["restore", "--from", "s3://b/backups", "--data-dir"])
-        .arg(dir.join("restored"))
-        .env("AWS_ENDPOINT_URL", format!("https://127.0.0.1:{port}"))
+        .args([
+            "restore",
+            "--from=s3://b/backups",
+            "--recovery-key=recovery.key",
+            "--data-dir=restored",
+        ])
+        .current_dir(dir.path())
+        .env_clear()
+        .env("AWS_ENDPOINT_URL", endpoint)
         .env("AWS_ACCESS_KEY_ID", "id")
         .env("AWS_SECRET_ACCESS_KEY", "secret")
-        .env_remove("AWS_CA_BUNDLE")
         .envs(ca_file.map(|file| ("AWS_CA_BUNDLE", file)));
-    let output = command.output().expect("starts");
-    String::from_utf8_lossy(&output.stderr).into_owned()
+    command
+}
+
+#[test]
+fn reaches_self_signed_server_through_proxy() {
+    let dir = TestDir::new("s3-proxy");
+    BackupKeys::new(&dir);
+
+    // As `openssl req -x509` creates it.
+    let mut params = CertificateParams::new(["s3.invalid".to_owned()]).expect("a name");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let key = KeyPair::generate().expect("a key");
+    let certificate = params.self_signed(&key).expect("signs");
+    let ca_file = dir.path().join("server.pem");
+    fs::write(&ca_file, certificate.pem()).expect("writes");
+
+    let mut command = restore_command(&dir, "https://s3.invalid", Some(&ca_file));
+    let error = text(&output(
+        command.env("HTTPS_PROXY", serve_proxy(serve_with(&certificate, &key))),
+    ));
+    assert!(error.contains("no kvorum backups found"), "{error}");
 }
 
 #[test]
 fn trusts_private_ca_from_aws_ca_bundle() {
     let dir = TestDir::new("s3");
+    BackupKeys::new(&dir);
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let key = KeyPair::generate().expect("a key");
@@ -83,7 +150,12 @@ fn trusts_private_ca_from_aws_ca_bundle() {
         (other, Some(&ca_file), "S3 server 127.0.0.1 is invalid"),
         (port, Some(&ca_file), "no kvorum backups found"),
     ] {
-        let error = restore(dir.path(), port, ca_file.map(|path| &**path));
+        let mut command = restore_command(
+            &dir,
+            &format!("https://127.0.0.1:{port}"),
+            ca_file.map(|path| &**path),
+        );
+        let error = text(&output(&mut command));
         assert!(error.contains(expected), "{expected}: {error}");
     }
 }

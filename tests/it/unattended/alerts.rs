@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::succeeded;
 use kvorum_tests::member::Member;
 use kvorum_tests::network::address;
@@ -88,6 +89,7 @@ fn rules_fire_only_on_faults() {
         "--listen-metrics-urls=http://0.0.0.0:2381".to_owned(),
         "--client-allow-plaintext=true".to_owned(),
         "--quota-backend-bytes=120000".to_owned(),
+        BackupKeys::new(site.member(1).dir()).member_flag(),
         format!("--backup-target={}", site.path("backups").display()),
     ];
     site.create_cluster(3, |_| Some("auto".into()));
@@ -145,7 +147,8 @@ fn rules_fire_only_on_faults() {
     wait_for(&site, &["KvorumWrongClock".to_owned()].into());
 
     site.power_off(&MEMBERS);
-    let backup_target = site.cluster.flags.pop().expect("the last flag");
+    let mut flags = site.cluster.flags.split_off(3);
+    flags.push("--member-cert-ttl=2d".to_owned());
     site.start(&[1]);
     let dirs = ["alerts-full", "alerts-slow", "alerts-old"].map(TestDir::new);
     let small_disk = r#"mount -t tmpfs -o size=30m none "$0" && exec "$@""#;
@@ -157,12 +160,7 @@ fn rules_fire_only_on_faults() {
     let broken = [
         start_broken(&site, &dirs[0], small_disk, &[]),
         start_broken(&site, &dirs[1], slow_disk, &[]),
-        start_broken(
-            &site,
-            &dirs[2],
-            three_days_ago,
-            &[backup_target, "--member-cert-ttl=2d".to_owned()],
-        ),
+        start_broken(&site, &dirs[2], three_days_ago, &flags),
     ];
     set_targets(&site, &broken);
 

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::text;
 use kvorum_tests::until::until;
 
@@ -20,15 +21,7 @@ fn stop_after_backup(site: &mut Site) {
     site.member(1)
         .wait_log(|line| line.contains("saved and verified backup snapshot"));
     let source = site.member(1).data_dir.join("backup/source");
-    until(|| {
-        let dir = fs::read_to_string(&source).map_err(|error| error.to_string())?;
-        let identity =
-            fs::read_to_string(site.member(1).data_dir.join("member.json")).expect("exists");
-        identity
-            .contains(dir[..16].trim_start_matches('0'))
-            .then_some(())
-            .ok_or(dir)
-    });
+    assert!(source.exists());
 
     site.member_mut(1).stop();
 }
@@ -57,20 +50,16 @@ fn restores_backup_only_if_enabled() {
     let target = site.path("backups");
     let data_dir = site.member(1).data_dir.clone();
     fs::create_dir(&target).expect("creates");
-    site.cluster.flags = vec![format!("--backup-target={}", target.display())];
+    site.cluster.flags = vec![
+        format!("--backup-target={}", target.display()),
+        BackupKeys::new(site.member(1).dir()).member_flag(),
+    ];
     site.cluster.flags.push("--auto-restore=true".to_owned());
     site.create_cluster(1, |_| Some("auto".into()));
     site.cluster.flags.pop();
 
     site.member(1)
         .run_ok(&["config", "set", "cluster-name=harbor"]);
-    until(|| {
-        let copy = fs::read_to_string(data_dir.join("backup/settings")).unwrap_or_default();
-        copy.lines()
-            .nth(1)
-            .map(drop)
-            .ok_or_else(|| "the settings have no copy yet".to_owned())
-    });
 
     let exit_code = |site: &mut Site, flags| {
         site.start_with(1, flags);

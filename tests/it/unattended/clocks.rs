@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::network::address;
 use kvorum_tests::until::until;
 
@@ -90,7 +91,10 @@ fn start_in_future_keeps_access_and_backups() {
 
     let target = site.path("backups");
     fs::create_dir(&target).expect("creates");
-    site.cluster.flags = vec![format!("--backup-target={}", target.display())];
+    site.cluster.flags = vec![
+        format!("--backup-target={}", target.display()),
+        BackupKeys::new(site.member(1).dir()).member_flag(),
+    ];
     site.create_cluster(1, |_| Some("auto".into()));
     site.issue("held", &[]);
 

@@ -7,3 +7,4 @@ mod recovery;
 mod rolling_upgrade;
 mod sudo;
 mod support_bundle;
+mod total_loss;

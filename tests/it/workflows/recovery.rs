@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{text, token_of};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
@@ -52,7 +53,12 @@ fn follow_plan(title: &str) {
     let dir = TestDir::new("recovery-plan");
     let backups = dir.path().join("my backups");
     std::fs::create_dir(&backups).expect("a directory");
-    let flags = ["--backup-target", backups.to_str().expect("UTF-8")];
+    let keys = BackupKeys::new(&dir);
+    let flags = [
+        "--backup-target",
+        backups.to_str().expect("UTF-8"),
+        &keys.member_flag(),
+    ];
     let mut members = Cluster::with_ca(&dir, 3, &flags).members;
 
     members[0].run_ok(&["put", "greeting", "hello"]);
@@ -78,6 +84,7 @@ fn follow_plan(title: &str) {
         scope.spawn(|| survivor.wait_exit());
         let output = Command::new("timeout")
             .args(["60", "sh", "-ec", &script])
+            .env("RECOVERY_KEY", &keys.recovery_key)
             .output();
         output.expect("the shell starts")
     });

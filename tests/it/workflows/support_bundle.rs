@@ -31,7 +31,11 @@ fn bundle_contains_no_keys_values_or_secrets() {
 
     // The backup target is a setting, part of the status, a finding and a log field.
     let target = dir.path().join("a-backups/canary-target");
-    member.run_ok(&["config", "set", "backup-target", &target.to_string_lossy()]);
+    let key = format!(
+        "--recovery-key={}",
+        dir.path().join("recovery.key").display()
+    );
+    member.run_ok(&["backup", "setup", &target.to_string_lossy(), &key]);
     member.wait_log(|line| line.contains("canary-target"));
 
     let path = dir.path().join("support.tar.gz");

@@ -628,6 +628,7 @@ fn to_replica_request(id: RequestId, client_op: &ClientOp) -> ReplicaRequest {
         request_id: id.0,
         op: Some(op),
         proposal_id: None,
+        access_epoch: 0,
         caller: None,
     })
 }

@@ -23,7 +23,7 @@ use kvorum_core::replica::{
 };
 use kvorum_core::start_decision::{FileState, IdentityFile, StartDecision, StartEvidence};
 use kvorum_core::state_machine::{
-    restored_compact_revision, restored_digest, restored_finished_compaction,
+    restore_digests, restored_compact_revision, restored_finished_compaction,
 };
 use kvorum_core::watch::{EventBatch, WatchHub, WatchResponseHeader};
 use kvorum_core::{Index, MemberId, StateMachine, StateMachineOptions, Term};
@@ -473,7 +473,7 @@ pub(crate) fn rebuild(
     let compact = restored_compact_revision(restored);
     let applied = (restored.applied, restored.term);
     let mut store = restore.finish(state.clone(), config.recent_bytes, compact, applied);
-    store.set_digest(restored_digest(restored));
+    restore_digests(&mut store, restored);
 
     let mut state_machine = StateMachine::new(StateMachineOptions {
         quota_bytes: i64::MAX,

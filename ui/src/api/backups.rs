@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_admin_api::backups::{
     BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
-    BackupViewStatus, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
+    BackupViewStatus, NewRecoveryKey, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
 };
 use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
 use kvorum_admin_api::{BulkChange, Empty, StopBulkChangeRequest, base64};
@@ -42,6 +42,11 @@ pub(crate) async fn test(changes: SettingChanges) -> Result<Vec<BackupTestResult
 pub(crate) async fn configure(changes: SettingChanges) -> Result<(), ApiError> {
     let IgnoredAny = post("/admin/v1/config", &UpdateConfigRequest { changes }).await?;
     Ok(())
+}
+
+/// Generates a recovery key, which has no effect yet.
+pub(crate) async fn recovery_key() -> Result<NewRecoveryKey, ApiError> {
+    post("/admin/v1/backups/recovery-key", &Empty {}).await
 }
 
 /// Requests a snapshot, which is saved in the background.

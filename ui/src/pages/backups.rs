@@ -1,6 +1,7 @@
 //! Backups page: setup, status and snapshots, and browsing and restoring keys.
 
 mod browse;
+mod recovery_key;
 mod restore;
 mod setup;
 mod status;
@@ -56,10 +57,9 @@ pub(crate) fn BackupsPage() -> impl IntoView {
     let is_configured = select(overview, |overview| {
         overview.state.is_some() || overview.setting(BACKUP_TARGET).is_some()
     });
-    let is_encrypted = select(overview, status::has_encrypted_files);
 
     let content = move || match (is_browsing.get(), is_configured.get()) {
-        (true, _) => untrack(|| browse::browser(url, is_encrypted)),
+        (true, _) => untrack(|| browse::browser(url)),
         (false, true) => untrack(|| summary(overview, confirm)),
         (false, false) => not_configured(),
     };
@@ -125,11 +125,11 @@ fn actions(
 }
 
 fn summary(overview: Overview, confirm: ConfirmContext) -> AnyView {
-    // Changes when a snapshot is added, verified or deleted.
+    // Changes when a snapshot is added or deleted.
     let params = select(overview, |overview| {
         let inventory = status::inventory(overview);
         let newest = inventory.and_then(|inventory| inventory.snapshots.first());
-        let newest = newest.map(|snapshot| format!("{} {}", snapshot.name, snapshot.is_verified));
+        let newest = newest.map(|snapshot| snapshot.name.clone());
         format!(
             "{} {}",
             inventory.map_or(0, |inventory| inventory.snapshot_count),

@@ -10,18 +10,52 @@ use super::tracker::link;
 /// Time for which backups may fail without a warning, in milliseconds. Covers a leader change or a brief outage.
 const GRACE_MS: u64 = 5 * 60 * 1000;
 
-/// Evaluator of `stale-backups` and `no-backups`.
+/// Evaluator of `stale-backups`, `no-backups`, `backup-disk` and `restore-drill`.
 #[derive(Debug, Default)]
 pub(super) struct BackupChecks {
     /// Start of the current failure, in Unix milliseconds.
     failing_since_ms: Option<u64>,
 }
 
+fn backup_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
+    let mut reports = input
+        .reporting()
+        .filter_map(|(_, report)| report.backups.as_ref());
+    let target = &reports.find(|report| report.is_on_data_disk)?.target;
+
+    let detail = format!(
+        "{target} is on the same disk as the data, and would be lost with it. Use a network share or S3."
+    );
+    let check = HealthCheck::new(
+        CheckName::BackupDisk,
+        Advice,
+        "Backups on the data disk",
+        detail,
+    );
+    Some(check.with_remedy(link("Edit backup settings", "/backups?setup=1")))
+}
+
 impl BackupChecks {
     pub(super) fn evaluate(&mut self, input: &ClusterInput<'_>) -> Vec<HealthCheck> {
+        if input.reporting().any(|(_, report)| report.is_restore_drill) {
+            let detail = "This cluster was restored, and its backups and notifications are paused. Once the original is \
+                          permanently gone, run `kvorum config unset restore-drill`.";
+            let check = HealthCheck::new(
+                CheckName::RestoreDrill,
+                Warning,
+                "Restore drill",
+                detail.into(),
+            );
+            return vec![check.with_remedy(link("View backups", "/backups"))];
+        }
+
         let mut reports = input.reporting();
         if reports.any(|(_, report)| report.has_backup_target) {
-            return self.stale_backups(input).into_iter().collect();
+            return self
+                .stale_backups(input)
+                .into_iter()
+                .chain(backup_disk(input))
+                .collect();
         }
 
         // A member that has not reported may have a target in its own configuration.

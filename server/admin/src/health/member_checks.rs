@@ -163,6 +163,7 @@ impl MemberChecks {
             unreachable: self.unreachable(),
             failovers: count_failovers(&inspector.leader_changes(), now_ms),
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),
+            is_restore_drill: settings.is_restore_drill(),
             backups: self.process.backups.borrow().clone(),
         }
     }

@@ -78,7 +78,7 @@ async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) 
                 reports: &reports.members,
                 clock_notice: handle.notices().get(NoticeKind::Clock),
                 last_certificates: handle.describe_last_certificates(),
-                lockout: crate::lockout::health_check(handle),
+                lockout: crate::lockout::health_check(admin),
                 has_channels: has_channels(handle),
                 dismissed: handle.settings().view().list(DISMISSED_ADVICE),
             };

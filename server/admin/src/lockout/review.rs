@@ -1,5 +1,7 @@
 //! Lists all that has access to the cluster, and marks what the thief may have created.
 
+use std::collections::BTreeMap;
+
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview};
 use kvorum_admin_api::{AuditEvent, ErrorCode, format, parse_hex_id};
@@ -10,7 +12,7 @@ use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerpri
 use kvorum_member::console_changes::digest;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{CertificateKind, ClusterSetting, cluster_setting::Value};
-use kvorum_settings::{SettingTopic, cluster_setting};
+use kvorum_settings::{BACKUP_KEY, SettingTopic, cluster_setting};
 
 use crate::audit::api_event;
 use crate::context::Admin;
@@ -69,6 +71,21 @@ pub async fn review(
             .map(|setting| setting_item(setting, since_unix_ms)),
     );
 
+    // An administrator compares it with the comment in the key file.
+    let public_key = admin
+        .process
+        .backup_service
+        .recovery_public_key(&handle.settings().view());
+    let key_item = items
+        .iter_mut()
+        .find(|item| item.id == format!("setting/{BACKUP_KEY}"));
+    if let Some((item, public_key)) = key_item.zip(public_key) {
+        item.detail = format!(
+            "for the recovery key with public key {public_key} {}",
+            item.detail
+        );
+    }
+
     let fingerprints: String = items.iter().map(|item| &*item.fingerprint).collect();
     Ok(LockoutReview {
         is_member: members.iter().any(|member| stolen.id == member.id),
@@ -81,21 +98,40 @@ pub async fn review(
     })
 }
 
-/// Finds a host by the name or ID of a member. A current member wins over a former one of the same name.
+/// Finds a host by the name or ID of a member.
 fn find_host(ca: &CaState, members: &[Member], name_or_id: &str) -> Result<StolenHost, AdminError> {
     let current = members.iter().map(|member| (member.id, &member.name));
     let holders = ca
         .key_holders()
         .iter()
         .chain(ca.former_key_holders().iter().rev());
-    let mut known = current.chain(holders.map(|holder| (holder.member_id, &holder.member_name)));
-    let found = known.find(|(id, name)| {
-        Some(*id) == parse_hex_id(name_or_id) || (*name == name_or_id && !name.is_empty())
-    });
+    let known = current.chain(holders.map(|holder| (holder.member_id, &holder.member_name)));
+    let found: BTreeMap<u64, &String> = known
+        .filter(|(id, name)| {
+            Some(*id) == parse_hex_id(name_or_id) || (*name == name_or_id && !name.is_empty())
+        })
+        .collect();
+    if found.len() > 1 {
+        let describe = |id: &u64| {
+            let is_current = members.iter().any(|member| member.id == *id);
+            format!(
+                "{id:x} ({})",
+                if is_current { "current" } else { "removed" }
+            )
+        };
+        let ids: Vec<_> = found.keys().map(describe).collect();
+        let message = format!(
+            "several members have had this name; specify the ID of the stolen one: {}",
+            ids.join(", ")
+        );
+        return Err(AdminError::new(ErrorCode::Conflict, message));
+    }
 
     let removed =
         parse_hex_id(name_or_id).filter(|id| ca.removed_members().contains(&MemberId(*id)));
     let found = found
+        .into_iter()
+        .next()
         .map(|(id, name)| (id, name.clone()))
         .or(removed.map(|id| (id, String::new())));
     let (id, name) = found.ok_or_else(|| {
@@ -206,7 +242,7 @@ fn account_items(auth: &AuthStore, events: &[AuditEvent]) -> Vec<AccessItem> {
             if is_root {
                 AccessGroup::Administrator
             } else {
-                AccessGroup::Other
+                AccessGroup::Account
             },
             is_recent(&name),
         )
@@ -217,14 +253,22 @@ fn account_items(auth: &AuthStore, events: &[AuditEvent]) -> Vec<AccessItem> {
         let keys: Vec<_> = role
             .key_permission
             .iter()
-            .map(|granted| granted.key.escape_ascii().to_string())
+            .map(|granted| {
+                let kind = granted.perm_type().as_str_name().to_lowercase();
+                let key = granted.key.escape_ascii();
+                match &granted.range_end[..] {
+                    [] => format!("{kind} \"{key}\""),
+                    [0] => format!("{kind} ALL KEYS from \"{key}\" on"),
+                    end => format!("{kind} from \"{key}\" to \"{}\"", end.escape_ascii()),
+                }
+            })
             .collect();
-        let detail = format!("permissions from these keys on: {}", keys.join(", "));
+        let detail = format!("permissions: {}", keys.join(", "));
         item(
             format!("role/{name}"),
             &role_fingerprint(role),
             detail,
-            AccessGroup::Other,
+            AccessGroup::Account,
             is_recent(&name),
         )
     });

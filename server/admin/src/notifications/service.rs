@@ -110,7 +110,13 @@ impl Service {
     /// Reads the channels from the settings. If they are invalid, the old ones stay.
     fn load_channels(&mut self) {
         let settings = self.admin.member.settings();
-        let channels = context::channels(&settings.view());
+        let view = settings.view();
+        // A drill must not alert the people who run the original.
+        let channels = if view.is_restore_drill() {
+            Ok(Channels::default())
+        } else {
+            context::channels(&view)
+        };
         let failure = channels.as_ref().err().map(ToString::to_string);
         settings.report_failure(NOTIFICATION_CHANNELS, failure);
         let Ok(channels) = channels else { return };

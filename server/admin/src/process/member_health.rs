@@ -41,6 +41,8 @@ pub(crate) struct MemberHealth {
     pub(crate) failovers: usize,
     /// True if a backup target is configured.
     pub(crate) has_backup_target: bool,
+    /// True if the setting `restore-drill` is on.
+    pub(crate) is_restore_drill: bool,
     /// Backup status, if this member takes the backups.
     pub(crate) backups: Option<BackupReport>,
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use kvorum_admin_api::base64;
 use kvorum_backup::{
-    BackupFile, BackupService, BackupTarget, CheckError, PlanError, RestorePoint, TargetError,
-    ViewPlan,
+    BackupError, BackupFile, BackupService, BackupTarget, CheckError, PlanError, RestorePoint,
+    Site, TargetError, TimelineId, ViewPlan,
 };
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::PreparedUpdate;
@@ -33,6 +33,7 @@ pub enum BackupRequest {
     Plan {
         unix_ms: Option<i64>,
         revision: Option<i64>,
+        timeline: Option<String>,
     },
     /// Reads a part of a file, as a [`FilePart`].
     Read { file: String, offset: u64 },
@@ -59,7 +60,12 @@ pub enum TestStep {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PlannedFiles {
-    /// Names of the snapshot and the change logs.
+    pub timeline: String,
+    /// Set if the requested point is not in the backups, and this is the last revision before it.
+    pub revision: Option<i64>,
+    /// Keys that decrypt the files. The other member may lack those of a cluster without a cluster key.
+    pub readers: kvorum_admin_api::Secret,
+    /// Names of the entries of the snapshot and the change logs.
     pub files: Vec<String>,
     /// Number of change logs at the start that precede the snapshot.
     pub earlier_files: usize,
@@ -83,14 +89,14 @@ pub(crate) enum BackupRequestError {
     #[error(transparent)]
     Plan(#[from] PlanError),
     #[error(transparent)]
+    Backup(#[from] BackupError),
+    #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
-    #[error(
-        "revisions {0} to {1} are missing from the backups: choose a point within a restorable range"
-    )]
-    Gap(i64, i64),
+    #[error("the backups do not contain that point; the last one before it is {0}")]
+    NotCovered(kvorum_backup::RestorablePoint),
     #[error("the backup target did not respond within {} s", .0.as_secs())]
     Timeout(Duration),
-    #[error("this member no longer takes the backups; try again")]
+    #[error("no running member can read the backups now; try again")]
     NotResponsible,
     #[error("invalid {0}")]
     Invalid(&'static str),
@@ -124,9 +130,20 @@ impl BackupRequest {
             Ok::<_, BackupRequestError>(match self {
                 Self::State => json!(service.state()),
                 Self::Snapshot => json!(service.request_snapshot()),
-                Self::Plan { unix_ms, revision } => {
-                    let point = restore_point(unix_ms, revision);
-                    json!(plan(&folder()?, point, handle.time().now_ms).await?)
+                Self::Plan {
+                    unix_ms,
+                    revision,
+                    timeline,
+                } => {
+                    let timeline = timeline.map(|id| id.parse()).transpose();
+                    let timeline = timeline.map_err(|_| BackupRequestError::Invalid("timeline"))?;
+                    let site = service.open_site(handle, folder()?).await?;
+                    json!(plan(
+                        &site,
+                        timeline,
+                        restore_point(unix_ms, revision),
+                        handle.time().now_ms
+                    )?)
                 }
                 Self::Read { file, offset } => json!(read(&folder()?, &file, offset).await?),
                 Self::Test { update, test, step } => {
@@ -145,29 +162,36 @@ pub fn restore_point(unix_ms: Option<i64>, revision: Option<i64>) -> RestorePoin
     point.unwrap_or(RestorePoint::Latest)
 }
 
-async fn plan(
-    folder: &BackupTarget,
+fn plan(
+    site: &Site,
+    timeline: Option<TimelineId>,
     point: RestorePoint,
     now_ms: i64,
 ) -> Result<PlannedFiles, BackupRequestError> {
-    let catalog = folder.list().await?;
-    let plan = match (catalog.plan(point), point) {
-        // No file is written while no key changes.
-        (Err(PlanError::AfterLastBackup(_)), RestorePoint::Time(unix_ms))
-            if unix_ms <= now_ms + CLOCK_TOLERANCE_MS =>
-        {
-            catalog.plan(RestorePoint::Latest)
+    let catalog = &site.catalog;
+    let (plan, revision) = match catalog.plan(timeline, point) {
+        Ok(plan) => (plan, None),
+        Err(error) => {
+            // No file is written while no key changes, so a time may lie after the last one.
+            let last = error.fallback().ok_or(error)?;
+            match point {
+                RestorePoint::Latest => {}
+                RestorePoint::Time(unix_ms) if unix_ms <= now_ms + CLOCK_TOLERANCE_MS => {}
+                _ => return Err(BackupRequestError::NotCovered(last)),
+            }
+            (
+                catalog.plan(Some(last.timeline), RestorePoint::Revision(last.revision))?,
+                Some(last.revision),
+            )
         }
-        (plan, _) => plan,
     };
 
-    let plan = plan.map_err(|error| match error {
-        PlanError::Gap { first, last } => BackupRequestError::Gap(first, last),
-        error => error.into(),
-    })?;
-    let plan = ViewPlan::new(&catalog, plan, point);
+    let plan = ViewPlan::new(catalog, plan);
     Ok(PlannedFiles {
-        files: plan.files().map(|file| file.to_string()).collect(),
+        timeline: plan.files.timeline.to_string(),
+        revision,
+        readers: kvorum_admin_api::Secret(site.readers.to_text().to_string()),
+        files: plan.entries().map(|entry| entry.to_string()).collect(),
         earlier_files: plan.earlier.len(),
         oldest_revision: plan.oldest_revision,
     })

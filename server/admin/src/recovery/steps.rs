@@ -95,42 +95,34 @@ pub(super) fn restore(
     let mut steps = stop_all(situation, host);
     steps.push(restore_step(situation, host, backup));
     steps.extend(start_and_grow(situation, host));
-    steps.push(manual_step(
-        "any member",
-        "Set up backups, notifications and the other cluster settings again, in the console or with `kvorum config set`. \
-         Backups do not contain them.",
-    ));
     steps
 }
 
 fn restore_step(situation: &Situation, host: Survivor<'_>, backup: &BackupReport) -> RecoveryStep {
     let shell = host.shell();
     let source = shell_quote(backup.folder.as_ref().unwrap_or(&backup.target));
-    let mut args = format!("restore --from {source}");
-    let mut notes = String::new();
+    let args =
+        format!("restore --from {source} --recovery-key \"$RECOVERY_KEY\" --original-is-gone");
+    let mut notes = " Set RECOVERY_KEY to the path of the recovery key, which this command must be able to read.".to_owned();
     let is_s3 = backup.target.starts_with("s3://");
     if is_s3 {
         notes += " First export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY and, if the bucket needs them, AWS_REGION \
                   and AWS_ENDPOINT_URL: the restore cannot read the cluster's settings.";
     }
-    if backup.is_encrypted {
-        notes += " The backup is encrypted: replace KEY_FILE with the path of its private key.";
-        args += " --private-key KEY_FILE";
+    if backup.is_last_known {
+        notes += " This host cannot read the backups: first copy or mount them from the backup member's host.";
     }
 
     let Some(flags) = shell.setting_flags() else {
         let text = format!(
             "Move the contents of {} aside. Then run `kvorum {args}` with this member's data directory, name and peer \
-             URLs, and with --pki-dir and the old pki directory if there is one.{notes}",
+             URLs.{notes}",
             shell.data_dir()
         );
         return host.step(text, Vec::new());
     };
 
     let old_dir = shell.old_dir(&situation.cluster_id);
-    if situation.has_ca {
-        args += &format!(" --pki-dir {}", shell_quote(&format!("{old_dir}/pki")));
-    }
     let variables: &[&str] = if is_s3 { &S3_VARIABLES } else { &[] };
     let mut commands = shell.move_data(&old_dir);
     commands.push(shell.kvorum_with(variables, &format!("{args} {flags}")));

@@ -12,10 +12,10 @@ use kvorum_storage::{ScratchTable, ScratchWriter, StorageError};
 use prost::Message as _;
 
 use super::{BackupView, KeyVersion, SUPERSEDED};
-use crate::catalog::{Catalog, RestorePlan, RestorePoint};
+use crate::catalog::{Catalog, RestorePlan};
 use crate::format::{
-    BackupFile, ChangeLog, ChangeLogError, Changes, DecryptionKeys, EncryptionError, decrypt,
-    decrypt_to,
+    BackupFile, ChangeLog, ChangeLogError, DecryptionKeys, Digest, EncryptionError, Entry,
+    EntryKind, decrypt, decrypt_to,
 };
 use crate::offline::temp_file;
 use crate::target::spool::check_free_space;
@@ -33,41 +33,44 @@ pub enum ViewError {
     Io(#[from] io::Error),
     #[error(transparent)]
     Snapshot(#[from] StorageError),
+    #[error("{0}: the file is corrupt, or was altered")]
+    Altered(String),
     #[error("{file}: {cause}")]
     Encryption {
-        file: BackupFile,
+        file: String,
         cause: EncryptionError,
     },
     #[error("{file}: {cause}")]
-    Changes {
-        file: BackupFile,
-        cause: ChangeLogError,
-    },
+    Changes { file: String, cause: ChangeLogError },
 }
 
 /// The files of a view, and the point at which to stop.
 #[derive(Clone, Debug)]
 pub struct ViewPlan {
     pub files: RestorePlan,
-    pub point: RestorePoint,
-    /// Oldest revision in the backups. Keys that were deleted by then cannot be restored, and are left out.
+    /// Oldest revision in the timeline. Keys that were deleted by then cannot be restored, and are left out.
     pub oldest_revision: i64,
     /// The last change logs before the snapshot. They have the deletions that a compaction removed from it.
-    pub earlier: Vec<Changes>,
+    pub earlier: Vec<Entry>,
 }
 
 impl ViewPlan {
-    /// Completes the result of [`Catalog::plan`] for `point`.
+    /// Completes the result of [`Catalog::plan`].
     #[must_use]
-    pub fn new(catalog: &Catalog, files: RestorePlan, point: RestorePoint) -> Self {
-        let oldest_revision = catalog
-            .ranges()
-            .first()
-            .map_or(0, |range| range.from_revision);
-        let is_earlier =
-            |file: &Changes| file.last > oldest_revision && file.first <= files.snapshot.revision;
-        let mut earlier: Vec<Changes> = catalog
-            .changes()
+    pub fn new(catalog: &Catalog, files: RestorePlan) -> Self {
+        let timelines = catalog.timelines();
+        let timeline = timelines.iter().find(|timeline| {
+            timeline.id == files.timeline && timeline.snapshots.contains(&files.snapshot)
+        });
+        let oldest_revision = timeline.map_or(0, |timeline| timeline.snapshots[0].revision);
+
+        let is_earlier = |file: &Entry| {
+            file.end.revision > oldest_revision && file.revision <= files.snapshot.revision
+        };
+        let changes = timeline
+            .into_iter()
+            .flat_map(|timeline| timeline.of_kind(EntryKind::Changes));
+        let mut earlier: Vec<Entry> = changes
             .rev()
             .filter(is_earlier)
             .take(EARLIER_FILES)
@@ -76,17 +79,20 @@ impl ViewPlan {
 
         Self {
             files,
-            point,
             oldest_revision,
             earlier,
         }
     }
 
+    /// Returns the entries of all files, in the order in which they are read.
+    pub fn entries(&self) -> impl Iterator<Item = Entry> {
+        std::iter::once(self.files.snapshot)
+            .chain(self.earlier.iter().chain(&self.files.changes).copied())
+    }
+
     /// Returns all files, in the order in which they are read.
     pub fn files(&self) -> impl Iterator<Item = BackupFile> {
-        let changes = self.earlier.iter().chain(&self.files.changes).copied();
-        std::iter::once(BackupFile::Snapshot(self.files.snapshot))
-            .chain(changes.map(BackupFile::Changes))
+        self.entries().map(|entry| entry.content())
     }
 }
 
@@ -137,36 +143,40 @@ fn download_snapshot(
 ) -> Result<File, ViewError> {
     let mut output = TempWriter::new(dir)?;
     let mut input = FileReader::new(source);
-    let file = BackupFile::Snapshot(plan.files.snapshot);
+    let file = plan.files.snapshot.content().to_string();
 
-    let decrypted = if file.is_encrypted() {
-        decrypt_to(&mut input, keys, &mut output)?
-    } else {
-        io::copy(&mut input, &mut output).map(|_| Ok(()))?
-    };
-    input.finish()?;
-
-    decrypted.map_err(|cause| ViewError::Encryption { file, cause })?;
+    let decrypted = decrypt_to(&mut input, keys, &mut output)?;
+    let digest = input.finish()?;
+    decrypted.map_err(|cause| ViewError::Encryption {
+        file: file.clone(),
+        cause,
+    })?;
+    if digest != plan.files.snapshot.digest {
+        return Err(ViewError::Altered(file));
+    }
     Ok(output.finish()?)
 }
 
 fn read_changes(
-    changes: Changes,
+    entry: Entry,
     keys: &DecryptionKeys,
     source: &mut dyn ViewSource,
 ) -> Result<ChangeLog, ViewError> {
-    let file = BackupFile::Changes(changes);
+    let file = entry.to_string();
     let mut content = Vec::new();
     while let Some(part) = source.next_part()? {
         content.extend_from_slice(&part);
     }
+    if Digest::of(&content) != entry.digest {
+        return Err(ViewError::Altered(file));
+    }
 
-    let content = if changes.is_encrypted {
-        decrypt(&content, keys).map_err(|cause| ViewError::Encryption { file, cause })?
-    } else {
-        content.into()
-    };
-    ChangeLog::decode(&content, changes).map_err(|cause| ViewError::Changes { file, cause })
+    let content = decrypt(&content, keys).map_err(|cause| ViewError::Encryption {
+        file: file.clone(),
+        cause,
+    })?;
+    ChangeLog::decode(&content, (entry.revision, entry.end.revision))
+        .map_err(|cause| ViewError::Changes { file, cause })
 }
 
 struct ViewWriter<'a, 'table, 'dir> {
@@ -188,7 +198,7 @@ impl ViewWriter<'_, '_, '_> {
             let log = match read_changes(*file, keys, source) {
                 Ok(log) => log,
                 Err(ViewError::Io(error)) => return Err(error),
-                // The view is correct without this file, which may need another key.
+                // The view is correct without this file.
                 Err(_) => continue,
             };
 
@@ -212,7 +222,7 @@ impl ViewWriter<'_, '_, '_> {
                 };
                 self.index.insert(&kv.key, &version.encode_to_vec())?;
             }
-            applied = applied.max(file.last);
+            applied = applied.max(file.end.revision);
         }
         Ok(())
     }
@@ -223,7 +233,7 @@ impl ViewWriter<'_, '_, '_> {
         plan: &ViewPlan,
         source: &dyn ViewSource,
     ) -> Result<(), StorageError> {
-        let name = BackupFile::Snapshot(plan.files.snapshot).to_string();
+        let name = plan.files.snapshot.content().to_string();
         let visit = |item| {
             let added = match item {
                 _ if source.is_canceled() => Err(io::Error::other("canceled")),
@@ -252,11 +262,11 @@ impl ViewWriter<'_, '_, '_> {
         while let Some(file) = files.next() {
             let log = read_changes(*file, keys, source)?;
             let end = match files.len() {
-                0 => plan.point.end_in(*file, &log),
-                _ => file.last,
+                0 => plan.files.point.end_in(*file, &log),
+                _ => file.end.revision,
             };
 
-            // Change logs may overlap each other and the snapshot.
+            // The first change log may overlap the snapshot.
             for record in log.records {
                 if record.revision.main > applied && record.revision.main <= end {
                     let kv = KeyValue::decode(record.kv).map_err(io::Error::from)?;
@@ -351,6 +361,7 @@ struct FileReader<'a> {
     source: &'a mut dyn ViewSource,
     part: Bytes,
     is_finished: bool,
+    digest: Digest,
     /// Kept for [`Self::finish`], because decryption would report a failed download as corruption.
     error: Option<io::Error>,
 }
@@ -361,20 +372,24 @@ impl<'a> FileReader<'a> {
             source,
             part: Bytes::new(),
             is_finished: false,
+            digest: Digest::new(),
             error: None,
         }
     }
 
-    /// Moves past the end of the file if all of it was read, and returns the error that ended it early, if any.
-    fn finish(mut self) -> io::Result<()> {
+    /// Moves past the end of the file if all of it was read, and returns its digest or the error that ended it early.
+    fn finish(mut self) -> io::Result<u128> {
         self.fill();
-        self.error.map_or(Ok(()), Err)
+        self.error.map_or(Ok(self.digest.finish()), Err)
     }
 
     fn fill(&mut self) {
         while self.part.is_empty() && !self.is_finished {
             match self.source.next_part() {
-                Ok(Some(part)) => self.part = part,
+                Ok(Some(part)) => {
+                    self.digest.update(&part);
+                    self.part = part;
+                }
                 ended => {
                     self.is_finished = true;
                     self.error = ended.err();

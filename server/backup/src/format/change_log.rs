@@ -6,14 +6,12 @@ use kvorum_core::backend::Record;
 use kvorum_proto::leasepb::Lease;
 use prost::Message;
 
-use super::file_name::Changes;
-
 const MAGIC: &[u8; 8] = b"kvorumC1";
 const HEADER_BYTES: usize = MAGIC.len() + 4;
 
 /// Changes of consecutive revisions.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ChangeLog {
+pub(crate) struct ChangeLog {
     /// Revision timestamps, oldest first.
     pub marks: Vec<Mark>,
     /// Leases of the changed keys, as they were when the file was written.
@@ -24,7 +22,7 @@ pub struct ChangeLog {
 
 /// The store revision observed at a given time.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Mark {
+pub(crate) struct Mark {
     #[prost(int64, tag = "1")]
     pub revision: i64,
     #[prost(int64, tag = "2")]
@@ -66,7 +64,7 @@ pub enum ChangeLogError {
 
 impl ChangeLog {
     #[must_use]
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let changes = self.records.iter().map(|record| Change {
             revision: record.revision.main,
             deleted: record.tombstone,
@@ -87,8 +85,8 @@ impl ChangeLog {
         file.freeze()
     }
 
-    /// Decodes a file and checks that it contains the revisions of `expected`.
-    pub fn decode(file: &Bytes, expected: Changes) -> Result<Self, ChangeLogError> {
+    /// Decodes a file and checks that it contains the revisions from `first` to `last`.
+    pub(crate) fn decode(file: &Bytes, (first, last): (i64, i64)) -> Result<Self, ChangeLogError> {
         let rest = file
             .strip_prefix(MAGIC)
             .ok_or(ChangeLogError::UnknownFormat)?;
@@ -119,7 +117,7 @@ impl ChangeLog {
 
         let bounds = [records.first(), records.last()]
             .map(|record| record.map(|record| record.revision.main));
-        if bounds != [Some(expected.first), Some(expected.last)] {
+        if bounds != [Some(first), Some(last)] {
             return Err(ChangeLogError::Misnamed);
         }
 
@@ -130,9 +128,18 @@ impl ChangeLog {
         })
     }
 
+    /// Returns the time by which the store had reached a revision of this file, in Unix milliseconds.
+    #[must_use]
+    pub(crate) fn time_of(&self, revision: i64) -> Option<i64> {
+        self.marks
+            .iter()
+            .find(|mark| mark.revision >= revision)
+            .map(|mark| mark.unix_ms)
+    }
+
     /// Returns the last revision known to exist at a given time, or 0 if that time precedes this file.
     #[must_use]
-    pub fn revision_at(&self, unix_ms: i64) -> i64 {
+    pub(crate) fn revision_at(&self, unix_ms: i64) -> i64 {
         let past = self.marks.iter().take_while(|mark| mark.unix_ms <= unix_ms);
         past.last().map_or(0, |mark| mark.revision)
     }
@@ -142,7 +149,7 @@ impl ChangeLog {
 mod tests {
     use super::*;
 
-    fn log() -> (ChangeLog, Changes) {
+    fn log() -> (ChangeLog, (i64, i64)) {
         let record = |main, sub, kv: &'static [u8]| Record {
             revision: Revision { main, sub },
             tombstone: sub == 1,
@@ -160,13 +167,7 @@ mod tests {
             records: vec![record(5, 0, b"a"), record(6, 0, b"b"), record(6, 1, b"c")],
         };
 
-        let name = Changes {
-            first: 5,
-            last: 6,
-            unix_ms: 2000,
-            is_encrypted: false,
-        };
-        (log, name)
+        (log, (5, 6))
     }
 
     #[test]
@@ -190,7 +191,7 @@ mod tests {
             }
         }
 
-        let other = Changes { last: 7, ..name };
+        let other = (5, 7);
         assert_eq!(
             ChangeLog::decode(&file, other),
             Err(ChangeLogError::Misnamed)

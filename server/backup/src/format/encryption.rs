@@ -8,7 +8,8 @@ use age::DecryptError;
 use age::stream::StreamWriter;
 use bytes::Bytes;
 
-pub use kvorum_pki::age_keys::{DecryptionKeys, KeyError, PrivateKey, PublicKey};
+pub(crate) use kvorum_pki::age_keys::PublicKey;
+pub use kvorum_pki::age_keys::{DecryptionKeys, PrivateKey};
 
 /// Size of a plaintext chunk in the age format.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -16,12 +17,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Error encrypting or decrypting a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncryptionError {
-    #[error("the backup is encrypted: specify the private key with --private-key FILE")]
-    NoKey,
-    #[error(
-        "the file is encrypted with a different key: use the private key for one of the backup-public-keys that were \
-         configured when it was saved"
-    )]
+    #[error("the file was encrypted for another recovery key")]
     WrongKey,
     #[error("not an age-encrypted file, or its header is corrupt")]
     UnknownFormat,
@@ -36,7 +32,7 @@ pub enum EncryptionError {
 }
 
 /// Streaming encryptor for one file.
-pub struct Encryptor {
+pub(crate) struct Encryptor {
     writer: StreamWriter<ChannelWriter>,
     /// `StreamWriter` gives no access to its output before it is finished, so the ciphertext comes through a channel.
     ciphertext: mpsc::Receiver<Vec<u8>>,
@@ -44,7 +40,7 @@ pub struct Encryptor {
 
 impl Encryptor {
     /// Starts a file that the private key of any of `public_keys` can decrypt. Fails if there are no keys.
-    pub fn new(public_keys: &[PublicKey]) -> Result<Self, EncryptionError> {
+    pub(crate) fn new(public_keys: &[PublicKey]) -> Result<Self, EncryptionError> {
         let recipients = public_keys.iter().map(PublicKey::as_recipient);
         let encryptor =
             age::Encryptor::with_recipients(recipients).map_err(|_| EncryptionError::Encrypt)?;
@@ -57,7 +53,7 @@ impl Encryptor {
     }
 
     /// Appends plaintext and returns the ciphertext produced so far, which may be empty.
-    pub fn update(&mut self, plaintext: &[u8]) -> Result<Bytes, EncryptionError> {
+    pub(crate) fn update(&mut self, plaintext: &[u8]) -> Result<Bytes, EncryptionError> {
         self.writer
             .write_all(plaintext)
             .map_err(|_| EncryptionError::Encrypt)?;
@@ -65,7 +61,7 @@ impl Encryptor {
     }
 
     /// Returns the remaining ciphertext.
-    pub fn finish(self) -> Result<Bytes, EncryptionError> {
+    pub(crate) fn finish(self) -> Result<Bytes, EncryptionError> {
         self.writer.finish().map_err(|_| EncryptionError::Encrypt)?;
         Ok(drain(&self.ciphertext))
     }
@@ -131,9 +127,6 @@ pub(crate) fn decrypt_to(
 /// Reads and authenticates the header, and returns a reader for the plaintext.
 fn open(input: impl Read, keys: &DecryptionKeys) -> Result<impl Read, EncryptionError> {
     let decryptor = age::Decryptor::new_buffered(BufReader::new(input)).map_err(header_error)?;
-    if keys.is_empty() {
-        return Err(EncryptionError::NoKey);
-    }
     decryptor.decrypt(keys.identities()).map_err(header_error)
 }
 

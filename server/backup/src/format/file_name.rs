@@ -1,94 +1,228 @@
-//! Backup file names. They encode everything needed to plan a restore, so a directory listing is sufficient.
+//! Backup file names. A name says where its file belongs, and authenticates itself and the content. A directory listing
+//! is therefore enough to verify the chain and to plan a restore.
 
 use std::fmt::{self, Display};
+use std::num::ParseIntError;
+use std::str::FromStr;
 
-use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, TimeZone, Utc};
+use kvorum_core::mvcc::HistoryPosition;
+use kvorum_pki::recovery_key::BackupKey;
+use ring::digest::{Context, SHA256};
 
-const SNAPSHOT: &str = "snapshot";
-const CHANGES: &str = "changes";
-const ACCESS: &str = "access";
-/// Suffix of encrypted files, by the convention of `age`.
-const ENCRYPTED: &str = ".age";
-const TIMESTAMP_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
+use super::time::{format_timestamp, parse_timestamp};
 
-/// Snapshot in etcd's format.
+/// Random ID of a timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Snapshot {
-    /// Store revision of the snapshot.
-    pub revision: i64,
-    /// Time at which the store had reached this revision, in Unix milliseconds.
-    pub unix_ms: i64,
-    /// Whether the snapshot and its verification marker are encrypted.
-    pub is_encrypted: bool,
+pub struct TimelineId(pub(crate) u32);
+
+impl Display for TimelineId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:08x}", self.0)
+    }
 }
 
-/// File with all changes in a range of revisions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Changes {
-    pub first: i64,
-    /// Last revision, inclusive.
-    pub last: i64,
-    /// Time at which the store had reached the last revision, in Unix milliseconds.
-    pub unix_ms: i64,
-    pub is_encrypted: bool,
+impl FromStr for TimelineId {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, ParseIntError> {
+        u32::from_str_radix(text, 16).map(Self)
+    }
 }
 
-/// File with all users, roles, certificates and revocations at one point in time.
+/// What an entry adds to its timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Access {
-    /// Applied log index. Orders the files, as these changes have no revision and clocks may be wrong.
-    pub index: u64,
-    /// Store revision when the file was written.
-    pub revision: i64,
-    /// Time of writing, in Unix milliseconds.
-    pub unix_ms: i64,
-    pub is_encrypted: bool,
+pub(crate) enum EntryKind {
+    /// All changes of the keys from `revision` to the entry's end.
+    Changes,
+    /// Users, roles, CA, settings and cluster key.
+    State,
+    /// Empty file which states that the [`SnapshotFile`] at `revision` was read back and matched the store.
+    Snapshot,
+    /// List of the files that were written with earlier recovery keys, and the keys that read them.
+    Handover,
 }
 
-/// A backup file. The names of encrypted files end in `.age`.
+impl EntryKind {
+    const ALL: [Self; 4] = [Self::Changes, Self::State, Self::Snapshot, Self::Handover];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Changes => "changes",
+            Self::State => "state",
+            Self::Snapshot => "snapshot",
+            Self::Handover => "handover",
+        }
+    }
+}
+
+/// File in the chain of a timeline: `ORDER-TIMELINE-KIND-REVISION-END-TIME-HISTORY-PARENT-DIGEST-TAG`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Entry {
+    /// Orders all entries of a site even if clocks are wrong: the writer's time in Unix milliseconds, but greater than
+    /// that of every entry it has seen.
+    pub(crate) order: i64,
+    pub(crate) timeline: TimelineId,
+    pub(crate) kind: EntryKind,
+    /// See [`EntryKind`]; otherwise the revision of `end`.
+    pub(crate) revision: i64,
+    /// Time at which the cluster had the entry's content, in Unix milliseconds.
+    pub(crate) unix_ms: i64,
+    /// Position up to which the timeline has all changes, including this entry.
+    pub(crate) end: HistoryPosition,
+    /// [`link`](Self::link) of the preceding entry; 0 for the first.
+    pub(crate) parent: u64,
+    /// Digest of the encrypted content.
+    pub(crate) digest: u128,
+    /// Authenticates the other fields.
+    pub(crate) tag: u128,
+}
+
+fn truncate(hash: &[u8]) -> u128 {
+    u128::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes"))
+}
+
+/// Computes the digest of a file: SHA-256, truncated to 128 bits. Replacing a file takes a second preimage.
+#[derive(Clone)]
+pub(crate) struct Digest(Context);
+
+impl Digest {
+    pub(crate) fn new() -> Self {
+        Self(Context::new(&SHA256))
+    }
+
+    pub(crate) fn of(content: &[u8]) -> u128 {
+        truncate(ring::digest::digest(&SHA256, content).as_ref())
+    }
+
+    pub(crate) fn update(&mut self, part: &[u8]) {
+        self.0.update(part);
+    }
+
+    pub(crate) fn finish(self) -> u128 {
+        truncate(self.0.finish().as_ref())
+    }
+}
+
+impl Entry {
+    /// Returns the entry with the tag for the folder `site`. Sites may share a key, but not their files.
+    pub(crate) fn signed(self, key: &BackupKey, site: &str) -> Self {
+        let message = format!("{site}/{}", Self { tag: 0, ..self });
+        Self {
+            tag: truncate(key.tag(message.as_bytes()).as_ref()),
+            ..self
+        }
+    }
+
+    /// Returns the value by which the next entry refers to this one.
+    pub(crate) const fn link(&self) -> u64 {
+        (self.tag >> 64) as u64
+    }
+
+    /// Returns the digest by which a handover lists this entry.
+    pub(crate) fn name_digest(&self) -> u128 {
+        Digest::of(self.to_string().as_bytes())
+    }
+
+    /// Returns the file whose digest this entry has.
+    #[must_use]
+    pub const fn content(&self) -> BackupFile {
+        match self.kind {
+            EntryKind::Snapshot => BackupFile::Snapshot(self.snapshot_file()),
+            _ => BackupFile::Entry(*self),
+        }
+    }
+
+    pub(crate) const fn snapshot_file(&self) -> SnapshotFile {
+        SnapshotFile {
+            revision: self.revision,
+            unix_ms: self.unix_ms,
+        }
+    }
+}
+
+impl Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            order,
+            timeline,
+            kind,
+            revision,
+            end,
+            parent,
+            digest,
+            tag,
+            ..
+        } = self;
+        let time = format_timestamp(self.unix_ms);
+        let extension = if *kind == EntryKind::Snapshot {
+            "verified"
+        } else {
+            "age"
+        };
+        write!(
+            f,
+            "{order:013}-{timeline}-{}-{revision}-{}-{time}-{:016x}-{parent:016x}-{digest:032x}-{tag:032x}.{extension}",
+            kind.name(),
+            end.revision,
+            end.digest,
+        )
+    }
+}
+
+/// Encrypted snapshot in etcd's format: `snapshot-REVISION-TIME.db.age`. It counts only once an entry has its digest, so
+/// the chain continues during a long upload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SnapshotFile {
+    pub(crate) revision: i64,
+    /// Time at which the store had this revision, in Unix milliseconds.
+    pub(crate) unix_ms: i64,
+}
+
+/// A file in the folder of a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackupFile {
-    /// `snapshot-REVISION-TIME.db`
-    Snapshot(Snapshot),
-    /// `snapshot-REVISION-TIME.verified`: marks a snapshot that was read back and matched the store's hash.
-    Verified(Snapshot),
-    /// `changes-FIRST-LAST-TIME.delta`
-    Changes(Changes),
-    /// `access-INDEX-REVISION-TIME.state`
-    Access(Access),
+    Entry(Entry),
+    Snapshot(SnapshotFile),
 }
 
 impl BackupFile {
-    /// Parses a file name. Returns `None` if it is not the name of a backup file.
+    /// Parses a file name, without authenticating it. Returns `None` if it is not the name of a backup file.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        let plain = name.strip_suffix(ENCRYPTED);
-        let is_encrypted = plain.is_some();
-        let (stem, extension) = plain.unwrap_or(name).rsplit_once('.')?;
-        let parts: Vec<&str> = stem.split('-').collect();
-        let file = match parts[..] {
-            [SNAPSHOT, revision, time] => {
-                let snapshot = Snapshot {
-                    revision: revision.parse().ok()?,
-                    unix_ms: parse_timestamp(time)?,
-                    is_encrypted,
-                };
-                match extension {
-                    "db" => Self::Snapshot(snapshot),
-                    _ => Self::Verified(snapshot),
-                }
-            }
-            [CHANGES, first, last, time] => Self::Changes(Changes {
-                first: first.parse().ok()?,
-                last: last.parse().ok()?,
-                unix_ms: parse_timestamp(time)?,
-                is_encrypted,
-            }),
-            [ACCESS, index, revision, time] => Self::Access(Access {
-                index: index.parse().ok()?,
+        let (stem, _) = name
+            .strip_suffix(".db.age")
+            .map_or(name.rsplit_once('.'), |stem| Some((stem, "")))?;
+        let file = match stem.split('-').collect::<Vec<_>>()[..] {
+            ["snapshot", revision, time] => Self::Snapshot(SnapshotFile {
                 revision: revision.parse().ok()?,
                 unix_ms: parse_timestamp(time)?,
-                is_encrypted,
+            }),
+            [
+                order,
+                timeline,
+                kind,
+                revision,
+                end,
+                time,
+                history,
+                parent,
+                digest,
+                tag,
+            ] => Self::Entry(Entry {
+                order: order.parse().ok()?,
+                timeline: timeline.parse().ok()?,
+                kind: EntryKind::ALL
+                    .into_iter()
+                    .find(|known| known.name() == kind)?,
+                revision: revision.parse().ok()?,
+                unix_ms: parse_timestamp(time)?,
+                end: HistoryPosition {
+                    revision: end.parse().ok()?,
+                    digest: u64::from_str_radix(history, 16).ok()?,
+                },
+                parent: u64::from_str_radix(parent, 16).ok()?,
+                digest: u128::from_str_radix(digest, 16).ok()?,
+                tag: u128::from_str_radix(tag, 16).ok()?,
             }),
             _ => return None,
         };
@@ -97,187 +231,27 @@ impl BackupFile {
         (file.to_string() == name).then_some(file)
     }
 
-    /// Returns `true` for the name of a file that only a development build writes. Its snapshots have today's names,
-    /// because they have etcd's format and restore like any other.
+    /// Returns `true` for the name of a file that only a development build writes.
     pub(crate) fn is_development_name(name: &str) -> bool {
-        const EXTENSIONS: [(&str, &str); 3] = [
-            (".proven", ".verified"),
-            (".log", ".delta"),
-            (".rows", ".state"),
-        ];
-
-        EXTENSIONS.iter().any(|(old, current)| {
-            name.contains(old) && Self::parse(&name.replace(old, current)).is_some()
-        })
-    }
-
-    #[must_use]
-    pub const fn is_encrypted(&self) -> bool {
-        match self {
-            Self::Snapshot(file) | Self::Verified(file) => file.is_encrypted,
-            Self::Changes(file) => file.is_encrypted,
-            Self::Access(file) => file.is_encrypted,
-        }
+        let is_kind = ["snapshot-0", "changes-0", "access-0"]
+            .iter()
+            .any(|start| name.starts_with(start));
+        is_kind && !name.contains('#') && Self::parse(name).is_none()
     }
 }
 
 impl Display for BackupFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Snapshot(file) => write_snapshot(f, file, "db"),
-            Self::Verified(file) => write_snapshot(f, file, "verified"),
-            Self::Changes(file) => {
-                let time = format_timestamp(file.unix_ms);
+            Self::Entry(entry) => entry.fmt(f),
+            Self::Snapshot(file) => {
                 write!(
                     f,
-                    "{CHANGES}-{:019}-{:019}-{time}.delta",
-                    file.first, file.last
+                    "snapshot-{}-{}.db.age",
+                    file.revision,
+                    format_timestamp(file.unix_ms)
                 )
             }
-            Self::Access(file) => {
-                let time = format_timestamp(file.unix_ms);
-                write!(
-                    f,
-                    "{ACCESS}-{:020}-{:019}-{time}.state",
-                    file.index, file.revision
-                )
-            }
-        }?;
-        f.write_str(if self.is_encrypted() { ENCRYPTED } else { "" })
-    }
-}
-
-fn write_snapshot(f: &mut fmt::Formatter<'_>, snapshot: &Snapshot, extension: &str) -> fmt::Result {
-    let time = format_timestamp(snapshot.unix_ms);
-    write!(f, "{SNAPSHOT}-{:019}-{time}.{extension}", snapshot.revision)
-}
-
-fn format_timestamp(unix_ms: i64) -> String {
-    utc(unix_ms).format(TIMESTAMP_FORMAT).to_string()
-}
-
-fn parse_timestamp(text: &str) -> Option<i64> {
-    let time = NaiveDateTime::parse_from_str(text, TIMESTAMP_FORMAT).ok()?;
-    Some(time.and_utc().timestamp_millis())
-}
-
-fn utc(unix_ms: i64) -> DateTime<Utc> {
-    DateTime::from_timestamp_millis(unix_ms).unwrap_or_default()
-}
-
-/// Formats a time for display, in UTC with second precision.
-#[must_use]
-pub fn format_time(unix_ms: i64) -> String {
-    utc(unix_ms).format("%Y-%m-%d %H:%M:%SZ").to_string()
-}
-
-/// Error returned by [`parse_time`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ParseTimeError {
-    #[error("expected a time such as 2026-12-01 14:05, followed by Z for UTC")]
-    InvalidFormat,
-    /// The time falls into a daylight saving gap.
-    #[error("this time does not exist in the local time zone")]
-    Nonexistent,
-}
-
-/// Parses a time such as `2026-12-01 14:05` into Unix milliseconds. The local time zone applies unless the text ends in
-/// `Z` or an offset such as `+02:00`.
-pub fn parse_time(text: &str) -> Result<i64, ParseTimeError> {
-    let text = text.trim().replace('T', " ");
-    let with_zone = ["%Y-%m-%d %H:%M:%S%.f%#z", "%Y-%m-%d %H:%M%#z"];
-    let zoned = text.replace('Z', "+00:00");
-    let zoned = with_zone
-        .iter()
-        .find_map(|format| DateTime::parse_from_str(&zoned, format).ok());
-    if let Some(time) = zoned {
-        return Ok(time.timestamp_millis());
-    }
-
-    let local = ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"];
-    let local = local
-        .iter()
-        .find_map(|format| NaiveDateTime::parse_from_str(&text, format).ok())
-        .or_else(|| {
-            let day = NaiveDate::parse_from_str(&text, "%Y-%m-%d").ok()?;
-            day.and_hms_opt(0, 0, 0)
-        })
-        .ok_or(ParseTimeError::InvalidFormat)?;
-
-    // A local time is ambiguous when daylight saving time ends; use the earlier one.
-    let time = Local.from_local_datetime(&local).earliest();
-    let time = time.ok_or(ParseTimeError::Nonexistent)?;
-    Ok(time.timestamp_millis())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn file_names_round_trip() {
-        for is_encrypted in [false, true] {
-            let snapshot = Snapshot {
-                revision: 12,
-                unix_ms: 1_796_133_900_250,
-                is_encrypted,
-            };
-            let changes = Changes {
-                first: 13,
-                last: i64::MAX,
-                unix_ms: 0,
-                is_encrypted,
-            };
-
-            for file in [
-                BackupFile::Snapshot(snapshot),
-                BackupFile::Verified(snapshot),
-                BackupFile::Changes(changes),
-            ] {
-                assert_eq!(BackupFile::parse(&file.to_string()), Some(file));
-            }
-
-            let name = BackupFile::Snapshot(snapshot).to_string();
-            let end = if is_encrypted { "db.age" } else { "db" };
-            assert_eq!(
-                name,
-                format!("snapshot-0000000000000000012-20261201T140500.250Z.{end}")
-            );
-
-            for other in [
-                &name.replace("000012", "12"),
-                &name.replace(".db", ".part"),
-                &format!("{name}.age.age"),
-                "x",
-            ] {
-                assert_eq!(BackupFile::parse(other), None, "{other}");
-            }
-        }
-    }
-
-    #[test]
-    fn parses_times_with_and_without_zone() {
-        let utc = 1_796_133_900_000;
-        for text in [
-            "2026-12-01 14:05Z",
-            "2026-12-01T16:05:00+02:00",
-            "2026-12-01 14:05:00.000Z",
-        ] {
-            assert_eq!(parse_time(text), Ok(utc), "{text}");
-        }
-
-        assert_eq!(format_time(utc), "2026-12-01 14:05:00Z");
-        let local = parse_time("2026-12-01 14:05").expect("a time");
-        assert!((local - utc).abs() <= 14 * 3_600_000);
-
-        for bad in [
-            "",
-            "14:05",
-            "yesterday",
-            "2026-13-01 14:05",
-            "2026-12-01 25:00Z",
-        ] {
-            assert!(parse_time(bad).is_err(), "{bad}");
         }
     }
 }

@@ -1,53 +1,33 @@
-//! Users, roles and certificates in a restore from continuous backups.
+//! Users, roles, the CA and the settings in a restore.
 //!
-//! Users and roles are restored as of the restore point. The CA state is always the latest known one: a certificate
-//! revoked later must not become valid again, and one issued later is valid anyway and must be listed.
+//! Users and roles are restored as of the restore point. The CA and the settings are always the latest known ones: a
+//! certificate revoked later must not become valid again, and backups must go where they went last.
 
-use bytes::Bytes;
 use kvorum_core::auth::AuthStore;
-use kvorum_core::ca::CaState;
-use kvorum_member::AccessRows;
+use kvorum_member::{SiteState, StateRows};
 use kvorum_proto::authpb::Permission;
 
-/// Access control state that was backed up separately from the snapshot.
+/// State that was backed up separately from the snapshot.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct LaterAccess {
     /// Last state at or before the restore point, if any.
-    pub(super) at_restore_point: Option<AccessRows>,
-    pub(super) latest: AccessRows,
+    pub(super) at_restore_point: Option<StateRows>,
+    pub(super) latest: StateRows,
 }
 
 impl LaterAccess {
-    /// Overrides the snapshot's state. Returns a description of each later-removed access right that the restore
-    /// revives.
-    pub(super) fn apply(&self, auth: &mut AuthStore, ca: &mut CaState) -> Vec<String> {
-        let at_restore_point = self.at_restore_point.as_deref().map(|rows| decode(rows).0);
+    /// Overrides the snapshot's users and roles. Returns a description of each later-removed access right that the
+    /// restore revives.
+    pub(super) fn apply(&self, auth: &mut AuthStore) -> Vec<String> {
+        let at_restore_point = self
+            .at_restore_point
+            .as_deref()
+            .map(|rows| SiteState::decode(rows).auth);
         if let Some(later) = at_restore_point.filter(|store| store.revision() >= auth.revision()) {
             *auth = later;
         }
-
-        let (latest_auth, latest_ca) = decode(&self.latest);
-        if latest_ca.is_initialized() {
-            *ca = latest_ca;
-        }
-
-        if latest_auth.revision() >= auth.revision() {
-            removed_later(auth, &latest_auth)
-        } else {
-            Vec::new()
-        }
+        removed_later(auth, &SiteState::decode(&self.latest).auth)
     }
-}
-
-fn decode(rows: &[(String, Bytes)]) -> (AuthStore, CaState) {
-    let mut auth = AuthStore::default();
-    let mut ca = CaState::default();
-    for (key, value) in rows {
-        if !auth.restore(key, value) {
-            ca.restore(key, value);
-        }
-    }
-    (auth, ca)
 }
 
 /// Describes the access that `restored` grants and `latest` does not.

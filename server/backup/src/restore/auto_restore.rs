@@ -5,33 +5,34 @@
 //!
 //! | Path | Content |
 //! |---|---|
-//! | `backup/source` | name of the cluster's folder in the backup target; exists only while there is one member |
-//! | `backup/settings` | copy of the cluster settings, which backups omit |
+//! | `backup/source` | the site's folder in the backup target and the sealed backup key; exists only while there is one member |
 //! | `corrupt/restoring/` | restore in progress; discarded after a crash |
 //! | `corrupt/restored/` | complete restore, whose files are being swapped in; resumed after a crash |
 //! | `corrupt/` | the corrupt files |
 //! | `data-loss` | what was lost; shown by `kvorum status` until the file is removed |
 
-mod settings_copy;
-
-pub use settings_copy::keep_settings;
-
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use bytes::Bytes;
 use kvorum_member::data_loss::FILE as REPORT;
+use kvorum_member::internals::saved_cluster_key;
 use kvorum_pki::secret_files;
 use kvorum_storage::data_dir::IDENTITY;
 use rustix::fs::{FlockOperation, flock};
 use tracing::warn;
 
-use super::point_in_time::{RestoreError, plan, restore_from};
-use super::snapshot::{PKI, RestoreOptions};
-use crate::catalog::{Catalog, PlanError, RestorePoint};
-use crate::format::{BackupFile, ChangeLog, DecryptionKeys, format_time};
+use super::options::{PKI, RestoreOptions, SiteOptions};
+use super::point_in_time::{PreparedRestore, RestoreError, runtime};
+use super::snapshot::RestoredMember;
+use crate::catalog::{RestorablePoint, RestorePoint};
+use crate::keys::MemberKeys;
+use crate::offline::rejected;
+use crate::site::Site;
 use crate::target::BackupTarget;
-use crate::target::spool::{DIRECTORY, Spool};
+use crate::target::spool::DIRECTORY;
 
 const SOURCE: &str = "source";
 const CORRUPT: &str = "corrupt";
@@ -42,101 +43,96 @@ const REPLACED: [&str; 4] = ["log", "state.redb", IDENTITY, REPORT];
 /// Added to the revision, so that no revision is reused and watchers notice the gap.
 const REVISION_BUMP: i64 = 1_000_000_000;
 
-/// Returns the backup folder to restore from. It is recorded only while the cluster has a single member.
-pub fn source(data_dir: &Path) -> Option<String> {
-    fs::read_to_string(data_dir.join(DIRECTORY).join(SOURCE)).ok()
+/// What a member needs to read its backups while its state store is corrupt.
+#[derive(Debug)]
+pub struct Source {
+    /// Name of the site's folder.
+    pub(crate) site: String,
+    /// Result of `MemberKeys::save`.
+    pub(crate) key: Bytes,
 }
 
-/// Records the backup folder of a single-member cluster. Pass `None` once there are more members.
-pub(crate) fn set_source(data_dir: &Path, folder: Option<&str>) -> io::Result<()> {
+/// Returns the backups to restore from. They are recorded only while the cluster has a single member.
+pub fn source(data_dir: &Path) -> Option<Source> {
+    let content = Bytes::from(fs::read(data_dir.join(DIRECTORY).join(SOURCE)).ok()?);
+    let end = content.iter().position(|byte| *byte == b'\n')?;
+    Some(Source {
+        site: String::from_utf8(content[..end].to_vec()).ok()?,
+        key: content.slice(end + 1..),
+    })
+}
+
+/// Records the backups of a single-member cluster. Pass `None` once there are more members.
+pub(crate) fn set_source(data_dir: &Path, source: Option<&Source>) -> io::Result<()> {
     let dir = data_dir.join(DIRECTORY);
-    let path = data_dir.join(DIRECTORY).join(SOURCE);
-    match folder {
-        _ if fs::read_to_string(&path).ok().as_deref() == folder => return Ok(()),
-        Some(folder) => {
+    let path = dir.join(SOURCE);
+    match source {
+        Some(Source { site, key }) => {
             fs::create_dir_all(&dir)?;
-            write_synced(&path.with_extension("new"), folder)?;
+            write_synced(
+                &path.with_extension("new"),
+                &[site.as_bytes(), b"\n", key].concat(),
+            )?;
             fs::rename(path.with_extension("new"), &path)?;
         }
+        None if !path.exists() => return Ok(()),
         None => fs::remove_file(&path)?,
     }
 
     sync(&dir)
 }
 
-/// Restores the latest verified state of the member described by `options` into a staging directory, for [`swap_in`].
-/// The member's own files are not changed. `reason` is the corruption to log.
+/// Restores the last intact state of the member described by `options` into a staging directory, for [`swap_in`]. The
+/// member's own files are not changed. `reason` is the corruption to log.
 pub fn restore(
     options: RestoreOptions,
     location: &str,
-    source: &str,
+    source: &Source,
     reason: &str,
 ) -> Result<(), RestoreError> {
     let data_dir = &options.data_dir.clone();
     let staging = data_dir.join(RESTORING);
     let _lock = lock(data_dir)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    let folder = BackupTarget::open(location)?.cluster(source);
-    let spool = Spool::open(data_dir, source.split('-').next().unwrap_or_default());
 
-    let catalog = runtime.block_on(async {
-        folder.check_exists().await?;
-        // Upload the spooled changes first. They have not been verified, so skip any that fail to decode.
-        for file in spool.changes() {
-            if let Some(content) = spool
-                .read(file)
-                .ok()
-                .filter(|content| ChangeLog::decode(content, file).is_ok())
-            {
-                folder.put(BackupFile::Changes(file), content).await?;
-            }
-        }
-
-        folder.list().await.map(drop_unverified)
-    })?;
-
-    let point = match catalog.plan(RestorePoint::Latest) {
-        Err(PlanError::Gap { first, .. }) => RestorePoint::Revision(first - 1),
-        _ => RestorePoint::Latest,
-    };
-    let plan = plan(&catalog, &folder, point)?;
-
-    remove(&staging)?;
     let pki = data_dir.join(PKI);
+    let pki_dir = pki.join(secret_files::DOMAIN).exists().then_some(pki);
+    let cluster_key = pki_dir
+        .as_deref()
+        .map(|dir| saved_cluster_key(dir, None))
+        .transpose();
+    let cluster_key = cluster_key.map_err(|error| rejected(error.to_string()))?;
+    let keys = MemberKeys::load(&source.key, cluster_key)
+        .ok_or_else(|| rejected("backup/source is corrupt"))?;
+
+    let folder = BackupTarget::open(location)?.folder(&source.site);
+    let site = runtime()?.block_on(async {
+        folder.check_exists().await?;
+        Site::open(folder, &keys.backup_key, keys.readers()).await
+    })?;
     let options = RestoreOptions {
         data_dir: staging.clone(),
-        // A new cluster ID gives the backups a new folder.
         token: format!(
-            "restored from {source} at {:?}",
+            "restored from {} at {:?}",
+            source.site,
             std::time::SystemTime::now()
         ),
         bump_revision: REVISION_BUMP,
-        pki_dir: pki.join(secret_files::DOMAIN).exists().then_some(pki),
+        pki_dir,
+        site: Some(SiteOptions {
+            recovery_key: None,
+            is_drill: false,
+        }),
         ..options
     };
+    let (reached, restored) = restore_last_intact(site, &options)?;
 
-    let keys = DecryptionKeys::default();
-    let restored = restore_from(&runtime, &catalog, folder, point, &keys, options)?.member;
-
-    let snapshot = (plan.snapshot.revision, plan.snapshot.unix_ms);
-    let (revision, saved_ms) = plan
-        .changes
-        .last()
-        .map_or(snapshot, |file| (file.last, file.unix_ms));
-    let lost = match spool.marks().last().map(|mark| mark.revision - revision) {
-        Some(count @ 1..) => format!("At least {count} later revisions are lost"),
-        _ => "Any later writes are lost".to_owned(),
-    };
     let report = format!(
-        "The data was corrupt and has been restored to revision {revision} of {}. {lost}. Revisions continue at {}. The \
-         corrupt files are in {}.",
-        format_time(saved_ms),
+        "The data was corrupt and has been restored to {reached}. Any later writes are lost. Revisions continue at {}. \
+         The corrupt files are in {}.",
         restored.revision,
         data_dir.join(CORRUPT).display()
     );
-    write_synced(&staging.join(REPORT), &report)?;
+    write_synced(&staging.join(REPORT), report.as_bytes())?;
     sync(&staging)?;
 
     fs::rename(&staging, data_dir.join(RESTORED))?;
@@ -145,15 +141,32 @@ pub fn restore(
     Ok(())
 }
 
-/// Drops trailing unverified snapshots, such as one left by a crash during a backup.
-fn drop_unverified(mut catalog: Catalog) -> Catalog {
-    while let Some(last) = catalog
-        .last_snapshot()
-        .filter(|last| Some(*last) != catalog.last_verified(i64::MAX))
-    {
-        catalog.remove(BackupFile::Snapshot(last));
+/// Goes back past each file that turns out to be corrupt, as no one is there to choose a point.
+fn restore_last_intact(
+    mut site: Site,
+    options: &RestoreOptions,
+) -> Result<(RestorablePoint, RestoredMember), RestoreError> {
+    loop {
+        remove(&options.data_dir)?;
+        let last = site.catalog.last_restorable();
+        let point = last.map_or(RestorePoint::Latest, |last| {
+            RestorePoint::Revision(last.revision)
+        });
+
+        let prepared = PreparedRestore::new(
+            runtime()?,
+            site.clone(),
+            last.map(|last| last.timeline),
+            point,
+        );
+        match prepared.and_then(|prepared| Ok((prepared.reached, prepared.run(options.clone())?))) {
+            Err(RestoreError::Altered { location, file, .. }) => {
+                warn!(location, "skipping a corrupt backup file");
+                site.catalog.remove(*file);
+            }
+            restored => return restored,
+        }
     }
-    catalog
 }
 
 /// Replaces the member's files with those of a completed restore, if there is one. Safe to repeat after a crash.
@@ -207,9 +220,14 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-fn write_synced(path: &Path, text: &str) -> io::Result<()> {
-    let mut file = File::create(path)?;
-    file.write_all(text.as_bytes())?;
+fn write_synced(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)?;
+    file.write_all(content)?;
     file.sync_all()
 }
 

@@ -6,14 +6,17 @@
 mod access_control;
 pub mod auto_restore;
 mod initial_cluster;
+mod options;
 mod point_in_time;
+mod site_state;
 mod snapshot;
 mod snapshot_copy;
 
 pub use kvorum_storage::data_dir::{RESTORING, is_own_entry, reject_development_build};
 
 pub use initial_cluster::{InitialCluster, parse_initial_cluster};
-pub use point_in_time::{RestoreError, RestoredCluster, restore_backup};
+pub use options::{RestoreOptions, SiteOptions};
+pub use point_in_time::{PreparedRestore, RestoreError, restore_snapshot_file};
 pub(crate) use snapshot::import_database;
-pub use snapshot::{RestoreOptions, RestoredMember, check_empty, restore};
+pub use snapshot::{RestoredMember, check_empty, restore};
 pub use snapshot_copy::SnapshotCopy;

@@ -1,17 +1,25 @@
-//! Point-in-time restore from a backup target.
+//! Point-in-time restore from a backup target. It gives a state that one timeline had, or fails.
 
-use std::cmp::Reverse;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 
+use kvorum_member::SiteState;
+use kvorum_pki::recovery_key::RecoveryKey;
+use kvorum_proto::kvorumpb::cluster_setting::Value;
 use tokio::runtime::{Builder, Runtime};
 
 use super::access_control::LaterAccess;
-use super::snapshot::{LaterChanges, RestoreOptions, RestoredMember, restore_with};
+use super::options::RestoreOptions;
+use super::snapshot::{LaterChanges, RestoredMember, restore, restore_with};
 use super::snapshot_copy::SnapshotCopy;
-use crate::catalog::{Catalog, PlanError, RestorePlan, RestorePoint};
-use crate::format::{BackupFile, DecryptionKeys, EncryptionError, Snapshot, format_time};
+use crate::catalog::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
+use crate::format::{
+    BackupFile, DecryptionKeys, EncryptionError, Entry, TimelineId, decrypt_to, format_time,
+};
 use crate::offline::OfflineError;
-use crate::target::{BackupTarget, TargetError};
+use crate::site::Site;
+use crate::target::{BackupTarget, SITE_PREFIX, TargetError};
 
 /// Error restoring from a backup target.
 #[derive(Debug, thiserror::Error)]
@@ -22,206 +30,320 @@ pub enum RestoreError {
     Target(#[from] TargetError),
     #[error(transparent)]
     Offline(#[from] OfflineError),
+    #[error("failed to decrypt the snapshot: {0}")]
+    Encryption(#[from] EncryptionError),
     #[error("{location}: {cause}")]
     Plan { location: String, cause: PlanError },
-    #[error("{0}: no kvorum backups found")]
+    #[error("{0}: no kvorum backups found; the name of a site's folder must be unchanged")]
     NoBackups(String),
-    /// `choices` has one `--from` argument per cluster, most recent first.
-    #[error("{location} contains backups of {} clusters; choose one:\n  {}", choices.len(), choices.join("\n  "))]
-    MultipleClusters {
+    #[error("{0}: none of the backups was written for this recovery key")]
+    WrongKey(String),
+    /// `choices` has one `--from` argument per site.
+    #[error("{location} contains backups of {} sites; choose one:\n  {}", choices.len(), choices.join("\n  "))]
+    MultipleSites {
         location: String,
         choices: Vec<String>,
     },
+    /// `last` is the last point that does not need the file.
     #[error(
-        "{0}\nNothing was restored. If this snapshot is corrupt, move it away to use the previous one."
+        "{location}: the file is corrupt, or was altered\nNothing was restored. Move the file away. {}",
+        last.map_or("No other backup is complete".to_owned(), RestorablePoint::advice)
     )]
-    Snapshot(OfflineError),
-    #[error(
-        "{cause}\nNothing was restored. To restore the state before this file, use --to-revision {previous_revision}"
-    )]
-    ChangeLog {
-        cause: TargetError,
-        previous_revision: i64,
+    Altered {
+        location: String,
+        file: Box<BackupFile>,
+        last: Option<RestorablePoint>,
     },
-    #[error(
-        "{0}\nNothing was restored. If this file is corrupt, move it away to use the previous one, which lacks later \
-         revocations."
-    )]
-    AccessFile(TargetError),
 }
 
-/// Result of a point-in-time restore.
-pub struct RestoredCluster {
-    /// Folder that the backups were read from.
-    pub folder: BackupTarget,
-    /// Base snapshot.
-    pub snapshot: Snapshot,
-    /// If `false`, users, roles and revocations come from the snapshot only.
-    pub has_access_files: bool,
-    pub member: RestoredMember,
+/// A restore whose files are selected and authenticated. Nothing has been written yet.
+#[derive(Debug)]
+pub struct PreparedRestore {
+    runtime: Runtime,
+    site: Site,
+    plan: RestorePlan,
+    access: LaterAccess,
+    /// The point that the restore reaches.
+    pub reached: RestorablePoint,
+    /// The last point in the backups, if the restore leaves out changes up to it.
+    pub later: Option<RestorablePoint>,
+    /// What is suspicious about the backups.
+    pub warnings: Vec<String>,
 }
 
-/// Restores the state at `point` from the backups at `location`. `options.file` is ignored.
-///
-/// Must not be called in an async context.
-pub fn restore_backup(
-    location: &str,
-    point: RestorePoint,
-    keys: &DecryptionKeys,
-    options: RestoreOptions,
-) -> Result<RestoredCluster, RestoreError> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    let (catalog, folder) = runtime.block_on(find_cluster(location))?;
-    restore_from(&runtime, &catalog, folder, point, keys, options)
+pub(super) fn runtime() -> io::Result<Runtime> {
+    Builder::new_current_thread().enable_all().build()
 }
 
-/// Restores the state at `point` from a cluster's folder, using only the files in `catalog`.
-pub(super) fn restore_from(
-    runtime: &Runtime,
-    catalog: &Catalog,
-    folder: BackupTarget,
-    point: RestorePoint,
-    keys: &DecryptionKeys,
-    options: RestoreOptions,
-) -> Result<RestoredCluster, RestoreError> {
-    let plan = plan(catalog, &folder, point)?;
-    if plan.is_encrypted() && keys.is_empty() {
-        return Err(RestoreError::Target(TargetError::Encryption {
-            location: folder.to_string(),
-            cause: EncryptionError::NoKey,
-        }));
+impl PreparedRestore {
+    /// Selects the files for `point` from the backups at `location`. Must not be called in an async context.
+    pub fn open(
+        location: &str,
+        key: &RecoveryKey,
+        timeline: Option<TimelineId>,
+        point: RestorePoint,
+    ) -> Result<Self, RestoreError> {
+        let runtime = runtime()?;
+        let site = runtime.block_on(find_site(&BackupTarget::open(location)?, key))?;
+        Self::new(runtime, site, timeline, point)
     }
 
-    let access = runtime.block_on(read_access(&folder, catalog, point, keys));
-    let access = access.map_err(RestoreError::AccessFile)?;
-    let has_access_files = access.is_some();
+    pub(super) fn new(
+        runtime: Runtime,
+        site: Site,
+        timeline: Option<TimelineId>,
+        point: RestorePoint,
+    ) -> Result<Self, RestoreError> {
+        let no_plan = |cause| RestoreError::Plan {
+            location: site.folder.to_string(),
+            cause,
+        };
+        let plan = site.catalog.plan(timeline, point).map_err(no_plan)?;
+        let (latest, is_outdated) = site
+            .catalog
+            .latest_state()
+            .ok_or_else(|| no_plan(PlanError::Empty))?;
 
-    let member = restore_files(runtime, &folder, keys, &plan, point, access, options)?;
-    Ok(RestoredCluster {
-        folder,
-        snapshot: plan.snapshot,
-        has_access_files,
-        member,
-    })
-}
+        let rows = |entry| {
+            runtime
+                .block_on(site.rows(entry))
+                .map_err(|error| explain(&site, entry, error))
+        };
+        let access = LaterAccess {
+            at_restore_point: plan.state.map(rows).transpose()?,
+            latest: rows(latest)?,
+        };
+        let reached = runtime.block_on(reached_point(&site, &plan))?;
+        let later = site
+            .catalog
+            .last_restorable()
+            .filter(|last| (last.timeline, last.revision) != (reached.timeline, reached.revision));
 
-/// Plans a restore, naming the folder in any error.
-pub(super) fn plan(
-    catalog: &Catalog,
-    folder: &BackupTarget,
-    point: RestorePoint,
-) -> Result<RestorePlan, RestoreError> {
-    catalog.plan(point).map_err(|cause| RestoreError::Plan {
-        location: folder.to_string(),
-        cause,
-    })
-}
+        let mut warnings = Vec::new();
+        if let Some(last) = site.rejected.last() {
+            warnings.push(format!(
+                "ignoring {} that this recovery key does not authenticate, such as {last}. They were planted or renamed, \
+                 or are newer backups for a key that has replaced this one",
+                kvorum_admin_api::format::plural(site.rejected.len() as u64, "file", "files")
+            ));
+        }
+        if is_outdated {
+            warnings.push(format!(
+                "later files are incomplete, so certificates, revocations and settings are as of {}",
+                format_time(latest.unix_ms)
+            ));
+        }
+        Ok(Self {
+            runtime,
+            site,
+            plan,
+            access,
+            reached,
+            later,
+            warnings,
+        })
+    }
 
-/// Returns the catalog and folder of the only cluster with backups at `location`.
-async fn find_cluster(location: &str) -> Result<(Catalog, BackupTarget), RestoreError> {
-    let target = BackupTarget::open(location)?;
-    let clusters = target.clusters().await?;
-    let folders = clusters.iter().map(|name| target.cluster(name));
+    /// Returns the location of the site's files.
+    #[must_use]
+    pub fn folder(&self) -> String {
+        self.site.folder.to_string()
+    }
 
-    // The location itself may be a cluster's folder.
-    let mut candidates = Vec::new();
-    let mut not_found = RestoreError::NoBackups(location.to_owned());
-    for folder in std::iter::once(target.clone()).chain(folders) {
-        match folder.list().await {
-            Ok(catalog) if catalog.latest_unix_ms() > 0 => candidates.push((catalog, folder)),
-            Ok(_) => {}
-            // Such a folder must not hide the backups of the cluster that replaced it.
-            Err(error @ TargetError::DevelopmentBuild(_)) => not_found = error.into(),
-            Err(error) => return Err(error.into()),
+    /// Returns the latest value of a cluster setting that is not a secret.
+    #[must_use]
+    pub fn setting(&self, name: &str) -> Option<String> {
+        match SiteState::decode(&self.access.latest)
+            .console
+            .settings()
+            .get(name)?
+            .value
+            .clone()?
+        {
+            Value::Text(text) => Some(text),
+            Value::Sealed(_) => None,
         }
     }
 
-    if candidates.len() > 1 {
-        candidates.sort_by_key(|(catalog, _)| Reverse(catalog.latest_unix_ms()));
-        let choices = candidates.iter().map(|(catalog, folder)| {
-            let latest = format_time(catalog.latest_unix_ms());
-            format!("--from {folder}   last saved {latest}")
-        });
+    /// Writes the data directory. `options.file` is ignored.
+    pub fn run(self, mut options: RestoreOptions) -> Result<RestoredMember, RestoreError> {
+        let Self {
+            runtime,
+            site,
+            plan,
+            reached,
+            ..
+        } = &self;
+        let download = SnapshotCopy::new(&options.data_dir)?;
+        let copied = runtime.block_on(site.snapshot(plan.snapshot, &download.path));
+        copied.map_err(|error| explain(site, plan.snapshot, error))?;
+        options.file = download.path.clone();
 
-        return Err(RestoreError::MultipleClusters {
-            location: location.to_owned(),
-            choices: choices.collect(),
-        });
+        let mut files = plan.changes.iter();
+        let mut access = Some(self.access.clone());
+        let mut next = || {
+            let Some(file) = files.next() else {
+                return Ok(access.take().map(|access| LaterChanges {
+                    access: Some(access),
+                    ..LaterChanges::default()
+                }));
+            };
+
+            let mut log = runtime
+                .block_on(site.changes(*file))
+                .map_err(|error| explain(site, *file, error))?;
+            let revisions = plan.snapshot.revision + 1..=reached.revision;
+            log.records
+                .retain(|record| revisions.contains(&record.revision.main));
+            Ok(Some(LaterChanges {
+                records: log.records,
+                leases: log.leases,
+                access: None,
+            }))
+        };
+
+        restore_with(&options, &mut next).map_err(|error| match error {
+            OfflineError::Changes(cause) => cause
+                .downcast()
+                .map_or_else(|cause| OfflineError::Changes(cause).into(), |cause| *cause),
+            error => error.into(),
+        })
+    }
+}
+
+/// Returns the exact point of a plan. Within a change log, only its content has the times.
+pub(crate) async fn reached_point(
+    site: &Site,
+    plan: &RestorePlan,
+) -> Result<RestorablePoint, RestoreError> {
+    let (mut revision, mut unix_ms) = (plan.snapshot.revision, plan.snapshot.unix_ms);
+    if let Some((last, earlier)) = plan.changes.split_last() {
+        let log = site
+            .changes(*last)
+            .await
+            .map_err(|error| explain(site, *last, error))?;
+        let end = plan.point.end_in(*last, &log);
+        if end > revision {
+            (revision, unix_ms) = (end, log.time_of(end).unwrap_or(last.unix_ms));
+        } else if let Some(previous) = earlier.last() {
+            (revision, unix_ms) = (previous.end.revision, previous.unix_ms);
+        }
+    }
+    Ok(RestorablePoint {
+        timeline: plan.timeline,
+        revision,
+        unix_ms,
+    })
+}
+
+/// Adds to the error of an altered file what can be restored without it.
+fn explain(site: &Site, entry: Entry, error: TargetError) -> RestoreError {
+    let TargetError::Altered(location) = error else {
+        return error.into();
+    };
+
+    let mut catalog = site.catalog.clone();
+    catalog.remove(entry.content());
+    RestoreError::Altered {
+        location,
+        file: Box::new(entry.content()),
+        last: catalog.last_restorable(),
+    }
+}
+
+/// Returns the only site in a target that has backups for this key. The target may be the site's folder itself.
+async fn find_site(target: &BackupTarget, key: &RecoveryKey) -> Result<Site, RestoreError> {
+    let mut folders = vec![target.clone()];
+    let mut names = target.folders().await?;
+    names.retain(|name| name.starts_with(SITE_PREFIX));
+    if !names.is_empty() {
+        folders = names.iter().map(|name| target.folder(name)).collect();
     }
 
-    candidates.pop().ok_or(not_found)
+    let mut sites = Vec::new();
+    for folder in folders {
+        let readers = DecryptionKeys::new(vec![key.private_key().clone()]);
+        sites.push(Site::open(folder, &key.backup_key(), readers).await?);
+    }
+    let has_others = sites
+        .iter()
+        .any(|site| site.folder.name().starts_with(SITE_PREFIX) && !site.rejected.is_empty());
+    sites.retain(|site| site.catalog.entries().next().is_some());
+
+    let location = target.to_string();
+    if sites.len() > 1 {
+        let mut choices = Vec::new();
+        for site in &sites {
+            choices.push(describe_choice(site).await);
+        }
+        return Err(RestoreError::MultipleSites { location, choices });
+    }
+
+    match sites.pop() {
+        Some(site) => Ok(site),
+        None if has_others => Err(RestoreError::WrongKey(location)),
+        None => {
+            target.reject_development_build().await?;
+            Err(RestoreError::NoBackups(location))
+        }
+    }
 }
 
-/// Reads the access control state at the restore point and the latest one. Returns `None` without access files.
-async fn read_access(
-    folder: &BackupTarget,
-    catalog: &Catalog,
-    point: RestorePoint,
-    keys: &DecryptionKeys,
-) -> Result<Option<LaterAccess>, TargetError> {
-    let Some(latest) = catalog.access_at(RestorePoint::Latest) else {
-        return Ok(None);
+async fn describe_choice(site: &Site) -> String {
+    let rows = match site.catalog.latest_state() {
+        Some((entry, _)) => site.rows(entry).await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    let name = match SiteState::decode(&rows)
+        .console
+        .settings()
+        .get(kvorum_settings::CLUSTER_NAME)
+        .and_then(|row| row.value.clone())
+    {
+        Some(Value::Text(name)) => format!("{name:?}, "),
+        _ => String::new(),
     };
 
-    let at_restore_point = match catalog.access_at(point) {
-        Some(file) => Some(folder.access_rows(file, keys).await?),
-        None => None,
-    };
-    Ok(Some(LaterAccess {
-        at_restore_point,
-        latest: folder.access_rows(latest, keys).await?,
-    }))
+    let last = site
+        .catalog
+        .last_restorable()
+        .map_or("incomplete".to_owned(), |last| format!("up to {last}"));
+    format!("--from {}   {name}{last}", site.folder)
 }
 
-fn restore_files(
-    runtime: &Runtime,
-    folder: &BackupTarget,
-    keys: &DecryptionKeys,
-    plan: &RestorePlan,
-    point: RestorePoint,
-    mut access: Option<LaterAccess>,
-    mut options: RestoreOptions,
-) -> Result<RestoredMember, RestoreError> {
-    let download = SnapshotCopy::new(&options.data_dir)?;
-    let file = BackupFile::Snapshot(plan.snapshot);
-    let copy = runtime.block_on(folder.local_copy(file, download.path.clone(), keys))?;
-    options.file = copy.path().to_owned();
+/// Restores `options.file`, which may be an encrypted snapshot from a backup target.
+pub fn restore_snapshot_file(mut options: RestoreOptions) -> Result<RestoredMember, RestoreError> {
+    const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 
-    let mut files = plan.changes.iter();
-    let mut applied = plan.snapshot.revision;
-    let mut next = || {
-        let Some(file) = files.next() else {
-            let access = access.take();
-            return Ok(access.is_some().then(|| LaterChanges {
-                access,
-                ..LaterChanges::default()
-            }));
-        };
+    let mut file = File::open(&options.file)?;
+    let mut start = Vec::new();
+    file.by_ref()
+        .take(AGE_MAGIC.len() as u64)
+        .read_to_end(&mut start)?;
+    if start != AGE_MAGIC {
+        return Ok(restore(&options)?);
+    }
 
-        let log = runtime.block_on(folder.changes(*file, keys));
-        let log = log.map_err(|cause| RestoreError::ChangeLog {
-            cause,
-            previous_revision: file.first - 1,
-        })?;
-        let end = match files.len() {
-            0 => point.end_in(*file, &log),
-            _ => file.last,
-        };
+    let key = options
+        .site
+        .as_ref()
+        .and_then(|site| site.recovery_key.as_ref());
+    let key = key.ok_or_else(|| {
+        OfflineError::Rejected("the snapshot is encrypted: specify --recovery-key".to_owned())
+    })?;
+    let copy = SnapshotCopy::new(&options.data_dir)?;
+    let mut output = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&copy.path)?;
+    file.rewind()?;
+    decrypt_to(
+        file,
+        &DecryptionKeys::new(vec![key.private_key().clone()]),
+        &mut output,
+    )??;
 
-        // Change logs may overlap each other and the snapshot.
-        let mut records = log.records;
-        records.retain(|record| record.revision.main > applied && record.revision.main <= end);
-        applied = applied.max(end);
-
-        Ok(Some(LaterChanges {
-            records,
-            leases: log.leases,
-            access: None,
-        }))
-    };
-
-    restore_with(&options, &mut next).map_err(|error| match error {
-        OfflineError::Storage(_) => RestoreError::Snapshot(error),
-        _ => error.into(),
-    })
+    options.file = copy.path.clone();
+    Ok(restore(&options)?)
 }

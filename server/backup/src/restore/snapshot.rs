@@ -7,13 +7,12 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bytes::BytesMut;
 use kvorum_core::alarm::AlarmStore;
 use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::{FlushMetadata, MetadataWrite, Record};
-use kvorum_core::ca::CaState;
 use kvorum_core::mvcc::encoding::decode_meta;
 use kvorum_core::mvcc::flush::encode_meta_i64;
 use kvorum_core::mvcc::store::{META_FINISHED_COMPACT, META_SCHEDULED_COMPACT};
@@ -21,7 +20,8 @@ use kvorum_core::{ClusterId, Index, LeaseId, MemberId, Revision, Term};
 use kvorum_etcd_files::bbolt::{
     ChecksumPolicy, SnapshotItem, SnapshotSummary, SnapshotTables, read_snapshot,
 };
-use kvorum_member::internals::{known_member, migrate_ca};
+use kvorum_member::SiteState;
+use kvorum_member::internals::known_member;
 use kvorum_proto::etcdserverpb::{AlarmRequest, alarm_request::AlarmAction};
 use kvorum_proto::leasepb::Lease;
 use kvorum_proto::mvccpb::KeyValue;
@@ -32,7 +32,9 @@ use prost::Message as _;
 use rustix::fs::{FlockOperation, flock};
 
 use super::access_control::LaterAccess;
-use super::initial_cluster::{InitialCluster, InitialMembers};
+use super::initial_cluster::InitialMembers;
+use super::options::RestoreOptions;
+use super::site_state::restore_site;
 use crate::offline::{OfflineError, canonical_record, initial_metadata, open, rejected};
 
 /// Bytes of records per transaction.
@@ -42,38 +44,10 @@ const FIRST_INDEX: Index = Index(1);
 const FIRST_TERM: Term = Term(1);
 /// TTL in seconds for a lease that is known only from its keys.
 const EXPIRED_LEASE_TTL_S: i64 = 60;
-/// Subdirectory of a data directory with keys and certificates.
-pub(super) const PKI: &str = "pki";
-const CA_NOT_RESTORED: &str = "the cluster CA was not restored: the new cluster creates its own and rejects \
-                               certificates of the old one; to keep the CA, restore with --pki-dir set to the pki \
-                               directory of any member of the old cluster";
 const DEVELOPMENT_CA: &str = "the cluster CA was not restored, because a development build wrote it: the new cluster \
                               creates its own, so clients need the new CA certificate and new client certificates";
 /// Created by file systems at the root of a volume.
 const LOST_AND_FOUND: &str = "lost+found";
-
-/// Options for [`restore`].
-#[derive(Clone, Debug)]
-pub struct RestoreOptions {
-    /// Snapshot file.
-    pub file: PathBuf,
-    /// Data directory of the member; empty or missing.
-    pub data_dir: PathBuf,
-    /// Name of the member to restore.
-    pub name: String,
-    /// All members of the new cluster.
-    pub initial_cluster: InitialCluster,
-    /// Peer URLs of this member.
-    pub peer_urls: Vec<String>,
-    /// Cluster token, from which the IDs are derived.
-    pub token: String,
-    /// Skip the SHA-256 check, for a file that was copied from a data directory.
-    pub skip_hash_check: bool,
-    /// Amount added to the latest revision. If nonzero, all earlier history is marked as compacted.
-    pub bump_revision: i64,
-    /// `pki` directory of any member of the old cluster, to keep its CA.
-    pub pki_dir: Option<PathBuf>,
-}
 
 /// Result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -303,24 +277,16 @@ impl RestoreJob {
         let own = members.own(&options.name, &options.peer_urls)?;
         let member_id = MemberId(own.id);
         let mut writes = initial_metadata(&members.list, &[]);
-        let mut ca = restored_ca(&summary);
-        let revived_access = access.map(|access| access.apply(&mut job.auth, &mut ca));
-
-        match &options.pki_dir {
-            Some(_) if summary.has_development_ca => {
-                return Err(rejected(
-                    "--pki-dir: the CA of a development build cannot be restored; omit this option, and the new \
-                     cluster will create one",
-                ));
-            }
-            Some(pki_dir) => {
-                migrate_ca(pki_dir, &options.data_dir.join(PKI), &ca, own)
-                    .map_err(|e| rejected(format!("--pki-dir {}: {e}", pki_dir.display())))?;
-                writes.extend(ca.to_metadata_writes());
-            }
-            None if ca.is_initialized() => notes.push(CA_NOT_RESTORED.to_owned()),
-            None => {}
-        }
+        let revived_access = access.as_ref().map(|access| access.apply(&mut job.auth));
+        let rows = access
+            .as_ref()
+            .map_or(&summary.tables.native_rows, |access| &access.latest);
+        writes.extend(restore_site(
+            &SiteState::decode(rows),
+            options,
+            own,
+            &mut notes,
+        )?);
 
         job.finish(FlushMetadata {
             applied: FIRST_INDEX,
@@ -538,14 +504,4 @@ fn notes(summary: &SnapshotSummary) -> Vec<String> {
         ));
     }
     notes
-}
-
-/// Returns the CA state of a snapshot without the parts that belong to the old cluster.
-fn restored_ca(summary: &SnapshotSummary) -> CaState {
-    let mut ca = CaState::default();
-    for (name, row) in &summary.tables.ca_rows {
-        // Unknown keys from later versions are ignored.
-        ca.restore(name, row);
-    }
-    ca.for_restored_cluster()
 }

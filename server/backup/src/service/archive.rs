@@ -1,163 +1,321 @@
-//! Tracks which revisions are archived and builds change logs.
+//! Keeps the changes that the target does not have yet, with their times.
+//!
+//! They stay in the store, whose compaction waits for them. If the target is slow or unavailable, they move to the spool
+//! instead, so that the store does not grow. This runs beside the writer, which a target can block for minutes.
 
 use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
 
-use bytes::Bytes;
 use kvorum_core::auth::AuthInfo;
+use kvorum_core::backend::Record;
+use kvorum_core::mvcc::HistoryPosition;
 use kvorum_core::mvcc::encoding::decode_meta;
 use kvorum_member::{Error, MemberHandle};
+use kvorum_pki::recovery_key::BackupKey;
 use kvorum_proto::etcdserverpb::LeaseTimeToLiveRequest;
 use kvorum_proto::leasepb::Lease;
+use parking_lot::Mutex;
+use tracing::warn;
 
-use crate::catalog::Catalog;
-use crate::format::{ChangeLog, Changes, Mark};
+use super::error::BackupError;
+use super::writer::History;
+use crate::format::{ChangeLog, Mark};
+use crate::keys::MemberKeys;
+use crate::target::spool::Spool;
 
+/// Revision polling interval, and therefore the precision of a point-in-time restore.
+pub(super) const TICK: Duration = Duration::from_secs(1);
+/// Ticks for which a compaction waits for the target.
+const COMPACTION_WAIT_TICKS: u32 = 5;
 /// Target size of a change log in bytes. Files always end at a revision boundary.
-pub(super) const FILE_BYTES: usize = 4 << 20;
+const FILE_BYTES: usize = 4 << 20;
 /// Records read per page.
 const PAGE_RECORDS: usize = 16;
-/// Age after which a change is assumed to be archived or spooled by the responsible member.
+/// Age after which another member is assumed to have archived a change.
 const ARCHIVED_AFTER_MS: i64 = 60_000;
 /// Maximum number of marks. One accumulates per second while changes cannot be saved.
 const MAX_MARKS: usize = 4096;
 
-/// Position in the history: all revisions before `next` are archived.
+/// The history of a member, including the part that only its spool still has.
 #[derive(Debug)]
 pub(super) struct Archive {
-    next: i64,
-    /// Revision timestamps, oldest first. Those before `next` are no longer needed.
+    handle: MemberHandle,
+    backup_key: BackupKey,
+    local: Mutex<Local>,
+}
+
+#[derive(Debug)]
+struct Local {
+    /// Last revision that the target is known to have; `None` while another member is responsible.
+    archived_to: Option<i64>,
+    /// Revision timestamps, oldest first.
     marks: Vec<Mark>,
+    spool: Spool,
+    /// Why the spool accepts no more changes.
+    problem: Option<String>,
+}
+
+/// Returns the keys of a member.
+pub(super) fn member_keys(
+    handle: &MemberHandle,
+    backup_key: &BackupKey,
+) -> Result<MemberKeys, BackupError> {
+    let cluster_key = handle.cluster_key();
+    if cluster_key.is_none() && handle.settings().can_store_secrets() {
+        return Err(BackupError::NoClusterKey);
+    }
+    Ok(MemberKeys {
+        backup_key: backup_key.clone(),
+        cluster_key,
+    })
+}
+
+impl Drop for Archive {
+    fn drop(&mut self) {
+        self.handle.maintenance().keep_changes(0);
+    }
 }
 
 impl Archive {
-    /// Starts after `revision`, reusing the marks saved before a restart.
-    pub(super) fn new(revision: i64, now_ms: i64, mut marks: Vec<Mark>) -> Self {
-        marks.retain(|mark| mark.revision < revision);
-        marks.push(Mark {
-            revision,
-            unix_ms: now_ms,
+    /// Reuses the marks and files that were saved before a restart.
+    pub(super) fn open(handle: MemberHandle, backup_key: BackupKey, data_dir: &Path) -> Self {
+        let spool = Spool::open(
+            data_dir,
+            &format!("{:016x}", handle.identity().cluster_id.0),
+        );
+        let mut marks = spool.marks();
+        marks.retain(|mark| mark.revision <= handle.status().revision);
+
+        let local = Mutex::new(Local {
+            archived_to: None,
+            marks,
+            spool,
+            problem: None,
         });
         Self {
-            next: revision + 1,
+            handle,
+            backup_key,
+            local,
+        }
+    }
+
+    /// Starts or stops keeping changes. Until the target has been listed, all of them are kept.
+    pub(super) fn set_responsible(&self, is_responsible: bool) {
+        self.local.lock().archived_to = is_responsible.then_some(0);
+        self.handle
+            .maintenance()
+            .keep_changes(i64::from(is_responsible));
+    }
+
+    /// Releases the changes up to a revision.
+    pub(super) fn set_archived(&self, revision: i64) {
+        let mut local = self.local.lock();
+        local.archived_to = Some(revision);
+        local.problem = None;
+        local.spool.remove_to(revision);
+        local.marks.retain(|mark| mark.revision > revision);
+        self.handle
+            .maintenance()
+            .keep_changes(self.first_needed(&local));
+    }
+
+    /// Deletes the spooled changes, which no timeline will get.
+    pub(super) fn discard_spool(&self) {
+        let spool = &mut self.local.lock().spool;
+        if spool.len() > 0 {
+            warn!(
+                files = spool.len(),
+                "this member no longer takes the backups; discarding spooled changes"
+            );
+            spool.remove_to(i64::MAX);
+        }
+    }
+
+    /// Returns the number of spooled files, and why no more can be added.
+    pub(super) fn spool_status(&self) -> (usize, Option<String>) {
+        let local = self.local.lock();
+        (local.spool.len(), local.problem.clone())
+    }
+
+    /// Returns the first revision that only the store has, or 0 if nothing needs to be kept.
+    fn first_needed(&self, local: &Local) -> i64 {
+        let archived_to = local.archived_to.filter(|_| local.problem.is_none());
+        let removed_to = self.handle.maintenance().removed_to().max(1);
+        archived_to.map_or(0, |revision| {
+            revision.max(local.spool.last_revision()).max(removed_to) + 1
+        })
+    }
+
+    /// Returns the first revision for which a compaction is waiting, if any.
+    pub(super) fn blocked_revision(&self) -> Option<i64> {
+        let needed = self.first_needed(&self.local.lock());
+        (1..=self.handle.status().compact_revision)
+            .contains(&needed)
+            .then_some(needed)
+    }
+
+    /// Records times and spools changes, until it is dropped.
+    pub(super) async fn keep(&self) {
+        let mut blocked_ticks = 0;
+        loop {
+            self.record_revision();
+            blocked_ticks = self.blocked_revision().map_or(0, |_| blocked_ticks + 1);
+            while blocked_ticks > COMPACTION_WAIT_TICKS
+                && let Some(from) = self.blocked_revision()
+                && self.spool(from).await
+            {}
+
+            let needed = self.first_needed(&self.local.lock());
+            self.handle.maintenance().keep_changes(needed);
+            tokio::time::sleep(TICK).await;
+        }
+    }
+
+    /// Spools one file. Returns `false` if there is no progress.
+    async fn spool(&self, from: i64) -> bool {
+        let log = self.changes(from).await;
+        let mut local = self.local.lock();
+        let added = match log {
+            Ok(log) => match log.records.last() {
+                Some(last) => local
+                    .spool
+                    .add((from, last.revision.main), &log)
+                    .map_err(|error| error.to_string()),
+                None => return false,
+            },
+            // A restore or a recovery has skipped these revisions.
+            Err(error @ Error::Compacted) => Err(error.to_string()),
+            Err(_) => return false,
+        };
+
+        if let Err(error) = &added {
+            warn!(
+                error,
+                "failed to spool changes; they will be missing from the backups"
+            );
+            local.problem = Some(format!(
+                "failed to save changes to the target or the local spool: {error}"
+            ));
+        }
+        added.is_ok()
+    }
+
+    /// Records the store's current revision with the time.
+    pub(super) fn record_revision(&self) {
+        let mark = Mark {
+            revision: self.handle.status().revision,
+            unix_ms: self.now_ms(),
+        };
+        let Local {
+            archived_to,
             marks,
-        }
-    }
+            spool,
+            ..
+        } = &mut *self.local.lock();
 
-    pub(super) fn marks(&self) -> &[Mark] {
-        &self.marks
-    }
-
-    /// Returns the first unarchived revision.
-    pub(super) const fn next(&self) -> i64 {
-        self.next
-    }
-
-    /// Records the store's current revision. Returns `true` if it has advanced.
-    pub(super) fn record_revision(&mut self, revision: i64, now_ms: i64) -> bool {
         // The clock may have been set back.
-        for mark in &mut self.marks {
-            mark.unix_ms = mark.unix_ms.min(now_ms);
+        marks
+            .iter_mut()
+            .for_each(|old| old.unix_ms = old.unix_ms.min(mark.unix_ms));
+        if marks.last().map(|last| last.revision).max(*archived_to) >= Some(mark.revision) {
+            return;
         }
 
-        let is_new = self
-            .marks
-            .last()
-            .is_none_or(|mark| mark.revision < revision);
-        if is_new {
-            // Dropping every other mark only reduces the precision of a point-in-time restore.
-            if self.marks.len() >= MAX_MARKS {
-                self.marks = self.marks.iter().copied().step_by(2).collect();
-            }
-            self.marks.push(Mark {
-                revision,
-                unix_ms: now_ms,
-            });
+        if archived_to.is_none() {
+            marks.retain(|old| old.unix_ms + ARCHIVED_AFTER_MS >= mark.unix_ms);
         }
-
-        is_new
-    }
-
-    /// Trails the responsible member, so that this member can take over without a gap.
-    pub(super) fn follow(&mut self, now_ms: i64) {
-        let old = self
-            .marks
-            .partition_point(|mark| mark.unix_ms + ARCHIVED_AFTER_MS < now_ms);
-        if let Some(last) = old.checked_sub(1) {
-            self.next = self.next.max(self.marks[last].revision + 1);
-            self.marks.drain(..last);
+        // Dropping every other mark only reduces the precision of a point-in-time restore.
+        if marks.len() >= MAX_MARKS {
+            *marks = marks.iter().copied().step_by(2).collect();
         }
+        marks.push(mark);
+        spool.save_marks(marks);
     }
 
-    /// Resumes at the first unarchived revision that the store still has; those up to `removed_to` were compacted.
-    /// Revisions before a newer snapshot are archived too, as a snapshot provides only its final state. Returns the
-    /// inclusive range of lost revisions, if any.
-    pub(super) fn resume(&mut self, files: &Catalog, removed_to: i64) -> Option<(i64, i64)> {
-        self.next = files.first_missing(removed_to)?;
-        let archived = files.changes_to()?;
-        (archived < removed_to).then_some((archived + 1, removed_to))
-    }
-
-    /// Builds the next change log, or returns `None` if there are no new changes.
-    ///
-    /// # Errors
-    /// Returns `Compacted` if changes are lost, and another error if the member is stopping.
-    pub(super) async fn next_file(
-        &self,
-        handle: &MemberHandle,
-        now_ms: i64,
-    ) -> Result<Option<(Changes, Bytes)>, Error> {
-        let mut log = ChangeLog::default();
-        let mut bytes = 0;
-        let mut next = self.next;
+    async fn stored_records(&self, from: i64) -> Result<Vec<Record>, Error> {
+        let mut records: Vec<Record> = Vec::new();
+        let (mut bytes, mut next) = (0, from);
         while bytes < FILE_BYTES {
-            let page = handle.maintenance().changes(next, PAGE_RECORDS)?;
+            let page = self.handle.maintenance().changes(next, PAGE_RECORDS)?;
             if page.complete_to < next {
                 break;
             }
+
+            // A restore or a recovery skips revisions.
+            let revisions = page
+                .records
+                .chunk_by(|a, b| a.revision.main == b.revision.main)
+                .count();
+            if usize::try_from(page.complete_to + 1 - next) != Ok(revisions) {
+                return Err(Error::Compacted);
+            }
+
             next = page.complete_to + 1;
             bytes += page
                 .records
                 .iter()
                 .map(|record| record.kv.len())
                 .sum::<usize>();
-            log.records.extend(page.records);
+            records.extend(page.records);
             tokio::task::yield_now().await;
         }
+        Ok(records)
+    }
+}
 
-        let (Some(first), Some(last)) = (log.records.first(), log.records.last()) else {
-            return Ok(None);
-        };
-
-        let first = first.revision.main;
-        let last = last.revision.main;
-        log.leases = leases(handle, &log).await?;
-        let marks = self.marks.iter().copied();
-        log.marks = marks
-            .filter(|mark| (first..=last).contains(&mark.revision))
-            .collect();
-
-        let reached = self.marks.iter().find(|mark| mark.revision >= last);
-        let file = Changes {
-            first,
-            last,
-            unix_ms: reached.map_or(now_ms, |mark| mark.unix_ms),
-            is_encrypted: false,
-        };
-        Ok(Some((file, log.encode())))
+impl History for Archive {
+    fn position(&self) -> HistoryPosition {
+        self.handle.maintenance().history_position()
     }
 
-    /// Advances past an archived file.
-    pub(super) fn advance(&mut self, file: Changes) {
-        self.next = file.last + 1;
-        self.marks.retain(|mark| mark.revision > file.last);
+    async fn records(&self, from: i64) -> Result<Vec<Record>, Error> {
+        let spooled = self.local.lock().spool.read(from);
+        match spooled {
+            Some(log) => Ok(log.records),
+            None => self.stored_records(from).await,
+        }
     }
 
-    /// Skips compacted revisions and returns their inclusive range.
-    pub(super) fn skip_compacted(&mut self, handle: &MemberHandle) -> (i64, i64) {
-        let first = self.next;
-        let last = handle.maintenance().removed_to();
-        self.next = last + 1;
-        (first, last)
+    async fn changes(&self, from: i64) -> Result<ChangeLog, Error> {
+        let spooled = self.local.lock().spool.read(from);
+        if let Some(log) = spooled {
+            return Ok(log);
+        }
+
+        let mut log = ChangeLog {
+            records: self.stored_records(from).await?,
+            ..ChangeLog::default()
+        };
+        let Some(last) = log.records.last().map(|record| record.revision.main) else {
+            return Ok(log);
+        };
+        log.leases = leases(&self.handle, &log).await?;
+
+        let marks = &self.local.lock().marks;
+        let reached = marks.iter().find(|mark| mark.revision >= last);
+        log.marks.extend(
+            marks
+                .iter()
+                .filter(|mark| (from..last).contains(&mark.revision)),
+        );
+        log.marks.push(Mark {
+            revision: last,
+            unix_ms: reached.map_or_else(|| self.now_ms(), |mark| mark.unix_ms),
+        });
+        Ok(log)
+    }
+
+    fn keys(&self) -> Result<MemberKeys, BackupError> {
+        member_keys(&self.handle, &self.backup_key)
+    }
+
+    fn cluster_id(&self) -> u64 {
+        self.handle.identity().cluster_id.0
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.handle.time().now_ms
     }
 }
 

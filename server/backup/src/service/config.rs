@@ -1,11 +1,12 @@
 //! Settings of the backup service.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kvorum_member::settings::SettingsView;
+use kvorum_pki::recovery_key::BackupKey;
 use kvorum_settings::BACKUP_TARGET;
 
-use crate::format::PublicKey;
 use crate::target::{AllowedPaths, S3Config, TargetConfig};
 
 /// Settings of the backup service.
@@ -23,10 +24,10 @@ pub struct BackupConfig {
     pub retention: Duration,
     /// Name of the member that saves backups; the leader if `None`.
     pub member: Option<String>,
-    /// Recipients of encrypted backups. Backups are not encrypted if this is empty.
-    pub public_keys: Vec<PublicKey>,
-    /// Whether a single-member cluster replaces corrupt files with the latest backup.
-    pub auto_restore: bool,
+    /// The members' part of the recovery key. Without it, only the connection can be tested.
+    pub key: Option<BackupKey>,
+    /// Whether this is a restored cluster that must not write to its original's backups.
+    pub is_drill: bool,
 }
 
 impl BackupConfig {
@@ -46,8 +47,8 @@ pub struct HostConfig {
     pub allowed_paths: AllowedPaths,
     /// Whether the environment has S3 credentials or an endpoint; see [`Self::S3_VARIABLES`].
     pub has_s3_environment: bool,
-    /// Value of `auto-restore`.
-    pub auto_restore: bool,
+    /// Value of `backup-key-file`.
+    pub key_file: Option<PathBuf>,
 }
 
 impl HostConfig {
@@ -58,6 +59,12 @@ impl HostConfig {
         "AWS_ENDPOINT_URL",
         "AWS_ENDPOINT_URL_S3",
     ];
+
+    /// Returns the member's data directory.
+    #[must_use]
+    pub fn data_dir(&self) -> &Path {
+        &self.allowed_paths.data_dir
+    }
 
     /// Returns `true` if the S3 connection comes from the host. The `backup-s3-*` settings are then ignored as a whole,
     /// so that credentials from one source are never sent to the endpoint from the other.

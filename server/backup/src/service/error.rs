@@ -9,8 +9,9 @@ use crate::format::EncryptionError;
 use crate::offline::OfflineError;
 use crate::target::TargetError;
 
+/// Failure of a step of the backup service.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BackupError {
+pub enum BackupError {
     #[error(transparent)]
     Target(#[from] TargetError),
     #[error(transparent)]
@@ -21,15 +22,18 @@ pub(super) enum BackupError {
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
     Task(#[from] JoinError),
-    #[error("the backup target timed out")]
-    Timeout,
-    #[error("this member does not know the cluster's backup folder yet")]
+    #[error(transparent)]
+    Settings(#[from] kvorum_member::settings::SettingsError),
+    #[error(transparent)]
+    Setting(#[from] super::InvalidSetting),
+    #[error(transparent)]
+    Pki(#[from] kvorum_pki::PkiError),
+    #[error("the cluster has not saved a backup yet")]
     UnknownFolder,
-    #[error(
-        "the backup target already has revision {archived}, but this member is at {revision}: its data directory may \
-         be an old copy"
-    )]
-    TargetAhead { archived: i64, revision: i64 },
+    #[error("this member has not received the cluster key yet")]
+    NoClusterKey,
+    #[error("the backup key has changed")]
+    KeyChanged,
     #[error("{0}: the content read back differs from what was written")]
     ContentMismatch(String),
     #[error("the snapshot stream ended unexpectedly")]

@@ -9,8 +9,11 @@ use kvorum_member::MemberHandle;
 use kvorum_member::settings::SettingsView;
 use tokio::sync::watch;
 
+use super::archive::member_keys;
 use super::config::HostConfig;
+use super::error::BackupError;
 use super::settings::{self, InvalidSetting};
+use crate::site::Site;
 use crate::target::{BackupTarget, TargetConfig, TargetError};
 
 /// Reason why this member cannot use backup settings.
@@ -39,8 +42,8 @@ pub(super) enum SnapshotState {
 pub(super) struct Shared {
     pub(super) host: HostConfig,
     pub(super) report: watch::Sender<Option<BackupReport>>,
-    /// The cluster's folder and its contents, while this member reports on them.
-    pub(super) folder: watch::Sender<Option<(BackupTarget, BackupInventory)>>,
+    /// The site's folder if this member can read it, and its contents, while this member reports on them.
+    pub(super) files: watch::Sender<Option<(Option<BackupTarget>, BackupInventory)>>,
     pub(super) snapshot: watch::Sender<SnapshotState>,
 }
 
@@ -75,19 +78,40 @@ impl BackupService {
         let is_saving = *self.0.snapshot.borrow() != SnapshotState::Idle;
         let report = self.0.report.borrow().clone()?;
 
-        let folder = self.0.folder.borrow();
+        let files = self.0.files.borrow();
         Some(BackupState {
             report,
-            inventory: folder.as_ref().map(|(_, inventory)| inventory.clone()),
+            inventory: files.as_ref().map(|(_, inventory)| inventory.clone()),
             is_saving,
         })
     }
 
-    /// Returns the cluster's folder, if [`state`](Self::state) has an inventory of it.
+    /// Returns the site's folder, if this member reports on it and can read it.
     #[must_use]
     pub fn folder(&self) -> Option<BackupTarget> {
-        let folder = self.0.folder.borrow();
-        folder.as_ref().map(|(folder, _)| folder.clone())
+        self.0.files.borrow().as_ref()?.0.clone()
+    }
+
+    /// Lists and authenticates the files in the site's folder.
+    pub async fn open_site(
+        &self,
+        handle: &MemberHandle,
+        folder: BackupTarget,
+    ) -> Result<Site, BackupError> {
+        let key = settings::backup_key(&handle.settings().view(), self.host())?
+            .ok_or(BackupError::KeyChanged)?;
+        Ok(Site::open(folder, &key, member_keys(handle, &key)?.readers()).await?)
+    }
+
+    /// Returns the public half of the recovery key, if there is one.
+    #[must_use]
+    pub fn recovery_public_key(&self, view: &SettingsView) -> Option<String> {
+        Some(
+            settings::backup_key(view, self.host())
+                .ok()??
+                .recipient()
+                .to_string(),
+        )
     }
 
     /// Requests a snapshot, regardless of the schedule. Returns `false` if this member is not saving backups.

@@ -10,9 +10,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use tracing::{error, info, warn};
 
+use super::archive::TICK;
 use super::config::{BackupConfig, HostConfig};
 use super::handle::BackupService;
-use super::{BackupTask, TICK, settings};
+use super::{BackupTask, settings};
 
 /// Timeout for saving the final changes at shutdown.
 const LAST_CHANGES_TIMEOUT: Duration = Duration::from_secs(15);
@@ -67,6 +68,11 @@ impl BackupService {
                 let checked = weak.upgrade();
                 async move {
                     let checked = checked.ok_or("the member is stopping")?;
+                    let config = settings::read(&view, checked.0.host());
+                    let key = config
+                        .and_then(|config| config.as_ref().map(settings::required_key).transpose());
+                    key.map_err(|error| error.to_string())?;
+
                     let result = checked.0.check(&checked.1, &view).await;
                     result.map(drop).map_err(|error| error.to_string())
                 }
@@ -114,8 +120,11 @@ async fn run(
     mut stopping: mpsc::Receiver<()>,
 ) {
     let last_task = loop {
-        let new_task = |config| BackupTask::new(&service, handle.clone(), config);
-        let mut task = config.clone().map(new_task);
+        let new_task = |config: BackupConfig| {
+            let key = config.key.clone()?;
+            Some(BackupTask::new(&service, handle.clone(), config, key))
+        };
+        let mut task = config.clone().and_then(new_task);
 
         let next = tokio::select! {
             next = settings.next(config.as_ref()) => next,
@@ -131,7 +140,7 @@ async fn run(
             // Changes that are not saved in time are still in the store.
             let _ = tokio::time::timeout(SWITCH_TIMEOUT, task.finish()).await;
             if next.is_none() {
-                task.discard_spool();
+                task.archive.discard_spool();
             }
         }
         config = next;
@@ -152,16 +161,24 @@ async fn tick_until_stopped(task: Option<&mut BackupTask>, stopping: &mut mpsc::
 
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            _ = ticks.tick() => task.tick().await,
-            _ = stopping.recv() => return,
+    let archive = task.archive.clone();
+    let ticking = async {
+        loop {
+            tokio::select! {
+                _ = ticks.tick() => task.tick().await,
+                _ = stopping.recv() => return,
+            }
         }
+    };
+    tokio::select! {
+        () = archive.keep() => {}
+        () = ticking => {}
     }
 }
 
 /// Follows the backup settings. Invalid ones are reported and otherwise ignored.
 struct ConfigWatcher {
+    handle: MemberHandle,
     settings: SettingsHandle,
     changes: watch::Receiver<()>,
     host: HostConfig,
@@ -173,6 +190,7 @@ impl ConfigWatcher {
     fn new(handle: &MemberHandle, host: &HostConfig) -> Self {
         let settings = handle.settings();
         Self {
+            handle: handle.clone(),
             changes: settings.subscribe(),
             settings,
             host: host.clone(),
@@ -183,7 +201,20 @@ impl ConfigWatcher {
     /// Waits for a valid configuration that differs from `current`.
     async fn next(&mut self, current: Option<&BackupConfig>) -> Option<BackupConfig> {
         loop {
-            let read = settings::read(&self.settings.view(), &self.host);
+            let view = self.settings.view();
+            let key = settings::backup_key(&view, &self.host).unwrap_or_default();
+            self.handle
+                .maintenance()
+                .set_recovery_recipient(key.map(|key| key.recipient().clone()));
+
+            let read = settings::read(&view, &self.host);
+            let read = read.and_then(|config| {
+                config
+                    .as_ref()
+                    .map(settings::required_key)
+                    .transpose()
+                    .map(|_| config)
+            });
             let failed = read.as_ref().err().map(|error| error.name);
             if let Some(name) = self.failed.filter(|name| Some(*name) != failed) {
                 self.settings.report_failure(name, None);

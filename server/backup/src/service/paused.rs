@@ -1,20 +1,24 @@
 //! Status reporting while no member can save backups. That is when an administrator most needs to know what can be
-//! restored, so each member lists the target itself.
+//! restored, so each member lists the target itself, or else shows the last known list.
 
 use std::time::{Duration, Instant};
 
+use super::BackupTask;
+use super::connect::{last_known_inventory, open_target, site_name};
 use super::error::BackupError;
 use super::status::BackupStep;
-use super::{BackupTask, FILE_TIMEOUT};
-use crate::catalog::Catalog;
-use crate::target::BackupTarget;
+use super::writer::History as _;
+use crate::site::Site;
 
 const LISTING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl BackupTask {
     /// Returns the reason why backups are paused, if this member knows of one.
     pub(super) fn pause_reason(&self) -> Option<String> {
-        if self.handle.leader() == 0 && self.target.is_none() {
+        if self.config.is_drill {
+            return Some("backups are paused in a restore drill".to_owned());
+        }
+        if self.handle.leader() == 0 && self.timeline.is_none() {
             return Some("backups are paused: the cluster has no leader".to_owned());
         }
 
@@ -39,28 +43,42 @@ impl BackupTask {
             .paused_listing
             .is_none_or(|at| at.elapsed() >= LISTING_INTERVAL)
         {
-            self.paused_listing = Some(Instant::now());
+            let is_first = self.paused_listing.replace(Instant::now()).is_none();
             self.status.failed(BackupStep::Cluster, reason.clone());
-            let listed = tokio::time::timeout(FILE_TIMEOUT, self.list_target()).await;
-            match listed.unwrap_or(Err(BackupError::Timeout)) {
-                Ok((folder, catalog)) => self.status.set_files(&folder, &catalog),
+            let last_known = last_known_inventory(&self.handle);
+            if let Some(inventory) = last_known.clone().filter(|_| is_first) {
+                self.status.set_files(None, inventory);
+            }
+
+            match self.list_target().await {
+                Ok(site) => {
+                    // A directory that is not shared has the files on the backup member's host only.
+                    let listed = site
+                        .catalog
+                        .inventory(site.folder.to_string(), self.archive.now_ms());
+                    match last_known.filter(|_| listed.ranges.is_empty()) {
+                        Some(inventory) => self.status.set_files(None, inventory),
+                        None => self.status.set_files(Some(site.folder), listed),
+                    }
+                }
                 Err(error) => {
                     let problem = format!("{reason}; failed to read the backup target: {error}");
                     self.status.failed(BackupStep::Cluster, problem);
                 }
             }
         }
-        self.status.update(self.spool.len(), self.config.interval);
+        self.status
+            .update(self.archive.spool_status(), self.config.interval);
     }
 
-    async fn list_target(&self) -> Result<(BackupTarget, Catalog), BackupError> {
-        let name = self.known_folder_name().ok_or(BackupError::UnknownFolder)?;
-        let config = self.config.target_config();
-        let target =
-            tokio::task::spawn_blocking(move || BackupTarget::open_with(&config)).await??;
-
-        let folder = target.cluster(&name);
-        let catalog = folder.list().await?;
-        Ok((folder, catalog))
+    async fn list_target(&self) -> Result<Site, BackupError> {
+        let name = site_name(&self.handle).ok_or(BackupError::UnknownFolder)?;
+        let target = open_target(self.config.target_config(), Ok).await?;
+        Ok(Site::open(
+            target.folder(&name),
+            &self.key,
+            self.archive.keys()?.readers(),
+        )
+        .await?)
     }
 }

@@ -9,15 +9,16 @@ use std::time::Duration;
 use kvorum_core::MemberId;
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::{SettingsView, values};
+use kvorum_pki::recovery_key::BackupKey;
 use kvorum_settings::{
-    BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ACCESS_KEY,
-    BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TARGET,
+    BACKUP_INTERVAL, BACKUP_KEY, BACKUP_KEY_FILE, BACKUP_MEMBER, BACKUP_RETENTION,
+    BACKUP_S3_ACCESS_KEY, BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY,
+    BACKUP_TARGET,
 };
 use url::Url;
 
 use super::config::{BackupConfig, HostConfig};
-use crate::format::PublicKey;
-use crate::target::{S3Account, S3Config, parse_roots};
+use crate::target::{S3Account, S3Config};
 
 /// Maximum length of an S3 endpoint.
 const ENDPOINT_BYTES_MAX: usize = 1024;
@@ -40,20 +41,19 @@ pub(super) fn read(
     view: &SettingsView,
     host: &HostConfig,
 ) -> Result<Option<BackupConfig>, InvalidSetting> {
-    let public_keys = public_keys(view)?;
+    let key = backup_key(view, host)?;
     let endpoint = view.get(BACKUP_S3_ENDPOINT).map(endpoint).transpose()?;
     let ca = view.get(BACKUP_S3_CA);
-    if ca.as_deref().is_some_and(|pem| parse_roots(pem).is_none()) {
+    if ca
+        .as_deref()
+        .is_some_and(|pem| kvorum_outbound::tls_config(Some(pem.as_bytes())).is_err())
+    {
         return Err(invalid(BACKUP_S3_CA, "expected certificates in PEM format"));
     }
 
     let Some(target) = view.get(BACKUP_TARGET) else {
         return Ok(None);
     };
-    if host.auto_restore && !public_keys.is_empty() {
-        let reason = "cannot be used with auto-restore, because the member has no private key";
-        return Err(invalid(BACKUP_PUBLIC_KEYS, reason));
-    }
 
     let s3 = if target.starts_with(crate::target::S3) && !host.defines_s3(view) {
         Some(S3Config {
@@ -71,8 +71,8 @@ pub(super) fn read(
         interval: period(view, BACKUP_INTERVAL)?,
         retention: period(view, BACKUP_RETENTION)?,
         member: view.get(BACKUP_MEMBER),
-        public_keys,
-        auto_restore: host.auto_restore,
+        key,
+        is_drill: view.is_restore_drill(),
     }))
 }
 
@@ -112,24 +112,39 @@ fn period(view: &SettingsView, name: &'static str) -> Result<Duration, InvalidSe
     values::days(&text).map_err(|error| invalid(name, error))
 }
 
-fn public_keys(view: &SettingsView) -> Result<Vec<PublicKey>, InvalidSetting> {
-    let Some(text) = view.get(BACKUP_PUBLIC_KEYS) else {
-        return Ok(Vec::new());
-    };
-
-    // A key is named by its position, as it may be a private one.
-    let keys = text.split(',').map(str::trim).filter(|key| !key.is_empty());
-    let parse = |(key, number): (&str, u32)| {
-        key.parse()
-            .map_err(|error| invalid(BACKUP_PUBLIC_KEYS, format!("key {number} {error}")))
-    };
-    let keys: Vec<PublicKey> = keys.zip(1..).map(parse).collect::<Result<_, _>>()?;
-
-    if keys.is_empty() {
-        let reason = "contains no key; unset it to disable encryption";
-        return Err(invalid(BACKUP_PUBLIC_KEYS, reason));
+/// Returns the members' part of the recovery key. The cluster's key replaces the host's, which a thief may have.
+pub(super) fn backup_key(
+    view: &SettingsView,
+    host: &HostConfig,
+) -> Result<Option<BackupKey>, InvalidSetting> {
+    if view.unreadable().any(|name| name == BACKUP_KEY) {
+        return Err(invalid(BACKUP_KEY, "failed to decrypt it"));
     }
-    Ok(keys)
+    if let Some(text) = view.get(BACKUP_KEY) {
+        return text
+            .parse()
+            .map(Some)
+            .map_err(|error| invalid(BACKUP_KEY, error));
+    }
+
+    let Some(path) = &host.key_file else {
+        return Ok(None);
+    };
+    let unusable = |error: &dyn std::fmt::Display| {
+        invalid(BACKUP_KEY_FILE, format!("{}: {error}", path.display()))
+    };
+    let text = std::fs::read_to_string(path).map_err(|error| unusable(&error))?;
+    text.parse().map(Some).map_err(|error| unusable(&error))
+}
+
+/// Returns the key without which no backup is taken.
+pub(super) fn required_key(config: &BackupConfig) -> Result<BackupKey, InvalidSetting> {
+    let reason = "backups need a recovery key: create one with `kvorum backup setup --recovery-key FILE`, or on the \
+                  console's Backups page";
+    config
+        .key
+        .clone()
+        .ok_or_else(|| invalid(BACKUP_TARGET, reason))
 }
 
 /// Normalizes an endpoint. The S3 client panics on a URL that one of the two parsers rejects.

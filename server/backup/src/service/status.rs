@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_admin_api::BackupReport;
+use kvorum_admin_api::backups::BackupInventory;
 use kvorum_member::metric_families::gauge;
 use kvorum_member::{MemberHandle, WallClock};
 use prometheus::{IntGauge, Registry};
@@ -13,8 +14,7 @@ use tracing::error;
 use super::backoff::millis;
 use super::config::BackupConfig;
 use super::handle::{BackupService, Shared, SnapshotState};
-use crate::catalog::{Catalog, RestorePoint};
-use crate::format::format_time;
+use crate::format::{Entry, format_time};
 use crate::target::BackupTarget;
 
 /// Backups count as stale after two snapshot intervals plus this grace period.
@@ -31,11 +31,9 @@ pub(super) enum BackupStep {
     Cluster,
     /// Open the target and list its files.
     Connect,
-    /// Write a change log.
-    Changes,
-    /// Write users, roles, certificates and revocations.
-    Access,
-    /// Write and verify a snapshot.
+    /// Append to the timeline.
+    Write,
+    /// Upload and verify a snapshot.
     Snapshot,
 }
 
@@ -131,7 +129,7 @@ impl BackupStatus {
         for gauge in [&self.verified, &self.archived, &self.spooled] {
             gauge.set(0);
         }
-        self.shared.folder.send_replace(None);
+        self.shared.files.send_replace(None);
         self.shared.snapshot.send_replace(SnapshotState::Idle);
         self.shared
             .report
@@ -165,32 +163,68 @@ impl BackupStatus {
         });
     }
 
-    /// Updates the status from the catalog of the cluster's folder.
-    pub(super) fn set_files(&self, folder: &BackupTarget, catalog: &Catalog) {
-        let inventory = catalog.inventory(folder.to_string());
+    pub(super) fn set_on_data_disk(&self, is_on_data_disk: bool) {
         self.shared
-            .folder
-            .send_replace(Some((folder.clone(), inventory)));
+            .report
+            .send_modify(|report| self.get_or_init(report).is_on_data_disk = is_on_data_disk);
+    }
 
-        let verified = catalog
-            .last_verified(self.clock.time().now_ms)
-            .map(|snapshot| snapshot.unix_ms);
-        self.shared.report.send_modify(|report| {
-            let report = self.get_or_init(report);
-            report.verified_unix_ms = verified.and_then(|unix_ms| u64::try_from(unix_ms).ok());
-            report.archived_revision = catalog.archived_to();
-            report.folder = Some(folder.to_string());
-            report.latest_unix_ms = u64::try_from(catalog.latest_unix_ms())
-                .ok()
-                .filter(|unix_ms| *unix_ms > 0);
-            report.is_encrypted = catalog
-                .plan(RestorePoint::Latest)
-                .is_ok_and(|plan| plan.is_encrypted());
+    /// Reports what can be restored. `folder` is `None` if this member cannot read those files.
+    pub(super) fn set_files(&self, folder: Option<BackupTarget>, inventory: BackupInventory) {
+        self.summarize(&inventory);
+        self.shared.files.send_replace(Some((folder, inventory)));
+    }
+
+    /// Extends the range of a timeline to its new last entry, without going through all files again.
+    pub(super) fn extend(&self, head: Entry) {
+        self.shared.files.send_modify(|files| {
+            let Some((_, inventory)) = files else { return };
+            let timeline = head.timeline.to_string();
+            if let Some(range) = inventory
+                .ranges
+                .iter_mut()
+                .find(|range| range.timeline == timeline)
+            {
+                range.to_revision = head.end.revision;
+                range.to_unix_ms = range.to_unix_ms.max(head.unix_ms);
+            }
+            self.summarize(inventory);
         });
     }
 
-    /// Records the number of spooled files and checks whether the backups are stale.
-    pub(super) fn update(&mut self, spooled: usize, interval: Duration) {
+    fn summarize(&self, inventory: &BackupInventory) {
+        // Later snapshots exist if the clock was set back.
+        let now_ms = self.clock.time().now_ms;
+        let verified = inventory
+            .snapshots
+            .iter()
+            .find(|snapshot| snapshot.unix_ms <= now_ms);
+        let latest = inventory.ranges.first();
+
+        self.shared.report.send_modify(|report| {
+            let report = self.get_or_init(report);
+            report.verified_unix_ms = verified.map(|snapshot| snapshot.unix_ms.unsigned_abs());
+            report.archived_revision = latest.map_or(0, |range| range.to_revision);
+            report.latest_unix_ms = latest.map(|range| range.to_unix_ms.unsigned_abs());
+            report.folder = Some(inventory.folder.clone());
+            report.is_last_known = inventory.is_last_known;
+        });
+    }
+
+    /// Records the state of the spool, and checks whether the backups are stale.
+    pub(super) fn update(
+        &mut self,
+        (spooled, problem): (usize, Option<String>),
+        interval: Duration,
+    ) {
+        match problem {
+            Some(problem) => self.failed(BackupStep::Spool, problem),
+            None if self.problems.contains_key(&BackupStep::Spool) => {
+                self.succeeded(BackupStep::Spool)
+            }
+            None => {}
+        }
+
         let now_ms = self.clock.time().now_ms;
         let since_ms = *self.since_ms.get_or_insert(now_ms);
         let mut report = self

@@ -1,12 +1,15 @@
-//! Backs up a running member under random writes, and restores random revisions.
+//! Backs up a running member under random writes, and restores it from intact and from manipulated files.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use fastrand::Rng;
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::peer::{PeerOptions, Peers};
 use kvorum_member::{Member, MemberOptions};
+use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::etcdserverpb::request_op::Request;
 use kvorum_proto::etcdserverpb::response_op::Response;
 use kvorum_proto::etcdserverpb::{
@@ -17,12 +20,13 @@ use kvorum_proto::mvccpb::KeyValue;
 
 use super::*;
 use crate::{
-    BackupView, DecryptionKeys, PrivateKey, RestoreOptions, RestorePoint, ViewPlan, ViewSource,
-    restore_backup,
+    BackupTarget, BackupView, PreparedRestore, RestoreError, RestoreOptions, RestorePoint,
+    TimelineId, ViewPlan, ViewSource,
 };
 
 const PEER_URL: &str = "http://localhost:2380";
 const LEASE: i64 = 7;
+const SITE: &str = "site-1";
 
 /// Directory that is removed on drop.
 struct TempDir(PathBuf);
@@ -41,36 +45,12 @@ impl TempDir {
         self.0.join("backups").display().to_string()
     }
 
-    fn restore(&self, point: RestorePoint, keys: &[PrivateKey]) -> Result<PathBuf, String> {
-        let keys = DecryptionKeys::new(keys.to_vec());
-        let data_dir = self.0.join("restored");
-        let options = RestoreOptions {
-            file: PathBuf::new(),
-            data_dir: data_dir.clone(),
-            name: "default".into(),
-            initial_cluster: [("default".into(), vec![PEER_URL.into()])].into(),
-            peer_urls: vec![PEER_URL.into()],
-            token: "again".into(),
-            skip_hash_check: false,
-            bump_revision: 0,
-            pki_dir: None,
-        };
-        let result = restore_backup(&self.location(), point, &keys, options);
-        result.map(|_| data_dir).map_err(|error| error.to_string())
-    }
-
-    /// Returns the latest backup file whose name contains `part`.
-    fn file(&self, part: &str) -> PathBuf {
-        let clusters = fs::read_dir(self.0.join("backups")).expect("exists");
-        let cluster = clusters.flatten().next().expect("has backups").path();
-        let mut files: Vec<_> = fs::read_dir(cluster)
-            .expect("exists")
-            .flatten()
-            .map(|entry| entry.path())
-            .filter(|path| path.to_string_lossy().contains(part))
-            .collect();
+    /// Returns the files of the site, sorted by name.
+    fn files(&self) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.0.join("backups").join(SITE)).expect("exists");
+        let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
         files.sort();
-        files.pop().expect("a matching file")
+        files
     }
 }
 
@@ -125,17 +105,6 @@ async fn content(handle: &MemberHandle) -> Vec<KeyValue> {
     }
 }
 
-/// Returns a seeded generator of numbers below a given limit.
-fn random(seed: u64) -> impl FnMut(u64) -> u64 {
-    let mut state = seed;
-    move |below| {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (state >> 33) % below
-    }
-}
-
 fn put(key: &str, size: u64) -> RequestOp {
     op(Request::RequestPut(PutRequest {
         key: key.to_owned().into(),
@@ -144,10 +113,10 @@ fn put(key: &str, size: u64) -> RequestOp {
     }))
 }
 
-fn change(prefix: &str, random: &mut impl FnMut(u64) -> u64) -> RequestOp {
-    let key = format!("{prefix}{:02}", random(40));
-    let mut change = put(&key, random(2000));
-    match (random(4), &mut change.request) {
+fn change(prefix: &str, random: &mut Rng) -> RequestOp {
+    let key = format!("{prefix}{:02}", random.u64(..40));
+    let mut change = put(&key, random.u64(..2000));
+    match (random.u64(..4), &mut change.request) {
         (0, request) => {
             *request = Some(Request::RequestDeleteRange(DeleteRangeRequest {
                 key: key.into(),
@@ -161,217 +130,270 @@ fn change(prefix: &str, random: &mut impl FnMut(u64) -> u64) -> RequestOp {
     change
 }
 
-/// A member and its backups, driven manually instead of by a timer.
+/// The backups of a stopped member.
 struct Fixture {
-    handle: MemberHandle,
-    folder: BackupTarget,
-    archive: Archive,
-    temp_dir: PathBuf,
-    key: PrivateKey,
-    /// Contains the public key while encryption is enabled.
-    public_keys: Vec<PublicKey>,
-    /// Revisions of the snapshots.
-    snapshots: Vec<i64>,
-    /// Inclusive ranges of revisions that were compacted before being archived.
-    lost: Vec<(i64, i64)>,
+    dir: TempDir,
+    runtime: tokio::runtime::Runtime,
+    key: RecoveryKey,
+    /// The keys at every revision.
+    contents: BTreeMap<i64, Vec<KeyValue>>,
+    random: Rng,
 }
 
 impl Fixture {
-    async fn save_snapshot(&mut self) {
-        let folder = self.folder.clone();
-        let catalog = folder.list().await.expect("exists");
-        let handle = self.handle.clone();
-        let temp_dir = self.temp_dir.clone();
-        let keys = &self.public_keys;
-        let saved = saved_snapshot::save(handle, folder, catalog, temp_dir, i64::MAX / 2, keys);
-        saved.await.expect("saves and verifies");
-        self.snapshots.push(self.handle.status().revision);
-    }
-
-    /// Returns `true` if any changes between `revision` and the preceding snapshot are lost.
-    fn is_lost(&self, revision: i64) -> bool {
-        let before = self
-            .snapshots
-            .iter()
-            .filter(|snapshot| **snapshot <= revision);
-        let base = before.max().expect("the first has no changes before it");
-        let mut lost = self.lost.iter();
-        lost.any(|(first, last)| *first.max(&(base + 1)) <= revision.min(*last))
-    }
-
-    /// Resumes archiving like a member that has just started or become leader.
-    async fn take_over(&mut self) {
-        self.archive = Archive::new(
-            self.handle.status().revision,
-            self.handle.time().now_ms,
-            Vec::new(),
+    fn new() -> Self {
+        let seed = fastrand::u64(..);
+        eprintln!("seed {seed}");
+        let (dir, key, mut random) = (
+            TempDir::new(),
+            RecoveryKey::generate(),
+            Rng::with_seed(seed),
         );
 
-        let files = self.folder.list().await.expect("exists");
-        if let Some(lost) = self
-            .archive
-            .resume(&files, self.handle.maintenance().removed_to())
-        {
-            self.lost.push(lost);
-            self.save_snapshot().await;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .expect("a runtime");
+        let contents = runtime.block_on(write_and_back_up(&dir, &key, &mut random));
+        Self {
+            dir,
+            runtime,
+            key,
+            contents,
+            random,
         }
     }
 
-    async fn archive_changes(&mut self) {
-        loop {
-            match self
-                .archive
-                .next_file(&self.handle, self.handle.time().now_ms)
-                .await
-            {
-                Ok(None) => return,
-                Ok(Some((mut file, content))) => {
-                    file.is_encrypted = !self.public_keys.is_empty();
-                    let content = encrypt_for(&self.public_keys, content).expect("encrypts");
-                    let written = self.folder.put(BackupFile::Changes(file), content).await;
-                    written.expect("writes");
-                    self.archive.advance(file);
-                }
-                Err(Error::Compacted) => {
-                    self.lost.push(self.archive.skip_compacted(&self.handle));
-                    self.save_snapshot().await;
-                }
-                Err(error) => panic!("{error}"),
-            }
-        }
+    /// Restores a point, asserts that the result is the state that the restore reports, and returns its revision.
+    fn restore(&self, point: RestorePoint) -> Result<i64, RestoreError> {
+        let data_dir = self.dir.0.join("restored");
+        let prepared = PreparedRestore::open(&self.dir.location(), &self.key, None, point)?;
+        let revision = prepared.reached.revision;
+        let restored = prepared.run(RestoreOptions {
+            file: PathBuf::new(),
+            data_dir: data_dir.clone(),
+            name: "default".into(),
+            initial_cluster: [("default".into(), vec![PEER_URL.into()])].into(),
+            peer_urls: vec![PEER_URL.into()],
+            token: "again".into(),
+            skip_hash_check: false,
+            bump_revision: 0,
+            pki_dir: None,
+            site: None,
+        });
+        restored.inspect_err(|error| assert!(!data_dir.exists(), "files remain after: {error}"))?;
+
+        self.runtime.block_on(async {
+            let (member, handle) = start(&data_dir).await;
+            assert_eq!(handle.status().revision, revision);
+            assert!(
+                content(&handle).await == self.contents[&revision],
+                "revision {revision} differs"
+            );
+            let leases = handle.lease_leases(&AuthInfo::internal()).await;
+            assert_eq!(leases.expect("lists leases").leases.len(), 1);
+            member.stop();
+        });
+        fs::remove_dir_all(data_dir).expect("exists");
+        Ok(revision)
+    }
+
+    fn last_revision(&self) -> i64 {
+        *self.contents.keys().next_back().expect("has revisions")
     }
 }
 
-/// Writes random changes, interleaved with snapshots, archiving, compactions and backup restarts. Returns the contents
-/// at some revisions.
-async fn write_and_save(
-    temp_dir: &TempDir,
-    random: &mut impl FnMut(u64) -> u64,
-) -> (Vec<(i64, Vec<KeyValue>)>, Fixture) {
-    let (member, handle) = start(&temp_dir.0.join("data")).await;
-    let folder = BackupTarget::open(&temp_dir.location()).expect("exists");
-    let folder = folder.create_cluster("0123").expect("writes");
+/// Writes random changes, between snapshots, compactions and changes of the writer. Returns the keys at each revision.
+async fn write_and_back_up(
+    dir: &TempDir,
+    key: &RecoveryKey,
+    random: &mut Rng,
+) -> BTreeMap<i64, Vec<KeyValue>> {
+    let (member, handle) = start(&dir.0.join("data")).await;
     let lease = LeaseGrantRequest {
         id: LEASE,
         ttl: 600,
     };
-    let granted = handle.lease_grant(&AuthInfo::internal(), lease).await;
-    granted.expect("is new");
+    handle
+        .lease_grant(&AuthInfo::internal(), lease)
+        .await
+        .expect("is new");
 
-    let mut fixture = Fixture {
-        archive: Archive::new(handle.status().revision, handle.time().now_ms, Vec::new()),
-        handle: handle.clone(),
-        folder,
-        temp_dir: temp_dir.0.clone(),
-        key: PrivateKey::generate(),
-        public_keys: Vec::new(),
-        snapshots: Vec::new(),
-        lost: Vec::new(),
-    };
-    fixture.save_snapshot().await;
+    let folder = BackupTarget::open(&dir.location())
+        .and_then(|target| target.create_folder(SITE))
+        .expect("writes");
+    let archive = Arc::new(Archive::open(
+        handle.clone(),
+        key.backup_key(),
+        &dir.0.join("data"),
+    ));
+    let mut contents = BTreeMap::from([(1, Vec::new())]);
 
-    let mut checkpoints = Vec::new();
-    for _ in 0..600 {
-        match random(100) {
-            0 => fixture.save_snapshot().await,
-            1..=4 => fixture.archive_changes().await,
-            5 => fixture.take_over().await,
-            6 => {
-                fixture.save_snapshot().await;
-                fixture.take_over().await;
-            }
-            7 => {
-                let compact = CompactionRequest {
-                    revision: handle.status().revision - i64::try_from(random(40)).expect("fits"),
-                    physical: true,
-                };
-                // The revision may be compacted already.
-                let _ = handle.compact(&AuthInfo::internal(), compact).await;
-            }
-            8 => {
-                // The encryption setting changes, and another member takes over.
-                fixture.public_keys = if fixture.public_keys.is_empty() {
-                    vec![fixture.key.public_key()]
-                } else {
-                    Vec::new()
-                };
-                fixture.take_over().await;
-            }
-            9..=12 => checkpoints.push((handle.status().revision, content(&handle).await)),
-            kind => {
-                let prefixes = if kind < 90 { &["a"][..] } else { &["a", "b"] };
-                let ops = prefixes.iter().map(|prefix| change(prefix, random));
-                commit(&handle, ops.collect()).await;
-            }
+    for round in 0..12 {
+        let writer = Writer::open(folder.clone(), &*archive, None, None, TimelineId(round)).await;
+        let mut writer = writer.expect("lists the folder");
+        assert_eq!(writer.timeline_id(), TimelineId(0));
+
+        let mut snapshot = None;
+        if round % 5 == 0 {
+            let saved = saved_snapshot::save(
+                handle.clone(),
+                archive.clone(),
+                folder.clone(),
+                dir.0.clone(),
+            );
+            snapshot = Some(saved.await.expect("saves and verifies"));
+        }
+        for _ in 0..random.u32(1..20) {
+            let prefixes = &["a", "b"][..random.usize(1..=2)];
+            let mut ops: Vec<_> = prefixes
+                .iter()
+                .map(|prefix| change(prefix, random))
+                .collect();
+            // A deletion of a missing key alone makes no revision.
+            ops.push(put("count", random.u64(..9)));
+            commit(&handle, ops).await;
+            contents.insert(archive.position().revision, content(&handle).await);
+        }
+
+        while writer.append_changes(&*archive).await.expect("writes") {}
+        if let Some(snapshot) = snapshot {
+            let state = BackupTask::state_file(&handle, handle.maintenance().state_rows());
+            writer
+                .append_snapshot(&*archive, snapshot, &state)
+                .await
+                .expect("writes");
+        }
+        if random.bool() {
+            let compact = CompactionRequest {
+                revision: writer.revision(),
+                physical: true,
+            };
+            handle
+                .compact(&AuthInfo::internal(), compact)
+                .await
+                .expect("is new");
         }
     }
 
-    fixture.public_keys = vec![fixture.key.public_key()];
-    fixture.save_snapshot().await;
-
-    // Put the last changes in a change log rather than a snapshot.
-    fixture.archive_changes().await;
-    commit(&handle, vec![put("last", 1)]).await;
-    fixture.archive_changes().await;
     member.stop();
-    (checkpoints, fixture)
+    contents
 }
 
 #[test]
-fn restores_any_archived_revision() {
-    let temp_dir = TempDir::new();
-    let seed =
-        u64::try_from(kvorum_member::WallClock::default().time().now_ms).expect("after 1970");
-    eprintln!("seed {seed}");
+fn restores_and_shows_any_revision() {
+    let mut fixture = Fixture::new();
+    assert_eq!(
+        fixture.restore(RestorePoint::Latest).expect("is intact"),
+        fixture.last_revision()
+    );
 
-    let mut random = random(seed);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime");
-    let (checkpoints, fixture) = runtime.block_on(write_and_save(&temp_dir, &mut random));
-    let files = runtime.block_on(fixture.folder.list()).expect("exists");
-    let ranges = files.ranges();
-    for revision in fixture.snapshots[0]..=fixture.handle.status().revision {
-        let plan = files.plan(RestorePoint::Revision(revision));
-        let is_in_range = ranges
-            .iter()
-            .any(|range| (range.from_revision..=range.to_revision).contains(&revision));
-        assert_eq!(plan.is_ok(), is_in_range, "{revision}: {ranges:?}");
+    for _ in 0..8 {
+        let last = fixture.last_revision();
+        let revision = fixture.random.i64(1..=last);
         assert_eq!(
-            plan.is_err(),
-            fixture.is_lost(revision),
-            "{revision}: {plan:?}"
+            fixture
+                .restore(RestorePoint::Revision(revision))
+                .expect("is intact"),
+            revision
         );
+        assert_view_matches(&fixture, revision);
     }
 
-    for _ in 0..10 {
-        let at = usize::try_from(random(checkpoints.len() as u64)).expect("fits");
-        let (revision, expected) = &checkpoints[at];
-        let keys = [fixture.key.clone()];
-        let restored = temp_dir.restore(RestorePoint::Revision(*revision), &keys);
-        if fixture.is_lost(*revision) {
-            let error = restored.expect_err("its changes are lost");
-            assert!(error.contains("are missing"), "{error}");
-            continue;
+    fixture.key = RecoveryKey::generate();
+    assert!(matches!(
+        fixture.restore(RestorePoint::Latest),
+        Err(RestoreError::WrongKey(_))
+    ));
+}
+
+/// Changes, removes, swaps or adds one file, as someone without the key can.
+fn manipulate(files: &[PathBuf], random: &mut Rng) -> String {
+    // Half of the cases hit the files that the latest point needs.
+    let first = if random.bool() { files.len() - 8 } else { 0 };
+    let [file, other] = [(); 2].map(|()| &files[random.usize(first..files.len())]);
+    let mut content = fs::read(file).expect("exists");
+
+    let kind = random.u32(..6);
+    match kind {
+        0 if !content.is_empty() => {
+            let offset = random.usize(..content.len());
+            content[offset] ^= 1 << random.u32(..8);
+            fs::write(file, content)
+        }
+        0 | 1 => {
+            content.resize(random.usize(..content.len() + 9), 0);
+            fs::write(file, content)
+        }
+        2 => fs::remove_file(file),
+        3 => fs::copy(other, file).and_then(|_| fs::write(other, content)),
+        _ => {
+            // Another digit in any field of the name.
+            let mut name = file
+                .file_name()
+                .expect("has a name")
+                .as_encoded_bytes()
+                .to_vec();
+            let digits = (0..name.len()).filter(|offset| name[*offset].is_ascii_digit());
+            let offset = random
+                .choice(digits.collect::<Vec<_>>())
+                .expect("has digits");
+            name[offset] = random.u8(b'0'..=b'9');
+            let renamed = file.with_file_name(String::from_utf8(name).expect("is ASCII"));
+            if kind == 4 {
+                fs::rename(file, renamed)
+            } else {
+                fs::write(renamed, content)
+            }
+        }
+    }
+    .expect("writes");
+    format!("manipulation {kind} of {}", file.display())
+}
+
+#[test]
+fn restore_from_manipulated_target_is_exact_or_fails() {
+    let mut fixture = Fixture::new();
+    let files = fixture.dir.files();
+    let contents: Vec<_> = files
+        .iter()
+        .map(|file| fs::read(file).expect("exists"))
+        .collect();
+
+    let mut failures = 0;
+    for _ in 0..60 {
+        eprintln!("{}", manipulate(&files, &mut fixture.random));
+
+        let advised = match fixture.restore(RestorePoint::Latest) {
+            Ok(_) => None,
+            Err(RestoreError::Plan { cause, .. }) => Some(cause.fallback()),
+            Err(RestoreError::Altered { location, last, .. }) => {
+                fs::remove_file(location).expect("the error names the file");
+                Some(last)
+            }
+            Err(error) => panic!("{error}"),
+        };
+        if let Some(last) = advised {
+            failures += 1;
+            let revision = last.expect("an earlier point is intact").revision;
+            match fixture.restore(RestorePoint::Revision(revision)) {
+                Ok(reached) => assert_eq!(reached, revision),
+                // A swap alters two files.
+                Err(error) => assert!(matches!(error, RestoreError::Altered { .. }), "{error}"),
+            }
         }
 
-        assert_view_matches(&temp_dir, &fixture, &files, *revision, expected);
-        let data_dir = restored.unwrap_or_else(|error| panic!("revision {revision}: {error}"));
-        let actual = runtime.block_on(async {
-            let (member, handle) = start(&data_dir).await;
-            let actual = (handle.status().revision, content(&handle).await);
-            let leases = handle.lease_leases(&AuthInfo::internal()).await;
-            member.stop();
-            assert_eq!(leases.expect("lists leases").leases.len(), 1);
-            actual
-        });
-        assert_eq!(actual, (*revision, expected.clone()));
-        fs::remove_dir_all(data_dir).expect("exists");
+        fixture
+            .dir
+            .files()
+            .into_iter()
+            .for_each(|file| fs::remove_file(file).expect("exists"));
+        files
+            .iter()
+            .zip(&contents)
+            .for_each(|(file, content)| fs::write(file, content).expect("writes"));
     }
-
-    assert_requires_key(&temp_dir);
-    assert_rejects_corruption(&temp_dir, &fixture.key);
+    assert!(failures > 0);
 }
 
 /// Files in memory, each followed by `None`.
@@ -387,23 +409,26 @@ impl ViewSource for Parts {
     }
 }
 
-fn assert_view_matches(
-    temp_dir: &TempDir,
-    fixture: &Fixture,
-    files: &Catalog,
-    revision: i64,
-    expected: &[KeyValue],
-) {
-    let point = RestorePoint::Revision(revision);
-    let plan = ViewPlan::new(files, files.plan(point).expect("is archived"), point);
+fn assert_view_matches(fixture: &Fixture, revision: i64) {
+    let (key, expected) = (fixture.key.backup_key(), &fixture.contents[&revision]);
+    let folder = BackupTarget::open(&fixture.dir.location())
+        .expect("exists")
+        .folder(SITE);
+    let site = fixture
+        .runtime
+        .block_on(crate::Site::open(folder, &key, key.readers()))
+        .expect("lists the folder");
+
+    let plan = site.catalog.plan(None, RestorePoint::Revision(revision));
+    let plan = ViewPlan::new(&site.catalog, plan.expect("is archived"));
     let parts = plan.files().flat_map(|file| {
-        let mut content = Bytes::from(fs::read(fixture.folder.location(file)).expect("exists"));
+        let mut content = Bytes::from(fs::read(site.folder.location(file)).expect("exists"));
         [Some(content.split_to(20)), Some(content), None]
     });
     let mut source = Parts(parts.collect::<Vec<_>>().into_iter());
 
-    let keys = DecryptionKeys::new(vec![fixture.key.clone()]);
-    let view = BackupView::build(&temp_dir.0, &plan, &keys, &mut source).expect("is readable");
+    let view =
+        BackupView::build(&fixture.dir.0, &plan, &site.readers, &mut source).expect("is readable");
     assert_eq!(view.revision(), revision);
 
     let listed = view.keys(b"", b"", usize::MAX).expect("reads");
@@ -414,36 +439,5 @@ fn assert_view_matches(
             (&key[..], &value[..], version.is_leased),
             (&kv.key[..], &kv.value[..], kv.lease != 0)
         );
-    }
-}
-
-fn assert_requires_key(temp_dir: &TempDir) {
-    let other = PrivateKey::generate();
-    for (keys, advice) in [(&[][..], "--private-key"), (&[other], "different key")] {
-        let result = temp_dir.restore(RestorePoint::Latest, keys);
-        let error = result.expect_err("it is encrypted");
-        assert!(error.contains(advice), "{error}");
-        assert!(!temp_dir.0.join("restored").exists());
-    }
-}
-
-/// Checks that the error names the corrupt file and that nothing is left behind.
-fn assert_rejects_corruption(temp_dir: &TempDir, key: &PrivateKey) {
-    for part in [".delta", ".db"] {
-        let file = temp_dir.file(part);
-        let content = fs::read(&file).expect("exists");
-        for corrupt in [
-            &content[..content.len() / 2],
-            &[&content[..], b"x"].concat(),
-        ] {
-            fs::write(&file, corrupt).expect("writes");
-            let result = temp_dir.restore(RestorePoint::Latest, std::slice::from_ref(key));
-            let error = result.expect_err("is corrupt");
-            let name = file.file_name().and_then(|name| name.to_str());
-            assert!(error.contains(name.expect("a name")), "{error}");
-            assert!(!temp_dir.0.join("restored").exists());
-        }
-
-        fs::write(&file, content).expect("writes");
     }
 }

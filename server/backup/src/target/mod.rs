@@ -1,46 +1,42 @@
 //! Backup targets: a directory or an S3 bucket.
 //!
-//! Each cluster has its own folder in the target, because a restored cluster reuses revisions for different changes.
-//! Start reading at [`BackupTarget`]. `config` says where a target is, `probe` tests the connection to it, and `spool`
-//! buffers change logs locally while it is unavailable.
+//! Each site has its own folder in the target. Nothing here authenticates a name; see `site`. Start reading at
+//! [`BackupTarget`]. `config` says where a target is, `probe` tests the connection to it, `transfer` streams snapshots,
+//! and `spool` keeps change logs locally while the target is unavailable.
 
 mod config;
 mod probe;
 mod s3_connector;
 pub(crate) mod spool;
+mod transfer;
 
 use std::error::Error as _;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{
-    GetOptions, GetResultPayload, ObjectStore, ObjectStoreExt as _, RetryConfig, WriteMultipart,
-};
-use tokio::sync::mpsc;
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
 
-use crate::catalog::Catalog;
-use crate::format::{
-    Access, BackupFile, ChangeLog, ChangeLogError, Changes, DecryptionKeys, EncryptionError,
-    Encryptor, decode_access_rows, decrypt, decrypt_to,
-};
+use crate::format::{BackupFile, ChangeLogError, EncryptionError};
 pub(crate) use config::S3Account;
 pub use config::{AllowedPaths, S3Config, TargetConfig};
-pub(crate) use s3_connector::parse_roots;
 use s3_connector::{S3ConnectError, S3Connector};
+pub(crate) use transfer::Upload;
 
 pub(crate) const S3: &str = "s3://";
-/// Maximum number of 5 MiB parts in flight per upload.
-const MAX_PARTS_IN_FLIGHT: usize = 2;
+/// Start of the name of a site's folder.
+pub(crate) const SITE_PREFIX: &str = "site-";
+/// Time after which an operation on a directory counts as stalled, as on a hard mount whose server is gone.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Age after which a partial upload is considered abandoned.
 const MAX_UPLOAD_AGE: Duration = Duration::from_secs(24 * 3600);
 
@@ -50,8 +46,11 @@ const MESSAGE_CHARS_MAX: usize = 400;
 /// Error accessing a backup target.
 #[derive(Debug, thiserror::Error)]
 pub enum TargetError {
-    #[error("{0}: the file is corrupt")]
-    CorruptAccess(String),
+    /// The content does not have the digest in the authenticated name.
+    #[error("{0}: the file is corrupt, or was altered")]
+    Altered(String),
+    #[error("{0}: the backup target does not respond: check that its server is running")]
+    Stalled(String),
     /// The folder holds the backups of a build from before the first release.
     #[error(
         "{0} was written by a development build of kvorum, and this version cannot read it; nothing was changed. \
@@ -63,7 +62,7 @@ pub enum TargetError {
     /// The directory does not exist or is not accessible.
     #[error("{}: {cause}: {}", dir.display(), advice(cause))]
     Directory { dir: PathBuf, cause: io::Error },
-    /// The cluster's folder has disappeared since this process opened it.
+    /// The site's folder has disappeared since this process opened it.
     #[error(
         "{}: the backup directory no longer exists: check that it is mounted, or recreate it if you deleted it",
         .0.display()
@@ -155,7 +154,7 @@ fn s3_builder(config: Option<&S3Config>) -> AmazonS3Builder {
     })
 }
 
-/// The root of a backup target, or one cluster's folder in it.
+/// The root of a backup target, or one site's folder in it.
 #[derive(Clone, Debug)]
 pub struct BackupTarget {
     store: Arc<dyn ObjectStore>,
@@ -187,8 +186,9 @@ impl BackupTarget {
             }
 
             let retry = RetryConfig {
-                max_retries: 2,
-                retry_timeout: Duration::from_secs(20),
+                max_retries: 3,
+                // A part may take long on a slow link. Each attempt ends when it makes no progress.
+                retry_timeout: Duration::from_secs(24 * 3600),
                 ..RetryConfig::default()
             };
             let store = s3_builder(config.s3.as_ref())
@@ -222,9 +222,38 @@ impl BackupTarget {
         })
     }
 
-    /// Returns the folder of a cluster.
+    /// Returns a target in memory.
+    #[cfg(test)]
+    pub(crate) fn in_memory() -> Self {
+        Self {
+            store: Arc::new(object_store::memory::InMemory::new()),
+            folder: Path::default(),
+            directory: None,
+            display_name: "memory".to_owned(),
+        }
+    }
+
+    /// Returns the last component of the location.
+    pub(crate) fn name(&self) -> &str {
+        let directory = self
+            .directory
+            .as_ref()
+            .and_then(|dir| dir.file_name()?.to_str());
+        directory.or(self.folder.filename()).unwrap_or_default()
+    }
+
+    /// Returns `true` if this is a directory on the same file system as `dir`. Blocks.
+    pub(crate) fn shares_disk_with(&self, dir: &FilePath) -> bool {
+        let device = |dir: &FilePath| fs::metadata(dir).ok().map(|metadata| metadata.dev());
+        self.directory
+            .as_deref()
+            .and_then(device)
+            .is_some_and(|own| Some(own) == device(dir))
+    }
+
+    /// Returns a subfolder.
     #[must_use]
-    pub fn cluster(&self, name: &str) -> Self {
+    pub fn folder(&self, name: &str) -> Self {
         Self {
             store: Arc::clone(&self.store),
             folder: self.folder.clone().join(name),
@@ -233,9 +262,9 @@ impl BackupTarget {
         }
     }
 
-    /// Returns a cluster's folder, creating it if necessary. Only the owner gets access, as backups contain all data.
-    pub fn create_cluster(&self, name: &str) -> Result<Self, TargetError> {
-        let folder = self.cluster(name);
+    /// Returns a subfolder, and creates it for the owner only if it is missing. Blocks.
+    pub(crate) fn create_folder(&self, name: &str) -> Result<Self, TargetError> {
+        let folder = self.folder(name);
         if let Some(dir) = folder.directory.as_ref().filter(|dir| !dir.exists()) {
             let created = fs::DirBuilder::new().mode(0o700).create(dir);
             created.map_err(|cause| TargetError::Directory {
@@ -263,87 +292,89 @@ impl BackupTarget {
         }
     }
 
-    /// Lists the cluster folders.
-    pub async fn clusters(&self) -> Result<Vec<String>, TargetError> {
-        let response = self.store.list_with_delimiter(Some(&self.folder)).await;
-        let response = response.map_err(|cause| self.store_error(cause))?;
-        let names = response.common_prefixes.iter();
-        let names = names.filter_map(|folder| folder.filename().map(str::to_owned));
-        Ok(names.collect())
+    /// Fails an operation on a directory that takes longer than `limit`. S3 requests detect stalls themselves.
+    async fn unless_stalled<T>(
+        &self,
+        limit: Duration,
+        operation: impl Future<Output = T>,
+    ) -> Result<T, TargetError> {
+        if self.directory.is_none() {
+            return Ok(operation.await);
+        }
+        let result = tokio::time::timeout(limit, operation).await;
+        result.map_err(|_| TargetError::Stalled(self.display_name.clone()))
     }
 
-    /// Lists the backup files in this folder. Fails if a development build wrote them.
-    pub async fn list(&self) -> Result<Catalog, TargetError> {
-        let mut catalog = Catalog::default();
+    /// Lists the subfolders.
+    pub(crate) async fn folders(&self) -> Result<Vec<String>, TargetError> {
+        let response = self
+            .unless_stalled(
+                STALL_TIMEOUT,
+                self.store.list_with_delimiter(Some(&self.folder)),
+            )
+            .await?;
+        let response = response.map_err(|cause| self.store_error(cause))?;
+        let names = response.common_prefixes.iter();
+        Ok(names
+            .filter_map(|folder| folder.filename().map(str::to_owned))
+            .collect())
+    }
+
+    /// Lists the names and sizes of the files in this folder.
+    pub(crate) async fn list(&self) -> Result<Vec<(String, u64)>, TargetError> {
+        let mut files = Vec::new();
         let mut listing = self.store.list(Some(&self.folder));
 
-        while let Some(listed) = listing.next().await {
+        while let Some(listed) = self.unless_stalled(STALL_TIMEOUT, listing.next()).await? {
             let listed = listed.map_err(|cause| self.store_error(cause))?;
             let is_own = listed.location.parts_count() == self.folder.parts_count() + 1;
             let name = listed.location.filename().filter(|_| is_own);
-            if name.is_some_and(BackupFile::is_development_name) {
-                return Err(TargetError::DevelopmentBuild(self.display_name.clone()));
-            }
-            let Some(file) = name.and_then(BackupFile::parse) else {
-                continue;
-            };
-
-            catalog.add(file);
-            if let BackupFile::Snapshot(snapshot) = file {
-                catalog.set_size(snapshot, listed.size);
-            }
+            files.extend(name.map(|name| (name.to_owned(), listed.size)));
         }
-        Ok(catalog)
+        Ok(files)
     }
 
-    /// Rejects a target with the backups of a development build, unless the cluster `name` already has a folder in it.
-    /// What cannot be listed is skipped, as it may belong to other clusters.
-    pub(crate) async fn reject_development_build(&self, name: &str) -> Result<(), TargetError> {
-        let clusters = self.clusters().await.unwrap_or_default();
-        if clusters.iter().any(|cluster| cluster == name) {
+    /// Rejects a target with the backups of a development build, unless a site has a folder in it. What cannot be listed
+    /// is skipped, as it may belong to others.
+    pub(crate) async fn reject_development_build(&self) -> Result<(), TargetError> {
+        let names = self.folders().await.unwrap_or_default();
+        if names.iter().any(|name| name.starts_with(SITE_PREFIX)) {
             return Ok(());
         }
 
-        let folders = clusters.iter().map(|name| self.cluster(name));
-        for folder in std::iter::once(self.clone()).chain(folders) {
-            if let Err(error @ TargetError::DevelopmentBuild(_)) = folder.list().await {
-                return Err(error);
+        for folder in
+            std::iter::once(self.clone()).chain(names.iter().map(|name| self.folder(name)))
+        {
+            let files = folder.list().await.unwrap_or_default();
+            if files
+                .iter()
+                .any(|(name, _)| BackupFile::is_development_name(name))
+            {
+                return Err(TargetError::DevelopmentBuild(folder.display_name));
             }
         }
         Ok(())
     }
 
     /// Writes a small file.
-    pub async fn put(&self, file: BackupFile, content: Bytes) -> Result<(), TargetError> {
+    pub(crate) async fn put(&self, file: BackupFile, content: Bytes) -> Result<(), TargetError> {
         self.check_exists().await?;
-        let written = self.store.put(&self.path(file), content.into()).await;
+        let written = self
+            .unless_stalled(
+                STALL_TIMEOUT,
+                self.store.put(&self.path(file), content.into()),
+            )
+            .await?;
         written
             .map(drop)
             .map_err(|cause| self.file_error(file, cause))
     }
 
-    /// Starts a multipart upload, encrypted if `encryptor` is given. The file becomes visible on [`Upload::finish`].
-    pub async fn upload(
-        &self,
-        file: BackupFile,
-        encryptor: Option<Encryptor>,
-    ) -> Result<Upload<'_>, TargetError> {
-        self.check_exists().await?;
-        let upload = self.store.put_multipart(&self.path(file)).await;
-        let upload = upload.map_err(|cause| self.file_error(file, cause))?;
-        Ok(Upload {
-            target: self,
-            file,
-            encryptor,
-            parts: WriteMultipart::new(upload),
-        })
-    }
-
     /// Deletes files, ignoring those that do not exist.
-    pub async fn delete(&self, files: &[BackupFile]) -> Result<(), TargetError> {
+    pub(crate) async fn delete(&self, files: &[BackupFile]) -> Result<(), TargetError> {
         let paths: Vec<_> = files.iter().map(|file| Ok(self.path(*file))).collect();
         let mut deleted = self.store.delete_stream(stream::iter(paths).boxed());
-        while let Some(result) = deleted.next().await {
+        while let Some(result) = self.unless_stalled(STALL_TIMEOUT, deleted.next()).await? {
             match result {
                 Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
                 Err(cause) => return Err(self.store_error(cause)),
@@ -353,20 +384,11 @@ impl BackupTarget {
     }
 
     /// Reads a small file.
-    pub async fn get(&self, file: BackupFile) -> Result<Bytes, TargetError> {
-        let store_error = |cause| self.file_error(file, cause);
-        let response = self
-            .store
-            .get(&self.path(file))
-            .await
-            .map_err(store_error)?;
-        response.bytes().await.map_err(store_error)
-    }
-
-    /// Returns the size of a file.
-    pub async fn size(&self, file: BackupFile) -> Result<u64, TargetError> {
-        let metadata = self.store.head(&self.path(file)).await;
-        Ok(metadata.map_err(|cause| self.file_error(file, cause))?.size)
+    pub(crate) async fn get(&self, file: BackupFile) -> Result<Bytes, TargetError> {
+        let read = async { self.store.get(&self.path(file)).await?.bytes().await };
+        self.unless_stalled(STALL_TIMEOUT, read)
+            .await?
+            .map_err(|cause| self.file_error(file, cause))
     }
 
     /// Reads a part of a file, which must start before its end. Also returns the size of the whole file.
@@ -387,108 +409,6 @@ impl BackupTarget {
         Ok((response.bytes().await.map_err(store_error)?, size))
     }
 
-    /// Reads, decrypts and decodes a change log.
-    pub async fn changes(
-        &self,
-        file: Changes,
-        keys: &DecryptionKeys,
-    ) -> Result<ChangeLog, TargetError> {
-        let name = BackupFile::Changes(file);
-        let mut content = self.get(name).await?;
-        if file.is_encrypted {
-            let decrypted = decrypt(&content, keys);
-            content = decrypted.map_err(|cause| self.encryption_error(name, cause))?;
-        }
-
-        ChangeLog::decode(&content, file).map_err(|cause| TargetError::Changes {
-            location: self.location(name),
-            cause,
-        })
-    }
-
-    /// Returns `true` if a file must be downloaded or decrypted before it can be read locally.
-    #[must_use]
-    pub const fn needs_copy(&self, file: BackupFile) -> bool {
-        self.directory.is_none() || file.is_encrypted()
-    }
-
-    /// Reads an access control file, and returns its rows of the meta table.
-    pub async fn access_rows(
-        &self,
-        file: Access,
-        keys: &DecryptionKeys,
-    ) -> Result<Vec<(String, Bytes)>, TargetError> {
-        let name = BackupFile::Access(file);
-        let mut content = self.get(name).await?;
-        if file.is_encrypted {
-            let decrypted = decrypt(&content, keys);
-            content = decrypted.map_err(|cause| self.encryption_error(name, cause))?;
-        }
-        decode_access_rows(&content).ok_or_else(|| TargetError::CorruptAccess(self.location(name)))
-    }
-
-    /// Makes a file readable locally. An unencrypted file in a directory is used in place. Any other file is downloaded
-    /// and decrypted to `copy`, which is removed when the result is dropped.
-    pub async fn local_copy(
-        &self,
-        file: BackupFile,
-        copy: PathBuf,
-        keys: &DecryptionKeys,
-    ) -> Result<LocalFile, TargetError> {
-        let store_error = |cause| self.file_error(file, cause);
-        let response = self
-            .store
-            .get(&self.path(file))
-            .await
-            .map_err(store_error)?;
-        if let GetResultPayload::File(_, path) = &response.payload
-            && !file.is_encrypted()
-        {
-            return Ok(LocalFile {
-                path: path.clone(),
-                is_copy: false,
-            });
-        }
-
-        let copy = LocalFile {
-            path: copy,
-            is_copy: true,
-        };
-        let write_error = |cause| TargetError::Copy {
-            path: copy.path.clone(),
-            cause,
-        };
-        let mut options = tokio::fs::OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600);
-        let output = options.open(&copy.path).await.map_err(write_error)?;
-        let mut output = output.into_std().await;
-
-        // Decryption needs a blocking reader, so the download is piped to a blocking task.
-        let (sender, receiver) = mpsc::channel(1);
-        let keys = file.is_encrypted().then(|| keys.clone());
-        let writer = tokio::task::spawn_blocking(move || {
-            let mut input = ChannelReader::new(receiver);
-            match keys {
-                Some(keys) => decrypt_to(input, &keys, &mut output),
-                None => io::copy(&mut input, &mut output).map(|_| Ok(())),
-            }
-        });
-
-        let mut content = response.into_stream();
-        while let Some(part) = content.try_next().await.map_err(store_error)? {
-            if sender.send(part).await.is_err() {
-                // The writer has failed; its error is returned below.
-                break;
-            }
-        }
-        drop(sender);
-
-        let result = writer.await.unwrap_or_else(|error| Err(error.into()));
-        let decrypted = result.map_err(write_error)?;
-        decrypted.map_err(|cause| self.encryption_error(file, cause))?;
-        Ok(copy)
-    }
-
     /// Returns the full path or URL of a file, for messages.
     #[must_use]
     pub fn location(&self, file: BackupFile) -> String {
@@ -502,7 +422,12 @@ impl BackupTarget {
     /// Checks that the directory exists. `object_store` would create a missing one, even if its disk is not mounted.
     pub async fn check_exists(&self) -> Result<(), TargetError> {
         match &self.directory {
-            Some(dir) if tokio::fs::metadata(dir).await.is_err() => {
+            Some(dir)
+                if self
+                    .unless_stalled(STALL_TIMEOUT, tokio::fs::metadata(dir))
+                    .await?
+                    .is_err() =>
+            {
                 Err(TargetError::Missing(dir.clone()))
             }
             _ => Ok(()),
@@ -516,7 +441,7 @@ impl BackupTarget {
         }
     }
 
-    fn encryption_error(&self, file: BackupFile, cause: EncryptionError) -> TargetError {
+    pub(crate) fn encryption_error(&self, file: BackupFile, cause: EncryptionError) -> TargetError {
         TargetError::Encryption {
             location: self.location(file),
             cause,
@@ -534,98 +459,5 @@ impl BackupTarget {
 impl std::fmt::Display for BackupTarget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.display_name)
-    }
-}
-
-/// Multipart upload in progress.
-pub struct Upload<'a> {
-    target: &'a BackupTarget,
-    file: BackupFile,
-    encryptor: Option<Encryptor>,
-    parts: WriteMultipart,
-}
-
-impl Upload<'_> {
-    /// Appends bytes, waiting while too many parts are in flight. May return the error of an earlier part.
-    pub async fn write(&mut self, mut bytes: Bytes) -> Result<(), TargetError> {
-        if let Some(encryptor) = &mut self.encryptor {
-            let encrypted = encryptor.update(&bytes);
-            bytes = encrypted.map_err(|cause| self.target.encryption_error(self.file, cause))?;
-        }
-        let sent = self.parts.wait_for_capacity(MAX_PARTS_IN_FLIGHT).await;
-        sent.map_err(|cause| self.target.file_error(self.file, cause))?;
-        self.parts.put(bytes);
-        Ok(())
-    }
-
-    /// Completes the upload.
-    pub async fn finish(mut self) -> Result<(), TargetError> {
-        if let Some(encryptor) = self.encryptor.take() {
-            let last = encryptor.finish();
-            let last = last.map_err(|cause| self.target.encryption_error(self.file, cause))?;
-            self.parts.put(last);
-        }
-        let done = self.parts.finish().await;
-        done.map(drop)
-            .map_err(|cause| self.target.file_error(self.file, cause))
-    }
-
-    /// Discards the uploaded parts.
-    pub async fn abort(self) {
-        // Leftover parts are harmless: they are never listed as backup files.
-        let _ = self.parts.abort().await;
-    }
-}
-
-/// A backup file that is readable on this host.
-#[derive(Debug)]
-pub struct LocalFile {
-    path: PathBuf,
-    is_copy: bool,
-}
-
-impl LocalFile {
-    #[must_use]
-    pub fn path(&self) -> &FilePath {
-        &self.path
-    }
-}
-
-impl Drop for LocalFile {
-    fn drop(&mut self) {
-        if self.is_copy {
-            // It may not have been created.
-            let _ = fs::remove_file(&self.path);
-        }
-    }
-}
-
-/// Blocking reader for the parts received on a channel.
-struct ChannelReader {
-    receiver: mpsc::Receiver<Bytes>,
-    part: Bytes,
-}
-
-impl ChannelReader {
-    fn new(receiver: mpsc::Receiver<Bytes>) -> Self {
-        Self {
-            receiver,
-            part: Bytes::new(),
-        }
-    }
-}
-
-impl io::Read for ChannelReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.part.is_empty() {
-            match self.receiver.blocking_recv() {
-                Some(part) => self.part = part,
-                None => return Ok(0),
-            }
-        }
-
-        let length = buffer.len().min(self.part.len());
-        buffer[..length].copy_from_slice(&self.part.split_to(length));
-        Ok(length)
     }
 }

@@ -44,7 +44,7 @@ impl BackupTarget {
         if content != CONTENT {
             return Err(TargetError::ProbeMismatch(self.display_name.clone()));
         }
-        self.clusters().await.map(drop)
+        self.folders().await.map(drop)
     }
 
     /// Returns `true` if the probe of a member exists.

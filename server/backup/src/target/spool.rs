@@ -1,4 +1,4 @@
-//! Local spool, in the data directory, for change logs that could not be written to the target yet.
+//! Local spool, in the data directory, for changes that a compaction removes before the target has them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -6,8 +6,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use crate::format::{BackupFile, Changes, Mark};
-use bytes::Bytes;
+use crate::format::{ChangeLog, Mark};
 
 /// Subdirectory of the data directory.
 pub(crate) const DIRECTORY: &str = "backup";
@@ -43,54 +42,35 @@ pub(crate) fn check_free_space(dir: &Path, bytes: u64) -> io::Result<()> {
 #[derive(Debug)]
 pub(crate) struct Spool {
     dir: PathBuf,
-    /// File sizes in bytes.
-    files: BTreeMap<Changes, u64>,
+    /// File sizes in bytes, by first and last revision.
+    files: BTreeMap<(i64, i64), u64>,
 }
 
 impl Spool {
     pub(crate) fn open(data_dir: &Path, cluster: &str) -> Self {
         let dir = data_dir.join(DIRECTORY).join(cluster);
         let entries = fs::read_dir(&dir).into_iter().flatten().flatten();
-        let files =
-            entries.filter_map(
-                |entry| match BackupFile::parse(entry.file_name().to_str()?) {
-                    Some(BackupFile::Changes(file)) => {
-                        Some((file, entry.metadata().map_or(0, |metadata| metadata.len())))
-                    }
-                    _ => None,
-                },
-            );
+        let files = entries.filter_map(|entry| {
+            let name = entry.file_name();
+            let (first, last) = name.to_str()?.strip_suffix(".delta")?.split_once('-')?;
+            Some((
+                (first.parse().ok()?, last.parse().ok()?),
+                entry.metadata().ok()?.len(),
+            ))
+        });
         Self {
             files: files.collect(),
             dir,
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.files.is_empty()
-    }
-
     pub(crate) fn len(&self) -> usize {
         self.files.len()
     }
 
-    pub(crate) fn first(&self) -> Option<Changes> {
-        self.files.keys().next().copied()
-    }
-
-    pub(crate) fn changes(&self) -> impl Iterator<Item = Changes> {
-        self.files.keys().copied()
-    }
-
-    pub(crate) fn files(&self) -> impl Iterator<Item = BackupFile> {
-        self.changes().map(BackupFile::Changes)
-    }
-
-    pub(crate) fn data_dir(&self) -> &Path {
-        self.dir
-            .parent()
-            .and_then(Path::parent)
-            .unwrap_or(&self.dir)
+    /// Returns the last spooled revision, or 0.
+    pub(crate) fn last_revision(&self) -> i64 {
+        self.files.keys().next_back().map_or(0, |(_, last)| *last)
     }
 
     fn create_dir(&self) -> io::Result<()> {
@@ -126,7 +106,8 @@ impl Spool {
     }
 
     /// Adds a file durably.
-    pub(crate) fn add(&mut self, file: Changes, content: &Bytes) -> io::Result<()> {
+    pub(crate) fn add(&mut self, file: (i64, i64), log: &ChangeLog) -> io::Result<()> {
+        let content = &log.encode();
         if self.files.len() >= MAX_FILES || self.files.values().sum::<u64>() >= MAX_BYTES {
             return Err(io::Error::new(
                 io::ErrorKind::QuotaExceeded,
@@ -150,18 +131,38 @@ impl Spool {
         Ok(())
     }
 
-    pub(crate) fn read(&self, file: Changes) -> io::Result<Bytes> {
-        fs::read(self.path(file)).map(Bytes::from)
+    /// Returns the rest of the file that has revision `from`. Returns `None` if no readable file has it.
+    pub(crate) fn read(&self, from: i64) -> Option<ChangeLog> {
+        let file = *self
+            .files
+            .keys()
+            .find(|(first, last)| (*first..=*last).contains(&from))?;
+        let content = fs::read(self.path(file)).map_err(|error| error.to_string());
+        let log = content.and_then(|content| {
+            ChangeLog::decode(&content.into(), file).map_err(|error| error.to_string())
+        });
+
+        let mut log = log
+            .inspect_err(|error| tracing::warn!(error, "failed to read spooled changes"))
+            .ok()?;
+        log.records.retain(|record| record.revision.main >= from);
+        Some(log)
     }
 
-    pub(crate) fn remove(&mut self, file: Changes) {
-        self.files.remove(&file);
-        if let Err(error) = fs::remove_file(self.path(file)) {
-            tracing::warn!(path = %self.path(file).display(), %error, "failed to remove spooled file; remove it manually");
+    /// Deletes the files that end at or before a revision.
+    pub(crate) fn remove_to(&mut self, revision: i64) {
+        let removed: Vec<_> = self
+            .files
+            .extract_if(.., |(_, last), _| *last <= revision)
+            .collect();
+        for path in removed.into_iter().map(|(file, _)| self.path(file)) {
+            if let Err(error) = fs::remove_file(&path) {
+                tracing::warn!(path = %path.display(), %error, "failed to remove spooled file; remove it manually");
+            }
         }
     }
 
-    fn path(&self, file: Changes) -> PathBuf {
-        self.dir.join(BackupFile::Changes(file).to_string())
+    fn path(&self, (first, last): (i64, i64)) -> PathBuf {
+        self.dir.join(format!("{first}-{last}.delta"))
     }
 }

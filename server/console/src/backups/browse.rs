@@ -16,14 +16,12 @@ use kvorum_admin::audit::AuditRecord;
 use kvorum_admin_api::backups::{BackupEntry, BackupListing, BackupViewRef, OpenBackupRequest};
 use kvorum_admin_api::{ByteString, Empty, ErrorCode, KeyMask, base64};
 use kvorum_backup::{
-    BackupFile, BackupView, DecryptionKeys, PrivateKey, RestorePoint, ViewPlan, ViewSource,
-    format_time,
+    BackupFile, BackupView, DecryptionKeys, RestorePoint, ViewPlan, ViewSource, format_time,
 };
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 use serde::Deserialize;
 use tokio::sync::mpsc;
-use zeroize::Zeroizing;
 
 use super::source::BackupSource;
 use crate::audit_record::{record, run_to_completion};
@@ -56,23 +54,18 @@ pub(crate) async fn open(
             "specify a time or a revision, not both",
         ));
     }
-    let key_file = request.private_key.map(|key| Zeroizing::new(key.0));
-    let keys = key_file
-        .map(|text| PrivateKey::parse_file(&text))
-        .transpose();
-    let keys = keys.map_err(|error| ApiError::unprocessable(format!("private key: {error}")))?;
 
     let source = BackupSource::readable(&console).await?;
-    let plan = source.plan(request.unix_ms, request.revision).await?;
-    if plan.files.is_encrypted() && keys.is_none() {
-        let message = "the backup is encrypted: its private key is required";
-        return Err(ApiError::unprocessable(message));
-    }
+    let (plan, keys) = source.plan(request).await?;
 
     let view = run_to_completion(async move {
         let attempt = AuditRecord {
             operation: AuditOperation::BackupOpened,
-            detail: describe(plan.point),
+            detail: format!(
+                "{}, timeline {}",
+                describe(plan.files.point),
+                plan.files.timeline
+            ),
         };
         record(
             &console.gate,
@@ -83,7 +76,6 @@ pub(crate) async fn open(
         )
         .await?;
 
-        let keys = DecryptionKeys::new(keys.unwrap_or_default());
         start(&console, &caller, source, plan, keys)
     });
     Ok(json_response(&BackupViewRef { view: view.await? }))

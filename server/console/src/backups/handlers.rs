@@ -14,12 +14,13 @@ use kvorum_admin::audit::AuditRecord;
 use kvorum_admin::queries::backups::{BackupRequest, TestStep};
 use kvorum_admin::queries::{MemberQuery, QueriedMember};
 use kvorum_admin_api::backups::{
-    BackupOverview, BackupSetting, BackupTestRequest, BackupTestResult,
+    BackupOverview, BackupSetting, BackupTestRequest, BackupTestResult, NewRecoveryKey,
 };
 use kvorum_admin_api::settings::SettingChanges;
-use kvorum_admin_api::{Empty, ErrorCode};
+use kvorum_admin_api::{Empty, ErrorCode, Secret};
 use kvorum_backup::BackupFile;
 use kvorum_member::ConnectionInfo;
+use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::AuditOperation;
 use kvorum_settings::{self as catalog, SettingTopic, cluster_settings};
 use serde::Deserialize;
@@ -60,6 +61,11 @@ pub(crate) async fn overview(State(console): ConsoleStateExt) -> Response {
         settings: settings.collect(),
         allowed_paths: roots.map(|root| root.display().to_string()).collect(),
         is_s3_from_host: host.defines_s3(&view),
+        recovery_public_key: console
+            .admin
+            .process
+            .backup_service
+            .recovery_public_key(&view),
         members: candidates(&console).map(|member| member.name).collect(),
         ..BackupOverview::default()
     };
@@ -69,6 +75,15 @@ pub(crate) async fn overview(State(console): ConsoleStateExt) -> Response {
         overview.state = Some(state);
     }
     json_response(&overview)
+}
+
+/// Generates a recovery key for a browser. It has no effect until its `backup-key` is set, which is audited.
+pub(crate) async fn recovery_key(JsonBody(Empty {}): JsonBody<Empty>) -> Response {
+    let key = RecoveryKey::generate();
+    json_response(&NewRecoveryKey {
+        recovery_key: Secret(key.to_text().to_string()),
+        backup_key: Secret(key.backup_key().to_text().to_string()),
+    })
 }
 
 /// Returns the members that can take backups. One that has never started has no name yet.
@@ -255,7 +270,7 @@ pub(crate) struct DownloadQuery {
     name: String,
 }
 
-/// Sends a snapshot as it is stored, so an encrypted one stays encrypted. Audited, because it contains all data.
+/// Sends a snapshot as it is stored, encrypted. Audited, because it contains all data.
 pub(crate) async fn download(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,

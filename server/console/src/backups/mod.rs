@@ -1,8 +1,8 @@
 //! Backups page: status, connection test, snapshots, browsing, and restoring keys.
 //!
 //! A directory target may be local to the member that takes the backups, so every console reads the files through that
-//! member (`source`). They are decrypted and indexed by the console's own member (`browse`), which
-//! is the only one to see a private key. Start reading at [`handlers`].
+//! member (`source`). They are decrypted and indexed by the console's own member (`browse`).
+//! Start reading at [`handlers`].
 
 pub(crate) mod browse;
 pub(crate) mod handlers;

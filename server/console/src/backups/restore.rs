@@ -261,7 +261,7 @@ pub(crate) async fn start(
 
     let status = json_response(&console.bulk.latest().change);
     tokio::spawn(async move {
-        let result = restore(&console, &permit, &mut comparison).await;
+        let result = restore(&console, &permit, &mut comparison, request.overwrite).await;
         permit.finish_and_record(&result).await
     });
     Ok(status)
@@ -271,13 +271,16 @@ async fn restore(
     console: &ConsoleState,
     permit: &BulkPermit,
     comparison: &mut Comparison,
+    overwrite: bool,
 ) -> Result<(), StoreError> {
     let mut batch = Batch::default();
     while !permit.is_stopping()
         && let Some(compared) = comparison.next().await?
     {
         permit.update(|change| change.done += 1);
-        if let RestoreAction::Unchanged | RestoreAction::SkipLeased = compared.action {
+        let is_written = compared.action == RestoreAction::Create
+            || compared.action == RestoreAction::Overwrite && overwrite;
+        if !is_written {
             permit.update(|change| change.unchanged += 1);
             continue;
         }

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin::queries::backups::{BackupRequest, FilePart, PlannedFiles, restore_point};
-use kvorum_admin_api::backups::BackupState;
+use kvorum_admin_api::backups::{BackupState, OpenBackupRequest};
 use kvorum_admin_api::{ErrorCode, MemberResponse, base64, parse_hex_id};
-use kvorum_backup::{BackupFile, RestorePlan, ViewPlan};
+use kvorum_backup::{BackupFile, DecryptionKeys, PrivateKey, RestorePlan, ViewPlan};
 use kvorum_core::MemberId;
 use serde::de::DeserializeOwned;
 
@@ -33,7 +33,7 @@ pub(super) struct OpenFile {
 
 impl BackupSource {
     /// Finds the member that takes the backups. While they are paused, all members report, and the one that sees the
-    /// latest revision is chosen.
+    /// latest state is chosen.
     pub(super) async fn find(console: &Arc<ConsoleState>) -> Option<(Self, BackupState)> {
         let query = MemberQuery::Backup(BackupRequest::State);
         let reports = console
@@ -54,7 +54,12 @@ impl BackupSource {
             Some((source, state, report.is_self))
         });
         let best = sources.max_by_key(|(_, BackupState { report, .. }, is_self)| {
-            (!report.is_paused, report.archived_revision, *is_self)
+            (
+                !report.is_paused,
+                !report.is_last_known,
+                report.latest_unix_ms,
+                *is_self,
+            )
         });
         best.map(|(source, state, _)| (source, state))
     }
@@ -62,7 +67,14 @@ impl BackupSource {
     /// Like [`find`](Self::find), but requires that the member has opened the target.
     pub(super) async fn readable(console: &Arc<ConsoleState>) -> Result<Self, ApiError> {
         match Self::find(console).await {
-            Some((source, state)) if state.inventory.is_some() => Ok(source),
+            Some((source, state))
+                if state
+                    .inventory
+                    .as_ref()
+                    .is_some_and(|inventory| !inventory.is_last_known) =>
+            {
+                Ok(source)
+            }
             Some((_, state)) => {
                 let problem = state.report.last_error;
                 let problem = problem.as_deref().unwrap_or("not connected yet; try again");
@@ -81,39 +93,51 @@ impl BackupSource {
         self.console.admin.queries.query_one(self.id, query).await
     }
 
-    /// Selects the files for a time or a revision.
+    /// Selects the files for a time or a revision, and returns them with the keys that decrypt them.
     pub(super) async fn plan(
         &self,
-        unix_ms: Option<i64>,
-        revision: Option<i64>,
-    ) -> Result<ViewPlan, ApiError> {
+        request: OpenBackupRequest,
+    ) -> Result<(ViewPlan, DecryptionKeys), ApiError> {
+        let OpenBackupRequest {
+            unix_ms,
+            revision,
+            timeline,
+        } = request;
         let planned = self
-            .request(BackupRequest::Plan { unix_ms, revision })
+            .request(BackupRequest::Plan {
+                unix_ms,
+                revision,
+                timeline,
+            })
             .await;
         let planned: PlannedFiles = planned.map_err(ApiError::unprocessable)?;
         let invalid = || ApiError::new(ErrorCode::Internal, "invalid list of backup files");
 
-        let mut files = planned.files.iter().map(|name| BackupFile::parse(name));
-        let Some(Some(BackupFile::Snapshot(snapshot))) = files.next() else {
-            return Err(invalid());
-        };
-        let mut changes = files.map(|file| match file {
-            Some(BackupFile::Changes(file)) => Ok(file),
-            _ => Err(invalid()),
-        });
-
-        Ok(ViewPlan {
-            earlier: changes
+        let mut entries = planned
+            .files
+            .iter()
+            .map(|name| match BackupFile::parse(name) {
+                Some(BackupFile::Entry(entry)) => Ok(entry),
+                _ => Err(invalid()),
+            });
+        let snapshot = entries.next().ok_or_else(invalid)??;
+        let plan = ViewPlan {
+            earlier: entries
                 .by_ref()
                 .take(planned.earlier_files)
                 .collect::<Result<_, _>>()?,
             files: RestorePlan {
+                timeline: planned.timeline.parse().map_err(|_| invalid())?,
+                point: restore_point(unix_ms, planned.revision.or(revision)),
                 snapshot,
-                changes: changes.collect::<Result<_, _>>()?,
+                changes: entries.collect::<Result<_, _>>()?,
+                state: None,
             },
-            point: restore_point(unix_ms, revision),
             oldest_revision: planned.oldest_revision,
-        })
+        };
+
+        let keys = PrivateKey::parse_file(&planned.readers.0).map_err(|_| invalid())?;
+        Ok((plan, DecryptionKeys::new(keys)))
     }
 
     /// Reads the first part of a file.
@@ -163,6 +187,6 @@ impl BackupSource {
 pub(super) fn not_running() -> ApiError {
     ApiError::new(
         ErrorCode::Conflict,
-        "no reachable member is taking backups: set them up on the Backups page, or with `kvorum config set`",
+        "no reachable member is taking backups: set them up on the Backups page, or with `kvorum backup setup`",
     )
 }

@@ -26,11 +26,12 @@ async fn guard_request(
     mut request: Request,
     next: Next,
 ) -> Response {
+    let admission = gate.member.admission();
     if let Err(error) = admit(&gate, &mut request) {
         return error.with_request_id("");
     }
 
-    let mut response = next.run(request).await;
+    let mut response = admission.scope(next.run(request)).await;
     match response.extensions_mut().remove::<ApiError>() {
         Some(error) => error.with_request_id(""),
         None => response,

@@ -124,8 +124,9 @@ async fn guard_request(
     );
     let path = request.uri().path().to_owned();
     let strict = guard.is_public(request.headers());
+    let admission = guard.gate.member.admission();
     let mut response = match guard.admit(&mut request) {
-        Ok(()) => next.run(request).await,
+        Ok(()) => admission.scope(next.run(request)).await,
         Err(error) => error.with_request_id(&id),
     };
     if let Some(error) = response.extensions_mut().remove::<ApiError>() {

@@ -12,7 +12,7 @@ use kvorum_admin_api::applications::{
 };
 use kvorum_admin_api::backups::{
     BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
-    BackupViewStatus, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
+    BackupViewStatus, NewRecoveryKey, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
 };
 use kvorum_admin_api::health::{DismissAdviceRequest, HealthCheck};
 use kvorum_admin_api::lockout::{LockoutReport, LockoutRequest, LockoutReview};
@@ -432,6 +432,12 @@ pub(crate) const RULES: &[RouteRule] = &[
             json::<Vec<BackupTestResult>>("Tests a backup target on the members")
                 .body::<BackupTestRequest>()
         },
+    ),
+    changes(
+        "/admin/v1/backups/recovery-key",
+        Root,
+        || post(backups::handlers::recovery_key),
+        || json::<NewRecoveryKey>("Generates a recovery key, without storing it").body::<Empty>(),
     ),
     changes(
         "/admin/v1/backups/snapshot",

@@ -8,12 +8,14 @@ use kvorum_proto::kvorumpb::{
     CaRotation, CertificateEntry, IssuingCaRecord, Lockout, LockoutAdvance, LockoutStage,
     ReplacedKeys, ca_op::Op,
 };
+use prost::Message as _;
 
 use super::join_tokens::NAME_BYTES;
-use super::persistence::CaTableKey;
+use super::persistence::{CaTableKey, METADATA_KEY};
 use super::removed_members::self_issuer;
 use super::rotation::{is_der, is_issuer};
 use super::{CaError, CaState};
+use crate::backend::MetadataWrite;
 use crate::fingerprint::{FINGERPRINT_BYTES, fingerprint};
 use crate::membership::ClusterMembership;
 use crate::types::MemberId;
@@ -53,6 +55,13 @@ impl CaState {
     #[must_use]
     pub const fn lockout(&self) -> Option<&Lockout> {
         self.lockout.as_ref()
+    }
+
+    /// Returns a number from 1 on that changes whenever a lockout withdraws access. A thief can start a request before
+    /// that and delay it, so a command from a request of an earlier epoch is rejected.
+    #[must_use]
+    pub const fn access_epoch(&self) -> u64 {
+        self.metadata.withdrawals + 1
     }
 
     /// Returns `true` while a lockout is in progress.
@@ -202,6 +211,11 @@ impl CaState {
             _ => return Err(CaError::VersionMismatch),
         }
 
+        self.metadata.withdrawals += 1;
+        self.writes.push(MetadataWrite::MetaPut(
+            METADATA_KEY.into(),
+            self.metadata.encode_to_vec().into(),
+        ));
         self.put_lockout(lockout);
         Ok(())
     }
@@ -272,7 +286,7 @@ impl CaState {
         &mut self,
         withdrawn: Vec<String>,
         exposed: Vec<Bytes>,
-        writes: &mut Vec<crate::backend::MetadataWrite>,
+        writes: &mut Vec<MetadataWrite>,
     ) {
         let Some(mut lockout) = self.lockout.take() else {
             return;

@@ -28,7 +28,7 @@ pub enum RenewalError {
     /// The certificate's series or user is revoked.
     #[error("the certificate was revoked")]
     Revoked,
-    /// The certificate was issued with `no_renewal` or by a member to itself, or an administrator has replaced it.
+    /// The certificate was issued with `no_renewal`, a member renews it, or an administrator has replaced it.
     #[error("the certificate was issued without the right to renew it, or has been replaced")]
     NotRenewable,
     /// The series has too many unexpired certificates.

@@ -173,6 +173,19 @@ fn oldest_event_of_busiest_user(events: &BTreeMap<u64, Arc<AuditEvent>>) -> Opti
 }
 
 impl ConsoleStore {
+    /// Returns the writes that give an empty meta table these settings and this record.
+    pub fn initial_writes<'a>(
+        settings: impl Iterator<Item = &'a ClusterSetting>,
+        record: Option<&TaskRecord>,
+    ) -> Vec<MetadataWrite> {
+        let settings = settings.map(|row| (key(SETTING, &row.name), row.encode_to_vec()));
+        let record = record.map(|row| (key(RECORD, &row.name), row.encode_to_vec()));
+        settings
+            .chain(record)
+            .map(|(key, row)| MetadataWrite::MetaPut(key, row.into()))
+            .collect()
+    }
+
     /// Loads one metadata row. Returns `false` if the key is not a console key.
     pub fn restore(&mut self, key: &str, value: &Bytes) -> bool {
         let Some(rest) = key.strip_prefix(META_CONSOLE) else {

@@ -24,6 +24,8 @@ struct Cluster {
     store: MvccStore,
     index: u64,
     random: u64,
+    /// Epoch in which the following commands were requested.
+    access_epoch: u64,
 }
 
 fn machine() -> StateMachine {
@@ -48,6 +50,7 @@ impl Cluster {
             store: MvccStore::new(Arc::new(EmptyReader), 1 << 30),
             index: 0,
             random: seed,
+            access_epoch: 0,
         };
         cluster.ca(ca_op::Op::Init(CaInit {
             domain: vec![7; 16].into(),
@@ -85,6 +88,7 @@ impl Cluster {
         };
         let command = Command {
             op: Some(op),
+            access_epoch: self.access_epoch,
             ..Command::default()
         };
         let applied = self.machine.apply(&mut self.store, context, &command);
@@ -203,7 +207,7 @@ impl Cluster {
             0 => self.add_member(number),
             1 => self.add_user(&format!("thief{number}")),
             2 => self.issue("thief"),
-            3 => self.set("backup-public-keys", "thief"),
+            3 => self.set("backup-key", "thief"),
             4 => self.auth(auth_op::Op::UserChangePassword(UserPassword {
                 name: "root".into(),
                 password_hash: "thief".into(),
@@ -354,6 +358,25 @@ fn only_what_was_confirmed_keeps_access() {
                 .users
                 .contains(&"app".to_owned())
         );
+    }
+}
+
+#[test]
+fn request_from_before_a_lockout_is_rejected_after_it() {
+    let mut cluster = Cluster::new(0);
+    let (confirmed, held) = (cluster.access(), cluster.machine.ca().access_epoch());
+    assert!(cluster.ca(ca_op::Op::LockoutBegin(Lockout {
+        confirmed,
+        ..Lockout::default()
+    })));
+    while cluster.machine.ca().is_locking_out() {
+        cluster.take_step();
+    }
+
+    for (epoch, users) in [(held, 2), (cluster.machine.ca().access_epoch(), 3)] {
+        cluster.access_epoch = epoch;
+        cluster.add_user("new");
+        assert_eq!(cluster.machine.auth().users().count(), users);
     }
 }
 

@@ -5,7 +5,9 @@ use std::ops::Bound;
 use super::encoding::key_of;
 use super::key_index::KeyIndex;
 use super::recent_records::SLOT_BYTES;
-use super::store::{META_DIGEST, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT, MvccStore};
+use super::store::{
+    META_DIGEST, META_FINISHED_COMPACT, META_HISTORY_DIGEST, META_SCHEDULED_COMPACT, MvccStore,
+};
 use crate::backend::{FlushMetadata, MetadataWrite, Record};
 use crate::types::Revision;
 
@@ -52,8 +54,15 @@ impl MvccStore {
         let after = self.recent.flushed_revision();
         self.recent.begin_flush();
         let (applied_state, mut writes) = self.take_applied_state();
-        let digest = encode_meta_i64(applied_state.digest.cast_signed());
-        writes.push(MetadataWrite::MetaPut(META_DIGEST.into(), digest));
+        for (name, digest) in [
+            (META_DIGEST, applied_state.digest),
+            (META_HISTORY_DIGEST, applied_state.history_digest),
+        ] {
+            writes.push(MetadataWrite::MetaPut(
+                name.into(),
+                encode_meta_i64(digest.cast_signed()),
+            ));
+        }
 
         let to = Revision::last_of(applied_state.current);
         Some(FlushPlan {

@@ -36,5 +36,6 @@ pub use interval::Interval;
 pub use op_counts::OpCounts;
 pub use range::{RangeScan, ReadError};
 pub use read_txn::ReadTxn;
+pub use state_digest::HistoryPosition;
 pub use store::{Event, MvccStore};
 pub use txn::WriteTxn;

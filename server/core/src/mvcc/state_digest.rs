@@ -3,6 +3,29 @@
 
 use crate::backend::{MetadataWrite, Record};
 
+/// Identifies the history of the keys: stores with equal positions have made the same changes. It detects accidents, such
+/// as a reverted disk, and not attacks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HistoryPosition {
+    /// Revision of the store.
+    pub revision: i64,
+    /// Rolling hash of all key changes up to that revision.
+    pub digest: u64,
+}
+
+impl HistoryPosition {
+    /// Returns the position after one more change.
+    #[must_use]
+    pub fn after(self, record: &Record) -> Self {
+        let mut history = StateDigest(self.digest);
+        history.add_record(record);
+        Self {
+            revision: record.revision.main,
+            digest: history.0,
+        }
+    }
+}
+
 /// Rolling hash of the state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct StateDigest(u64);
@@ -16,10 +39,15 @@ impl StateDigest {
         self.0
     }
 
-    pub(super) fn add_record(&mut self, record: &Record) {
-        self.add_word(record.revision.main.cast_unsigned());
-        self.add_word(u64::from(record.revision.sub) << 1 | u64::from(record.tombstone));
-        self.add_bytes(&record.kv);
+    /// Adds a record, and returns its hash, which another digest can add without reading the value again.
+    pub(super) fn add_record(&mut self, record: &Record) -> u64 {
+        let mut hash = Self::default();
+        hash.add_word(record.revision.main.cast_unsigned());
+        hash.add_word(u64::from(record.revision.sub) << 1 | u64::from(record.tombstone));
+        hash.add_bytes(&record.kv);
+
+        self.add_word(hash.0);
+        hash.0
     }
 
     pub(super) fn add_metadata(&mut self, change: &MetadataWrite) {
@@ -57,7 +85,7 @@ impl StateDigest {
     }
 
     /// Adds a word: combines both halves of a 128-bit product, as wyhash does.
-    fn add_word(&mut self, word: u64) {
+    pub(super) fn add_word(&mut self, word: u64) {
         let product = u128::from(self.0 ^ 0xa076_1d64_78bd_642f ^ word)
             * u128::from(self.0.rotate_left(32) ^ 0xe703_7ed1_a0b4_28db);
         let low = product & u128::from(u64::MAX);

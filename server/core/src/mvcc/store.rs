@@ -12,7 +12,7 @@ use super::encoding::{self, KeyValueRef};
 use super::key_index::{KeyIndex, LatestVersion, index_bytes};
 use super::logical_size::LogicalSize;
 use super::recent_records::RecentRecords;
-use super::state_digest::StateDigest;
+use super::state_digest::{HistoryPosition, StateDigest};
 use crate::backend::{BackendError, MetadataWrite, Record, RecordReader};
 use crate::types::{Index, Revision, Term};
 
@@ -23,6 +23,8 @@ pub const META_FINISHED_COMPACT: &str = "finished_compact_revision";
 
 /// Meta key of the rolling state digest.
 pub const META_DIGEST: &str = "digest";
+/// Meta key of the digest of a [`HistoryPosition`].
+pub const META_HISTORY_DIGEST: &str = "history_digest";
 
 /// Change of a key, for watchers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +43,7 @@ pub(super) struct AppliedState {
     pub(super) current: i64,
     metadata_writes: usize,
     pub(super) digest: u64,
+    pub(super) history_digest: u64,
 }
 
 /// In-memory part of the multi-version store: key index, latest records and counters.
@@ -59,6 +62,8 @@ pub struct MvccStore {
     arena: BytesMut,
     /// Rolling digest of all effects of entries on the store and the metadata.
     digest: StateDigest,
+    /// Rolling digest of the key changes only. Unlike `digest`, it can be recomputed from the records.
+    history_digest: StateDigest,
 }
 
 impl std::fmt::Debug for MvccStore {
@@ -106,6 +111,7 @@ impl MvccStore {
             applied_state: AppliedState::default(),
             arena: BytesMut::new(),
             digest: StateDigest::default(),
+            history_digest: StateDigest::default(),
         }
     }
 
@@ -171,6 +177,7 @@ impl MvccStore {
             current: self.current,
             metadata_writes: self.metadata_writes.len(),
             digest: self.digest.value(),
+            history_digest: self.history_digest.value(),
         };
     }
 
@@ -206,6 +213,21 @@ impl MvccStore {
     pub fn set_digest(&mut self, value: u64) {
         self.digest = StateDigest::new(value);
         self.applied_state.digest = value;
+    }
+
+    /// Returns the position after the last completely applied entry.
+    #[must_use]
+    pub fn history_position(&self) -> HistoryPosition {
+        HistoryPosition {
+            revision: self.applied_state.current,
+            digest: self.applied_state.history_digest,
+        }
+    }
+
+    /// Sets the digest of the history after the store was restored.
+    pub fn set_history_digest(&mut self, value: u64) {
+        self.history_digest = StateDigest::new(value);
+        self.applied_state.history_digest = value;
     }
 
     /// Returns the reader for records that are not in memory.
@@ -362,7 +384,8 @@ impl MvccStore {
         );
 
         self.size.add(record.kv.len());
-        self.digest.add_record(&record);
+        self.history_digest
+            .add_word(self.digest.add_record(&record));
         self.recent.push(record.clone());
         write.events.push(Event {
             record,

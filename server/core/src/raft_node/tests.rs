@@ -57,6 +57,7 @@ fn command(request_id: u64) -> Command {
         request_id,
         op: None,
         proposal_id: None,
+        access_epoch: 0,
         caller: None,
     }
 }
@@ -117,6 +118,7 @@ fn batches_commands_up_to_entry_size() {
             request_id: id,
             op: Some(Op::Put(put)),
             proposal_id: None,
+            access_epoch: 0,
             caller: None,
         }
     };

@@ -134,6 +134,8 @@ pub struct Replica {
     last_tick_ms: u64,
     /// True while proposals, and entries from the leader, wait for the state store.
     has_backpressure: bool,
+    /// Time before which this member does not elect itself as the sole voter.
+    sole_election_ms: u64,
 }
 
 impl Replica {
@@ -190,6 +192,7 @@ impl Replica {
             upgrade_step_since_ms: None,
             last_tick_ms: 0,
             has_backpressure: false,
+            sole_election_ms: 0,
             options,
         })
     }
@@ -277,13 +280,20 @@ impl Replica {
         self.has_backpressure && !self.commands.is_empty()
     }
 
+    /// Keeps a sole voter from serving before `now_ms`. It cannot know whether it is an old image of a member whose cluster
+    /// has grown since, but that cluster's members reach it within an election timeout.
+    pub fn delay_sole_election(&mut self, now_ms: u64) {
+        self.sole_election_ms = now_ms;
+    }
+
     /// Advances the time by one heartbeat interval.
     pub fn tick(&mut self, now_ms: u64) {
         self.detect_pause(now_ms);
         let is_stalled = self.check_slow_disk(now_ms);
         self.check_progress(now_ms);
         // It would elect itself.
-        let is_held = self.node.is_sole_voter() && self.may_lack_members();
+        let is_held = self.node.is_sole_voter()
+            && (self.may_lack_members() || now_ms < self.sole_election_ms);
         if self.timeouts.tick(now_ms) && !is_held {
             self.node
                 .tick(!is_stalled && !self.stall.is_abstaining(now_ms));

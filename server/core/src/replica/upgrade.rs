@@ -132,6 +132,7 @@ impl Replica {
             request_id: id.0,
             op: Some(FeatureLevelState { level, next: None }.to_op()),
             proposal_id: None,
+            access_epoch: 0,
             caller: caller.to_wire(),
         };
         self.propose_command(command, now_ms, out);

@@ -145,8 +145,8 @@ impl EtcdSnapshotWriter {
         }
 
         self.table(META, meta)?;
-        if !tables.ca_rows.is_empty() {
-            let rows = tables.ca_rows.iter();
+        if !tables.native_rows.is_empty() {
+            let rows = tables.native_rows.iter();
             let rows = rows.map(|(name, row)| (name.clone().into_bytes(), row.to_vec()));
             self.table(CA, rows.collect())?;
         }

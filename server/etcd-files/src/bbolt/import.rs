@@ -22,7 +22,7 @@ use super::schema::{
 /// Maximum number of members, alarms and removed members to read. They are kept in memory; no real cluster comes close.
 const SMALL_TABLE_MAX: usize = 65_536;
 /// Maximum number of CA rows to read; far more than a cluster stores.
-const CA_ROWS_MAX: usize = 1 << 18;
+const NATIVE_ROWS_MAX: usize = 1 << 18;
 
 /// One entry of a snapshot, for the tables that are too large to be kept in memory.
 #[derive(Clone, Debug, PartialEq)]
@@ -284,11 +284,11 @@ impl SnapshotSummary {
             (CA, name) => {
                 let name = String::from_utf8(name.to_vec());
                 let name = name.map_err(|_| entry.invalid("has a key that is not valid UTF-8"))?;
-                if tables.ca_rows.len() >= CA_ROWS_MAX {
+                if tables.native_rows.len() >= NATIVE_ROWS_MAX {
                     return Err(entry.invalid("exceeds the maximum number of entries"));
                 }
                 let row = Bytes::copy_from_slice(entry.value);
-                tables.ca_rows.push((name, row));
+                tables.native_rows.push((name, row));
             }
             (DEVELOPMENT_CA, _) => self.has_development_ca = true,
             // Ignore entries of later etcd versions.

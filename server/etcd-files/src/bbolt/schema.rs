@@ -99,8 +99,8 @@ pub struct SnapshotTables {
     pub users: Vec<User>,
     /// Roles to export. Treated like `users`.
     pub roles: Vec<Role>,
-    /// Metadata rows of the cluster CA, with encrypted keys; empty if the cluster has no CA.
-    pub ca_rows: Vec<(String, Bytes)>,
+    /// kvorum's own metadata rows: the cluster CA and the cluster settings, with encrypted secrets.
+    pub native_rows: Vec<(String, Bytes)>,
 }
 
 /// Encodes a revision as a key: main, `_`, sub, and `t` for a tombstone.

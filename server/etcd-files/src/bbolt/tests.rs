@@ -120,7 +120,7 @@ fn tables() -> SnapshotTables {
         auth_enabled: false,
         users: Vec::new(),
         roles: Vec::new(),
-        ca_rows: Vec::new(),
+        native_rows: Vec::new(),
     }
 }
 
@@ -214,7 +214,7 @@ fn cluster_ca_uses_extra_bucket() {
     let rows = [("ca/metadata", "h"), ("ca/root/1", "r")];
     let rows = rows.map(|(name, row)| (name.to_owned(), Bytes::from(row)));
     let with_ca = SnapshotTables {
-        ca_rows: rows.to_vec(),
+        native_rows: rows.to_vec(),
         // etcd and kvorum accept a compaction at revision 0.
         finished_compact: Some(0),
         ..tables()

@@ -27,13 +27,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
     (
         "Back up and recover",
         &[
-            "backup",
-            "backup-key",
-            "snapshot",
-            "restore",
-            "recover",
-            "rejoin",
-            "verify",
+            "backup", "snapshot", "restore", "recover", "rejoin", "verify",
         ],
     ),
     (

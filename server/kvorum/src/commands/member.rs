@@ -4,6 +4,7 @@ mod lockout;
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
+use kvorum_admin_api::backups::BackupOverview;
 use kvorum_admin_api::members::{
     AddMemberRequest, AddedMember, MemberAddress, MemberUrlsRequest, Membership, NewMemberRole,
     RelocateRequest,
@@ -12,6 +13,7 @@ use kvorum_admin_api::{
     CaResponse, ChangeMemberRequest, Empty, MemberRole, MemberStatus, Overview, parse_hex_id,
 };
 use kvorum_pki::shell_quote;
+use kvorum_settings::{BACKUP_MEMBER, BACKUP_TARGET};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -220,9 +222,19 @@ impl Target {
 fn remove(target: &Target) -> Result<String> {
     // Requested first, because the member may be removing itself.
     let ca: CaResponse = target.cluster.client()?.get("/admin/v1/ca")?;
+    let backups: BackupOverview = target.cluster.client()?.get("/admin/v1/backups/overview")?;
+    let backup_member = backups
+        .setting(BACKUP_MEMBER)
+        .filter(|_| backups.setting(BACKUP_TARGET).is_some());
+    let backup_member =
+        backup_member.and_then(|name| resolve_id(&target.cluster.client().ok()?, &name.value).ok());
     let id = target.change("/admin/v1/members/remove")?;
 
     let mut text = format!("member {id} is removed permanently and stops automatically\n");
+    if backup_member.as_ref() == Some(&id) {
+        text += "warning: it took the backups, so they have stopped. Join a member with the same name, or run:\n  \
+                 kvorum config set backup-member=NAME\n";
+    }
     if ca.cluster_ca.is_some() {
         text += &format!(
             "Its disk still holds the key of the cluster CA. Wipe it, or if it is out of your control, run:\n  \

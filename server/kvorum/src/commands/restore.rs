@@ -1,15 +1,20 @@
-//! `kvorum restore`: creates the first member of a new cluster from backups, at any point in time that they cover.
+//! `kvorum restore`: creates the first member of a new cluster from backups, at any point in time that they cover, or
+//! from a snapshot file.
 
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::{Args, value_parser};
 use kvorum_backup::{
-    DecryptionKeys, PrivateKey, RestoreOptions, RestorePoint, RestoredCluster, check_empty,
-    format_time, parse_time, restore_backup,
+    PreparedRestore, RestoreOptions, RestorePoint, RestoredMember, SiteOptions, TimelineId,
+    check_empty, parse_time, restore_snapshot_file,
 };
+use kvorum_settings::{BACKUP_TARGET, CLUSTER_NAME};
 
-use super::{init, read_settings, service};
+use super::backup::setup::read_recovery_key;
+use super::output::escape::escape_for_terminal;
+use super::{confirm, init, print, read_settings, service};
 use crate::backup::first_member;
 use crate::cli_flags::SettingFlags;
 use crate::config::{Config, Flags};
@@ -20,17 +25,20 @@ const JOIN_INSTRUCTIONS: &str = "  kvorum token create     on this host\n  kvoru
                                  with an empty data directory\n";
 
 const AFTER_HELP: &str = "\
-Stop all members of the old cluster first, then run this command on one host. As root on a host with
+Run this command on one host. As root on a host with
 the kvorum package, it also starts the service; otherwise, pass the settings that the member will
 use. To add more members, run `kvorum token create` on this host and `kvorum join` on the others.
 
-Keys, leases, users and roles are restored as of the restore point. Certificates that were revoked
-later remain revoked.";
+Keys, leases, users and roles are restored as of the restore point. The CA, revocations and settings
+are the latest in the backups. For S3, set AWS_ACCESS_KEY_ID and the related variables.";
+
+const DRILL_NOTICE: &str = "Backups and notifications are paused. Once the original cluster is permanently gone, run:\n  \
+                            kvorum config unset restore-drill\n";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct RestoreArgs {
-    /// Backup target: a directory or s3://BUCKET/PREFIX [default: value of backup-target]
+    /// Backup target (a directory or s3://BUCKET/PREFIX), or a snapshot file [default: value of backup-target]
     #[arg(long, value_name = "TARGET")]
     from: Option<String>,
     /// Restore to this time, such as "2026-12-01 14:05"; append Z for UTC [default: latest]
@@ -39,23 +47,130 @@ pub(crate) struct RestoreArgs {
     /// Restore to this revision
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
     to_revision: Option<i64>,
-    /// File with one or more private keys for encrypted backups
+    /// Restore from this timeline [default: the newest one that has the time or revision]
+    #[arg(long, value_name = "ID")]
+    timeline: Option<TimelineId>,
+    /// File with the recovery key; a snapshot file can be restored without it, but gets a new CA
     #[arg(long, value_name = "FILE")]
-    private_key: Option<PathBuf>,
+    recovery_key: Option<PathBuf>,
+    /// Confirm that the original cluster never runs again, so that backups, retention and notifications resume
+    #[arg(long)]
+    original_is_gone: bool,
+    /// Only show what would be restored
+    #[arg(long)]
+    dry_run: bool,
     /// Amount to add to the revision so that clients detect the restore; 0 preserves the revision and history
     #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
     #[arg(value_parser = value_parser!(i64).range(0..=i64::MAX))]
     bump_revision: i64,
-    /// pki directory of any old member; reuses its CA so that client certificates remain valid
-    #[arg(long, value_name = "DIR")]
-    pki_dir: Option<PathBuf>,
     #[command(flatten)]
     settings: SettingFlags,
 }
 
 impl RestoreArgs {
     pub(super) fn run(self) -> Result<String> {
-        create_first_member(&self.settings.flags, |settings| restore(&self, settings))
+        let flags = &self.settings.flags;
+        let is_service = service::can_manage() && service::is_targeted_by(flags);
+        let configured = if is_service {
+            service::settings(flags)?
+        } else {
+            read_settings(flags)?
+        }
+        .backup
+        .target;
+        let from = self.from.as_ref().or(configured.as_ref());
+        let from =
+            from.context("specify the backup directory, bucket or snapshot file with --from")?;
+
+        let recovery_key = self
+            .recovery_key
+            .as_deref()
+            .map(read_recovery_key)
+            .transpose()?;
+        let prepared = if Path::new(from).is_file() {
+            ensure!(
+                self.point() == RestorePoint::Latest && self.timeline.is_none(),
+                "a snapshot file has only one point in time"
+            );
+            print(&format!(
+                "Snapshot:  {from}\nLost:      all changes and revocations after it was saved\n"
+            ));
+            None
+        } else {
+            let key = recovery_key
+                .as_ref()
+                .context("specify the file from `kvorum backup setup` with --recovery-key")?;
+            let prepared = PreparedRestore::open(from, key, self.timeline, self.point())?;
+            print(&describe_plan(&prepared));
+            Some(prepared)
+        };
+        if self.dry_run {
+            return Ok(String::new());
+        }
+
+        let mut is_drill = !self.original_is_gone;
+        if io::stdin().is_terminal() {
+            ensure!(confirm("Restore this?")?, "nothing was restored");
+            is_drill = is_drill
+                && !confirm("Is the original cluster permanently gone? In a drill, answer no.")?;
+        }
+
+        let has_target = configured.is_some()
+            || prepared
+                .as_ref()
+                .is_none_or(|prepared| prepared.setting(BACKUP_TARGET).is_some());
+        create_first_member(flags, |settings| {
+            let restored = self.restore(
+                settings,
+                from,
+                prepared,
+                SiteOptions {
+                    recovery_key,
+                    is_drill,
+                },
+            )?;
+            let mut text = describe_result(&restored, &settings.data_dir);
+            if !has_target {
+                text += "note: the old hosts had backup-target in their own configuration, which backups do not contain; \
+                         set it again\n";
+            }
+            Ok(text + if is_drill { DRILL_NOTICE } else { "" })
+        })
+    }
+
+    fn point(&self) -> RestorePoint {
+        let point = self
+            .to
+            .map(RestorePoint::Time)
+            .or(self.to_revision.map(RestorePoint::Revision));
+        point.unwrap_or(RestorePoint::Latest)
+    }
+
+    fn restore(
+        &self,
+        settings: &Config,
+        from: &str,
+        prepared: Option<PreparedRestore>,
+        site: SiteOptions,
+    ) -> Result<RestoredMember> {
+        owner::check(&settings.data_dir, "restore ...")?;
+        // Fail before downloading a large snapshot.
+        check_empty(&settings.data_dir)?;
+
+        let options = RestoreOptions {
+            file: from.into(),
+            // Every restore gets a new cluster ID, even from the same files.
+            token: format!("restored at {:?}", std::time::SystemTime::now()),
+            bump_revision: self.bump_revision,
+            site: Some(site),
+            ..first_member(settings)
+        };
+        let restored = match prepared {
+            Some(prepared) => prepared.run(options)?,
+            None => restore_snapshot_file(options)?,
+        };
+        member_pki::save_address(settings);
+        Ok(restored)
     }
 }
 
@@ -79,61 +194,41 @@ pub(super) fn create_first_member(
     ))
 }
 
-fn restore(args: &RestoreArgs, settings: &Config) -> Result<String> {
-    let target = args.from.as_ref();
-    let target = target.or(settings.backup.as_ref().map(|backup| &backup.target));
-    let target = target.context("specify the backup directory or bucket with --from")?;
-    let point = match (args.to, args.to_revision) {
-        (Some(unix_ms), _) => RestorePoint::Time(unix_ms),
-        (None, Some(revision)) => RestorePoint::Revision(revision),
-        (None, None) => RestorePoint::Latest,
-    };
-
-    let keys = DecryptionKeys::new(match &args.private_key {
-        Some(file) => {
-            private_keys(file).with_context(|| format!("failed to read {}", file.display()))?
-        }
-        None => Vec::new(),
-    });
-    owner::check(&settings.data_dir, "restore ...")?;
-
-    // Fail before downloading a large snapshot.
-    check_empty(&settings.data_dir)?;
-    let options = RestoreOptions {
-        // Every restore gets a new cluster ID, even from the same files, so that backups of different clusters never
-        // mix.
-        token: format!("restored at {:?}", std::time::SystemTime::now()),
-        bump_revision: args.bump_revision,
-        pki_dir: args.pki_dir.clone(),
-        ..first_member(settings)
-    };
-    let restored = restore_backup(target, point, &keys, options)?;
-    member_pki::save_address(settings);
-    Ok(describe(&restored, point, &settings.data_dir))
-}
-
-fn private_keys(file: &Path) -> Result<Vec<PrivateKey>> {
-    let text = std::fs::read(file)?;
-    Ok(PrivateKey::parse_file(&String::from_utf8_lossy(&text))?)
-}
-
-fn describe(restored: &RestoredCluster, point: RestorePoint, data_dir: &Path) -> String {
-    let state = match point {
-        RestorePoint::Time(unix_ms) => format!("the state as of {}", format_time(unix_ms)),
-        RestorePoint::Revision(revision) => format!("the state at revision {revision}"),
-        RestorePoint::Latest => "the latest state".to_owned(),
-    };
-    let RestoredCluster {
-        folder,
-        snapshot,
-        has_access_files,
-        member,
-    } = restored;
-    let access = match member.revived_access.as_slice() {
-        _ if !has_access_files => format!(
-            "warning: users, roles and revocations are as of {}; later changes to them are not in these backups\n",
-            format_time(snapshot.unix_ms)
+fn describe_plan(prepared: &PreparedRestore) -> String {
+    let PreparedRestore {
+        reached,
+        later,
+        warnings,
+        ..
+    } = prepared;
+    let name = prepared
+        .setting(CLUSTER_NAME)
+        .map(|name| format!(" ({name})"))
+        .unwrap_or_default();
+    let lost = match later {
+        Some(last) => format!(
+            "all later changes; the backups have them up to {last}, in timeline {}",
+            last.timeline
         ),
+        None => "any changes after that time, which are not in the backups".to_owned(),
+    };
+
+    let lines = [
+        format!("Backups:   {}{name}", prepared.folder()),
+        format!("Timeline:  {}", reached.timeline),
+        format!("Restores:  {reached}"),
+        format!("Lost:      {lost}"),
+    ];
+    let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
+    lines
+        .into_iter()
+        .chain(warnings)
+        .map(|line| escape_for_terminal(&line) + "\n")
+        .collect()
+}
+
+fn describe_result(member: &RestoredMember, data_dir: &Path) -> String {
+    let access = match member.revived_access.as_slice() {
         [] => String::new(),
         revived => format!(
             "warning: this restore reinstates access that was removed after the restore point; review it \
@@ -142,17 +237,16 @@ fn describe(restored: &RestoredCluster, point: RestorePoint, data_dir: &Path) ->
         ),
     };
 
-    let notes = member.notes.iter().map(|note| format!("note: {note}\n"));
+    let notes: String = member
+        .notes
+        .iter()
+        .map(|note| format!("note: {note}\n"))
+        .collect();
     format!(
-        "Restored {state} from {folder} into {}: {} changes, {} leases\n\
-         {access}{}\
-         Now at revision {} in the new cluster {:x}.\n\
-         Backups contain no cluster settings. If you set up backups, notifications, the quota or masked prefixes in the \
-         console or with `kvorum config set`, set them up again.\n",
-        data_dir.display(),
+        "Restored {} changes and {} leases into {}.\n{access}{notes}Now at revision {} in the new cluster {:x}.\n",
         member.records,
         member.leases,
-        notes.collect::<String>(),
+        data_dir.display(),
         member.revision,
         member.cluster_id.0,
     )

@@ -220,6 +220,7 @@ impl RestoreFlags {
             skip_hash_check: self.skip_hash_check,
             bump_revision: self.bump_revision.unwrap_or(0),
             pki_dir: self.pki_dir,
+            site: None,
         })
     }
 }

@@ -1,63 +1,53 @@
-//! Backup settings.
+//! Backup settings. The backup service reads the others itself, because the cluster can set them too.
 
 use std::path::{Path, PathBuf};
 
-use kvorum_backup::{BackupConfig, PublicKey};
 use kvorum_settings as catalog;
 
-use super::error::InvalidValue;
 use super::parser::{ConfigParser, split};
 
-/// Parses the settings. The inner `None` means no backups.
-pub(super) fn read(
-    parser: &mut ConfigParser,
-    data_dir: Option<&Path>,
-) -> Option<Option<BackupConfig>> {
-    let interval = parser.duration(catalog::BACKUP_INTERVAL);
-    let retention = parser.duration(catalog::BACKUP_RETENTION);
+/// The backup settings of this host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct BackupConfig {
+    /// A directory, or `s3://BUCKET/PREFIX`.
+    pub(crate) target: Option<String>,
+    /// File with the members' part of the recovery key.
+    pub(crate) key_file: Option<PathBuf>,
+    /// Whether a single-member cluster replaces corrupt files with the latest backup.
+    pub(crate) auto_restore: bool,
+}
 
-    let member = if parser.is_set(catalog::BACKUP_MEMBER) {
-        Some(parser.name(catalog::BACKUP_MEMBER)?)
-    } else {
-        None
-    };
-    let public_keys = if parser.is_set(catalog::BACKUP_PUBLIC_KEYS) {
-        parser.read(catalog::BACKUP_PUBLIC_KEYS, public_keys)
-    } else {
-        Some(Vec::new())
-    };
-
-    let auto_restore = parser.flag(catalog::AUTO_RESTORE)?;
-    if auto_restore && !parser.is_set(catalog::BACKUP_TARGET) {
-        parser.add_error(catalog::AUTO_RESTORE, "requires backup-target");
-    } else if auto_restore && parser.is_set(catalog::BACKUP_PUBLIC_KEYS) {
-        let error = "cannot be used with backup-public-keys, because the member has no private key to decrypt backups";
-        parser.add_error(catalog::AUTO_RESTORE, error);
+/// Parses the settings. The target is not accessed, because a dead network share would block the start.
+pub(super) fn read(parser: &mut ConfigParser, data_dir: Option<&Path>) -> Option<BackupConfig> {
+    parser.duration(catalog::BACKUP_INTERVAL);
+    parser.duration(catalog::BACKUP_RETENTION);
+    if parser.is_set(catalog::BACKUP_MEMBER) {
+        parser.name(catalog::BACKUP_MEMBER);
     }
 
+    let mut config = BackupConfig {
+        target: None,
+        key_file: parser.optional_path(catalog::BACKUP_KEY_FILE),
+        auto_restore: parser.flag(catalog::AUTO_RESTORE)?,
+    };
     if !parser.is_set(catalog::BACKUP_TARGET) {
-        return Some(None);
+        if config.auto_restore {
+            parser.add_error(catalog::AUTO_RESTORE, "requires backup-target");
+        }
+        return Some(config);
     }
 
-    let target = parser.validated(catalog::BACKUP_TARGET);
-    if let (Some(target), Some(data_dir)) = (&target, data_dir)
-        && resolve(Path::new(target)).starts_with(resolve(data_dir))
-    {
+    let target = parser.validated(catalog::BACKUP_TARGET)?;
+    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let is_inside = |dir: &Path| absolute(Path::new(&target)).starts_with(absolute(dir));
+    if !target.starts_with("s3://") && data_dir.is_some_and(is_inside) {
         let error =
             "is inside the data directory and would be lost with it; use another disk or host";
         parser.add_error(catalog::BACKUP_TARGET, error);
     }
 
-    Some(Some(BackupConfig {
-        target: target?,
-        allowed_paths: None,
-        s3: None,
-        interval: interval?,
-        retention: retention?,
-        member,
-        public_keys: public_keys?,
-        auto_restore,
-    }))
+    config.target = Some(target);
+    Some(config)
 }
 
 /// Parses the paths under which the cluster settings may place backups.
@@ -82,20 +72,4 @@ pub(super) fn allowed_paths(
             _ => Err("expected absolute paths separated by commas, or none".into()),
         }
     })
-}
-
-fn public_keys(text: &str) -> Result<Vec<PublicKey>, InvalidValue> {
-    let keys = split(text).map(|key| key.parse().map_err(|error| format!("{key:?} {error}")));
-    let keys: Vec<PublicKey> = keys.collect::<Result<_, _>>()?;
-    if keys.is_empty() {
-        Err("must not be empty; omit it to disable encryption".into())
-    } else {
-        Ok(keys)
-    }
-}
-
-/// Resolves symbolic links if the path exists; otherwise only makes it absolute.
-fn resolve(path: &Path) -> PathBuf {
-    let resolved = path.canonicalize().or_else(|_| std::path::absolute(path));
-    resolved.unwrap_or_else(|_| path.to_owned())
 }

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_backup::BackupConfig;
 use kvorum_console::Login;
 use kvorum_member::CompactionPolicy;
 use kvorum_member::auth_tokens::AuthOptions;
@@ -16,6 +15,7 @@ use rustls::ServerConfig;
 
 use super::advertise::AdvertiseAddress;
 use super::backup;
+use super::backup::BackupConfig;
 use super::cluster::{self, ClusterSettings};
 use super::error::ConfigError;
 use super::parser::ConfigParser;
@@ -55,7 +55,7 @@ pub(crate) struct Config {
     pub(crate) peers: PeerSettings,
     pub(crate) limits: ServerLimits,
     pub(crate) auto_compaction: CompactionPolicy,
-    pub(crate) backup: Option<BackupConfig>,
+    pub(crate) backup: BackupConfig,
     /// Paths under which the cluster settings may place backups.
     pub(crate) backup_allowed_paths: Vec<PathBuf>,
     /// HTTP access and JSON gateway.
@@ -139,7 +139,7 @@ impl Config {
         self.listen.unix_clients.clear();
         self.listen.console = None;
         self.advertise_client_urls.clear();
-        self.backup = None;
+        self.backup = BackupConfig::default();
     }
 }
 

@@ -3,7 +3,7 @@
 //! Start reading at [`authentication`] for logins, at [`identity`] for who a caller is, and at [`permissions`] for
 //! request authorization.
 
-pub(crate) mod access_rows;
+pub(crate) mod admission;
 pub(crate) mod authentication;
 pub(crate) mod authenticator;
 pub(crate) mod identity;

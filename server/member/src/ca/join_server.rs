@@ -1,6 +1,7 @@
 //! Server side of joining with a token. The token is redeemed through the Raft log before anything is signed.
 
 use kvorum_core::auth::AuthInfo;
+use kvorum_core::ca::RenewalError;
 use kvorum_core::ca::{CaError, CaState, TOKEN_LIFETIME_MAX_S};
 use kvorum_core::command_result::CommandResult;
 use kvorum_core::membership::Role;
@@ -153,18 +154,28 @@ async fn renew(
     handle: &MemberHandle,
     join_request: &IncomingJoin,
 ) -> Result<JoinAccepted, CaRequestError> {
-    let serial = join_request
+    let presented = join_request
         .from
         .certificate
-        .as_ref()
+        .clone()
         .ok_or(CaError::Malformed)?;
+    let presented = kvorum_pki::CertificateChain::new(vec![presented])?;
     let (keys, ca_state) = handle.ca().keys_and_state().await?;
     let time = handle.time();
     let old = ca_state.renewable(
-        &serial.as_bytes().to_vec().into(),
+        &presented.serial.as_bytes().to_vec().into(),
         time.now_s(),
         time.settled_s(),
     )?;
+
+    // Whoever has the CA's key can copy a serial number, and the renewal would put the forgery on record.
+    if old.sha256[..] != presented.leaf_sha256()[..] {
+        return Err(RenewalError::Unlisted.into());
+    }
+    // The renewal would not say that its key is on a member's host, and survive that host's lockout.
+    if !old.host.is_empty() {
+        return Err(RenewalError::NotRenewable.into());
+    }
 
     let mut chain_der = Vec::new();
     if join_request.request.renewal() == Renewal::Now

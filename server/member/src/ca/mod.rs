@@ -37,7 +37,7 @@ pub use join::{JoinError, JoinOptions, JoinedMember, enroll, join, rejoin, renew
 pub use kvorum_pki::tls::describe_io_error as explain_tls;
 pub use listener_tls::ListenerTlsConfigs;
 pub use new_member::create_ca;
-pub use new_member::migrate_ca;
+pub use new_member::{migrate_ca, saved_cluster_key};
 pub use options::CaOptions;
 pub(crate) use replacement::ReplacementCert;
 pub use replacement::has_certificate_for;

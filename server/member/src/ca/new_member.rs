@@ -75,31 +75,26 @@ pub fn create_ca(options: &CaOptions, member_name: &str) -> Result<TrustDomain, 
     Ok(keys.domain)
 }
 
-/// Creates a restored member's `pki/` directory at `to`, with a certificate for its new identity. Uses the secrets in
-/// `from` and the CA in the snapshot.
-///
-/// The snapshot contains the CA's keys, encrypted. A member of the old cluster has the cluster key for all snapshots up
-/// to its removal.
+/// Creates a restored member's `pki/` directory at `to`, with a certificate for its new identity from the CA in
+/// `ca_state`, whose keys `cluster_key` opens.
 pub fn migrate_ca(
-    from: &Path,
+    cluster_key: &ClusterKey,
     to: &Path,
     ca_state: &CaState,
     member: &pb::Member,
 ) -> Result<(), MemberCertError> {
-    if !ca_state.is_initialized() {
-        return Err(MemberCertError(
-            "the snapshot contains no certificate authority: omit this option, and the new cluster will create one".into(),
-        ));
-    }
-
-    let keys = saved_keys(from)?;
-    if ca_state.trust_domain()[..] != keys.domain.0 {
-        return Err(MemberCertError(format!(
-            "these files belong to trust domain {}, but the snapshot belongs to a different one: use the files of a \
-             member of the cluster that the snapshot was taken from",
-            keys.domain
-        )));
-    }
+    let domain = ca_state.trust_domain()[..].try_into();
+    let files = PkiDir::create(to)?;
+    let keys = CaKeyStore {
+        domain: TrustDomain(
+            domain.map_err(|_| MemberCertError::corrupt_state("invalid trust domain"))?,
+        ),
+        // Several members may be restored with the same key, and each needs one that no other host has.
+        member_key: files.create_member_key()?,
+        saved_key: Some(cluster_key.clone()),
+        lifetimes: CertificateLifetimes::default(),
+        serves_clients: false,
+    };
 
     let node = member_subject(member, &member.name, &LOOPBACK);
     let validity =
@@ -110,13 +105,26 @@ pub fn migrate_ca(
     let roots: Vec<_> = ca_state.roots.values().map(|root| der(&root.der)).collect();
     let bundles = [(on_disk::MEMBER_PEM, node)];
 
-    // Several members may be restored with the same files, and each needs a key that no other host has.
-    let files = PkiDir::create(to)?;
-    let envelope = keys
-        .cluster_key(ca_state)?
-        .to_envelope(&files.create_member_key()?.public_key())?;
+    let envelope = cluster_key.to_envelope(&keys.member_key.public_key())?;
     files.write(on_disk::CLUSTER_KEY, &envelope)?;
     files.write_member(&keys.domain, &roots, &bundles)
+}
+
+/// Returns the cluster key from the `pki/` directory of a member. It opens all snapshots up to that member's removal.
+/// `ca_state` is the CA that it must open; without one, the key is the last that the member has saved.
+pub fn saved_cluster_key(
+    dir: &Path,
+    ca_state: Option<&CaState>,
+) -> Result<ClusterKey, MemberCertError> {
+    let keys = saved_keys(dir)?;
+    if ca_state.is_some_and(|ca_state| ca_state.trust_domain()[..] != keys.domain.0) {
+        return Err(MemberCertError(format!(
+            "these files belong to trust domain {}, but the snapshot belongs to a different one: use the files of a \
+             member of the cluster that the snapshot was taken from",
+            keys.domain
+        )));
+    }
+    keys.cluster_key(ca_state.unwrap_or(&CaState::default()))
 }
 
 /// Reads the CA keys from a stopped member's directory or a copy of it. The operator chose the directory, so its owner

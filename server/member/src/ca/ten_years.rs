@@ -31,7 +31,7 @@ use super::managed::{MANAGED_ISSUER, Managed};
 use super::options::{CaOptions, CertUse};
 use super::renewal::ClusterView;
 use super::rotation::{Leader, at, start_op};
-use super::{CertificateLifetimes, CertificateManager, create_ca, migrate_ca};
+use super::{CertificateLifetimes, CertificateManager, create_ca, migrate_ca, saved_cluster_key};
 use crate::clocks::monotonic::system_unix_ms;
 use crate::clocks::wall::WallClock;
 
@@ -170,7 +170,7 @@ impl Simulation {
 
         if let Some(first) = self.hosts.first() {
             migrate_ca(
-                &first.options.pki_dir,
+                &saved_cluster_key(&first.options.pki_dir, Some(&self.ca_state)).expect("readable"),
                 &options.pki_dir,
                 &self.ca_state,
                 &member,

@@ -367,10 +367,11 @@ impl MemberHandle {
         self.reject_anonymous(caller).await?;
         let command = Command {
             request_id: 0,
-            op: Some(op),
             proposal_id: None,
+            access_epoch: crate::auth::admission::access_epoch(&op),
             // Included even while authentication is disabled, because it may be enabled before this command is applied.
             caller: caller.to_wire(),
+            op: Some(op),
         };
         if command.encoded_len() > self.shared.options.max_request_bytes {
             return Err(Error::RequestTooLarge);

@@ -538,7 +538,7 @@ impl PeerTransport for PeerService {
             address: self.remote,
             is_client_port: self.is_client_port,
             certificate: match &self.caller {
-                Caller::Joining(serial) => serial.clone(),
+                Caller::Joining(certificate) => certificate.clone(),
                 Caller::Member(_) => None,
             },
         };

@@ -70,8 +70,8 @@ impl IncomingRequest {
 pub(crate) struct JoinOrigin {
     pub(crate) address: SocketAddr,
     pub(crate) is_client_port: bool,
-    /// Serial of the client certificate whose key the sender holds. The certificate may have expired.
-    pub(crate) certificate: Option<kvorum_pki::Serial>,
+    /// Client certificate whose key the sender holds. It may have expired.
+    pub(crate) certificate: Option<rustls_pki_types::CertificateDer<'static>>,
 }
 
 /// Request received from a joining host. Dropping it rejects the request.

@@ -12,7 +12,7 @@ use kvorum_core::MemberId;
 use kvorum_pki::tls::{
     CertificateFileError, CertificateFiles, PeerAlpn, PeerCheck, describe_io_error,
 };
-use kvorum_pki::{CertificatePurpose, IdentityKind, Serial, TrustStore};
+use kvorum_pki::{CertificatePurpose, IdentityKind, TrustStore};
 use parking_lot::Mutex;
 use rustls::{AlertDescription as Alert, CertificateError, ClientConfig, Error, ServerConfig};
 use rustls_pki_types::{CertificateDer, ServerName};
@@ -71,8 +71,8 @@ pub(crate) struct PresentedCertificate {
 pub(super) enum Caller {
     /// Member, with its certificate unless the connection is plaintext.
     Member(Option<PresentedCertificate>),
-    /// User of the join protocol, with the serial number of its verified client certificate, if it has presented one.
-    Joining(Option<Serial>),
+    /// User of the join protocol, with its verified client certificate, if it has presented one.
+    Joining(Option<CertificateDer<'static>>),
 }
 
 /// Returns `true` if the client hello offers the join protocol.
@@ -158,7 +158,7 @@ impl PeerTls {
 
         let chain = stream.get_ref().1.peer_certificates();
         let caller = if is_join {
-            Caller::Joining(chain.and_then(|chain| Serial::from_certificate(chain.first()?).ok()))
+            Caller::Joining(chain.and_then(|chain| Some(chain.first()?.clone().into_owned())))
         } else {
             Caller::Member(Some(config.present(chain, changes)?))
         };

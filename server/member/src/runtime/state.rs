@@ -188,6 +188,8 @@ pub(crate) struct MemberState {
     pub(crate) ca_state: watch::Sender<Arc<CaState>>,
     /// Keys of the cluster CA, if there is one.
     pub(crate) ca_keys: OnceLock<Arc<CaKeyStore>>,
+    /// Public half of the recovery key, to which snapshots encrypt the cluster key.
+    pub(crate) recovery_recipient: parking_lot::RwLock<Option<kvorum_pki::age_keys::PublicKey>>,
     /// Validity of the certificate of the client listener, if it has one.
     pub(crate) server_certificate: Mutex<Option<Validity>>,
     /// User authentication.

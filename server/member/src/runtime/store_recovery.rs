@@ -6,7 +6,7 @@ use kvorum_core::backend::RecoveredState;
 use kvorum_core::mvcc::encoding::decode_meta;
 use kvorum_core::mvcc::{IndexBuilder, MvccStore};
 use kvorum_core::state_machine::{
-    restored_compact_revision, restored_digest, restored_finished_compaction,
+    restore_digests, restored_compact_revision, restored_finished_compaction,
 };
 use kvorum_core::{StateMachine, StateMachineOptions};
 use kvorum_storage::{StateStore, StorageError};
@@ -38,7 +38,7 @@ pub fn store(
     let compact = restored_compact_revision(restored);
     let applied = (restored.applied, restored.term);
     let mut store = builder.finish(state.clone(), recent_bytes, compact, applied);
-    store.set_digest(restored_digest(restored));
+    restore_digests(&mut store, restored);
     Ok(store)
 }
 

@@ -12,9 +12,7 @@ use kvorum_admin_api::settings::{
 };
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::console::RECORD_BYTES_MAX;
-use kvorum_proto::kvorumpb::{
-    self, RecordPut, SettingsUpdate, cluster_setting::Value, console_op::Op,
-};
+use kvorum_proto::kvorumpb::{RecordPut, SettingsUpdate, cluster_setting::Value, console_op::Op};
 use kvorum_settings::{
     self as catalog, AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, QUOTA_BACKEND_BYTES,
     SettingDefinition, SettingTopic, cluster_settings,
@@ -117,22 +115,6 @@ impl SettingsHandle {
             }
         };
         cluster_settings().map(describe).collect()
-    }
-
-    /// Returns an update that sets all replicated values, for a cluster with the same cluster key.
-    #[must_use]
-    pub fn export(&self) -> PreparedUpdate {
-        let table = self.view().table;
-        let settings = table.iter().map(|(name, stored)| kvorumpb::ClusterSetting {
-            name: name.clone(),
-            value: stored.value.clone(),
-            ..kvorumpb::ClusterSetting::default()
-        });
-
-        PreparedUpdate(SettingsUpdate {
-            settings: settings.collect(),
-            ..SettingsUpdate::default()
-        })
     }
 
     /// Returns the settings that this member overrides or failed to apply, without secrets.

@@ -13,4 +13,4 @@ mod view;
 pub use error::SettingsError;
 pub use handle::{CHECK_TIMEOUT, ChangeAuthor, SettingsHandle};
 pub use update::PreparedUpdate;
-pub use view::SettingsView;
+pub use view::{SettingsView, seal_purpose};

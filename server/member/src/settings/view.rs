@@ -65,8 +65,15 @@ impl SettingsView {
         old != new
     }
 
+    /// Returns `true` in a restored cluster that must not act as its original, which may still be running.
+    #[must_use]
+    pub fn is_restore_drill(&self) -> bool {
+        self.get(catalog::RESTORE_DRILL)
+            .is_some_and(|value| value == "true")
+    }
+
     /// Returns the names of the secrets that this member cannot decrypt.
-    pub(super) fn unreadable(&self) -> impl Iterator<Item = &String> {
+    pub fn unreadable(&self) -> impl Iterator<Item = &String> {
         self.table.keys().filter(|name| self.get(name).is_none())
     }
 
@@ -93,6 +100,7 @@ impl fmt::Debug for SettingsView {
 }
 
 /// Returns the associated data of a sealed setting, which ties the secret to its name.
-pub(super) fn seal_purpose(name: &str) -> Vec<u8> {
+#[must_use]
+pub fn seal_purpose(name: &str) -> Vec<u8> {
     format!("kvorum setting {name}").into_bytes()
 }

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
-use kvorum_core::backend::MetadataWrite;
 use kvorum_core::raft_node::decode_conf_state;
 use kvorum_core::replica::META_CONF_STATE;
 use kvorum_core::{Error, StateMachine};
@@ -24,6 +23,7 @@ use crate::handle::MaintenanceHandle;
 use crate::runtime::state::MemberState;
 use crate::runtime::store_recovery::state_machine_options;
 use crate::snapshot::etcd_tables::etcd_tables;
+use crate::snapshot::site_state::{envelope_row, native_rows};
 
 /// Maximum number of snapshots in progress. Each needs as much disk space as the state.
 pub(crate) const SNAPSHOTS_MAX: usize = 4;
@@ -304,6 +304,9 @@ fn tables(
 ) -> Result<SnapshotTables, SnapshotError> {
     let mut machine = StateMachine::new(state_machine_options(&shared.options));
     machine.restore_tables(restored);
+    let mut native_rows = native_rows(machine.ca(), machine.console());
+    native_rows.extend(envelope_row(shared));
+
     Ok(SnapshotTables {
         consistent_index: restored.applied.0,
         term: restored.term.0,
@@ -312,23 +315,9 @@ fn tables(
         finished_compact: kvorum_core::state_machine::restored_finished_compaction(restored),
         storage_version: Some(STORAGE_VERSION.into()),
         cluster_version: machine.cluster_version().map(full_version),
-        ca_rows: ca_rows(&machine),
+        native_rows,
         ..etcd_tables(&machine)
     })
-}
-
-/// Returns the CA state that a restored cluster needs to keep its CA. The keys in it are encrypted.
-fn ca_rows(machine: &StateMachine) -> Vec<(String, Bytes)> {
-    let rows = machine
-        .ca()
-        .for_restored_cluster()
-        .to_metadata_writes()
-        .into_iter();
-    let rows = rows.filter_map(|row| match row {
-        MetadataWrite::MetaPut(name, value) => Some((name, value)),
-        _ => None,
-    });
-    rows.collect()
 }
 
 fn conf_state(restored: &kvorum_core::backend::RecoveredState) -> Result<ConfState, SnapshotError> {

@@ -4,5 +4,6 @@
 
 pub(crate) mod download;
 pub(crate) mod etcd_tables;
+pub(crate) mod site_state;
 pub(crate) mod status;
 pub(crate) mod upload_check;

@@ -7,7 +7,6 @@ mod webhook;
 #[cfg(test)]
 mod tests;
 
-use std::io;
 use std::time::Duration;
 
 use kvorum_admin_api::notifications::Notification;
@@ -26,14 +25,10 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 pub enum DeliveryError {
     #[error(transparent)]
     Channel(#[from] ChannelError),
-    #[error("failed to connect to {server}: {source}")]
-    Connect { server: String, source: io::Error },
-    #[error("TLS handshake with {server} failed: {source}")]
-    Tls { server: String, source: io::Error },
+    #[error(transparent)]
+    Request(#[from] kvorum_outbound::RequestError),
     #[error("no response within {} s", TIMEOUT.as_secs())]
     Timeout,
-    #[error("HTTP request failed: {0}")]
-    Http(#[from] hyper::Error),
     #[error("the server responded with {0}; redirects are not followed, so enter the final URL")]
     Redirect(hyper::StatusCode),
     #[error("the server responded with {0}")]
@@ -68,7 +63,7 @@ impl From<DeliveryError> for Outcome {
 /// Sends a notification, within 15 seconds. Never blocks the thread.
 ///
 /// Server certificates are verified with the host's CA bundle, which `SSL_CERT_FILE` overrides. Hosts without one use
-/// the built-in public roots.
+/// the built-in public roots. HTTP requests honor the proxy variables.
 ///
 /// # Errors
 /// Returns an error unless the receiver accepted the notification.

@@ -41,10 +41,8 @@ pub(super) enum AcmeError {
         url: String,
         error: Box<ProtocolError>,
     },
-    #[error(
-        "no root certificates to verify the CA's endpoint: apt-get install ca-certificates, or set console-acme-ca-file"
-    )]
-    NoRoots,
+    #[error("console-acme-ca-file: {0}")]
+    Roots(#[from] kvorum_outbound::RootsError),
     #[error(
         "the CA failed to validate {name}. It always connects to port 443 of {name}: check that the DNS record points \
          to this console, that the console listens on port 443 or that port is forwarded to it, and that the firewall \
@@ -65,6 +63,4 @@ pub(super) enum AcmeError {
     File(#[from] SecretFileError),
     #[error(transparent)]
     Pki(#[from] PkiError),
-    #[error(transparent)]
-    Tls(#[from] rustls::Error),
 }

@@ -1,9 +1,6 @@
 //! Runs a single order with `rustls-acme` and translates its errors.
 
-use std::sync::Arc;
-
 use futures_util::StreamExt as _;
-use rustls::{ClientConfig, RootCertStore};
 use rustls_acme::acme::{AcmeError as ProtocolError, Directory, Identifier, Problem};
 use rustls_acme::{AcmeConfig, EventError, EventOk, OrderError};
 
@@ -11,8 +8,6 @@ use super::AcmeOptions;
 use super::error::AcmeError;
 use super::resolver::AcmeResolver;
 use super::store::AcmeStore;
-use crate::certificates_from_pem;
-use crate::crypto_provider::provider;
 use crate::secret_files::SecretFileError;
 
 /// Orders a certificate and stores it.
@@ -21,7 +16,7 @@ pub(super) async fn order(
     store: &AcmeStore,
     resolver: &AcmeResolver,
 ) -> Result<(), AcmeError> {
-    let client_config = client_config(options.directory_ca_pem.as_deref())?;
+    let client_config = kvorum_outbound::tls_config(options.directory_ca_pem.as_deref())?;
     let url = &options.directory_url;
 
     // Connect first, because the errors of an order do not distinguish a rejection from an unreachable CA.
@@ -48,25 +43,6 @@ pub(super) async fn order(
     }
 
     Ok(())
-}
-
-/// Returns the TLS configuration for connections to the CA, with the given roots or those of the system.
-fn client_config(ca_pem: Option<&[u8]>) -> Result<Arc<ClientConfig>, AcmeError> {
-    let roots = match ca_pem {
-        Some(pem) => certificates_from_pem(pem)?,
-        None => rustls_native_certs::load_native_certs().certs,
-    };
-    let mut store = RootCertStore::empty();
-    store.add_parsable_certificates(roots);
-
-    if store.is_empty() {
-        return Err(AcmeError::NoRoots);
-    }
-
-    let config =
-        ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    let config = config.with_root_certificates(store).with_no_client_auth();
-    Ok(Arc::new(config))
 }
 
 fn convert_error(

@@ -28,8 +28,9 @@ impl ServiceContext {
         description: (AuditOperation, impl Into<String>),
         op: Op,
     ) -> Result<Option<ResponseHeader>, Status> {
-        self.run_audited(caller, description, async |handle, by| {
-            handle.auth().change(&by, op).await
+        let admission = kvorum_member::Admission::current();
+        self.run_audited(caller, description, async move |handle, by| {
+            admission.scope(handle.auth().change(&by, op)).await
         })
         .await?;
         Ok(self.header())

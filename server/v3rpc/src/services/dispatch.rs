@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Request, Uri};
 use http_body_util::{BodyExt as _, Full};
-use kvorum_member::MemberHandle;
+use kvorum_member::{Admission, MemberHandle};
 use tonic::service::Routes;
 use tower::ServiceExt as _;
 
@@ -66,7 +66,15 @@ impl Services {
         let mut request = Request::new(Full::new(framing::with_prefix(message)?));
         *request.uri_mut() = path.clone();
         request.extensions_mut().insert(caller);
-        let result = self.routes.clone().oneshot(request).await;
+
+        // Applications keep their access in a lockout, so their calls must not fail for it.
+        let is_auth = path.path().starts_with("/etcdserverpb.Auth/");
+        let admission = if is_auth {
+            self.context.handle.admission()
+        } else {
+            Admission::default()
+        };
+        let result = admission.scope(self.routes.clone().oneshot(request)).await;
         let mut response = result.unwrap_or_else(|never| match never {});
         if let Some(error) = response.extensions_mut().remove::<tonic::Status>() {
             return Err(error.into());

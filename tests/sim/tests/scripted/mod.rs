@@ -45,6 +45,7 @@ pub(crate) fn command(request_id: u64, op: Op) -> Command {
         request_id,
         op: Some(op),
         proposal_id: None,
+        access_epoch: 0,
         caller: None,
     }
 }

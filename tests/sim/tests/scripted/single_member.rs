@@ -10,7 +10,7 @@ use kvorum_core::raft_node::RaftStart;
 use kvorum_core::replica::{
     META_CONF_STATE, Replica, ReplicaOutput, ReplicaRequest, ReplicaResponse, StoreAccess,
 };
-use kvorum_core::state_machine::{restored_compact_revision, restored_digest};
+use kvorum_core::state_machine::{restore_digests, restored_compact_revision};
 use kvorum_core::{Index, Term};
 use kvorum_proto::kvorumpb::command::Op;
 use kvorum_storage::{MemDisk, RaftLog, RaftLogOptions, StateStore};
@@ -93,7 +93,7 @@ impl SingleMember {
         let compact = restored_compact_revision(&restored);
         let applied = (restored.applied, restored.term);
         let mut store = restore.finish(state.clone(), 1 << 20, compact, applied);
-        store.set_digest(restored_digest(&restored));
+        restore_digests(&mut store, &restored);
 
         let mut machine = machine();
         machine.restore(&store, &restored);

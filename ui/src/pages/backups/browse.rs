@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kvorum_admin_api::backups::{
     BackupEntry, BackupListing, OpenBackupRequest, RestoreKeysRequest,
 };
-use kvorum_admin_api::{ByteString, ErrorCode, Secret, format};
+use kvorum_admin_api::{ByteString, ErrorCode, format};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -15,15 +15,12 @@ use leptos_router::hooks::use_navigate;
 
 use super::restore::RestoreDialog;
 use super::status::local_time;
-use super::url::{BrowseUrl, Point, href};
+use super::url::{BrowseUrl, Point};
 use crate::api::{self, ApiError};
 use crate::async_value::use_async_value;
-use crate::components::{Breadcrumbs, ErrorView, Field, Skeleton, sentence};
+use crate::components::{Breadcrumbs, ErrorView, Field, Skeleton};
 use crate::keys_url::ancestors;
 use crate::text::bytes;
-
-const PRIVATE_KEY_PREFIX: &str = "AGE-SECRET-KEY-1";
-const PRIVATE_KEY_CHARS: usize = 74;
 
 #[derive(Clone, PartialEq)]
 enum ViewState {
@@ -34,20 +31,19 @@ enum ViewState {
     Failed(ApiError),
 }
 
-pub(super) fn browser(url: Memo<BrowseUrl>, is_encrypted: Memo<bool>) -> AnyView {
-    let point = Memo::new(move |_| url.with(|url| url.point));
-    // Only in memory, and only while the browser is open.
-    let private_key = RwSignal::new(None::<String>);
+pub(super) fn browser(url: Memo<BrowseUrl>) -> AnyView {
+    let point = Memo::new(move |_| url.with(|url| (url.timeline.clone(), url.point)));
     let reopen = RwSignal::new(0);
     let state = RwSignal::new(ViewState::Opening(0));
 
     Effect::new(move || {
         reopen.track();
+        let (timeline, point) = point.get();
         let mut request = OpenBackupRequest {
-            private_key: private_key.get().map(Secret),
+            timeline,
             ..OpenBackupRequest::default()
         };
-        match point.get() {
+        match point {
             Point::Latest => {}
             Point::Revision(revision) => request.revision = Some(revision),
             Point::Time(unix_ms) => request.unix_ms = Some(unix_ms),
@@ -70,7 +66,6 @@ pub(super) fn browser(url: Memo<BrowseUrl>, is_encrypted: Memo<bool>) -> AnyView
         }
         .into_any(),
         ViewState::Open(view, revision) => untrack(|| listing(view, revision, url, reopen, restore)),
-        ViewState::Failed(failure) if is_encrypted.get() => untrack(|| key_form(&failure, private_key)),
         ViewState::Failed(failure) => view! { <ErrorView failure refresh=reopen latest=""/> }.into_any(),
     }
     };
@@ -144,7 +139,8 @@ fn point_form(url: Memo<BrowseUrl>) -> AnyView {
             _ => Point::Latest,
         };
         navigate(
-            &href(point, prefix.get_untracked().as_bytes()),
+            &url.get_untracked()
+                .folder(point, prefix.get_untracked().as_bytes()),
             NavigateOptions::default(),
         );
     };
@@ -173,47 +169,6 @@ fn point_form(url: Memo<BrowseUrl>) -> AnyView {
     .into_any()
 }
 
-/// Returns the keys in a pasted key file, one per line. A single-line input removes the line breaks, which would turn
-/// the whole file into a comment.
-fn key_lines(pasted: &str) -> String {
-    let starts = pasted.match_indices(PRIVATE_KEY_PREFIX);
-    let keys: Vec<&str> = starts
-        .filter_map(|(at, _)| pasted.get(at..at + PRIVATE_KEY_CHARS))
-        .collect();
-    if keys.is_empty() {
-        pasted.to_owned()
-    } else {
-        keys.join("\n")
-    }
-}
-
-fn key_form(failure: &ApiError, private_key: RwSignal<Option<String>>) -> AnyView {
-    let input = RwSignal::new(String::new());
-    let submit = move |event: SubmitEvent| {
-        event.prevent_default();
-        private_key.set(Some(key_lines(&input.get_untracked())));
-    };
-
-    view! {
-        <section class="card backup-key">
-            <h2>"Encrypted backup"</h2>
-            <form class="form" on:submit=submit>
-                <p role="alert" class:form-error=private_key.with(Option::is_some)>{sentence(&failure.message)}</p>
-                <Field
-                    id="backup-key"
-                    label="Private key"
-                    kind="password"
-                    value=input
-                    autocomplete="off"
-                    hint="Paste the contents of the key file. The key is sent to this member only, and is not stored."
-                />
-                <div><button class="primary" type="submit">"Decrypt"</button></div>
-            </form>
-        </section>
-    }
-    .into_any()
-}
-
 /// What the rows of a listing have in common.
 #[derive(Clone, Copy)]
 struct Listed {
@@ -231,6 +186,7 @@ impl Listed {
                 view: self.view.get_value(),
                 key: key.clone(),
                 is_prefix,
+                overwrite: false,
                 expected_revision: 0,
             };
             self.restore.open(request, self.revision);
@@ -270,7 +226,7 @@ fn listing(
             .into_iter()
             .chain(ancestors(&url.prefix));
         folders
-            .map(|(name, prefix)| (name, href(url.point, &prefix)))
+            .map(|(name, prefix)| (name, url.folder(url.point, &prefix)))
             .collect()
     });
     let restore_all = move || {
@@ -305,7 +261,7 @@ fn table(listing: BackupListing, url: &BrowseUrl, listed: Listed) -> AnyView {
         view! {
             <p class="inline-notice">
                 <span>{format!("Keys under this prefix were deleted after revision {}.", format::signed(revision))}</span>
-                <a class="button" href=href(Point::Revision(revision), &url.prefix)>"Show before deletion"</a>
+                <a class="button" href=url.folder(Point::Revision(revision), &url.prefix)>"Show before deletion"</a>
             </p>
         }
     });
@@ -355,7 +311,7 @@ fn row(entry: &BackupEntry, url: &BrowseUrl, listed: Listed) -> AnyView {
             .unwrap_or(&key),
     );
     let name = if entry.is_folder {
-        view! { <a href=href(url.point, &key)><code>{name}</code></a> }.into_any()
+        view! { <a href=url.folder(url.point, &key)><code>{name}</code></a> }.into_any()
     } else {
         view! { <code>{name}</code> }.into_any()
     };
@@ -380,16 +336,4 @@ fn row(entry: &BackupEntry, url: &BrowseUrl, listed: Listed) -> AnyView {
         </tr>
     }
     .into_any()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn finds_keys_in_file_without_line_breaks() {
-        let key = format!("{PRIVATE_KEY_PREFIX}{}", "Q".repeat(58));
-        let pasted = format!("# public key: age1abc{key}# other{key}");
-        assert_eq!(key_lines(&pasted), format!("{key}\n{key}"));
-    }
 }

@@ -63,6 +63,8 @@ impl RestoreDialog {
             Ok(Step::Preview(
                 RestoreKeysRequest {
                     expected_revision,
+                    // After a deletion, only the missing keys are wanted.
+                    overwrite: preview.create == 0,
                     ..request
                 },
                 preview,
@@ -109,6 +111,17 @@ impl RestoreDialog {
         ))
     }
 
+    fn overwrite_choice(self, is_overwriting: bool) -> AnyView {
+        let toggle = move |_| {
+            self.step.update(|step| {
+                if let Step::Preview(request, _) = step {
+                    request.overwrite = !is_overwriting;
+                }
+            });
+        };
+        view! { <label class="check"><input type="checkbox" prop:checked=is_overwriting on:change=toggle/>"Overwrite keys that exist"</label> }.into_any()
+    }
+
     pub(super) fn view(self) -> AnyView {
         let close = move |label: &'static str| view! { <button on:click=move |_| self.is_open.set(false)>{label}</button> };
         let content = move || {
@@ -118,14 +131,21 @@ impl RestoreDialog {
                     close("Close").into_any(),
                 ),
                 Step::Preview(request, preview) => {
-                    let writes = preview.create + preview.overwrite;
+                    let is_overwriting = request.overwrite;
+                    let overwritten = preview.overwrite * u64::from(is_overwriting);
+                    let writes = preview.create + overwritten;
+                    let choice =
+                        (preview.overwrite > 0).then(|| self.overwrite_choice(is_overwriting));
                     let label = format!("Restore {}", format::plural(writes, "key", "keys"));
                     let start = move |_| self.run(self.restore(request.clone()));
                     let buttons = view! {
                         {close("Cancel")}
-                        <button class="primary" class:danger={preview.overwrite > 0} disabled={writes == 0} on:click=start>{label}</button>
+                        <button class="primary" class:danger={overwritten > 0} disabled={writes == 0} on:click=start>{label}</button>
                     };
-                    (preview_view(preview), buttons.into_any())
+                    (
+                        view! { {choice} {preview_view(preview, is_overwriting)} }.into_any(),
+                        buttons.into_any(),
+                    )
                 }
                 Step::Running(number) => {
                     let text = move || {
@@ -158,11 +178,15 @@ impl RestoreDialog {
     }
 }
 
-fn preview_view(preview: RestorePreview) -> AnyView {
+fn preview_view(preview: RestorePreview, is_overwriting: bool) -> AnyView {
     let [create, overwrite, unchanged] =
         [preview.create, preview.overwrite, preview.unchanged].map(format::count);
-    let mut summary =
-        format!("{create} to create, {overwrite} to overwrite, {unchanged} unchanged");
+    let different = if is_overwriting {
+        "to overwrite"
+    } else {
+        "to keep"
+    };
+    let mut summary = format!("{create} to create, {overwrite} {different}, {unchanged} unchanged");
     if preview.leased > 0 {
         summary += &format!(
             ", {} skipped because they had a lease",
@@ -190,7 +214,7 @@ fn preview_view(preview: RestorePreview) -> AnyView {
                         <th scope="col">"Current"</th>
                     </tr>
                 </thead>
-                <tbody>{preview.keys.iter().map(preview_row).collect_view()}</tbody>
+                <tbody>{preview.keys.iter().map(|key| preview_row(key, is_overwriting)).collect_view()}</tbody>
             </table>
         </div>
         <p class="muted small">
@@ -200,11 +224,11 @@ fn preview_view(preview: RestorePreview) -> AnyView {
     .into_any()
 }
 
-fn preview_row(key: &RestorePreviewKey) -> AnyView {
+fn preview_row(key: &RestorePreviewKey, is_overwriting: bool) -> AnyView {
     let level = match key.action {
         RestoreAction::Create => "good",
-        RestoreAction::Overwrite => "warning",
-        RestoreAction::Unchanged | RestoreAction::SkipLeased => "neutral",
+        RestoreAction::Overwrite if is_overwriting => "warning",
+        _ => "neutral",
     };
     let value = |column: &'static str, value: Option<&str>, exists: bool| {
         let content = match value {
@@ -218,7 +242,7 @@ fn preview_row(key: &RestorePreviewKey) -> AnyView {
     view! {
         <tr>
             <td class="wrap"><code>{bytes::escaped(&key.key.bytes())}</code></td>
-            <td><b class="badge" data-level=level>{key.action.label()}</b></td>
+            <td><b class="badge" data-level=level>{key.action.label(is_overwriting)}</b></td>
             {value("In backup", key.backup_value.as_deref(), true)}
             {value("Current", key.current_value.as_deref(), key.is_masked && key.action != RestoreAction::Create)}
         </tr>

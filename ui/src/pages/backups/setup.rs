@@ -5,8 +5,8 @@ use std::sync::Arc;
 use kvorum_admin_api::backups::BackupOverview;
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_settings::{
-    BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ACCESS_KEY,
-    BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TARGET,
+    BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_RETENTION, BACKUP_S3_ACCESS_KEY, BACKUP_S3_CA,
+    BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY, BACKUP_TARGET, RESTORE_DRILL,
 };
 
 use crate::api::{self, ApiError};
@@ -21,7 +21,7 @@ const S3_SETTINGS: [&str; 5] = [
     BACKUP_S3_CA,
 ];
 /// Settings that have no effect on the connection to the target.
-const POLICY_SETTINGS: [&str; 3] = [BACKUP_INTERVAL, BACKUP_RETENTION, BACKUP_PUBLIC_KEYS];
+const POLICY_SETTINGS: [&str; 2] = [BACKUP_INTERVAL, BACKUP_RETENTION];
 
 /// Fields that together make up `backup-target`. All others are named after their setting.
 const KIND: &str = "kind";
@@ -58,7 +58,10 @@ pub(super) fn form(overview: Arc<BackupOverview>) -> Form {
 
     let tested = Arc::clone(&overview);
     Form::new(title, "Save", fields, move |values| {
-        save(changes(&overview, &values))
+        save(
+            changes(&overview, &values),
+            overview.recovery_public_key.is_some(),
+        )
     })
     .secondary("Test connection", move |values| {
         test(changes(&tested, &values))
@@ -170,13 +173,6 @@ fn policy_fields(overview: &BackupOverview) -> Vec<FormField> {
             FormField::select(BACKUP_MEMBER, "Backup member", &members)
                 .hint("Choose one if the directory is not shared."),
         ),
-        (
-            BACKUP_PUBLIC_KEYS,
-            FormField::text(BACKUP_PUBLIC_KEYS, "Encryption public key")
-                .optional()
-                .placeholder("age1…")
-                .hint("From kvorum backup-key or age-keygen."),
-        ),
     ];
     let unlocked = fields
         .into_iter()
@@ -257,7 +253,7 @@ async fn test(changes: SettingChanges) -> Result<String, ApiError> {
     ))
 }
 
-async fn save(changes: SettingChanges) -> Result<FormOutcome, ApiError> {
+async fn save(changes: SettingChanges, has_key: bool) -> Result<FormOutcome, ApiError> {
     if changes
         .0
         .keys()
@@ -266,8 +262,23 @@ async fn save(changes: SettingChanges) -> Result<FormOutcome, ApiError> {
         test(changes.clone()).await?;
     }
 
+    if !has_key {
+        return super::recovery_key::create(changes).await;
+    }
+
     api::backups::configure(changes).await?;
     Ok(FormOutcome::Close)
+}
+
+pub(super) fn end_drill() -> Confirmation {
+    Confirmation::new(
+        "Is the original cluster permanently gone?".to_owned(),
+        "This cluster then writes to the original's backup target, deletes its expired backups, and sends notifications."
+            .to_owned(),
+        "Resume backups",
+        format!("kvorum config unset {RESTORE_DRILL}"),
+        || api::backups::configure(SettingChanges::default().unset(RESTORE_DRILL)),
+    )
 }
 
 pub(super) fn turn_off() -> Confirmation {

@@ -3,28 +3,19 @@
 use kvorum_admin_api::backups::{BackupInventory, BackupOverview, BackupSnapshot, RestorableRange};
 use kvorum_admin_api::format;
 use kvorum_settings::{
-    BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_PUBLIC_KEYS, BACKUP_RETENTION, BACKUP_S3_ENDPOINT,
-    BACKUP_TARGET,
+    BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_RETENTION, BACKUP_S3_ENDPOINT, BACKUP_TARGET,
+    RESTORE_DRILL,
 };
 use leptos::prelude::*;
 
-use super::url::{Point, href};
-use super::{Overview, SETUP, select, setup};
+use super::url::{BrowseUrl, Point};
+use super::{Overview, SETUP, recovery_key, select, setup};
 use crate::api;
 use crate::components::{Cell, ConfirmContext, DataTable, TableRow, TablesFuture, sentence};
 use crate::live_context::use_live;
 
 pub(super) fn inventory(overview: &BackupOverview) -> Option<&BackupInventory> {
     overview.state.as_ref()?.inventory.as_ref()
-}
-
-/// Returns `true` if reading the backups may require a private key.
-pub(super) fn has_encrypted_files(overview: &BackupOverview) -> bool {
-    let mut snapshots = inventory(overview)
-        .into_iter()
-        .flat_map(|inventory| &inventory.snapshots);
-    overview.setting(BACKUP_PUBLIC_KEYS).is_some()
-        || snapshots.any(|snapshot| snapshot.is_encrypted)
 }
 
 /// Returns the date and the time of day in the browser's time zone.
@@ -51,7 +42,10 @@ fn assess(overview: &BackupOverview) -> (&'static str, Option<String>) {
     let Some(state) = &overview.state else {
         return (
             "Waiting",
-            Some("no reachable member is taking backups yet".to_owned()),
+            Some(match overview.recovery_public_key {
+                Some(_) => "no reachable member is taking backups yet".to_owned(),
+                None => "backups need a recovery key: choose Edit settings, and save".to_owned(),
+            }),
         );
     };
 
@@ -77,7 +71,7 @@ fn assess(overview: &BackupOverview) -> (&'static str, Option<String>) {
 /// Label, value and note of each tile.
 fn tile_texts(overview: &BackupOverview, now_ms: u64) -> [(&'static str, String, String); 4] {
     let unknown = || ("–".to_owned(), String::new());
-    let range = inventory(overview).and_then(|inventory| inventory.ranges.last());
+    let range = inventory(overview).and_then(|inventory| inventory.ranges.first());
     let moment = |unix_ms, revision| {
         let (day, time) = local_time(unix_ms);
         let is_today = day == local_time(now_ms.cast_signed()).0;
@@ -164,7 +158,10 @@ fn facts(overview: &BackupOverview) -> Vec<(&'static str, String)> {
         .state
         .as_ref()
         .map(|state| state.report.target.clone());
-    let encryption = overview.setting(BACKUP_PUBLIC_KEYS).map_or("Off", |_| "On");
+    let key = overview
+        .recovery_public_key
+        .as_ref()
+        .and_then(|key| key.get(..16));
 
     let facts = [
         ("Location", value(BACKUP_TARGET).or(reported)),
@@ -178,7 +175,10 @@ fn facts(overview: &BackupOverview) -> Vec<(&'static str, String)> {
             "Backup member",
             value(BACKUP_MEMBER).or_else(|| Some("The leader".to_owned())),
         ),
-        ("Encryption", Some(encryption.to_owned())),
+        (
+            "Recovery key",
+            Some(key.map_or("None".to_owned(), |start| format!("{start}…"))),
+        ),
     ];
     facts
         .into_iter()
@@ -200,13 +200,25 @@ pub(super) fn target(overview: Overview, confirm: ConfirmContext) -> AnyView {
         can_turn_off.get().then_some(button)
     };
 
+    let is_drill = select(overview, |overview| {
+        overview
+            .setting(RESTORE_DRILL)
+            .is_some_and(|drill| drill.value == "true")
+    });
+    let resume = move || {
+        let button = view! { <button class="primary" on:click=move |_| confirm.open(setup::end_drill())>"Resume"</button> };
+        is_drill.get().then_some(button)
+    };
+
     view! {
         <section class="card table-card">
             <header>
                 <h2>"Backup target"</h2>
                 <div class="form-buttons">
                     <a class="button" href=SETUP prop:replace=true data-noscroll="">"Edit settings"</a>
+                    <button on:click=move |_| confirm.open(recovery_key::replace())>"Replace key"</button>
                     {turn_off}
+                    {resume}
                 </div>
             </header>
             <dl class="backup-facts">{move || facts.get().into_iter().map(fact).collect_view()}</dl>
@@ -218,66 +230,84 @@ pub(super) fn target(overview: Overview, confirm: ConfirmContext) -> AnyView {
 pub(super) fn fetch_snapshots(_: String) -> TablesFuture {
     Box::pin(async {
         let overview = api::backups::overview().await?;
-        Ok(tables(
-            inventory(&overview).unwrap_or(&BackupInventory::default()),
-        ))
+        Ok(tables(inventory(&overview)))
     })
 }
 
-fn tables(inventory: &BackupInventory) -> Vec<DataTable> {
+fn tables(known: Option<&BackupInventory>) -> Vec<DataTable> {
+    let unknown = BackupInventory::default();
+    let inventory = known.unwrap_or(&unknown);
     let shown = inventory.snapshots.len();
-    let is_truncated = inventory.snapshot_count > shown as u64;
+    let age_ms = api::now_ms().saturating_sub(inventory.listed_unix_ms.unsigned_abs());
+    let notes = [
+        inventory
+            .is_last_known
+            .then(|| format!("Last known list, from {} ago", format::duration(age_ms))),
+        (inventory.snapshot_count > shown as u64).then(|| format!("Showing the newest {shown}")),
+    ];
+
     let snapshots = DataTable {
         title: "Snapshots".to_owned(),
-        notes: Vec::from_iter(is_truncated.then(|| format!("Showing the newest {shown}"))),
-        columns: &["Time", "Revision", "Size", "Verification", "File"],
+        notes: notes.into_iter().flatten().collect(),
+        columns: &[
+            "Time",
+            "Revision",
+            "Timeline",
+            "Size",
+            "Verification",
+            "File",
+        ],
         rows: inventory.snapshots.iter().map(snapshot_row).collect(),
-        empty: "No snapshots yet.".to_owned(),
+        empty: known
+            .map_or(
+                "Unknown: no member has listed the backup target.",
+                |_| "No snapshots yet.",
+            )
+            .to_owned(),
     };
     if inventory.ranges.len() < 2 {
         return vec![snapshots];
     }
 
-    let ranges = DataTable {
-        title: "Restorable ranges".to_owned(),
-        notes: vec!["The changes between these ranges are missing from the backups".to_owned()],
-        columns: &["From", "To", "Revisions"],
-        rows: inventory.ranges.iter().rev().map(range_row).collect(),
+    let timelines = DataTable {
+        title: "Timelines".to_owned(),
+        notes: vec![
+            "A restore, a recovery, a reverted disk, a gap or a new key starts a timeline"
+                .to_owned(),
+        ],
+        columns: &["Timeline", "From", "To", "Revisions", "Keys"],
+        rows: inventory.ranges.iter().map(range_row).collect(),
         empty: String::new(),
     };
-    vec![snapshots, ranges]
+    vec![timelines, snapshots]
+}
+
+fn browse_link(timeline: &str, revision: i64) -> (String, String) {
+    let url = BrowseUrl {
+        timeline: Some(timeline.to_owned()),
+        point: Point::Revision(revision),
+        ..BrowseUrl::default()
+    };
+    ("Browse".to_owned(), url.href())
 }
 
 fn snapshot_row(snapshot: &BackupSnapshot) -> TableRow {
-    let note = if snapshot.is_encrypted {
-        "encrypted"
-    } else {
-        ""
-    };
-    let (level, verification) = if snapshot.is_verified {
-        ("good", "Verified")
-    } else {
-        ("warning", "Not verified")
-    };
-    let links = vec![
-        (
-            "Browse".to_owned(),
-            href(Point::Revision(snapshot.revision), b""),
-        ),
-        (
-            "Download".to_owned(),
-            api::backups::download_href(&snapshot.name),
-        ),
-    ];
-
+    let download = (
+        "Download".to_owned(),
+        api::backups::download_href(&snapshot.name),
+    );
     TableRow {
         id: snapshot.name.clone(),
         cells: vec![
             Cell::Time(snapshot.unix_ms.unsigned_abs()),
             Cell::text(format::signed(snapshot.revision)),
-            Cell::text(snapshot.bytes.map(format::bytes).unwrap_or_default()),
-            Cell::Badge(level, verification.to_owned(), note.to_owned()),
-            Cell::Links(links, String::new()),
+            Cell::text(snapshot.timeline.clone()),
+            Cell::text(format::bytes(snapshot.bytes)),
+            Cell::Badge("good", "Verified".to_owned(), String::new()),
+            Cell::Links(
+                vec![browse_link(&snapshot.timeline, snapshot.revision), download],
+                String::new(),
+            ),
         ],
         actions: Vec::new(),
     }
@@ -286,11 +316,16 @@ fn snapshot_row(snapshot: &BackupSnapshot) -> TableRow {
 fn range_row(range: &RestorableRange) -> TableRow {
     let revisions = [range.from_revision, range.to_revision].map(format::signed);
     TableRow {
-        id: range.from_revision.to_string(),
+        id: format!("{} {}", range.timeline, range.from_revision),
         cells: vec![
+            Cell::text(range.timeline.clone()),
             Cell::Time(range.from_unix_ms.unsigned_abs()),
             Cell::Time(range.to_unix_ms.unsigned_abs()),
             Cell::text(revisions.join(" to ")),
+            Cell::Links(
+                vec![browse_link(&range.timeline, range.to_revision)],
+                String::new(),
+            ),
         ],
         actions: Vec::new(),
     }

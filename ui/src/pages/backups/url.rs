@@ -17,6 +17,8 @@ pub(super) enum Point {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct BrowseUrl {
+    /// `None` for the newest timeline that has the point.
+    pub(super) timeline: Option<String>,
     pub(super) point: Point,
     pub(super) prefix: Vec<u8>,
     /// Empty on the first page.
@@ -34,6 +36,7 @@ impl BrowseUrl {
         let prefix = query.get("prefix64").and_then(|text| base64::decode(&text));
 
         Some(Self {
+            timeline: query.get("timeline"),
             point: point.unwrap_or_default(),
             prefix: prefix.unwrap_or_default(),
             cursor: query.get("cursor").unwrap_or_default(),
@@ -48,6 +51,9 @@ impl BrowseUrl {
             Point::Time(unix_ms) => href += &format!("&time={unix_ms}"),
         }
 
+        if let Some(timeline) = &self.timeline {
+            href += &format!("&timeline={}", escape(timeline));
+        }
         if !self.prefix.is_empty() {
             href += &format!("&prefix64={}", base64::encode_url(&self.prefix));
         }
@@ -56,14 +62,15 @@ impl BrowseUrl {
         }
         href
     }
-}
 
-/// Returns the URL of the first page of a folder.
-pub(super) fn href(point: Point, prefix: &[u8]) -> String {
-    let url = BrowseUrl {
-        point,
-        prefix: prefix.to_vec(),
-        cursor: String::new(),
-    };
-    url.href()
+    /// Returns the URL of the first page of a folder in the same timeline.
+    pub(super) fn folder(&self, point: Point, prefix: &[u8]) -> String {
+        let url = Self {
+            timeline: self.timeline.clone(),
+            point,
+            prefix: prefix.to_vec(),
+            cursor: String::new(),
+        };
+        url.href()
+    }
 }

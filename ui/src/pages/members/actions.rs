@@ -2,7 +2,9 @@
 
 use kvorum_admin_api::health::member_label;
 use kvorum_admin_api::{MemberAction, MemberRole, Overview};
+use kvorum_settings::{BACKUP_MEMBER, BACKUP_TARGET};
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 
 use super::Guide;
 use super::find_member;
@@ -69,9 +71,16 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
             let confirmation = context.live.with_untracked(|live| {
                 id.with_value(|id| confirm_action(live.overview.as_ref()?, id, action))
             });
-            if let Some(confirmation) = confirmation {
+            let (Some(mut confirmation), Some(name)) = (confirmation, name()) else {
+                return;
+            };
+
+            spawn_local(async move {
+                if action == MemberAction::Remove && is_backup_member(&name).await {
+                    confirmation.text += " This member takes the backups, so they stop until you choose another one.";
+                }
                 confirm.open(confirmation);
-            }
+            });
         };
 
         view! {
@@ -123,6 +132,14 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
         }}
     }
     .into_any()
+}
+
+async fn is_backup_member(name: &str) -> bool {
+    api::backups::overview().await.is_ok_and(|backups| {
+        let member = backups.setting(BACKUP_MEMBER);
+        backups.setting(BACKUP_TARGET).is_some()
+            && member.is_some_and(|member| member.value == name)
+    })
 }
 
 /// Builds the confirmation for an action, including its effect on the quorum. Returns `None` for an unknown member.

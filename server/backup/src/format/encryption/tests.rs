@@ -3,6 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
+use kvorum_pki::age_keys::KeyError;
+
 use super::*;
 
 const TAG_BYTES: usize = 16;
@@ -83,9 +85,10 @@ fn round_trips_any_size_with_any_recipient() {
             }
         }
 
-        let results = [private(&[]), private(&[&other])].map(|keys| decrypt(&file, &keys));
-        let expected = [EncryptionError::NoKey, EncryptionError::WrongKey];
-        assert_eq!(results, expected.map(Err));
+        assert_eq!(
+            decrypt(&file, &private(&[&other])),
+            Err(EncryptionError::WrongKey)
+        );
     }
 }
 
@@ -163,10 +166,6 @@ fn parses_valid_keys_and_rejects_others() {
 
     let read = PrivateKey::parse_file(&text).expect("is a key");
     assert_eq!(read[0].public_key(), key.public_key());
-    assert_eq!(
-        text.parse::<PublicKey>(),
-        Err(KeyError::UnexpectedPrivateKey)
-    );
 
     for other in ["", "age1", &public[1..], &public[..61], "age1pq1xyz"] {
         assert_eq!(

@@ -81,6 +81,7 @@ impl Fixture {
             request_id: self.index,
             op: Some(op),
             proposal_id: None,
+            access_epoch: 0,
             caller: caller.to_wire(),
         };
         let applied = self.state_machine.apply(&mut self.store, context, &command);

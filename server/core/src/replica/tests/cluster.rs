@@ -382,6 +382,7 @@ impl Cluster {
                 request_id: id.0,
                 op: Some(op),
                 proposal_id: None,
+                access_epoch: 0,
                 caller: caller.to_wire(),
             })
         })

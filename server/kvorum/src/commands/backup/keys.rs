@@ -3,15 +3,14 @@
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::{Args, value_parser};
 use kvorum_admin_api::backups::{
     BackupEntry, BackupListing, BackupViewRef, BackupViewStatus, OpenBackupRequest, RestoreAction,
     RestoreKeysRequest, RestorePreview,
 };
-use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, Empty, Secret, base64, format};
+use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, Empty, base64, format};
 use kvorum_backup::parse_time;
 
 use super::POLL_INTERVAL;
@@ -33,9 +32,9 @@ struct PointArgs {
     /// Revision
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
     at_revision: Option<i64>,
-    /// File with one or more private keys for encrypted backups
-    #[arg(long, value_name = "FILE")]
-    private_key: Option<PathBuf>,
+    /// Timeline from `kvorum backup list` [default: the newest one that has the time or revision]
+    #[arg(long, value_name = "ID")]
+    timeline: Option<String>,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -49,14 +48,10 @@ struct View {
 
 impl PointArgs {
     fn open(&self) -> Result<View> {
-        let key = self.private_key.as_ref().map(|file| {
-            std::fs::read_to_string(file)
-                .with_context(|| format!("failed to read {}", file.display()))
-        });
         let request = OpenBackupRequest {
             unix_ms: self.at,
             revision: self.at_revision,
-            private_key: key.transpose()?.map(Secret),
+            timeline: self.timeline.clone(),
         };
 
         let client = self.cluster.client()?;
@@ -155,6 +150,9 @@ pub(crate) struct RestoreKeysArgs {
     /// Restore all keys that start with KEY
     #[arg(long)]
     prefix: bool,
+    /// Also replace the values of existing keys; by default only missing keys are restored
+    #[arg(long)]
+    overwrite: bool,
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
@@ -169,13 +167,19 @@ impl RestoreKeysArgs {
             view: view.id.clone(),
             key: ByteString::new(self.key.as_bytes()),
             is_prefix: self.prefix,
+            overwrite: self.overwrite,
             expected_revision: 0,
         };
         let preview: RestorePreview = view
             .client
             .post("/admin/v1/backups/restore/preview", &request)?;
-        print(&describe_preview(&preview, view.revision)?);
+        print(&describe_preview(&preview, view.revision, self.overwrite)?);
 
+        if preview.create == 0 && preview.overwrite > 0 && !self.overwrite {
+            return Ok(
+                "No key is missing. To replace the current values, add --overwrite.\n".to_owned(),
+            );
+        }
         if preview.create + preview.overwrite == 0 {
             return Ok(
                 "Nothing to restore. To go back to an earlier state, use --at or --at-revision.\n"
@@ -204,14 +208,23 @@ impl RestoreKeysArgs {
     }
 }
 
-fn describe_preview(preview: &RestorePreview, revision: i64) -> Result<String> {
+fn describe_preview(
+    preview: &RestorePreview,
+    revision: i64,
+    is_overwriting: bool,
+) -> Result<String> {
     let mut text = String::new();
     let listed = preview
         .keys
         .iter()
         .filter(|key| key.action != RestoreAction::Unchanged);
     for key in listed.clone() {
-        writeln!(text, "{:<13}  {}", key.action.label(), printable(&key.key))?;
+        writeln!(
+            text,
+            "{:<13}  {}",
+            key.action.label(is_overwriting),
+            printable(&key.key)
+        )?;
     }
 
     let RestorePreview {
@@ -229,9 +242,14 @@ fn describe_preview(preview: &RestorePreview, revision: i64) -> Result<String> {
             format::plural(omitted, "more key", "more keys")
         )?;
     }
+    let different = if is_overwriting {
+        "to overwrite"
+    } else {
+        "kept with their current value"
+    };
     writeln!(
         text,
-        "From revision {revision}: {create} to create, {overwrite} to overwrite, {unchanged} unchanged, {leased} \
+        "From revision {revision}: {create} to create, {overwrite} {different}, {unchanged} unchanged, {leased} \
          skipped (leased)."
     )?;
     Ok(text)

@@ -1,6 +1,7 @@
-//! `kvorum backup`: shows, tests and takes the backups of a running cluster. `keys` reads and restores keys from them.
+//! `kvorum backup`: sets up, shows, tests and takes the backups of a running cluster. `keys` reads and restores keys from them.
 
 mod keys;
+pub(super) mod setup;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -22,13 +23,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Show the restorable time range and the snapshots
+    /// Set up backups and their recovery key, or replace that key
+    Setup(setup::SetupArgs),
+    /// Show the restorable time ranges and the snapshots
     List(EndpointArgs),
     /// Take a snapshot now, and wait until it is verified
     Now(EndpointArgs),
     /// Write, read and delete a file in the backup target on every member that may take backups
     Test(EndpointArgs),
-    /// Copy a snapshot from the backup target; an encrypted one stays encrypted
+    /// Copy an encrypted snapshot from the backup target
     Download {
         /// Name from `kvorum backup list`
         snapshot: String,
@@ -46,6 +49,7 @@ pub(crate) enum BackupCommand {
 impl BackupCommand {
     pub(super) fn run(self) -> Result<String> {
         match self {
+            Self::Setup(args) => args.run(),
             Self::List(cluster) => list(&cluster.client()?),
             Self::Now(cluster) => back_up(&cluster.client()?),
             Self::Test(cluster) => test(&cluster.client()?),
@@ -70,9 +74,7 @@ fn state(client: &AdminClient) -> Result<(String, BackupState)> {
         None if is_configured => {
             bail!("no reachable member is taking backups: check `kvorum status`")
         }
-        None => bail!(
-            "backups are not configured: set {BACKUP_TARGET} with `kvorum config set`, or in the console"
-        ),
+        None => bail!("backups are not configured: run `kvorum backup setup`, or use the console"),
     }
 }
 
@@ -92,6 +94,13 @@ fn list(client: &AdminClient) -> Result<String> {
     if let Some(problem) = problem {
         writeln!(text, "Problem:    {problem}")?;
     }
+    if inventory.is_last_known {
+        writeln!(
+            text,
+            "Listed:     {}; no running member can read the files",
+            format_time(inventory.listed_unix_ms)
+        )?;
+    }
     for range in &inventory.ranges {
         let (from, to) = (
             format_time(range.from_unix_ms),
@@ -100,23 +109,23 @@ fn list(client: &AdminClient) -> Result<String> {
         let (first, last) = (range.from_revision, range.to_revision);
         writeln!(
             text,
-            "Restorable: {from} to {to} (revisions {first} to {last})"
+            "Restorable: {from} to {to} (revisions {first} to {last}, timeline {})",
+            range.timeline
         )?;
     }
 
     writeln!(
         text,
         "\n{:<20}  {:>12}  {:>9}  {:<8}  NAME",
-        "TIME", "REVISION", "SIZE", "VERIFIED"
+        "TIME", "REVISION", "SIZE", "TIMELINE"
     )?;
     for snapshot in &inventory.snapshots {
         let time = format_time(snapshot.unix_ms);
-        let size = snapshot.bytes.map(format::bytes).unwrap_or_default();
-        let verified = if snapshot.is_verified { "yes" } else { "no" };
+        let size = format::bytes(snapshot.bytes);
         writeln!(
             text,
-            "{time:<20}  {:>12}  {size:>9}  {verified:<8}  {}",
-            snapshot.revision, snapshot.name
+            "{time:<20}  {:>12}  {size:>9}  {:<8}  {}",
+            snapshot.revision, snapshot.timeline, snapshot.name
         )?;
     }
 
@@ -196,10 +205,7 @@ fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {
         let url = format!("/admin/v1/backups/download?name={name}");
         client.download(&url, &mut file)?;
         let bytes = file.metadata()?.len();
-        ensure!(
-            snapshot.bytes.is_none_or(|size| size == bytes),
-            "the download was interrupted"
-        );
+        ensure!(snapshot.bytes == bytes, "the download was interrupted");
         file.sync_all()?;
         Ok(format!(
             "Wrote {} to {}.\n",

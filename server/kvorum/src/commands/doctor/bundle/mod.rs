@@ -130,7 +130,6 @@ fn status(report: &StatusReport) -> Value {
             "archived_revision": backups.archived_revision,
             "pending_files": backups.pending_files,
             "is_stale": backups.is_stale,
-            "is_encrypted": backups.is_encrypted,
             "has_error": backups.last_error.is_some(),
         })
     });

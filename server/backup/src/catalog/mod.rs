@@ -1,0 +1,200 @@
+//! The authenticated files of one site, and all decisions about them that need no I/O.
+//!
+//! Each entry names its predecessor, so the entries form chains. Start reading at [`Catalog::timelines`]. `plan` selects
+//! the files of a restore, and `retention` those that are no longer needed.
+
+mod plan;
+mod retention;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use kvorum_admin_api::backups::{BackupInventory, BackupSnapshot, RestorableRange};
+
+use crate::format::{BackupFile, Entry, EntryKind, SnapshotFile, TimelineId};
+pub use plan::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
+
+/// Maximum number of snapshots and of ranges in an inventory.
+const LISTED_MAX: usize = 200;
+/// Time for which a former leader may still write the changes that its successor writes too, in milliseconds.
+const OVERLAP_MS: i64 = 60_000;
+
+/// Index of the files of one site.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Catalog {
+    entries: BTreeSet<Entry>,
+    /// Snapshot files with their sizes in bytes. They are authenticated only by their entries.
+    snapshots: BTreeMap<SnapshotFile, u64>,
+}
+
+/// Unbroken chain of entries, all from one history of the cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Timeline {
+    pub(crate) id: TimelineId,
+    /// Oldest first; never empty.
+    pub(crate) entries: Vec<Entry>,
+    /// Snapshots from which every later revision can be restored, oldest first.
+    pub(crate) snapshots: Vec<Entry>,
+}
+
+impl Timeline {
+    pub(crate) fn head(&self) -> Entry {
+        *self.entries.last().expect("a timeline has an entry")
+    }
+
+    pub(crate) fn of_kind(&self, kind: EntryKind) -> impl DoubleEndedIterator<Item = Entry> {
+        self.entries
+            .iter()
+            .copied()
+            .filter(move |entry| entry.kind == kind)
+    }
+
+    /// Returns the last point, whether or not it can be restored.
+    fn end(&self) -> RestorablePoint {
+        RestorablePoint {
+            timeline: self.id,
+            revision: self.head().end.revision,
+            unix_ms: self
+                .entries
+                .iter()
+                .map(|entry| entry.unix_ms)
+                .max()
+                .unwrap_or(0),
+        }
+    }
+
+    /// Returns the first point that can be restored.
+    fn start(&self) -> Option<RestorablePoint> {
+        self.snapshots.first().map(|first| RestorablePoint {
+            timeline: self.id,
+            revision: first.revision,
+            unix_ms: first.unix_ms,
+        })
+    }
+}
+
+impl Catalog {
+    /// Adds an entry that has been authenticated.
+    pub(crate) fn add(&mut self, entry: Entry) {
+        self.entries.insert(entry);
+    }
+
+    pub(crate) fn add_snapshot_file(&mut self, file: SnapshotFile, bytes: u64) {
+        self.snapshots.insert(file, bytes);
+    }
+
+    pub(crate) fn remove(&mut self, file: BackupFile) {
+        match file {
+            BackupFile::Entry(entry) => drop(self.entries.remove(&entry)),
+            BackupFile::Snapshot(file) => drop(self.snapshots.remove(&file)),
+        }
+    }
+
+    /// Returns all entries, oldest first.
+    pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry> {
+        self.entries.iter()
+    }
+
+    /// Returns the timelines, the most recently written first.
+    ///
+    /// A missing file splits a chain in two, and two writers that continue the same entry fork it. Each part is a
+    /// timeline of its own, so no restore crosses a gap or mixes two writers' histories.
+    pub(crate) fn timelines(&self) -> Vec<Timeline> {
+        let by_link: HashMap<u64, &Entry> = self
+            .entries
+            .iter()
+            .map(|entry| (entry.link(), entry))
+            .collect();
+        let parents: HashSet<u64> = self.entries.iter().map(|entry| entry.parent).collect();
+        let mut heads: Vec<&Entry> = self
+            .entries
+            .iter()
+            .filter(|entry| !parents.contains(&entry.link()))
+            .collect();
+        heads.sort_by_key(|head| Reverse((head.end.revision, head.order)));
+
+        let mut seen = HashSet::new();
+        let mut timelines = Vec::new();
+        for head in heads {
+            let chain =
+                std::iter::successors(Some(head), |entry| by_link.get(&entry.parent).copied());
+            let mut entries: Vec<Entry> = chain.copied().collect();
+            let own = entries
+                .iter()
+                .take_while(|entry| seen.insert(entry.link()))
+                .count();
+            let first_own = entries[own - 1];
+
+            let id = if own == entries.len() {
+                head.timeline
+            } else if head.order - first_own.order < OVERLAP_MS {
+                continue;
+            } else {
+                TimelineId((first_own.link() >> 32) as u32)
+            };
+            entries.reverse();
+            timelines.push(Timeline {
+                id,
+                snapshots: self.usable_snapshots(&entries),
+                entries,
+            });
+        }
+
+        timelines.sort_by_key(|timeline| Reverse(timeline.head().order));
+        timelines
+    }
+
+    fn usable_snapshots(&self, entries: &[Entry]) -> Vec<Entry> {
+        let has_state = entries.iter().any(|entry| entry.kind == EntryKind::State);
+        let has_changes_after = entries.first().map_or(0, |first| match first.kind {
+            EntryKind::Changes => first.revision - 1,
+            _ => first.end.revision,
+        });
+
+        let is_usable = |entry: &Entry| {
+            has_state
+                && entry.kind == EntryKind::Snapshot
+                && entry.revision >= has_changes_after
+                && self.snapshots.contains_key(&entry.snapshot_file())
+        };
+        entries.iter().copied().filter(is_usable).collect()
+    }
+
+    /// Summarizes what can be restored. `folder` is the location of the files.
+    #[must_use]
+    pub fn inventory(&self, folder: String, now_ms: i64) -> BackupInventory {
+        let timelines = self.timelines();
+        let ranges = timelines.iter().filter_map(|timeline| {
+            let (start, end) = (timeline.start()?, timeline.end());
+            Some(RestorableRange {
+                timeline: timeline.id.to_string(),
+                from_revision: start.revision,
+                from_unix_ms: start.unix_ms,
+                to_revision: end.revision,
+                to_unix_ms: end.unix_ms,
+            })
+        });
+
+        let all = timelines
+            .iter()
+            .flat_map(|timeline| timeline.snapshots.iter().map(|entry| (*entry, timeline.id)));
+        let all: BTreeMap<Entry, TimelineId> = all.collect();
+        let snapshots = all.iter().rev().map(|(entry, timeline)| BackupSnapshot {
+            name: entry.content().to_string(),
+            timeline: timeline.to_string(),
+            revision: entry.revision,
+            unix_ms: entry.unix_ms,
+            bytes: self.snapshots[&entry.snapshot_file()],
+        });
+
+        BackupInventory {
+            folder,
+            listed_unix_ms: now_ms,
+            is_last_known: false,
+            ranges: ranges.take(LISTED_MAX).collect(),
+            snapshot_count: all.len() as u64,
+            snapshot_bytes: snapshots.clone().map(|snapshot| snapshot.bytes).sum(),
+            snapshots: snapshots.take(LISTED_MAX).collect(),
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Selects the timeline and the files of a restore.
+
+use std::fmt::{self, Display};
+
+use super::{Catalog, Timeline};
+use crate::format::{ChangeLog, Entry, EntryKind, TimelineId, format_time};
+
+/// Point in time to restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestorePoint {
+    /// The latest state.
+    Latest,
+    /// The state at this revision.
+    Revision(i64),
+    /// The state at this time, in Unix milliseconds.
+    Time(i64),
+}
+
+impl RestorePoint {
+    /// Returns the last revision to restore from the last change log of a plan.
+    pub(crate) fn end_in(self, file: Entry, log: &ChangeLog) -> i64 {
+        match self {
+            Self::Revision(revision) => revision.min(file.end.revision),
+            Self::Time(unix_ms) if unix_ms < file.unix_ms => log.revision_at(unix_ms),
+            Self::Time(_) | Self::Latest => file.end.revision,
+        }
+    }
+}
+
+/// A revision of one timeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestorablePoint {
+    pub timeline: TimelineId,
+    pub revision: i64,
+    /// Time at which the cluster had that revision, in Unix milliseconds.
+    pub unix_ms: i64,
+}
+
+impl RestorablePoint {
+    /// Returns a sentence that says how to restore this point instead.
+    pub(crate) fn advice(self) -> String {
+        format!(
+            "The last point that can be restored is {self}: use --timeline {} --to-revision {}",
+            self.timeline, self.revision
+        )
+    }
+}
+
+impl Display for RestorablePoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "revision {} of {}",
+            self.revision,
+            format_time(self.unix_ms)
+        )
+    }
+}
+
+/// Files needed to reach a restore point.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestorePlan {
+    pub timeline: TimelineId,
+    pub point: RestorePoint,
+    /// Base snapshot.
+    pub snapshot: Entry,
+    /// Change logs to replay, in order. The first may start before the snapshot.
+    pub changes: Vec<Entry>,
+    /// Last state of the users and roles at or before the point.
+    pub state: Option<Entry>,
+}
+
+/// Reason why a restore point is not reachable.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    #[error("no complete backup found: the first snapshot was not finished, or files are missing")]
+    Empty,
+    #[error("there is no timeline {0}")]
+    UnknownTimeline(TimelineId),
+    /// The restore point precedes this one, the oldest.
+    #[error("the backups start at {0}: choose that point or a later one")]
+    TooEarly(RestorablePoint),
+    /// The newest files lack a predecessor or a snapshot.
+    #[error(
+        "the backups reach {written}, but a file before it is missing, or the first snapshot of its timeline was not \
+         finished. {}", last.advice()
+    )]
+    Incomplete {
+        written: RestorablePoint,
+        last: RestorablePoint,
+    },
+    /// The restore point lies after this one, in a gap or beyond the last file.
+    #[error("the backups do not contain that point. {}", .0.advice())]
+    NotCovered(RestorablePoint),
+}
+
+impl PlanError {
+    /// Returns the last point before the requested one that can be restored.
+    #[must_use]
+    pub const fn fallback(&self) -> Option<RestorablePoint> {
+        match self {
+            Self::Incomplete { last, .. } | Self::NotCovered(last) => Some(*last),
+            _ => None,
+        }
+    }
+}
+
+impl Catalog {
+    /// Selects the files for a restore point, from the most recent timeline that has it, or from the given one.
+    pub fn plan(
+        &self,
+        id: Option<TimelineId>,
+        point: RestorePoint,
+    ) -> Result<RestorePlan, PlanError> {
+        let mut timelines = self.timelines();
+        timelines.retain(|timeline| id.is_none_or(|id| id == timeline.id));
+        let newest = timelines
+            .first()
+            .ok_or(id.map_or(PlanError::Empty, PlanError::UnknownTimeline))?;
+
+        let candidates = if point == RestorePoint::Latest {
+            &timelines[..1]
+        } else {
+            &timelines
+        };
+        if let Some(plan) = candidates.iter().find_map(|timeline| timeline.plan(point)) {
+            return Ok(plan);
+        }
+
+        let restorable = timelines
+            .iter()
+            .filter(|timeline| !timeline.snapshots.is_empty());
+        let mut ends = restorable.clone().map(Timeline::end);
+        let last = ends.find(|end| match point {
+            RestorePoint::Latest => true,
+            RestorePoint::Revision(revision) => end.revision < revision,
+            RestorePoint::Time(unix_ms) => end.unix_ms < unix_ms,
+        });
+        Err(
+            match (last, restorable.filter_map(Timeline::start).next_back()) {
+                (Some(last), _) if point == RestorePoint::Latest => PlanError::Incomplete {
+                    written: newest.end(),
+                    last,
+                },
+                (Some(last), _) => PlanError::NotCovered(last),
+                (None, Some(oldest)) => PlanError::TooEarly(oldest),
+                (None, None) => PlanError::Empty,
+            },
+        )
+    }
+
+    /// Returns the last point of the most recent timeline that can be restored.
+    #[must_use]
+    pub fn last_restorable(&self) -> Option<RestorablePoint> {
+        self.timelines()
+            .iter()
+            .find(|timeline| !timeline.snapshots.is_empty())
+            .map(Timeline::end)
+    }
+
+    /// Returns the latest state of the CA and the settings, and whether later files exist that lack one.
+    pub(crate) fn latest_state(&self) -> Option<(Entry, bool)> {
+        let timelines = self.timelines();
+        let mut states = timelines
+            .iter()
+            .map(|timeline| timeline.of_kind(EntryKind::State).next_back())
+            .enumerate();
+        states.find_map(|(newer, state)| Some((state?, newer > 0)))
+    }
+}
+
+impl Timeline {
+    fn plan(&self, point: RestorePoint) -> Option<RestorePlan> {
+        let is_before = |revision, unix_ms| match point {
+            RestorePoint::Latest => true,
+            RestorePoint::Revision(target) => revision <= target,
+            RestorePoint::Time(target) => unix_ms <= target,
+        };
+        let is_entry_before = |entry: &Entry| is_before(entry.revision, entry.unix_ms);
+        let snapshot = self.snapshots.iter().copied().rfind(is_entry_before)?;
+
+        let end = self.end();
+        let is_covered = match point {
+            RestorePoint::Latest => true,
+            RestorePoint::Revision(target) => target <= end.revision,
+            RestorePoint::Time(target) => target <= end.unix_ms,
+        };
+
+        // The search starts at the end, because a clock that was ahead leaves later times in the middle. The point may
+        // lie within the file after the last one that precedes it.
+        let mut changes: Vec<Entry> = self.of_kind(EntryKind::Changes).collect();
+        changes.retain(|entry| entry.end.revision > snapshot.revision);
+        let before = changes
+            .iter()
+            .rposition(is_entry_before)
+            .map_or(0, |last| last + 1);
+        changes.truncate(before + usize::from(matches!(point, RestorePoint::Time(_))));
+
+        is_covered.then(|| RestorePlan {
+            timeline: self.id,
+            point,
+            snapshot,
+            changes,
+            state: self.of_kind(EntryKind::State).rfind(is_entry_before),
+        })
+    }
+}

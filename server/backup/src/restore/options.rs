@@ -1,0 +1,44 @@
+//! What to restore, and where.
+
+use std::path::PathBuf;
+
+use kvorum_pki::recovery_key::RecoveryKey;
+
+use super::initial_cluster::InitialCluster;
+
+/// Subdirectory of a data directory with keys and certificates.
+pub(super) const PKI: &str = "pki";
+
+/// Options of a restore.
+#[derive(Clone, Debug)]
+pub struct RestoreOptions {
+    /// Snapshot file.
+    pub file: PathBuf,
+    /// Data directory of the member; empty or missing.
+    pub data_dir: PathBuf,
+    /// Name of the member to restore.
+    pub name: String,
+    /// All members of the new cluster.
+    pub initial_cluster: InitialCluster,
+    /// Peer URLs of this member.
+    pub peer_urls: Vec<String>,
+    /// Cluster token, from which the IDs are derived.
+    pub token: String,
+    /// Skip the SHA-256 check, for a file that was copied from a data directory.
+    pub skip_hash_check: bool,
+    /// Amount added to the latest revision. If nonzero, all earlier history is marked as compacted.
+    pub bump_revision: i64,
+    /// `pki` directory of any member of the old cluster, to keep its CA.
+    pub pki_dir: Option<PathBuf>,
+    /// Set to continue the old site, with its settings and its backup folder.
+    pub site: Option<SiteOptions>,
+}
+
+/// How a restored cluster continues its site.
+#[derive(Clone, Debug)]
+pub struct SiteOptions {
+    /// Opens the CA and the stored secrets.
+    pub recovery_key: Option<RecoveryKey>,
+    /// Pause backups, retention and notifications, because the original may still be running.
+    pub is_drill: bool,
+}

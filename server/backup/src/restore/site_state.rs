@@ -1,0 +1,116 @@
+//! Decides which parts of the old site a restored member keeps: its CA, its settings, and its backup folder.
+
+use kvorum_core::backend::MetadataWrite;
+use kvorum_core::console::ConsoleStore;
+use kvorum_member::internals::{migrate_ca, saved_cluster_key};
+use kvorum_member::settings::seal_purpose;
+use kvorum_member::{SITE_RECORD, SiteState};
+use kvorum_pki::recovery_key::RecoveryKey;
+use kvorum_pki::seal::{self, ClusterKey};
+use kvorum_proto::etcdserverpb::Member;
+use kvorum_proto::kvorumpb::{ClusterSetting, cluster_setting::Value};
+use kvorum_settings::{BACKUP_KEY, RESTORE_DRILL};
+
+use super::options::{PKI, RestoreOptions, SiteOptions};
+use crate::offline::{OfflineError, rejected};
+
+const CA_NOT_RESTORED: &str = "the cluster CA and the stored secrets were not restored: the new cluster creates its own \
+                               CA, and rejects certificates of the old one. To keep them, use `kvorum restore \
+                               --recovery-key`, or `snapshot restore --pki-dir` with the pki directory of an old member";
+
+/// Writes the member's `pki/`, and returns the rows of the CA and the settings. Adds to `notes` what is not restored.
+pub(super) fn restore_site(
+    state: &SiteState,
+    options: &RestoreOptions,
+    own: &Member,
+    notes: &mut Vec<String>,
+) -> Result<Vec<MetadataWrite>, OfflineError> {
+    let ca = state.ca.for_restored_cluster();
+    let cluster_key = cluster_key(state, options)?;
+    let mut writes = Vec::new();
+    match &cluster_key {
+        Some(key) => {
+            migrate_ca(key, &options.data_dir.join(PKI), &ca, own)
+                .map_err(|error| rejected(format!("failed to restore the cluster CA: {error}")))?;
+            writes.extend(ca.to_metadata_writes());
+        }
+        None if ca.is_initialized() => notes.push(CA_NOT_RESTORED.to_owned()),
+        None => {}
+    }
+
+    if let Some(site) = &options.site {
+        let settings = settings(state, site, cluster_key.as_ref())?;
+        writes.extend(ConsoleStore::initial_writes(
+            settings.iter(),
+            state.console.record(SITE_RECORD),
+        ));
+    }
+    Ok(writes)
+}
+
+fn cluster_key(
+    state: &SiteState,
+    options: &RestoreOptions,
+) -> Result<Option<ClusterKey>, OfflineError> {
+    let recovery_key = options
+        .site
+        .as_ref()
+        .and_then(|site| site.recovery_key.as_ref());
+    match (&options.pki_dir, recovery_key) {
+        (Some(_), _) if !state.ca.is_initialized() => Err(rejected(
+            "--pki-dir: the snapshot contains no certificate authority that this version can restore: omit this option, \
+             and the new cluster will create one",
+        )),
+        (Some(dir), _) => saved_cluster_key(dir, Some(&state.ca))
+            .map(Some)
+            .map_err(|error| rejected(format!("--pki-dir {}: {error}", dir.display()))),
+        (None, Some(key)) if state.ca.is_initialized() => state.cluster_key(key).map(Some).ok_or_else(|| {
+            rejected(
+                "the recovery key does not open this snapshot, which was saved before the key was set up: use the key of \
+                 that time, or omit the option to create a new CA",
+            )
+        }),
+        (None, _) => Ok(None),
+    }
+}
+
+fn settings(
+    state: &SiteState,
+    site: &SiteOptions,
+    cluster_key: Option<&ClusterKey>,
+) -> Result<Vec<ClusterSetting>, OfflineError> {
+    let mut settings = (**state.console.settings()).clone();
+    settings.retain(|_, setting| {
+        cluster_key.is_some() || matches!(setting.value, Some(Value::Text(_)))
+    });
+    settings.remove(RESTORE_DRILL);
+
+    let mut add = |name: &str, value| {
+        let setting = ClusterSetting {
+            name: name.to_owned(),
+            value: Some(value),
+            changed_by: "restore".to_owned(),
+            ..ClusterSetting::default()
+        };
+        settings.entry(name.to_owned()).or_insert(setting);
+    };
+    if site.is_drill {
+        add(RESTORE_DRILL, Value::Text("true".to_owned()));
+    }
+
+    // The old hosts may have had their part of the key in a file.
+    if let Some((cluster_key, key)) =
+        cluster_key.zip(site.recovery_key.as_ref().map(RecoveryKey::backup_key))
+    {
+        let sealed = seal::seal(
+            cluster_key,
+            key.to_text().as_bytes(),
+            &seal_purpose(BACKUP_KEY),
+        );
+        add(
+            BACKUP_KEY,
+            Value::Sealed(sealed.map_err(|error| rejected(error.to_string()))?.into()),
+        );
+    }
+    Ok(settings.into_values().collect())
+}

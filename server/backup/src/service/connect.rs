@@ -1,0 +1,224 @@
+//! Opens the site's folder and timeline, and keeps the records that say where the backups are.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kvorum_admin_api::backups::BackupInventory;
+use kvorum_member::{MemberHandle, SITE_RECORD};
+use kvorum_pki::PkiError;
+use tracing::{debug, info, warn};
+
+use super::error::BackupError;
+use super::status::BackupStep;
+use super::writer::{History as _, Writer};
+use super::{BackupTask, OpenTimeline, settings};
+use crate::format::TimelineId;
+use crate::keys::MemberKeys;
+use crate::restore::auto_restore;
+use crate::target::{BackupTarget, SITE_PREFIX, STALL_TIMEOUT, TargetConfig, TargetError};
+
+/// Task record with the key of the last backups. A new key takes over their files once, and never trusts it again.
+const KEY_RECORD: &str = "backup-writer-key";
+/// Task record with the last known inventory, for members that cannot read the target.
+const INVENTORY_RECORD: &str = "backup-inventory";
+/// Number of ranges and of snapshots in that record.
+const RECORDED_MAX: usize = 50;
+/// The inventory is not worth delaying the backups for.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
+
+fn random() -> Result<u64, BackupError> {
+    Ok(getrandom::u64().map_err(PkiError::Random)?)
+}
+
+/// Returns the name of the site's folder, if the cluster has ever started a backup.
+pub(super) fn site_name(handle: &MemberHandle) -> Option<String> {
+    String::from_utf8(handle.settings().record(SITE_RECORD)?.1.to_vec()).ok()
+}
+
+pub(super) fn last_known_inventory(handle: &MemberHandle) -> Option<BackupInventory> {
+    serde_json::from_slice(&handle.settings().record(INVENTORY_RECORD)?.1).ok()
+}
+
+/// Opens a target and runs `prepare` on it, in a thread that a dead network share may block forever.
+pub(super) async fn open_target<T: Send + 'static>(
+    config: TargetConfig,
+    prepare: impl FnOnce(BackupTarget) -> Result<T, TargetError> + Send + 'static,
+) -> Result<T, BackupError> {
+    let stalled = TargetError::Stalled(config.location.clone());
+    let opening = tokio::task::spawn_blocking(move || prepare(BackupTarget::open_with(&config)?));
+    Ok(tokio::time::timeout(STALL_TIMEOUT, opening)
+        .await
+        .map_err(|_| stalled)???)
+}
+
+impl BackupTask {
+    /// Opens the target, and resumes where the previously responsible member stopped.
+    pub(super) async fn connect(&mut self) {
+        // A newly elected leader may not have applied all entries yet. Without a quorum, the changes stay in the store.
+        if let Err(error) = self.handle.read_barrier().await {
+            return debug!(%error, "backups are waiting for quorum");
+        }
+
+        let writer = match self.open_writer().await {
+            Ok(writer) => writer,
+            // Both end within a second.
+            Err(error @ (BackupError::KeyChanged | BackupError::NoClusterKey)) => {
+                return debug!(%error, "backups are waiting");
+            }
+            Err(error) => return self.target_failed(BackupStep::Connect, &error),
+        };
+
+        let timeline = writer.timeline_id().to_string();
+        if writer.head.is_none() && writer.site.catalog.entries().next().is_some() {
+            warn!(
+                timeline,
+                "the backups do not lead to this member's data; starting a new timeline"
+            );
+        }
+        if let Some(first) = writer.site.rejected.first() {
+            warn!(
+                first,
+                files = writer.site.rejected.len(),
+                "ignoring backup files that are not authenticated"
+            );
+        }
+        info!(
+            location = self.config.target,
+            timeline,
+            archived_revision = writer.revision(),
+            "saving backups"
+        );
+
+        self.archive.set_archived(writer.revision());
+        self.next_changes = Instant::now();
+        self.status.succeeded(BackupStep::Connect);
+        self.timeline = Some(OpenTimeline {
+            writer,
+            listed: Instant::now(),
+            saved_state: None,
+            snapshot_times: Vec::new(),
+        });
+        self.publish_files().await;
+    }
+
+    async fn open_writer(&mut self) -> Result<Writer, BackupError> {
+        // A member that has just caught up still has the task of its earlier settings.
+        let records = self.handle.settings();
+        if settings::backup_key(&records.view(), self.service.host())?.as_ref() != Some(&self.key) {
+            return Err(BackupError::KeyChanged);
+        }
+        let keys = self.archive.keys()?;
+        if site_name(&self.handle).is_none() {
+            records
+                .put_record(
+                    SITE_RECORD,
+                    0,
+                    format!("{SITE_PREFIX}{:016x}", random()?).into(),
+                )
+                .await?;
+        }
+        let folder = self.open_folder().await?;
+
+        let (version, saved) = records.record(KEY_RECORD).unwrap_or_default();
+        let last_key =
+            MemberKeys::load(&saved, keys.cluster_key.clone()).map(|last| last.backup_key);
+        let previous_key = last_key.as_ref().filter(|last| **last != self.key);
+
+        let new_timeline = TimelineId((random()? >> 32) as u32);
+        let writer = Writer::open(
+            folder,
+            &*self.archive,
+            self.own_head,
+            previous_key,
+            new_timeline,
+        )
+        .await?;
+        if last_key.as_ref() != Some(&self.key) {
+            records
+                .put_record(KEY_RECORD, version, keys.save()?)
+                .await?;
+        }
+        Ok(writer)
+    }
+
+    async fn open_folder(&mut self) -> Result<BackupTarget, BackupError> {
+        let name = site_name(&self.handle).ok_or(BackupError::UnknownFolder)?;
+        // A folder that this process has written to is never recreated: its disk may be unmounted.
+        let is_known = self.own_head.is_some();
+        if !is_known {
+            open_target(self.config.target_config(), Ok)
+                .await?
+                .reject_development_build()
+                .await?;
+        }
+
+        let data_dir = self.service.host().data_dir().to_owned();
+        let (folder, is_on_data_disk) = open_target(self.config.target_config(), move |target| {
+            let folder = if is_known {
+                target.folder(&name)
+            } else {
+                target.create_folder(&name)?
+            };
+            folder.remove_partial_files();
+            Ok((folder, target.shares_disk_with(&data_dir)))
+        })
+        .await?;
+
+        folder.check_exists().await?;
+        self.status.set_on_data_disk(is_on_data_disk);
+        Ok(folder)
+    }
+
+    /// Reports the files of the site here, to the other members, and to an automatic restore.
+    pub(super) async fn publish_files(&mut self) {
+        let Some(timeline) = &mut self.timeline else {
+            return;
+        };
+        let site = &timeline.writer.site;
+        let mut inventory = site
+            .catalog
+            .inventory(site.folder.to_string(), self.archive.now_ms());
+        timeline.snapshot_times = timeline.writer.snapshot_times();
+        self.status
+            .set_files(Some(site.folder.clone()), inventory.clone());
+
+        if !inventory.ranges.is_empty() && self.handle.members().len() == 1 {
+            let key = self.archive.keys().ok().and_then(|keys| keys.save().ok());
+            let source = key.map(|key| auto_restore::Source {
+                site: site.folder.name().to_owned(),
+                key,
+            });
+            if let Err(error) =
+                auto_restore::set_source(self.service.host().data_dir(), source.as_ref())
+            {
+                warn!(%error, "failed to record the backup folder for auto-restore");
+            }
+        }
+
+        inventory.is_last_known = true;
+        inventory.ranges.truncate(RECORDED_MAX);
+        inventory.snapshots.truncate(RECORDED_MAX);
+        let records = self.handle.settings();
+        let version = records
+            .record(INVENTORY_RECORD)
+            .map_or(0, |(version, _)| version);
+        let value = Bytes::from(serde_json::to_vec(&inventory).expect("plain data"));
+        let recorded = tokio::time::timeout(
+            RECORD_TIMEOUT,
+            records.put_record(INVENTORY_RECORD, version, value),
+        )
+        .await;
+        if !matches!(recorded, Ok(Ok(_))) {
+            debug!("failed to replicate the backup inventory; retrying after the next listing");
+        }
+    }
+
+    /// A member of a larger cluster must never restore itself: its peers have later data.
+    pub(super) fn forget_restore_source_of_cluster(&self) {
+        if self.handle.members().len() > 1
+            && let Err(error) = auto_restore::set_source(self.service.host().data_dir(), None)
+        {
+            debug!(%error, "failed to remove the backup folder for auto-restore; retrying");
+        }
+    }
+}

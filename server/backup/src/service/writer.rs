@@ -1,0 +1,294 @@
+//! Appends to the timeline of this cluster's history.
+//!
+//! One rule keeps histories apart: **a timeline is continued only if replaying this member's changes on its last
+//! position gives this member's position.** Otherwise a new timeline starts. That covers a reverted disk, a copy, a
+//! recovery, a restore, and changes that were compacted before they were archived.
+
+use bytes::Bytes;
+use kvorum_core::backend::Record;
+use kvorum_core::mvcc::HistoryPosition;
+use kvorum_member::Error;
+use kvorum_pki::recovery_key::BackupKey;
+
+use super::error::BackupError;
+use crate::catalog::Timeline;
+use crate::format::{
+    BackupFile, ChangeLog, Digest, Entry, EntryKind, SnapshotFile, TimelineId, encrypt,
+};
+use crate::keys::MemberKeys;
+use crate::site::Site;
+use crate::target::BackupTarget;
+
+/// What the writer needs from its member.
+pub(super) trait History {
+    fn position(&self) -> HistoryPosition;
+
+    /// Returns the changes of one or more revisions starting at `from`, or none if that revision does not exist yet.
+    /// Returns `Compacted` if they are gone.
+    async fn records(&self, from: i64) -> Result<Vec<Record>, Error>;
+
+    /// Like [`records`](Self::records), with their times and leases.
+    async fn changes(&self, from: i64) -> Result<ChangeLog, Error>;
+
+    /// Returns the current keys. Called after the data was read, so that they are never older than the data.
+    fn keys(&self) -> Result<MemberKeys, BackupError>;
+
+    /// Restored clusters all start with the same digest, so the ID is part of each position in the target.
+    fn cluster_id(&self) -> u64;
+
+    fn now_ms(&self) -> i64;
+
+    /// Returns `true` if this history has passed through `earlier`, and still has all changes since.
+    async fn continues(&self, mut earlier: HistoryPosition) -> Result<bool, Error> {
+        let current = self.position();
+        while earlier.revision < current.revision {
+            let records = match self.records(earlier.revision + 1).await {
+                Err(Error::Compacted) => return Ok(false),
+                // A snapshot from the leader has just replaced the store.
+                Ok(records) if records.is_empty() => return Err(Error::Timeout),
+                records => records?,
+            };
+            let records = records
+                .iter()
+                .take_while(|record| record.revision.main <= current.revision);
+            earlier = records.fold(earlier, HistoryPosition::after);
+        }
+        Ok(earlier == current)
+    }
+}
+
+/// Snapshot that is in the target, and has been verified.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct UploadedSnapshot {
+    pub(super) file: SnapshotFile,
+    pub(super) digest: u128,
+    pub(super) bytes: u64,
+}
+
+/// The end of the timeline that this member writes. After an error, the last write may or may not be in the target, so
+/// the writer must be opened again.
+#[derive(Debug)]
+pub(super) struct Writer {
+    pub(super) site: Site,
+    timeline: TimelineId,
+    /// Position up to which the timeline has all changes.
+    position: HistoryPosition,
+    /// Last entry; `None` until a new timeline has one.
+    pub(super) head: Option<Entry>,
+}
+
+fn salted(position: HistoryPosition, history: &impl History) -> HistoryPosition {
+    HistoryPosition {
+        digest: position.digest ^ history.cluster_id(),
+        ..position
+    }
+}
+
+impl Writer {
+    /// Continues the timeline that ends in `own_head`, or else the newest one, or else starts `new_timeline`.
+    ///
+    /// If the last backups were written with `previous_key`, a new timeline starts with a handover of those files.
+    pub(super) async fn open(
+        folder: BackupTarget,
+        history: &impl History,
+        own_head: Option<Entry>,
+        previous_key: Option<&BackupKey>,
+        new_timeline: TimelineId,
+    ) -> Result<Self, BackupError> {
+        let keys = history.keys()?;
+        let mut writer = Self {
+            site: Site::open(folder.clone(), &keys.backup_key, keys.readers()).await?,
+            timeline: new_timeline,
+            position: history.position(),
+            head: None,
+        };
+
+        if let Some(key) = previous_key {
+            let mut readers = keys.readers();
+            readers.extend(key.readers());
+            let earlier = Site::open(folder, key, readers).await?;
+
+            let handover = earlier.handover();
+            earlier
+                .catalog
+                .entries()
+                .for_each(|entry| writer.site.catalog.add(*entry));
+            writer
+                .append_file(history, EntryKind::Handover, &handover)
+                .await?;
+            return Ok(writer);
+        }
+
+        // A timeline with another ID than its files has forked from one that another writer continues.
+        let timelines = writer.site.catalog.timelines();
+        let own = timelines
+            .iter()
+            .find(|timeline| Some(timeline.head()) == own_head);
+        let candidate = own
+            .or(timelines.first())
+            .filter(|timeline| timeline.id == timeline.head().timeline);
+        if let Some(head) = candidate.map(Timeline::head)
+            && history.continues(salted(head.end, history)).await?
+        {
+            writer.timeline = head.timeline;
+            writer.position = salted(head.end, history);
+            writer.head = Some(head);
+        }
+        Ok(writer)
+    }
+
+    pub(super) const fn timeline_id(&self) -> TimelineId {
+        self.timeline
+    }
+
+    /// Returns the last revision in the timeline.
+    pub(super) const fn revision(&self) -> i64 {
+        self.position.revision
+    }
+
+    /// Returns the times of the timeline's snapshots, in Unix milliseconds.
+    pub(super) fn snapshot_times(&self) -> Vec<i64> {
+        let timelines = self.site.catalog.timelines();
+        let own = timelines
+            .iter()
+            .filter(|timeline| Some(timeline.head()) == self.head);
+        own.flat_map(|timeline| &timeline.snapshots)
+            .map(|entry| entry.unix_ms)
+            .collect()
+    }
+
+    /// Appends the next change log. Returns `false` if there are no new changes.
+    pub(super) async fn append_changes(
+        &mut self,
+        history: &impl History,
+    ) -> Result<bool, BackupError> {
+        let log = history.changes(self.position.revision + 1).await?;
+        if log.records.is_empty() {
+            return Ok(false);
+        }
+
+        let end = log
+            .records
+            .iter()
+            .fold(self.position, HistoryPosition::after);
+        let entry = Entry {
+            revision: self.position.revision + 1,
+            unix_ms: log
+                .time_of(end.revision)
+                .unwrap_or_else(|| history.now_ms()),
+            end: salted(end, history),
+            ..self.next_entry(history, EntryKind::Changes)
+        };
+        self.append_encrypted(history, entry, &log.encode()).await?;
+        self.position = end;
+        Ok(true)
+    }
+
+    /// Appends a state or a handover.
+    pub(super) async fn append_file(
+        &mut self,
+        history: &impl History,
+        kind: EntryKind,
+        content: &[u8],
+    ) -> Result<(), BackupError> {
+        self.append_encrypted(history, self.next_entry(history, kind), content)
+            .await
+    }
+
+    /// Appends the changes up to a snapshot, the `state`, and the snapshot's entry. The next writer checks only the
+    /// changes, so a snapshot beyond them could be from a history that it does not share.
+    pub(super) async fn append_snapshot(
+        &mut self,
+        history: &impl History,
+        snapshot: UploadedSnapshot,
+        state: &[u8],
+    ) -> Result<(), BackupError> {
+        while self.position.revision < snapshot.file.revision {
+            if !self.append_changes(history).await? {
+                return Err(Error::Timeout.into());
+            }
+        }
+        self.append_file(history, EntryKind::State, state).await?;
+
+        let entry = Entry {
+            revision: snapshot.file.revision,
+            unix_ms: snapshot.file.unix_ms,
+            digest: snapshot.digest,
+            ..self.next_entry(history, EntryKind::Snapshot)
+        };
+        self.append(&history.keys()?, entry, Bytes::new()).await?;
+        self.site
+            .catalog
+            .add_snapshot_file(snapshot.file, snapshot.bytes);
+        Ok(())
+    }
+
+    /// Deletes the files that no restore of a point since `since_ms` needs.
+    pub(super) async fn prune(&mut self, since_ms: i64, now_ms: i64) -> Result<(), BackupError> {
+        let expired = self.site.catalog.expired(since_ms, now_ms);
+        self.site.folder.delete(&expired).await?;
+        expired
+            .into_iter()
+            .for_each(|file| self.site.catalog.remove(file));
+        Ok(())
+    }
+
+    fn next_entry(&self, history: &impl History, kind: EntryKind) -> Entry {
+        let latest = self.site.catalog.entries().next_back();
+        Entry {
+            order: history
+                .now_ms()
+                .max(latest.map_or(0, |entry| entry.order + 1)),
+            timeline: self.timeline,
+            kind,
+            revision: self.position.revision,
+            unix_ms: history.now_ms(),
+            end: salted(self.position, history),
+            parent: self.head.map_or(0, |head| head.link()),
+            digest: 0,
+            tag: 0,
+        }
+    }
+
+    async fn append_encrypted(
+        &mut self,
+        history: &impl History,
+        entry: Entry,
+        content: &[u8],
+    ) -> Result<(), BackupError> {
+        let keys = history.keys()?;
+        let content = encrypt(content, &keys.recipients())?;
+        self.append(
+            &keys,
+            Entry {
+                digest: Digest::of(&content),
+                ..entry
+            },
+            content,
+        )
+        .await
+    }
+
+    /// Writes a file and reads it back.
+    async fn append(
+        &mut self,
+        keys: &MemberKeys,
+        entry: Entry,
+        content: Bytes,
+    ) -> Result<(), BackupError> {
+        let folder = &self.site.folder;
+        let entry = entry.signed(&keys.backup_key, folder.name());
+        let file = BackupFile::Entry(entry);
+
+        folder.put(file, content.clone()).await?;
+        if folder.get(file).await? != content {
+            // The next writer would continue after it.
+            folder.delete(&[file]).await?;
+            return Err(BackupError::ContentMismatch(folder.location(file)));
+        }
+
+        self.site.catalog.add(entry);
+        self.head = Some(entry);
+        Ok(())
+    }
+}

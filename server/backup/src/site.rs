@@ -1,0 +1,150 @@
+//! Reads the folder of one site, and trusts only what its key authenticates.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use bytes::Bytes;
+use kvorum_member::StateRows;
+use kvorum_pki::recovery_key::BackupKey;
+
+use crate::catalog::Catalog;
+use crate::format::{
+    BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, EntryKind, PrivateKey, decode_rows,
+    decrypt, encode_rows,
+};
+use crate::target::{BackupTarget, TargetError};
+
+/// Rows of a handover: the digests of the listed names, and the keys that decrypt those files.
+const FILES_ROW: &str = "files";
+const READERS_ROW: &str = "readers";
+
+/// The authenticated backups of one site.
+#[derive(Clone, Debug)]
+pub struct Site {
+    pub folder: BackupTarget,
+    pub catalog: Catalog,
+    /// Keys that decrypt the files.
+    pub readers: DecryptionKeys,
+    /// Names of the files that the key does not authenticate: planted, renamed, or written with another key.
+    pub rejected: Vec<String>,
+}
+
+impl Site {
+    /// Lists a folder. An entry counts if `key` has signed it, or a handover that lists it.
+    pub async fn open(
+        folder: BackupTarget,
+        key: &BackupKey,
+        readers: DecryptionKeys,
+    ) -> Result<Self, TargetError> {
+        let files = folder.list().await?;
+        let mut site = Self {
+            folder,
+            catalog: Catalog::default(),
+            readers,
+            rejected: Vec::new(),
+        };
+        let mut unsigned = Vec::new();
+        for (name, bytes) in files {
+            match BackupFile::parse(&name) {
+                Some(BackupFile::Snapshot(file)) => site.catalog.add_snapshot_file(file, bytes),
+                Some(BackupFile::Entry(entry))
+                    if entry.signed(key, site.folder.name()) == entry =>
+                {
+                    site.catalog.add(entry)
+                }
+                Some(BackupFile::Entry(entry)) => unsigned.push(entry),
+                None => site.rejected.push(name),
+            }
+        }
+
+        let listed = site.read_handovers().await?;
+        for entry in unsigned {
+            if listed.contains(&entry.name_digest()) {
+                site.catalog.add(entry);
+            } else {
+                site.rejected.push(entry.to_string());
+            }
+        }
+        site.rejected.sort();
+        Ok(site)
+    }
+
+    /// Adds the keys of all handovers, and returns the digests of the names that they list.
+    async fn read_handovers(&mut self) -> Result<HashSet<u128>, TargetError> {
+        let handovers = self
+            .catalog
+            .entries()
+            .filter(|entry| entry.kind == EntryKind::Handover);
+        let mut listed = HashSet::new();
+        for entry in handovers.copied().collect::<Vec<_>>() {
+            let rows = match self.rows(entry).await {
+                // It must not make the later backups unusable.
+                Err(TargetError::Altered(_) | TargetError::Encryption { .. }) => {
+                    self.rejected.push(entry.to_string());
+                    continue;
+                }
+                rows => rows?,
+            };
+
+            for (name, value) in rows {
+                if name == FILES_ROW {
+                    listed.extend(value.as_chunks().0.iter().copied().map(u128::from_be_bytes));
+                } else if let (READERS_ROW, Ok(keys)) = (
+                    &*name,
+                    PrivateKey::parse_file(&String::from_utf8_lossy(&value)),
+                ) {
+                    self.readers.extend(DecryptionKeys::new(keys));
+                }
+            }
+        }
+        Ok(listed)
+    }
+
+    /// Returns the content of a handover, with which a new key accepts exactly the files that are here now.
+    pub(crate) fn handover(&self) -> Bytes {
+        let files: Vec<u8> = self
+            .catalog
+            .entries()
+            .flat_map(|entry| entry.name_digest().to_be_bytes())
+            .collect();
+        let readers = Bytes::copy_from_slice(self.readers.to_text().as_bytes());
+        encode_rows(vec![
+            (FILES_ROW.to_owned(), files.into()),
+            (READERS_ROW.to_owned(), readers),
+        ])
+    }
+
+    async fn read(&self, entry: Entry) -> Result<Bytes, TargetError> {
+        let file = entry.content();
+        let content = self.folder.get(file).await?;
+        if Digest::of(&content) != entry.digest {
+            return Err(TargetError::Altered(self.folder.location(file)));
+        }
+        decrypt(&content, &self.readers).map_err(|cause| self.folder.encryption_error(file, cause))
+    }
+
+    /// Reads a state or a handover.
+    pub(crate) async fn rows(&self, entry: Entry) -> Result<StateRows, TargetError> {
+        decode_rows(self.read(entry).await?)
+            .ok_or_else(|| TargetError::Altered(self.folder.location(entry.content())))
+    }
+
+    /// Reads a change log.
+    pub(crate) async fn changes(&self, entry: Entry) -> Result<ChangeLog, TargetError> {
+        let log = ChangeLog::decode(
+            &self.read(entry).await?,
+            (entry.revision, entry.end.revision),
+        );
+        log.map_err(|cause| TargetError::Changes {
+            location: self.folder.location(entry.content()),
+            cause,
+        })
+    }
+
+    /// Writes a decrypted snapshot to `copy`.
+    pub(crate) async fn snapshot(&self, entry: Entry, copy: &Path) -> Result<(), TargetError> {
+        self.folder
+            .download(entry.content(), entry.digest, &self.readers, copy)
+            .await
+    }
+}

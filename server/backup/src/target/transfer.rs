@@ -1,0 +1,183 @@
+//! Streams snapshots to and from a target, with their encryption and digest.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt as _;
+use object_store::{ObjectStoreExt as _, WriteMultipart};
+use tokio::sync::mpsc;
+
+use super::{BackupTarget, TargetError};
+use crate::format::{BackupFile, DecryptionKeys, Digest, Encryptor, decrypt_to};
+
+/// Maximum number of 5 MiB parts in flight per upload.
+const MAX_PARTS_IN_FLIGHT: usize = 2;
+/// Limit for one step on a directory. The last step of an upload syncs the whole file.
+const STEP_TIMEOUT: Duration = Duration::from_secs(600);
+
+impl BackupTarget {
+    /// Starts a multipart upload. The file becomes visible on [`Upload::finish`].
+    pub(crate) async fn upload(
+        &self,
+        file: BackupFile,
+        encryptor: Encryptor,
+    ) -> Result<Upload<'_>, TargetError> {
+        self.check_exists().await?;
+        let upload = self
+            .unless_stalled(STEP_TIMEOUT, self.store.put_multipart(&self.path(file)))
+            .await?;
+        Ok(Upload {
+            target: self,
+            file,
+            encryptor,
+            digest: Digest::new(),
+            bytes: 0,
+            parts: WriteMultipart::new(upload.map_err(|cause| self.file_error(file, cause))?),
+        })
+    }
+
+    /// Downloads a file, checks that it has `digest`, and decrypts it to `copy`. After an error, `copy` is garbage.
+    pub(crate) async fn download(
+        &self,
+        file: BackupFile,
+        digest: u128,
+        keys: &DecryptionKeys,
+        copy: &Path,
+    ) -> Result<(), TargetError> {
+        let store_error = |cause| self.file_error(file, cause);
+        let write_error = |cause| TargetError::Copy {
+            path: copy.to_owned(),
+            cause,
+        };
+        let response = self
+            .unless_stalled(STEP_TIMEOUT, self.store.get(&self.path(file)))
+            .await?;
+        let mut content = response.map_err(store_error)?.into_stream();
+
+        let mut options = File::options();
+        options.write(true).create(true).truncate(true).mode(0o600);
+        let mut output = options.open(copy).map_err(write_error)?;
+
+        // Decryption needs a blocking reader, so the download is piped to a blocking task.
+        let (sender, receiver) = mpsc::channel(1);
+        let keys = keys.clone();
+        let writer = tokio::task::spawn_blocking(move || {
+            decrypt_to(ChannelReader::new(receiver), &keys, &mut output)
+        });
+
+        let mut actual = Digest::new();
+        while let Some(part) = self
+            .unless_stalled(STEP_TIMEOUT, content.try_next())
+            .await?
+            .map_err(store_error)?
+        {
+            actual.update(&part);
+            // If the writer has failed, the digest decides whether the file or the key is at fault.
+            let _ = sender.send(part).await;
+        }
+        drop(sender);
+
+        let decrypted = writer
+            .await
+            .unwrap_or_else(|error| Err(error.into()))
+            .map_err(write_error)?;
+        if actual.finish() != digest {
+            return Err(TargetError::Altered(self.location(file)));
+        }
+        decrypted.map_err(|cause| self.encryption_error(file, cause))
+    }
+}
+
+/// Multipart upload in progress.
+pub(crate) struct Upload<'a> {
+    target: &'a BackupTarget,
+    file: BackupFile,
+    encryptor: Encryptor,
+    digest: Digest,
+    bytes: u64,
+    parts: WriteMultipart,
+}
+
+impl Upload<'_> {
+    /// Appends plaintext, waiting while too many parts are in flight. May return the error of an earlier part.
+    pub(crate) async fn write(&mut self, plaintext: &[u8]) -> Result<(), TargetError> {
+        let (target, file) = (self.target, self.file);
+        let part = self
+            .encryptor
+            .update(plaintext)
+            .map_err(|cause| target.encryption_error(file, cause))?;
+        let sent = target
+            .unless_stalled(
+                STEP_TIMEOUT,
+                self.parts.wait_for_capacity(MAX_PARTS_IN_FLIGHT),
+            )
+            .await?;
+        sent.map_err(|cause| target.file_error(file, cause))?;
+
+        self.digest.update(&part);
+        self.bytes += part.len() as u64;
+        self.parts.put(part);
+        Ok(())
+    }
+
+    /// Completes the upload, and returns the digest and the size of the file.
+    pub(crate) async fn finish(mut self) -> Result<(u128, u64), TargetError> {
+        let (target, file) = (self.target, self.file);
+        let last = self
+            .encryptor
+            .finish()
+            .map_err(|cause| target.encryption_error(file, cause))?;
+        self.digest.update(&last);
+        self.bytes += last.len() as u64;
+        self.parts.put(last);
+
+        let done = target
+            .unless_stalled(STEP_TIMEOUT, self.parts.finish())
+            .await?;
+        done.map_err(|cause| target.file_error(file, cause))?;
+        Ok((self.digest.finish(), self.bytes))
+    }
+
+    /// Discards the uploaded parts.
+    pub(crate) async fn abort(self) {
+        // Leftover parts are harmless: they are never listed as backup files.
+        let _ = self
+            .target
+            .unless_stalled(STEP_TIMEOUT, self.parts.abort())
+            .await;
+    }
+}
+
+/// Blocking reader for the parts received on a channel.
+struct ChannelReader {
+    receiver: mpsc::Receiver<Bytes>,
+    part: Bytes,
+}
+
+impl ChannelReader {
+    fn new(receiver: mpsc::Receiver<Bytes>) -> Self {
+        Self {
+            receiver,
+            part: Bytes::new(),
+        }
+    }
+}
+
+impl io::Read for ChannelReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.part.is_empty() {
+            match self.receiver.blocking_recv() {
+                Some(part) => self.part = part,
+                None => return Ok(0),
+            }
+        }
+
+        let length = buffer.len().min(self.part.len());
+        buffer[..length].copy_from_slice(&self.part.split_to(length));
+        Ok(length)
+    }
+}

@@ -1,0 +1,118 @@
+//! What a restore needs besides the keys: users and roles, the CA, the settings, and the cluster key that opens them.
+
+use bytes::Bytes;
+use kvorum_core::auth::AuthStore;
+use kvorum_core::backend::MetadataWrite;
+use kvorum_core::ca::CaState;
+use kvorum_core::console::ConsoleStore;
+use kvorum_pki::age_keys::PublicKey;
+use kvorum_pki::recovery_key::RecoveryKey;
+use kvorum_pki::seal::ClusterKey;
+
+use crate::handle::{MaintenanceHandle, MemberHandle};
+use crate::runtime::state::MemberState;
+
+/// Task record with the name of the site's folder in the backup target. It outlives recoveries and restores.
+pub const SITE_RECORD: &str = "backup-site";
+
+/// Row with the cluster key, encrypted to the recovery key. It is in no state store.
+const ENVELOPE_ROW: &str = "recovery/cluster-key";
+
+/// Rows of the meta table, each a key and a value.
+pub type StateRows = Vec<(String, Bytes)>;
+
+/// The decoded rows of a snapshot or a backup.
+#[derive(Debug, Default)]
+pub struct SiteState {
+    /// Users and roles.
+    pub auth: AuthStore,
+    /// The CA, with encrypted keys.
+    pub ca: CaState,
+    /// Cluster settings and the [`SITE_RECORD`].
+    pub console: ConsoleStore,
+    envelope: Bytes,
+}
+
+impl SiteState {
+    /// Decodes rows. Those of later versions are ignored.
+    #[must_use]
+    pub fn decode(rows: &[(String, Bytes)]) -> Self {
+        let mut state = Self::default();
+        for (key, value) in rows {
+            let is_known = state.auth.restore(key, value)
+                || state.ca.restore(key, value)
+                || state.console.restore(key, value);
+            if !is_known && key == ENVELOPE_ROW {
+                state.envelope = value.clone();
+            }
+        }
+        state
+    }
+
+    /// Returns the cluster key, if the rows were written for this recovery key.
+    #[must_use]
+    pub fn cluster_key(&self, key: &RecoveryKey) -> Option<ClusterKey> {
+        ClusterKey::from_envelope(&self.envelope, key.private_key())
+    }
+}
+
+fn rows(writes: Vec<MetadataWrite>) -> impl Iterator<Item = (String, Bytes)> {
+    writes.into_iter().filter_map(|write| match write {
+        MetadataWrite::MetaPut(key, value) => Some((key, value)),
+        _ => None,
+    })
+}
+
+/// Returns the rows that etcd's format has no place for. All secrets in them are encrypted.
+pub(super) fn native_rows(ca: &CaState, console: &ConsoleStore) -> StateRows {
+    let mut writes = ca.for_restored_cluster().to_metadata_writes();
+    writes.extend(ConsoleStore::initial_writes(
+        console.settings().values(),
+        console.record(SITE_RECORD),
+    ));
+    rows(writes).collect()
+}
+
+fn cluster_key(shared: &MemberState) -> Option<ClusterKey> {
+    shared
+        .ca_keys
+        .get()?
+        .cluster_key(&shared.ca_state.borrow())
+        .ok()
+}
+
+/// Returns the row with the cluster key, if there are both a cluster key and a recovery key.
+pub(super) fn envelope_row(shared: &MemberState) -> Option<(String, Bytes)> {
+    let envelope = cluster_key(shared)?.to_envelope(shared.recovery_recipient.read().as_ref()?);
+    Some((ENVELOPE_ROW.to_owned(), envelope.ok()?.into()))
+}
+
+impl MemberHandle {
+    /// Returns the cluster key, if the cluster has one and this member has received it.
+    #[must_use]
+    pub fn cluster_key(&self) -> Option<ClusterKey> {
+        cluster_key(&self.shared)
+    }
+}
+
+impl MaintenanceHandle<'_> {
+    /// Sets the recovery key that opens the CA and the secrets in this member's snapshots.
+    pub fn set_recovery_recipient(self, recipient: Option<PublicKey>) {
+        *self.handle.shared.recovery_recipient.write() = recipient;
+    }
+
+    /// Returns the rows of a [`SiteState`], except for [`envelope_row`](Self::envelope_row). Equal states give equal
+    /// rows.
+    #[must_use]
+    pub fn state_rows(self) -> StateRows {
+        let mut all = native_rows(&self.handle.ca().state(), &self.handle.console());
+        all.extend(rows(self.handle.auth().store().to_metadata_writes()));
+        all
+    }
+
+    /// Returns the row with the cluster key, which differs with each call.
+    #[must_use]
+    pub fn envelope_row(self) -> Option<(String, Bytes)> {
+        envelope_row(&self.handle.shared)
+    }
+}
