@@ -21,6 +21,8 @@ pub struct BackupReport {
     pub folder: Option<String>,
     /// Time of the latest state that can be restored, in Unix milliseconds.
     pub latest_unix_ms: Option<u64>,
+    /// Public half of the recovery key that restores the backups; `None` until the member has opened the target.
+    pub recovery_public_key: Option<String>,
     /// True if the responding member cannot read the files, so that the other fields are the last known values.
     pub is_last_known: bool,
     /// True if the target is on the same file system as the member's data.

@@ -6,6 +6,9 @@ use kvorum_pki::seal::{self, ClusterKey};
 
 use crate::format::{DecryptionKeys, PublicKey};
 
+/// Task record with the key of the last backups. A new key takes over their files once, and never trusts it again.
+pub(crate) const KEY_RECORD: &str = "backup-writer-key";
+
 const SEAL_PURPOSE: &[u8] = b"kvorum saved backup key";
 
 /// A member's keys for backups.

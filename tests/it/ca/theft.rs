@@ -311,7 +311,8 @@ fn stolen_disk_opens_nothing_after_a_lockout() {
     let renewed = output(
         Command::new(kvorum_bin())
             .args(renew)
-            .arg(dir.path().join("managed")),
+            .arg(dir.path().join("managed"))
+            .args(["--endpoints", &first.url()]),
     );
     assert!(
         text(&renewed).contains("without the right to renew"),

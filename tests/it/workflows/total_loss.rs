@@ -204,6 +204,56 @@ fn revert_and_recovery_start_new_timelines() {
 }
 
 #[test]
+fn replaced_recovery_key_loses_no_backup() {
+    let dir = TestDir::new("replaced-key");
+    let path = |name: &str| dir.path().join(name).display().to_string();
+    let allowed = format!("--backup-allowed-paths={}", dir.path().display());
+    let setup = |member: &Member, target: &str, key: &str| {
+        succeeded(&member.run_cli(&[
+            "backup",
+            "setup",
+            &path(target),
+            "--recovery-key",
+            &path(key),
+        ]))
+    };
+    let restore = |name: &str, key: &str, point: &[&str]| {
+        let member = Member::plain(&dir).named(name).flag(&allowed);
+        let args = [
+            "restore",
+            "--from",
+            &path("first"),
+            "--recovery-key",
+            &path(key),
+        ];
+        succeeded(&output(
+            &mut member.cli_with_settings(&[&args, point].concat()),
+        ))
+        .expect("restores");
+        member.started()
+    };
+
+    let mut member = Member::plain(&dir).flag(&allowed).started();
+    member.run_ok(&["put", "k", "old"]);
+    setup(&member, "first", "1.key").expect("sets up");
+    eventually(&member, &["backup", "now"]);
+    setup(&member, "second", "2.key").expect("replaces");
+    member.stop();
+
+    // The former target still opens with its key. A drill writes nothing, so the next key takes effect only after it.
+    let mut member = restore("drill", "1.key", &[]);
+    let error = setup(&member, "first", "3.key").expect_err("is paused");
+    assert!(error.contains("Keep any previous recovery key"), "{error}");
+    member.run_ok(&["config", "unset", "restore-drill"]);
+    member.run_ok(&["put", "k", "new"]);
+    eventually(&member, &["backup", "now"]);
+    member.stop();
+
+    let member = restore("earlier", "3.key", &["--to-revision=2"]);
+    assert_eq!(member.run_ok(&["get", "k"]), "k\nold\n");
+}
+
+#[test]
 #[ignore = "slow tier"]
 fn serves_while_the_share_does_not_respond() {
     let Some(_) = program_or_skip("unshare") else {

@@ -113,7 +113,8 @@ impl Catalog {
             .collect();
         heads.sort_by_key(|head| Reverse((head.end.revision, head.order)));
 
-        let mut seen = HashSet::new();
+        let newest = self.entries.last().map_or(0, |entry| entry.order);
+        let (mut seen, mut ends) = (HashSet::new(), HashSet::new());
         let mut timelines = Vec::new();
         for head in heads {
             let chain =
@@ -125,13 +126,23 @@ impl Catalog {
                 .count();
             let first_own = entries[own - 1];
 
+            // A former leader's last files repeat those of its successor. A short branch is taken for that only once the
+            // other one has outlasted it, because it may also be all that is left of the original beside a copy.
+            let is_repeated = ends.contains(&(head.end.revision, head.end.digest));
+            let is_outlasted =
+                head.order - first_own.order < OVERLAP_MS && newest - head.order > OVERLAP_MS;
             let id = if own == entries.len() {
                 head.timeline
-            } else if head.order - first_own.order < OVERLAP_MS {
+            } else if is_repeated || is_outlasted {
                 continue;
             } else {
                 TimelineId((first_own.link() >> 32) as u32)
             };
+            ends.extend(
+                entries
+                    .iter()
+                    .map(|entry| (entry.end.revision, entry.end.digest)),
+            );
             entries.reverse();
             timelines.push(Timeline {
                 id,
@@ -196,5 +207,45 @@ impl Catalog {
             snapshot_bytes: snapshots.clone().map(|snapshot| snapshot.bytes).sum(),
             snapshots: snapshots.take(LISTED_MAX).collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_core::mvcc::HistoryPosition;
+
+    use super::*;
+
+    fn entry(parent: Option<Entry>, order: i64, revision: i64, digest: u64) -> Entry {
+        Entry {
+            order,
+            timeline: TimelineId(1),
+            kind: EntryKind::State,
+            revision,
+            unix_ms: order,
+            end: HistoryPosition { revision, digest },
+            parent: parent.map_or(0, |parent| parent.link()),
+            digest: 0,
+            tag: u128::from(order.unsigned_abs()) * (1 + (1 << 96)),
+        }
+    }
+
+    #[test]
+    fn only_a_repeated_or_outlasted_branch_is_hidden() {
+        let root = entry(None, 1, 1, 0);
+        let copy = entry(Some(root), 2, 9, 1);
+        let original = entry(Some(root), 3, 2, 2);
+        let repeated = entry(Some(root), 4, 9, 1);
+        let much_later = entry(Some(copy), 2 * OVERLAP_MS, 10, 1);
+        let heads = |entries: &[Entry]| {
+            let mut catalog = Catalog::default();
+            entries.iter().for_each(|entry| catalog.add(*entry));
+            let timelines = catalog.timelines();
+            timelines.iter().map(Timeline::head).collect::<Vec<_>>()
+        };
+
+        assert_eq!(heads(&[root, copy, original]), [original, copy]);
+        assert_eq!(heads(&[root, copy, repeated]), [repeated]);
+        assert_eq!(heads(&[root, copy, original, much_later]), [much_later]);
     }
 }

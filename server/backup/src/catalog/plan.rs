@@ -66,7 +66,7 @@ pub struct RestorePlan {
     pub snapshot: Entry,
     /// Change logs to replay, in order. The first may start before the snapshot.
     pub changes: Vec<Entry>,
-    /// Last state of the users and roles at or before the point.
+    /// Last state of the users and roles at or before the point, unless the snapshot is newer.
     pub state: Option<Entry>,
 }
 
@@ -158,6 +158,16 @@ impl Catalog {
             .map(Timeline::end)
     }
 
+    /// Returns the end of a timeline that has forked from `id`.
+    pub(crate) fn fork_of(&self, id: TimelineId) -> Option<RestorablePoint> {
+        let timelines = self.timelines();
+        let first = timelines.iter().find(|timeline| timeline.id == id)?.entries[0];
+        let mut others = timelines.iter().filter(|timeline| timeline.id != id);
+        others
+            .find(|timeline| timeline.entries[0] == first)
+            .map(Timeline::end)
+    }
+
     /// Returns the latest state of the CA and the settings, and whether later files exist that lack one.
     pub(crate) fn latest_state(&self) -> Option<(Entry, bool)> {
         let timelines = self.timelines();
@@ -196,12 +206,16 @@ impl Timeline {
             .map_or(0, |last| last + 1);
         changes.truncate(before + usize::from(matches!(point, RestorePoint::Time(_))));
 
-        is_covered.then(|| RestorePlan {
+        let state = self.of_kind(EntryKind::State).rfind(is_entry_before);
+        let state =
+            state.filter(|state| state.order > snapshot.order || state.unix_ms >= snapshot.unix_ms);
+
+        is_covered.then_some(RestorePlan {
             timeline: self.id,
             point,
             snapshot,
             changes,
-            state: self.of_kind(EntryKind::State).rfind(is_entry_before),
+            state,
         })
     }
 }

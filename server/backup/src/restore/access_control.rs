@@ -10,7 +10,7 @@ use kvorum_proto::authpb::Permission;
 /// State that was backed up separately from the snapshot.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct LaterAccess {
-    /// Last state at or before the restore point, if any.
+    /// Last state at or before the restore point, unless the snapshot is newer.
     pub(super) at_restore_point: Option<StateRows>,
     pub(super) latest: StateRows,
 }
@@ -19,12 +19,8 @@ impl LaterAccess {
     /// Overrides the snapshot's users and roles. Returns a description of each later-removed access right that the
     /// restore revives.
     pub(super) fn apply(&self, auth: &mut AuthStore) -> Vec<String> {
-        let at_restore_point = self
-            .at_restore_point
-            .as_deref()
-            .map(|rows| SiteState::decode(rows).auth);
-        if let Some(later) = at_restore_point.filter(|store| store.revision() >= auth.revision()) {
-            *auth = later;
+        if let Some(rows) = &self.at_restore_point {
+            *auth = SiteState::decode(rows).auth;
         }
         removed_later(auth, &SiteState::decode(&self.latest).auth)
     }

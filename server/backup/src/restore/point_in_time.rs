@@ -127,6 +127,17 @@ impl PreparedRestore {
                 kvorum_admin_api::format::plural(site.rejected.len() as u64, "file", "files")
             ));
         }
+        if let Some(fork) = site
+            .catalog
+            .fork_of(plan.timeline)
+            .filter(|_| timeline.is_none())
+        {
+            warnings.push(format!(
+                "two hosts have continued these backups with different data, such as a member and a copy of its disk. \
+                 The other one reaches {fork}; to restore that, use --timeline {}",
+                fork.timeline
+            ));
+        }
         if is_outdated {
             warnings.push(format!(
                 "later files are incomplete, so certificates, revocations and settings are as of {}",

@@ -8,10 +8,11 @@ use kvorum_member::{SITE_RECORD, SiteState};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_proto::etcdserverpb::Member;
-use kvorum_proto::kvorumpb::{ClusterSetting, cluster_setting::Value};
-use kvorum_settings::{BACKUP_KEY, RESTORE_DRILL};
+use kvorum_proto::kvorumpb::{ClusterSetting, TaskRecord, cluster_setting::Value};
+use kvorum_settings::{BACKUP_KEY, BACKUP_MEMBER, RESTORE_DRILL};
 
 use super::options::{PKI, RestoreOptions, SiteOptions};
+use crate::keys::{KEY_RECORD, MemberKeys};
 use crate::offline::{OfflineError, rejected};
 
 const CA_NOT_RESTORED: &str = "the cluster CA and the stored secrets were not restored: the new cluster creates its own \
@@ -39,13 +40,42 @@ pub(super) fn restore_site(
     }
 
     if let Some(site) = &options.site {
-        let settings = settings(state, site, cluster_key.as_ref())?;
+        let mut settings = settings(state, site, cluster_key.as_ref())?;
+        // The restored member is the only one.
+        let own_name = Some(Value::Text(own.name.clone()));
+        settings.retain(|setting| setting.name != BACKUP_MEMBER || setting.value == own_name);
+
+        let key_record = site
+            .recovery_key
+            .as_ref()
+            .map(|key| key_record(key, cluster_key))
+            .transpose()?;
         writes.extend(ConsoleStore::initial_writes(
             settings.iter(),
-            state.console.record(SITE_RECORD),
+            state
+                .console
+                .record(SITE_RECORD)
+                .into_iter()
+                .chain(&key_record),
         ));
     }
     Ok(writes)
+}
+
+/// Names the key of the existing backups, so that a key that replaces it before the next backup takes them over.
+fn key_record(
+    key: &RecoveryKey,
+    cluster_key: Option<ClusterKey>,
+) -> Result<TaskRecord, OfflineError> {
+    let keys = MemberKeys {
+        backup_key: key.backup_key(),
+        cluster_key,
+    };
+    Ok(TaskRecord {
+        name: KEY_RECORD.to_owned(),
+        version: 1,
+        value: keys.save().map_err(|error| rejected(error.to_string()))?,
+    })
 }
 
 fn cluster_key(

@@ -11,14 +11,14 @@ use tracing::{debug, info, warn};
 use super::error::BackupError;
 use super::status::BackupStep;
 use super::writer::{History as _, Writer};
-use super::{BackupTask, OpenTimeline, settings};
+use super::{
+    BackupTask, InvalidSetting, LISTING_INTERVAL, LISTING_SPACING, OpenTimeline, settings,
+};
 use crate::format::TimelineId;
-use crate::keys::MemberKeys;
+use crate::keys::{KEY_RECORD, MemberKeys};
 use crate::restore::auto_restore;
 use crate::target::{BackupTarget, SITE_PREFIX, STALL_TIMEOUT, TargetConfig, TargetError};
 
-/// Task record with the key of the last backups. A new key takes over their files once, and never trusts it again.
-const KEY_RECORD: &str = "backup-writer-key";
 /// Task record with the last known inventory, for members that cannot read the target.
 const INVENTORY_RECORD: &str = "backup-inventory";
 /// Number of ranges and of snapshots in that record.
@@ -59,6 +59,7 @@ impl BackupTask {
             return debug!(%error, "backups are waiting for quorum");
         }
 
+        let started = Instant::now();
         let writer = match self.open_writer().await {
             Ok(writer) => writer,
             // Both end within a second.
@@ -92,21 +93,29 @@ impl BackupTask {
         self.archive.set_archived(writer.revision());
         self.next_changes = Instant::now();
         self.status.succeeded(BackupStep::Connect);
+        self.status.set_key(self.key.recipient().to_string());
         self.timeline = Some(OpenTimeline {
             writer,
-            listed: Instant::now(),
+            next_listing: Instant::now()
+                + LISTING_INTERVAL.max(started.elapsed() * LISTING_SPACING),
             saved_state: None,
             snapshot_times: Vec::new(),
         });
         self.publish_files().await;
     }
 
+    /// Returns `false` if the recovery key has been replaced, and this task is about to end.
+    pub(super) fn has_current_key(&self) -> Result<bool, InvalidSetting> {
+        let key = settings::backup_key(&self.handle.settings().view(), self.service.host())?;
+        Ok(key.as_ref() == Some(&self.key))
+    }
+
     async fn open_writer(&mut self) -> Result<Writer, BackupError> {
         // A member that has just caught up still has the task of its earlier settings.
-        let records = self.handle.settings();
-        if settings::backup_key(&records.view(), self.service.host())?.as_ref() != Some(&self.key) {
+        if !self.has_current_key()? {
             return Err(BackupError::KeyChanged);
         }
+        let records = self.handle.settings();
         let keys = self.archive.keys()?;
         if site_name(&self.handle).is_none() {
             records
@@ -124,6 +133,12 @@ impl BackupTask {
             MemberKeys::load(&saved, keys.cluster_key.clone()).map(|last| last.backup_key);
         let previous_key = last_key.as_ref().filter(|last| **last != self.key);
 
+        // The old recovery key opens the current cluster key, and with it all files that are encrypted to that key.
+        if previous_key.is_some() && keys.cluster_key.is_some() && !self.has_own_generation {
+            self.handle.ca().replace_cluster_key().await?;
+            self.has_own_generation = true;
+        }
+
         let new_timeline = TimelineId((random()? >> 32) as u32);
         let writer = Writer::open(
             folder,
@@ -135,7 +150,7 @@ impl BackupTask {
         .await?;
         if last_key.as_ref() != Some(&self.key) {
             records
-                .put_record(KEY_RECORD, version, keys.save()?)
+                .put_record(KEY_RECORD, version, self.archive.keys()?.save()?)
                 .await?;
         }
         Ok(writer)

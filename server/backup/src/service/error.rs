@@ -28,6 +28,8 @@ pub enum BackupError {
     Setting(#[from] super::InvalidSetting),
     #[error(transparent)]
     Pki(#[from] kvorum_pki::PkiError),
+    #[error("failed to replace the cluster key: {0}")]
+    ClusterKey(#[from] kvorum_member::ca::CaRequestError),
     #[error("the cluster has not saved a backup yet")]
     UnknownFolder,
     #[error("this member has not received the cluster key yet")]

@@ -55,11 +55,13 @@ const FIRST_NAME_CHECK: Duration = Duration::from_secs(60);
 const NAME_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// Interval between listings of the target, which detect deleted files and other writers.
 const LISTING_INTERVAL: Duration = Duration::from_secs(3600);
+/// No changes are archived during a listing, so on a slow link the interval grows to this multiple of its duration.
+const LISTING_SPACING: u32 = 200;
 
 /// The timeline that this member is writing.
 struct OpenTimeline {
     writer: Writer,
-    listed: Instant,
+    next_listing: Instant,
     /// Rows of the last state that this writer has appended.
     saved_state: Option<StateRows>,
     /// Times of the snapshots, in Unix milliseconds.
@@ -77,6 +79,8 @@ struct BackupTask {
     timeline: Option<OpenTimeline>,
     /// Last entry that this member has written. It outlives a failure of the target.
     own_head: Option<Entry>,
+    /// Whether the cluster key has been replaced for this task's recovery key.
+    has_own_generation: bool,
     target_backoff: Backoff,
     /// Separate from `target_backoff`, as snapshots can fail while the target works.
     snapshot_backoff: Backoff,
@@ -117,6 +121,7 @@ impl BackupTask {
             key,
             timeline: None,
             own_head: None,
+            has_own_generation: false,
             target_backoff: Backoff::new(),
             snapshot_backoff: Backoff::new(),
             snapshot: None,
@@ -183,7 +188,7 @@ impl BackupTask {
         }
 
         self.timeline
-            .take_if(|timeline| timeline.listed.elapsed() > LISTING_INTERVAL);
+            .take_if(|timeline| timeline.next_listing <= Instant::now());
         if self.timeline.is_none() && self.target_backoff.has_elapsed() {
             self.connect().await;
         }
@@ -270,6 +275,8 @@ impl BackupTask {
 
     /// Appends the changes up to the current revision, and the state if it has changed.
     async fn write_changes(&mut self) -> Result<(), BackupError> {
+        // The state holds the cluster key and the new backup key, which a replaced recovery key must not open.
+        let may_save_state = self.has_current_key() == Ok(true);
         let Some(OpenTimeline {
             writer,
             saved_state,
@@ -286,7 +293,7 @@ impl BackupTask {
         }
 
         let rows = self.handle.maintenance().state_rows();
-        if saved_state.as_ref() != Some(&rows) {
+        if may_save_state && saved_state.as_ref() != Some(&rows) {
             writer
                 .append_file(
                     archive,

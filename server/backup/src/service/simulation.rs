@@ -483,7 +483,7 @@ fn every_restorable_point_is_a_state_that_existed() {
         .map(|seed| simulate(seed, false).unwrap_or_else(|error| panic!("seed {seed}: {error}")));
 
     let restores: usize = restores.sum();
-    println!("{restores} restores");
+    eprintln!("{restores} restores");
     assert!(restores as u64 > 20 * seeds);
 }
 

@@ -163,6 +163,12 @@ impl BackupStatus {
         });
     }
 
+    pub(super) fn set_key(&self, public_key: String) {
+        self.shared
+            .report
+            .send_modify(|report| self.get_or_init(report).recovery_public_key = Some(public_key));
+    }
+
     pub(super) fn set_on_data_disk(&self, is_on_data_disk: bool) {
         self.shared
             .report

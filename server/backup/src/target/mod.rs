@@ -337,7 +337,10 @@ impl BackupTarget {
     /// Rejects a target with the backups of a development build, unless a site has a folder in it. What cannot be listed
     /// is skipped, as it may belong to others.
     pub(crate) async fn reject_development_build(&self) -> Result<(), TargetError> {
-        let names = self.folders().await.unwrap_or_default();
+        let names = match self.folders().await {
+            Err(error @ TargetError::Stalled(_)) => return Err(error),
+            names => names.unwrap_or_default(),
+        };
         if names.iter().any(|name| name.starts_with(SITE_PREFIX)) {
             return Ok(());
         }

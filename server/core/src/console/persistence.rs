@@ -176,12 +176,14 @@ impl ConsoleStore {
     /// Returns the writes that give an empty meta table these settings and this record.
     pub fn initial_writes<'a>(
         settings: impl Iterator<Item = &'a ClusterSetting>,
-        record: Option<&TaskRecord>,
+        records: impl IntoIterator<Item = &'a TaskRecord>,
     ) -> Vec<MetadataWrite> {
         let settings = settings.map(|row| (key(SETTING, &row.name), row.encode_to_vec()));
-        let record = record.map(|row| (key(RECORD, &row.name), row.encode_to_vec()));
+        let records = records
+            .into_iter()
+            .map(|row| (key(RECORD, &row.name), row.encode_to_vec()));
         settings
-            .chain(record)
+            .chain(records)
             .map(|(key, row)| MetadataWrite::MetaPut(key, row.into()))
             .collect()
     }

@@ -133,6 +133,22 @@ impl CaHandle<'_> {
         }
     }
 
+    /// Starts a new generation of the cluster key, although its holders stay the same.
+    pub async fn replace_cluster_key(self) -> Result<(), CaRequestError> {
+        let (keys, ca_state) = self.keys_and_state().await?;
+        let key = keys
+            .cluster_key(&ca_state)?
+            .with_new_generation()
+            .map_err(MemberCertError::from)?;
+        let update = ClusterKeyUpdate {
+            is_new_generation: true,
+            ..ca_state.due_key_update(&self.handle.cluster().member_table())
+        };
+
+        let update = Op::ClusterKeyUpdate(with_envelopes(&key, update)?);
+        Ok(self.propose_ca_change(update).await.map(drop)?)
+    }
+
     /// Starts the lockout of the member `member_name`. Only the items with the `confirmed` fingerprints keep their access.
     /// The confirmed members complete it in the background.
     pub async fn begin_lockout(

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use kvorum_admin_api::backups::BackupOverview;
 use kvorum_admin_api::settings::{ClusterConfig, SettingChanges, UpdateConfigRequest};
@@ -20,7 +20,7 @@ use crate::commands::{confirm, print};
 const AFTER_HELP: &str = "\
 The recovery key is all that `kvorum restore` needs besides the backups. Members never get it. To
 replace a lost or stolen key, run this command with a new file; the new key also restores the
-earlier backups.";
+earlier backups in the same target.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
@@ -55,16 +55,25 @@ fn write_new(path: &Path, text: &str) -> Result<()> {
     written.with_context(|| format!("failed to write {}", path.display()))
 }
 
-/// Waits up to 10 s for a member to start the backups, so that a script can use them in its next command.
-fn wait_for_start(client: &AdminClient) -> Result<()> {
-    for _ in 0..50 {
+/// Waits up to 20 s for a member to open the target with the key. Returns the reason if none has.
+fn wait_for_start(client: &AdminClient, public_key: &str) -> Result<Option<String>> {
+    let mut reason = None;
+    for _ in 0..100 {
         let overview: BackupOverview = client.get("/admin/v1/backups/overview")?;
-        if overview.state.is_some() {
+        let report = overview.state.map(|state| state.report).unwrap_or_default();
+        if report.recovery_public_key.as_deref() == Some(public_key) {
+            return Ok(None);
+        }
+
+        reason = report.last_error;
+        if report.is_paused {
             break;
         }
         thread::sleep(Duration::from_millis(200));
     }
-    Ok(())
+    Ok(Some(reason.unwrap_or_else(|| {
+        "no member has opened the target".to_owned()
+    })))
 }
 
 impl SetupArgs {
@@ -100,7 +109,8 @@ impl SetupArgs {
 
         let mut changes = SettingChanges::default();
         let key = key.backup_key();
-        if overview.recovery_public_key != Some(key.recipient().to_string()) {
+        let public_key = key.recipient().to_string();
+        if overview.recovery_public_key.as_ref() != Some(&public_key) {
             changes = changes.set(BACKUP_KEY, &*key.to_text());
         }
         for (name, value) in [(BACKUP_TARGET, &self.target), (BACKUP_MEMBER, &self.member)] {
@@ -117,22 +127,23 @@ impl SetupArgs {
         }
 
         let IgnoredAny = client.post("/admin/v1/config", &UpdateConfigRequest { changes })?;
-        Ok(
-            match self
-                .target
-                .as_ref()
-                .or(overview.setting(BACKUP_TARGET).map(|target| &target.value))
-            {
-                Some(target) => {
-                    wait_for_start(&client)?;
-                    format!("Backups to {target} are set up. `kvorum backup list` shows them.\n")
-                }
-                None => {
-                    "The key opens all later snapshots. For continuous backups, add a target.\n"
-                        .to_owned()
-                }
-            },
-        )
+        let configured = overview.setting(BACKUP_TARGET).map(|target| &target.value);
+        let Some(target) = self.target.as_ref().or(configured) else {
+            return Ok(
+                "The key opens all later snapshots. For continuous backups, add a target.\n"
+                    .to_owned(),
+            );
+        };
+
+        if let Some(reason) = wait_for_start(&client, &public_key)? {
+            bail!(
+                "the settings are saved, but no backup uses them yet: {reason}\nKeep any previous recovery key until \
+                 `kvorum backup list` shows a new snapshot."
+            );
+        }
+        Ok(format!(
+            "Backups to {target} are set up. `kvorum backup list` shows them.\n"
+        ))
     }
 
     /// Returns the key from its file, and whether it was generated now.
