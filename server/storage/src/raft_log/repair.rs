@@ -43,7 +43,22 @@ impl RaftLog {
         applied_term: u64,
         may_lose: MayLose,
     ) -> Result<(Self, RecoveredLog), StorageError> {
+        let applied = LastEntry {
+            index: options.applied.unwrap_or(0),
+            term: applied_term,
+        };
+        // A damaged last frame looks like a torn write. If that frame had replaced the entries of a deposed leader,
+        // they are back, and only the state store shows that they are the wrong ones.
+        let is_superseded =
+            |entry: &Entry| entry.index == applied.index && entry.term != applied.term;
         let corruption = match Self::open(disk.clone(), options) {
+            Ok((_, recovered)) if recovered.entries.iter().any(is_superseded) => {
+                let reason = format!(
+                    "entry {} differs between the log and the state store",
+                    applied.index
+                );
+                StorageError::corrupt_file(disk.path(""), reason)
+            }
             Err(error) if error.is_corruption() => error,
             opened => return opened,
         };
@@ -53,10 +68,6 @@ impl RaftLog {
             return Err(corruption);
         }
 
-        let applied = LastEntry {
-            index: options.applied.unwrap_or(0),
-            term: applied_term,
-        };
         let listing = SegmentListing::read(&*disk)?;
         let runs = FrameRuns::read(&*disk, &listing.segments, applied.index)?;
         let repair = runs.into_repair(marker, applied);
@@ -134,6 +145,8 @@ impl FrameRuns {
         let (last_tail, last_state) = (self.last.tail, self.last.hard_state);
         let has_marker = marker.is_some();
         let marker = marker.unwrap_or_default();
+        let is_last_superseded =
+            self.last.base.index <= applied.index && !self.last.continues(applied);
 
         let kept = if self.last.base.index <= applied.index {
             self.last
@@ -164,6 +177,7 @@ impl FrameRuns {
         };
 
         let has_end = !self.has_damaged_end
+            && !is_last_superseded
             && last_sequence >= marker.sequence.max(1)
             && last_tail.index >= applied.index;
         let loss = if has_end {

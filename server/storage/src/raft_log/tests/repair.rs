@@ -142,3 +142,21 @@ fn corrupt_log_without_marker_is_rejected() {
     assert!(repair(&disk, LAST).is_err_and(|error| error.is_corruption()));
     assert!(disk.dump() == before);
 }
+
+#[test]
+fn entries_that_a_lost_frame_had_replaced_stay_discarded() {
+    let disk = marked_log();
+    let options = RaftLogOptions {
+        applied: Some(LAST),
+        ..options()
+    };
+
+    // The state store has applied an entry of term 2, and the frame with that entry has left no trace.
+    let opened = RaftLog::open_or_repair(Arc::new(disk), options, 2, MayLose::Entries);
+    let (_, recovered) = opened.expect("repaired");
+
+    assert_eq!(recovered.entries, []);
+    assert_eq!(recovered.hard_state, state(2, u64::MAX, LAST));
+    let up_to = recovered.loss.map(|loss| loss.up_to);
+    assert_eq!(up_to, Some(LogPosition::end_of(2)));
+}
