@@ -74,6 +74,7 @@ pub fn succeeded(output: &Output) -> Result<String, String> {
 
 /// Extracts the token from the command that `token create` prints.
 pub fn token_of(line: &str) -> &str {
-    let token = line.trim().strip_prefix("kvorum join ");
+    let arguments = line.trim().strip_prefix("kvorum join ");
+    let token = arguments.and_then(|arguments| arguments.split(' ').next_back());
     token.unwrap_or_else(|| panic!("not a join command: {line:?}"))
 }
