@@ -218,7 +218,7 @@ fn replaced_recovery_key_loses_no_backup() {
         ]))
     };
     let restore = |name: &str, key: &str, point: &[&str]| {
-        let member = Member::plain(&dir).named(name).flag(&allowed);
+        let member = Member::with_ca(&dir, name).flag(&allowed);
         let args = [
             "restore",
             "--from",
@@ -233,7 +233,7 @@ fn replaced_recovery_key_loses_no_backup() {
         member.started()
     };
 
-    let mut member = Member::plain(&dir).flag(&allowed).started();
+    let mut member = Member::with_ca(&dir, "a").flag(&allowed).started();
     member.run_ok(&["put", "k", "old"]);
     setup(&member, "first", "1.key").expect("sets up");
     eventually(&member, &["backup", "now"]);
