@@ -9,7 +9,7 @@ use wasm_bindgen::JsCast as _;
 use web_sys::HtmlElement;
 
 use crate::api::{self, ApiError};
-use crate::components::{Form, FormField, FormOutcome};
+use crate::components::{Form, FormField, FormOutcome, FormValues};
 
 const FILE_NAME: &str = "kvorum-recovery.key";
 const PASTED: &str = "pasted";
@@ -24,28 +24,41 @@ pub(super) async fn create(changes: SettingChanges) -> Result<FormOutcome, ApiEr
     let file = recovery_key.0;
     let secret = file.lines().last().unwrap_or_default().to_owned();
 
-    // The key is never shown, so it can only be pasted from the saved file.
-    let field = FormField::password(PASTED, "Contents of the saved file")
-        .hint("Open the downloaded file, and paste its contents.");
-    let form = Form::new("Save the recovery key", "Use this key", vec![field], move |values| {
+    let save = move |_| {
+        let next = || FormOutcome::Next(confirm(secret.clone(), changes.clone()).into());
+        std::future::ready(download(&file).map(|()| next()))
+    };
+    let form = Form::new("Save the recovery key", "Download key", Vec::new(), save).text(
+        "This key restores the cluster from its backups, even if all hosts are lost. The cluster does not keep it. Store it \
+         outside of the hosts and the backup target, such as in a password manager.",
+    );
+    Ok(FormOutcome::Next(form.into()))
+}
+
+/// Returns the form that applies `changes`. The key is never shown, so it can only be pasted from the saved file.
+fn confirm(secret: String, changes: SettingChanges) -> Form {
+    let hint = format!("Open {FILE_NAME}, and paste its contents.");
+    let field = FormField::password(PASTED, "Contents of the saved file").hint(&hint);
+    let apply = move |values: FormValues| {
         let (is_saved, changes) = (values.get(PASTED).contains(&secret), changes.clone());
         async move {
             if !is_saved {
-                return Err(ApiError::invalid_input("this is not the new key: download it, and paste the contents of the file"));
+                let text = "this is not the new key: paste the contents of the latest download";
+                return Err(ApiError::invalid_input(text));
             }
             api::backups::configure(changes).await?;
             Ok(FormOutcome::Close)
         }
-    })
-    .text(
-        "This key restores the cluster from its backups, even if all hosts are lost. The cluster does not keep it. Store it \
-         outside of the hosts and the backup target, such as in a password manager.",
+    };
+    Form::new(
+        "Confirm the recovery key",
+        "Use this key",
+        vec![field],
+        apply,
     )
-    .secondary("Download key", move |_| std::future::ready(download(&file)));
-    Ok(FormOutcome::Next(form.into()))
 }
 
-fn download(file: &str) -> Result<String, ApiError> {
+fn download(file: &str) -> Result<(), ApiError> {
     let href = format!("data:text/plain;base64,{}", base64::encode(file.as_bytes()));
     let link = document().create_element("a").and_then(|link| {
         link.set_attribute("href", &href)?;
@@ -55,7 +68,7 @@ fn download(file: &str) -> Result<String, ApiError> {
 
     let link = link.map_err(|_| ApiError::invalid_input("this browser cannot download the key"))?;
     link.unchecked_into::<HtmlElement>().click();
-    Ok(format!("Downloaded {FILE_NAME}."))
+    Ok(())
 }
 
 /// Returns the form that replaces a lost or stolen key.
