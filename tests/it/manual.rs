@@ -20,10 +20,11 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 21] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 22] = [
     "console-tour.md",
     "contributing.md",
     "differences-from-etcd.md",
+    "fleets.md",
     "guarantees.md",
     "guides/arbiter.md",
     "guides/containers.md",

@@ -39,6 +39,10 @@ pub enum CheckName {
     DataLoss,
     /// A member has replaced its corrupt files.
     MemberRebuilt,
+    /// A host has returned without its data, and has replaced its member. Notified, although it is only advice.
+    MemberReplaced,
+    /// A new cluster waits for its hosts, or the bootstrap secret admits none.
+    Formation,
     /// A stolen host is being locked out, or tasks remain afterward.
     CompromisedHost,
     /// A clock is wrong.
@@ -67,7 +71,7 @@ pub enum CheckName {
 
 impl CheckName {
     /// All checks, in order.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 29] = [
         Self::Quorum,
         Self::NoLeader,
         Self::Alarm,
@@ -83,6 +87,8 @@ impl CheckName {
         Self::MixedVersions,
         Self::DataLoss,
         Self::MemberRebuilt,
+        Self::MemberReplaced,
+        Self::Formation,
         Self::CompromisedHost,
         Self::ClockOffset,
         Self::CertificateRenewal,
@@ -116,6 +122,8 @@ impl CheckName {
             Self::MixedVersions => "mixed-versions",
             Self::DataLoss => "data-loss",
             Self::MemberRebuilt => "member-rebuilt",
+            Self::MemberReplaced => "member-replaced",
+            Self::Formation => "formation",
             Self::CompromisedHost => "compromised-host",
             Self::ClockOffset => "clock-offset",
             Self::CertificateRenewal => "certificate-renewal",

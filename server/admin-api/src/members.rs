@@ -100,6 +100,15 @@ pub struct MemberAddress {
     pub peer_urls: Vec<String>,
 }
 
+/// Request body of `POST /admin/v1/members/admit`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct AdmitHostRequest {
+    /// Name of the host in the `members` setting.
+    pub name: String,
+}
+
 /// Request body of `POST /admin/v1/members/relocate`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

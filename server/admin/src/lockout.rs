@@ -190,6 +190,11 @@ fn tasks(admin: &Admin) -> Vec<String> {
                 .to_owned(),
         );
     }
+    if member.ca().has_disabled_secret() {
+        tasks.push(
+            "Put a new bootstrap secret on all hosts: the old one is disabled, so no empty host joins until then.".to_owned(),
+        );
+    }
     if !users.is_empty() {
         tasks.push(format!(
             "Change the passwords of these users, whose hashes the thief has: {}.",

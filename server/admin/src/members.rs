@@ -110,6 +110,20 @@ pub async fn update(
     updated.await.map(drop)
 }
 
+/// Lets a listed host join again after its member was removed.
+pub async fn admit(admin: Admin, actor: Actor, name: String) -> Result<(), AdminError> {
+    run_to_completion(async move {
+        let admitted = admin.member.ca().admit_host(&name).await;
+        let attempt = AuditRecord {
+            operation: AuditOperation::HostAdmitted,
+            detail: name,
+        };
+        actor.record(&admin.member, attempt, &admitted).await;
+        Ok(admitted?)
+    })
+    .await
+}
+
 /// Connects to members at new addresses, after all of them have moved. Needs no quorum.
 pub async fn relocate(
     admin: Admin,

@@ -49,5 +49,5 @@ pub use restore::{
 pub use service::{
     BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,
 };
-pub use site::Site;
+pub use site::{Site, find_backups};
 pub use target::{AllowedPaths, BackupTarget, S3Config, TargetConfig, TargetError};

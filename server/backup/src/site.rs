@@ -12,7 +12,7 @@ use crate::format::{
     BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, EntryKind, PrivateKey, decode_rows,
     decrypt, encode_rows,
 };
-use crate::target::{BackupTarget, TargetError};
+use crate::target::{BackupTarget, SITE_PREFIX, TargetError};
 
 /// Rows of a handover: the digests of the listed names, and the keys that decrypt those files.
 const FILES_ROW: &str = "files";
@@ -147,4 +147,25 @@ impl Site {
             .download(entry.content(), entry.digest, &self.readers, copy)
             .await
     }
+}
+
+/// Returns a folder of `target` with a backup that `key` has signed; without a key, with any backup.
+pub async fn find_backups(
+    target: &BackupTarget,
+    key: Option<&BackupKey>,
+) -> Result<Option<BackupTarget>, TargetError> {
+    let names = target.folders().await?;
+    for name in names.iter().filter(|name| name.starts_with(SITE_PREFIX)) {
+        let folder = target.folder(name);
+        let is_own = |(file, _): &(String, u64)| match BackupFile::parse(file) {
+            Some(BackupFile::Entry(entry)) => {
+                key.is_none_or(|key| entry.signed(key, name) == entry)
+            }
+            _ => false,
+        };
+        if folder.list().await?.iter().any(is_own) {
+            return Ok(Some(folder));
+        }
+    }
+    Ok(None)
 }

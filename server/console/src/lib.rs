@@ -40,6 +40,7 @@ mod users;
 mod watches;
 mod web;
 
+pub use applications::declared::{check_declared, reconcile_declared};
 pub use login::Login;
 pub use options::ConsoleOptions;
 

@@ -6,7 +6,9 @@ use axum::response::Response;
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin::{lockout, members, recovery, upgrade};
 use kvorum_admin_api::lockout::LockoutRequest;
-use kvorum_admin_api::members::{AddMemberRequest, MemberUrlsRequest, RelocateRequest};
+use kvorum_admin_api::members::{
+    AddMemberRequest, AdmitHostRequest, MemberUrlsRequest, RelocateRequest,
+};
 use kvorum_admin_api::upgrade::RestartMemberRequest;
 use kvorum_admin_api::{ChangeMemberRequest, Empty, MemberAction, MemberProcess};
 use serde::Deserialize;
@@ -57,6 +59,13 @@ pub(crate) async fn relocate(
     JsonBody(request): JsonBody<RelocateRequest>,
 ) -> Result<Response, ApiError> {
     respond(members::relocate(admin, actor, request).await)
+}
+
+pub(crate) async fn admit(
+    Acting(admin, actor): Acting,
+    JsonBody(request): JsonBody<AdmitHostRequest>,
+) -> Result<Response, ApiError> {
+    respond_empty(members::admit(admin, actor, request.name).await)
 }
 
 pub(crate) async fn promote(

@@ -6,16 +6,39 @@
 use std::io;
 use std::path::Path;
 
-use axum::{Extension, Router};
+use axum::routing::post;
+use axum::{Extension, Json, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
+use kvorum_admin_api::{Empty, ErrorCode};
 use kvorum_member::{Administrator, ConnectionInfo};
 use kvorum_pki::local_socket::{self, ADMIN_SOCKET};
 use tokio::net::UnixListener;
+use tokio::sync::watch;
+
+use crate::error::ApiError;
+
+/// The only route of a host that waits for its cluster: consents to a new one although there was an earlier one.
+pub const START_EMPTY: &str = "/admin/v1/formation/start-empty";
+
+/// Returns the router of a host that waits for its cluster. All requests but [`START_EMPTY`] fail with the `reason`.
+pub fn waiting_router(reason: watch::Receiver<String>, start_empty: watch::Sender<bool>) -> Router {
+    let accept = move || {
+        start_empty.send_replace(true);
+        std::future::ready(Json(Empty {}))
+    };
+    let reject = move || {
+        let error = ApiError::new(ErrorCode::Unavailable, reason.borrow().clone());
+        std::future::ready(error.with_request_id(""))
+    };
+    Router::new()
+        .route(START_EMPTY, post(accept))
+        .fallback(reject)
+}
 
 /// Binds the socket in `data_dir`, and returns a future that serves `router` on it until it is dropped. The caller must
-/// have locked the directory.
+/// be the only process that uses the directory.
 ///
 /// # Errors
 /// Returns an error if the socket cannot be created.

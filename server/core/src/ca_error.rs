@@ -51,4 +51,12 @@ pub enum CaError {
     /// Nothing is granted while a stolen host is being locked out.
     #[error("a compromised member is being locked out; try again in a few seconds")]
     LockoutInProgress,
+    /// A stolen host may have had the bootstrap secret.
+    #[error(
+        "this bootstrap secret was disabled when a compromised member was removed; put a new one on all hosts"
+    )]
+    SecretDisabled,
+    /// An administrator has removed the member of this name.
+    #[error("an administrator has removed the member of this name")]
+    NameBarred,
 }

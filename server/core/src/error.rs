@@ -182,7 +182,7 @@ pub enum Error {
 }
 
 /// All errors, in the order of their codes in messages between members. Append new ones at the end.
-const CODES: [Error; 73] = [
+const CODES: [Error; 75] = [
     Error::EmptyKey,
     Error::KeyNotFound,
     Error::ValueProvided,
@@ -253,6 +253,8 @@ const CODES: [Error; 73] = [
     Error::Ca(CaError::MemberRemoved),
     Error::Ca(CaError::UserRevoked),
     Error::Ca(CaError::LockoutInProgress),
+    Error::Ca(CaError::SecretDisabled),
+    Error::Ca(CaError::NameBarred),
     Error::NotExecuted,
     Error::TransfereeIsArbiter,
     Error::OnlyArbitersLeft,

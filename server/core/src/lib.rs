@@ -24,6 +24,7 @@ mod console_error;
 pub mod error;
 pub mod feature_level;
 mod fingerprint;
+pub mod formation;
 pub mod lease;
 pub mod lockout;
 pub mod membership;

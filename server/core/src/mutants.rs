@@ -51,6 +51,18 @@ pub enum Mutant {
     ReplacedWhileConnected,
     /// A member that has lost entries takes its configuration for complete.
     ForgottenMembers,
+    /// Empty hosts create a cluster as soon as a majority of the list is reachable.
+    CreatedByMajority,
+    /// A host still agrees to a new cluster while its request to join another is in flight.
+    ConsentKeptWhileJoining,
+    /// Every empty host may create the cluster.
+    CreatedByAnyHost,
+    /// A cluster is created although a host has the certificates or backups of an earlier one.
+    CreatedDespiteEvidence,
+    /// The creator of a cluster serves clients before a majority of the list has joined.
+    ServedWhileForming,
+    /// A host joins again after an administrator has removed its member.
+    RemovedNameAdmitted,
 }
 
 #[cfg(feature = "mutants")]
@@ -63,7 +75,7 @@ mod selected {
     }
 
     impl Mutant {
-        /// All mutants.
+        /// Mutants of a running cluster.
         pub const ALL: [Self; 23] = [
             Self::ReplyBeforeSync,
             Self::LocalRead,
@@ -88,6 +100,16 @@ mod selected {
             Self::CreatedFromCertificates,
             Self::ReplacedWhileConnected,
             Self::ForgottenMembers,
+        ];
+
+        /// Mutants of the formation of a cluster.
+        pub const FORMATION: [Self; 6] = [
+            Self::CreatedByMajority,
+            Self::ConsentKeptWhileJoining,
+            Self::CreatedByAnyHost,
+            Self::CreatedDespiteEvidence,
+            Self::ServedWhileForming,
+            Self::RemovedNameAdmitted,
         ];
 
         /// Returns the name used on command lines.
@@ -117,6 +139,12 @@ mod selected {
                 Self::CreatedFromCertificates => "created-from-certificates",
                 Self::ReplacedWhileConnected => "replaced-while-connected",
                 Self::ForgottenMembers => "forgotten-members",
+                Self::CreatedByMajority => "created-by-majority",
+                Self::ConsentKeptWhileJoining => "consent-kept-while-joining",
+                Self::CreatedByAnyHost => "created-by-any-host",
+                Self::CreatedDespiteEvidence => "created-despite-evidence",
+                Self::ServedWhileForming => "served-while-forming",
+                Self::RemovedNameAdmitted => "removed-name-admitted",
             }
         }
     }

@@ -16,6 +16,7 @@ use crate::command_result::{AuthResult, CommandResult};
 use crate::console::{ConsoleStore, SESSION_KEY_BYTES};
 use crate::error::Error;
 use crate::feature_level::{FeatureLevel, FeatureLevelState, META_FEATURE_LEVEL};
+use crate::formation;
 use crate::lease::Lessor;
 use crate::lockout;
 use crate::membership::ClusterMembership;
@@ -25,7 +26,7 @@ use crate::mvcc::store::{
 };
 use crate::mvcc::{Event, MvccStore, OpCounts, ReadError, WriteTxn};
 use crate::proposal_dedup::ProposalSessions;
-use crate::types::{LeaseId, RequestId};
+use crate::types::{LeaseId, MemberId, RequestId};
 
 const META_CLUSTER_VERSION: &str = "cluster_version";
 /// Meta key that `TestCommand` writes.
@@ -347,10 +348,7 @@ impl StateMachine {
                 response.header = header(store);
                 Ok(CommandResult::Alarm(response))
             }
-            Op::Publish(r) => {
-                self.with_membership(store, |members, writes| members.publish(r, writes));
-                Ok(CommandResult::Done)
-            }
+            Op::Publish(r) => Ok(self.publish(store, r)),
             Op::MemberUpdate(r) => {
                 let list = self.with_membership(store, |members, writes| members.update(r, writes));
                 Ok(CommandResult::Members(list?))
@@ -379,6 +377,24 @@ impl StateMachine {
                 Ok(CommandResult::Done)
             }
         }
+    }
+
+    fn publish(
+        &mut self,
+        store: &mut MvccStore,
+        attributes: &kvorumpb::PublishMember,
+    ) -> CommandResult {
+        self.with_membership(store, |members, writes| members.publish(attributes, writes));
+
+        let is_member = self.members.get(MemberId(attributes.member_id)).is_some();
+        if is_member && self.ca.is_barred(&attributes.name) {
+            let mut writes = Vec::new();
+            Arc::make_mut(&mut self.ca).record_started(&attributes.name, &mut writes);
+            writes
+                .into_iter()
+                .for_each(|write| store.add_metadata_write(write));
+        }
+        CommandResult::Done
     }
 
     fn start_digest(&mut self, store: &mut MvccStore) -> CommandResult {
@@ -488,10 +504,29 @@ impl StateMachine {
     ) -> Result<CommandResult, Error> {
         let auth_info = AuthInfo::from_wire(change.caller.as_ref());
         self.authorize(&auth_info, &[RequiredPermission::RootRole])?;
-        self.with_membership(store, |members, writes| {
+        if let Some(host) = &change.admission {
+            self.ca.check_admission(host)?;
+        }
+
+        let before = self.members.clone();
+        let members = self.with_membership(store, |members, writes| {
             members.apply_change(change, writes)
-        })
-        .map(CommandResult::Members)
+        })?;
+
+        let mut writes = Vec::new();
+        Arc::make_mut(&mut self.ca).record_member_change(
+            change,
+            (&before, &self.members),
+            &mut writes,
+        );
+        writes
+            .into_iter()
+            .for_each(|write| store.add_metadata_write(write));
+        // In the same entry, so that no crash leaves a replacement unrecorded.
+        if let Some(audit) = formation::audit_op(change, &before) {
+            self.change_console(store, &audit, &mut CommandEffects::default());
+        }
+        Ok(CommandResult::Members(members))
     }
 
     fn change_ca(

@@ -14,9 +14,11 @@ mod backup;
 pub(crate) mod certificates;
 mod cluster;
 mod compaction;
+mod declared;
 mod effective;
 mod error;
 pub(crate) mod etcd;
+mod formation;
 mod http_access;
 mod logging;
 mod parser;
@@ -102,8 +104,9 @@ fn complete(
     mut merged: MergedConfig,
     etcd: Option<parser::EtcdRules>,
 ) -> Result<Config, Vec<ConfigError>> {
+    saved_name::add(&mut merged, etcd.is_some());
+    formation::add_own_entry(&mut merged);
     saved_address::add(&mut merged);
-    saved_name::add(&mut merged);
     settings::check(parser::ConfigParser::new(merged, etcd))
 }
 

@@ -59,6 +59,7 @@ impl ConsoleServer {
         let admin = Admin::new(handle.clone(), program, settings.cluster.token.clone());
         tokio::spawn(queries::serve(admin.queries.clone()));
         tokio::spawn(health::monitor(admin.clone()));
+        tokio::spawn(kvorum_console::reconcile_declared(admin.clone()));
         tokio::spawn(notifications::run(admin.clone(), settings.data_dir.clone()));
 
         let public = PublicCertificate::start(settings, certificate.as_ref());

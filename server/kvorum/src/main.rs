@@ -12,6 +12,7 @@ mod console_server;
 mod data_dir;
 mod error_chain;
 mod exit;
+mod formation;
 mod host;
 mod listeners;
 mod logging;

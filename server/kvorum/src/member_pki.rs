@@ -63,11 +63,11 @@ pub(crate) fn check_new(data_dir: &Path) -> Result<()> {
 }
 
 /// Returns `true` if the data directory was initialized by `kvorum init`, `kvorum join` or an earlier start, or if
-/// `initial-cluster` is set. An inaccessible path counts as existing, so that startup reports the actual error.
+/// `members` or `initial-cluster` is set. An inaccessible path counts as existing, so that startup reports the actual error.
 pub(crate) fn is_initialized(settings: &Config) -> bool {
     let has = |name| settings.data_dir.join(name).try_exists().unwrap_or(true);
     let exists = has(MEMBER) || has(PKI) || self_replacement::is_marked(&settings.data_dir);
-    exists || !settings.cluster.initial.is_empty()
+    exists || settings.formation.is_some() || !settings.cluster.initial.is_empty()
 }
 
 /// Explains in the log and in `systemctl status` why an uninitialized service does not start.

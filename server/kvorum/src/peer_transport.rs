@@ -23,6 +23,13 @@ pub(crate) fn start(
     listeners: Vec<PeerListener>,
     certificates: Option<&CertificateManager>,
 ) -> io::Result<Peers> {
+    if let Some(manager) = certificates {
+        manager
+            .listeners
+            .peer
+            .set_formation(settings.formation.clone());
+    }
+
     Peers::start(PeerOptions {
         listeners,
         tls: settings

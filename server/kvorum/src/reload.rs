@@ -1,13 +1,15 @@
-//! Reloads certificate files and the log level without a restart, on SIGHUP or when a certificate file changes, and
+//! Reloads the settings that need no restart, on SIGHUP or when a certificate or the bootstrap secret changes, and
 //! combines the member's own configuration with the cluster settings.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use kvorum_admin::DeclaredApplication;
 use kvorum_admin_api::SettingReport;
 use kvorum_member::SettingsHandle;
 use kvorum_member::ca::CertificateManager;
+use kvorum_member::peer::PeerTls;
 use kvorum_pki::{CertificateChain, ReloadableTls, Validity};
 use kvorum_settings::{self as catalog, LOG_LEVEL};
 use kvorum_v3rpc::ListenerTls;
@@ -34,6 +36,9 @@ pub(crate) struct LiveSettings<'a> {
     /// TLS configuration of the console, if it uses certificate files.
     console: Option<ReloadableTls>,
     reports: watch::Sender<Arc<[SettingReport]>>,
+    applications: watch::Sender<Vec<DeclaredApplication>>,
+    /// TLS configuration of the peer port, if it uses the cluster CA.
+    peers: Option<PeerTls>,
     /// Certificate files as last seen.
     files: Vec<FileVersion>,
     /// Validity of the loaded certificate file, if clients cannot connect without it.
@@ -41,7 +46,11 @@ pub(crate) struct LiveSettings<'a> {
 }
 
 impl<'a> LiveSettings<'a> {
-    pub(crate) fn new(settings: &Config, read: ReadSettings<'a>) -> Self {
+    pub(crate) fn new(
+        settings: &Config,
+        read: ReadSettings<'a>,
+        issued: Option<&CertificateManager>,
+    ) -> Self {
         let files = settings.tls.as_ref();
         Self {
             read,
@@ -49,6 +58,8 @@ impl<'a> LiveSettings<'a> {
             log_level: settings.logging.level,
             clients: files.map(|files| ReloadableTls::new(files.clone())),
             console: None,
+            applications: watch::Sender::new(settings.applications.clone()),
+            peers: issued.map(|manager| manager.listeners.peer.clone()),
             reports: watch::Sender::new(settings.effective().into()),
             files: certificate_files(settings),
             validity: required_certificate(settings),
@@ -72,6 +83,11 @@ impl<'a> LiveSettings<'a> {
     /// Returns the validity of the certificate file, if clients cannot connect without it.
     pub(crate) const fn server_certificate(&self) -> Option<Validity> {
         self.validity
+    }
+
+    /// Subscribes to the declared applications.
+    pub(crate) fn applications(&self) -> watch::Receiver<Vec<DeclaredApplication>> {
+        self.applications.subscribe()
     }
 
     /// Subscribes to the effective settings.
@@ -157,6 +173,11 @@ impl<'a> LiveSettings<'a> {
             peers.replace(files);
         }
 
+        if let Some(peers) = &self.peers {
+            peers.set_formation(new.formation.clone());
+        }
+        self.applications.send_replace(new.applications.clone());
+
         self.current.apply_reloaded(&new);
         self.merge_cluster_settings(cluster);
 
@@ -188,5 +209,8 @@ fn certificate_files(settings: &Config) -> Vec<FileVersion> {
         let file = path.metadata().ok()?;
         Some((file.ino(), file.ctime(), file.ctime_nsec()))
     };
-    paths.map(version).collect()
+    paths
+        .chain(&settings.bootstrap_secret_file())
+        .map(version)
+        .collect()
 }

@@ -28,13 +28,14 @@ use crate::console_server::{self, ConsoleServer};
 use crate::error_chain::error_chain;
 use crate::exit::{ProcessExit, system_error};
 use crate::host::memory_limits::{self, MemoryLimits};
+use crate::host::signals::Signals;
 use crate::host::{allocator, process, systemd};
 use crate::listeners::{self, AdvertisedUrls, Listeners};
 use crate::member_pki::{self, AddressMonitor, EndpointsFile};
 use crate::reload::{LiveSettings, ReadSettings};
 use crate::startup::{launch, own_address};
 use crate::traces::Traces;
-use crate::{logging, peer_transport, slow_start, welcome};
+use crate::{formation, logging, peer_transport, slow_start, welcome};
 
 /// Interval between checks for changed certificate files and a changed host address.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -70,6 +71,10 @@ pub(crate) fn run(mut settings: Config, read: ReadSettings<'_>) -> ProcessExit {
     }
     process::disable_core_dumps();
     process::raise_file_limit();
+
+    if formation::must_wait(&settings) {
+        return formation::run(&settings, read);
+    }
     serve(settings, read).unwrap_or_else(|exit| exit)
 }
 
@@ -104,7 +109,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         runtime: runtime.handle().clone(),
     };
     let options = server_options(&settings, certificates.as_ref(), &admin_api)?;
-    let mut live = LiveSettings::new(&settings, read);
+    let mut live = LiveSettings::new(&settings, read, certificates.as_ref());
     let tls = live.client_tls(certificates.as_ref());
     let console_certificate =
         console_server::ConsoleCertificate::new(&settings, &urls, certificates.as_ref())?;
@@ -136,6 +141,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         let has_login = settings.console_login == Login::Required;
         let program = ProcessInfo {
             settings: live.reports(),
+            applications: live.applications(),
             health: HealthResults::default(),
             login_url: console_url.clone().filter(|_| has_login),
             console_url,
@@ -320,6 +326,7 @@ fn start_member(
         cluster_token: settings.cluster.token.clone(),
         initial_cluster: settings.cluster.initial.clone(),
         cluster_state: settings.cluster.state,
+        listed_hosts: settings.listed_hosts().cloned(),
         strict_reconfig_check: settings.cluster.strict,
         learners_max: settings.cluster.learners_max,
         auto_promote: settings.cluster.auto_promote,
@@ -703,29 +710,6 @@ async fn transfer_leadership(member: &Member) {
         ),
         (true, false) => warn!("failed to transfer leadership"),
         _ => {}
-    }
-}
-
-/// Signals that request a shutdown.
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl Signals {
-    fn register() -> io::Result<Self> {
-        let interrupt = signal(SignalKind::interrupt())?;
-        Ok(Self {
-            interrupt,
-            terminate: signal(SignalKind::terminate())?,
-        })
-    }
-
-    async fn next(&mut self) -> &'static str {
-        tokio::select! {
-            _ = self.interrupt.recv() => "SIGINT",
-            _ = self.terminate.recv() => "SIGTERM",
-        }
     }
 }
 

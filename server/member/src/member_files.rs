@@ -86,7 +86,7 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
                 Some(dir)
             }
             (StartDecision::WriteInitialState, Some(dir), Some((state, ..)), _) => {
-                initial_state::write(&dir, &state)?;
+                initial_state::write(&dir, &state, options)?;
                 Some(dir)
             }
             (StartDecision::Run, Some(dir), Some(state), Some(log)) => {
@@ -325,9 +325,9 @@ fn missing_file_error(options: &MemberOptions, evidence: &StartEvidence) -> Star
 
 fn only_certificates_error(options: &MemberOptions) -> StartError {
     StartError::Recovery(format!(
-        "{} contains the certificates of a member, but not its data. If the cluster has other members, run {}. \
+        "{} contains the certificates of a member, but not its data. If the cluster has other members, {}. \
          Otherwise move it aside and restore a backup with `kvorum restore`",
         options.data_dir.display(),
-        fence::join_again(&options.name, &options.data_dir)
+        fence::join_again(&options.name, options)
     ))
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kvorum_admin_api::settings::LocalSetting;
 use kvorum_core::compactor::Retention;
+use kvorum_core::formation::HostList;
 
 use crate::auth_tokens::AuthOptions;
 
@@ -45,6 +46,8 @@ pub struct MemberOptions {
     pub initial_cluster: Vec<InitialMember>,
     /// Behavior with an empty data directory.
     pub cluster_state: ClusterState,
+    /// Hosts that form the cluster with a bootstrap secret, if this host is one of them.
+    pub listed_hosts: Option<HostList>,
     /// Rejects membership changes that could cause a loss of quorum.
     pub strict_reconfig_check: bool,
     /// Maximum number of learners in the cluster.
@@ -120,6 +123,7 @@ impl Default for MemberOptions {
             client_urls: vec!["http://localhost:2379".into()],
             cluster_token: "kvorum-cluster".into(),
             initial_cluster: Vec::new(),
+            listed_hosts: None,
             cluster_state: ClusterState::New,
             strict_reconfig_check: true,
             learners_max: 1,

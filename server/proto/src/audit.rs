@@ -66,6 +66,7 @@ operations! {
     // Members
     MemberAdded "member added",
     MemberJoined "member joined",
+    HostAdmitted "host admitted",
     MemberPromoted "member promoted",
     MemberRemovalRequested "member removal requested",
     MemberRemoved "member removed",

@@ -66,6 +66,14 @@ settings! {
             .default("https://127.0.0.1:2382").common().per_member();
     }
     Cluster {
+        MEMBERS "members" text("HOSTS")
+            "Hosts that form the cluster by themselves, as `[NAME=]HOST[:PORT],...`; the same on all of them"
+            .example("kv1.example,kv2.example,kv3.example").see("[Fleets](fleets.md)").reload(Reload::Always);
+        ARBITERS "arbiters" text("HOSTS") "Those of `members` that join as arbiters"
+            .example("kv3.example").reload(Reload::Always);
+        BOOTSTRAP_SECRET_FILE "bootstrap-secret-file" text("FILE")
+            "File with the secret that `members` share, from `openssl rand -hex 32`"
+            .example("/etc/kvorum/bootstrap-secret").reload(Reload::Always);
         INITIAL_CLUSTER "initial-cluster" text("MEMBERS")
             "Initial members as `NAME=URL,...`; used only on the first start"
             .defaults_to("only this member")

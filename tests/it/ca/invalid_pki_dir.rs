@@ -263,7 +263,7 @@ fn join_requires_empty_data_dir() {
 
     let again = nonempty.join(&token);
     assert!(
-        text(&again).contains("already contains a member"),
+        again.status.success() && text(&again).contains("nothing changed"),
         "{}",
         text(&again)
     );

@@ -38,12 +38,13 @@ pub(crate) fn NotificationsPage() -> impl IntoView {
 fn fetch(_: String) -> TablesFuture {
     Box::pin(async {
         let response = api::notifications().await?;
+        let declared_in = &response.declared_in;
         let channels = DataTable {
             title: "Channels".to_owned(),
             columns: &["Name", "Type", "Destination", "Status"],
-            rows: response.channels.iter().map(channel_row).collect(),
+            notes: declared_in.iter().map(|source| format!("Declared in {source}. Change them there.")).collect(),
+            rows: response.channels.iter().map(|status| channel_row(status, declared_in.is_some())).collect(),
             empty: "No channels. Add a webhook, Slack, ntfy or email channel to learn about problems before they cause an outage.".to_owned(),
-            ..DataTable::default()
         };
         let history = DataTable {
             title: "History".to_owned(),
@@ -56,7 +57,7 @@ fn fetch(_: String) -> TablesFuture {
     })
 }
 
-fn channel_row(status: &ChannelStatus) -> TableRow {
+fn channel_row(status: &ChannelStatus, is_declared: bool) -> TableRow {
     let channel = &status.channel;
     let state = match &status.last {
         None => Cell::Badge("neutral", "Not tested".to_owned(), String::new()),
@@ -72,6 +73,12 @@ fn channel_row(status: &ChannelStatus) -> TableRow {
         }
     };
 
+    let mut actions = vec![("Test", test_form(channel).into())];
+    if !is_declared {
+        actions.push(("Edit", channel_form(Some(channel)).into()));
+        actions.push(("Delete", delete_confirmation(channel)));
+    }
+
     TableRow {
         id: channel.name.clone(),
         cells: vec![
@@ -80,11 +87,7 @@ fn channel_row(status: &ChannelStatus) -> TableRow {
             Cell::Code(channel.destination()),
             state,
         ],
-        actions: vec![
-            ("Test", test_form(channel).into()),
-            ("Edit", channel_form(Some(channel)).into()),
-            ("Delete", delete_confirmation(channel)),
-        ],
+        actions,
     }
 }
 

@@ -179,12 +179,13 @@ pub struct AlertChange {
 }
 
 impl AlertChange {
-    /// Returns `Resolved`, `Critical` or `Warning`.
+    /// Returns `Resolved`, `Critical`, `Warning` or `Notice`.
     #[must_use]
     pub const fn label(&self) -> &'static str {
         match (self.event, self.severity) {
             (AlertEvent::Resolved, _) => "Resolved",
             (_, CheckSeverity::Critical) => "Critical",
+            (_, CheckSeverity::Advice) => "Notice",
             _ => "Warning",
         }
     }
@@ -299,6 +300,8 @@ pub struct ChannelStatus {
 pub struct NotificationsResponse {
     /// Channels, sorted by name.
     pub channels: Vec<ChannelStatus>,
+    /// Place in this member's configuration file that declares the channels, which then cannot be changed here.
+    pub declared_in: Option<String>,
     /// Recent notifications, newest first.
     pub history: Vec<Notification>,
 }

@@ -34,6 +34,8 @@ pub struct Application {
     pub has_password: bool,
     /// Expiry of its latest certificate that is not revoked, in Unix seconds.
     pub expires_unix_s: Option<i64>,
+    /// Place in this member's configuration file that declares it.
+    pub declared_in: Option<String>,
 }
 
 /// Keys that an application may access.

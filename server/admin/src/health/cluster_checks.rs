@@ -50,7 +50,7 @@ impl ClusterChecks {
 
         let mut results = member_results(input);
         results.extend(clock_offset(input));
-        results.extend(input.lockout.clone());
+        results.extend(input.events.iter().cloned());
 
         if Quorum::of(&overview.members).is_met() {
             results.extend(availability::no_leader(overview));

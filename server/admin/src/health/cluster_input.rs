@@ -13,8 +13,8 @@ pub(super) struct ClusterInput<'a> {
     pub(super) clock_notice: Option<String>,
     /// Description of the users whose last certificate is about to expire, if there are any.
     pub(super) last_certificates: Option<String>,
-    /// Check of the last lockout, until it is dismissed.
-    pub(super) lockout: Option<HealthCheck>,
+    /// Checks that report past events: the last lockout until it is dismissed, and recent replacements.
+    pub(super) events: Vec<HealthCheck>,
     /// True if a notification channel is configured.
     pub(super) has_channels: bool,
     /// Names of the checks whose advice is dismissed.

@@ -301,6 +301,11 @@ impl MemberChecks {
             (NoticeKind::DataLoss, CheckName::DataLoss, None),
             (NoticeKind::Rebuilt, CheckName::MemberRebuilt, None),
             (
+                NoticeKind::DeclaredApplications,
+                CheckName::SettingNotApplied,
+                None,
+            ),
+            (
                 NoticeKind::ManagedCertificates,
                 CheckName::CertificateRenewal,
                 security,
@@ -324,7 +329,10 @@ impl MemberChecks {
                 ..HealthCheck::new(name, severity, kind.title(), detail)
             })
         };
-        notices.into_iter().filter_map(check).collect()
+        let checks = notices.into_iter().filter_map(check);
+        checks
+            .chain(super::formation::formation(&self.handle))
+            .collect()
     }
 
     fn access_control(&self) -> Option<HealthCheck> {

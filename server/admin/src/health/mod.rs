@@ -9,6 +9,7 @@ mod backups;
 mod cluster_checks;
 mod cluster_input;
 mod error_rate;
+mod formation;
 mod member_checks;
 mod monitor;
 mod space;

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::cluster_checks::ClusterChecks;
 use super::cluster_input::ClusterInput;
+use super::formation;
 use super::member_checks::MemberChecks;
 use crate::context::Admin;
 use crate::process::member_health::MemberHealth;
@@ -73,12 +74,14 @@ async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) 
     loop {
         let (request, checks) = {
             let reports = reports.borrow_and_update();
+            let mut events = formation::replacements(handle);
+            events.extend(crate::lockout::health_check(admin));
             let input = ClusterInput {
                 overview: &admin.overview(),
                 reports: &reports.members,
                 clock_notice: handle.notices().get(NoticeKind::Clock),
                 last_certificates: handle.describe_last_certificates(),
-                lockout: crate::lockout::health_check(admin),
+                events,
                 has_channels: has_channels(handle),
                 dismissed: handle.settings().view().list(DISMISSED_ADVICE),
             };

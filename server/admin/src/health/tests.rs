@@ -75,7 +75,7 @@ impl Cluster {
             reports: &reports,
             clock_notice: None,
             last_certificates: Some("nightly".into()),
-            lockout: None,
+            events: Vec::new(),
             has_channels: true,
             dismissed: Vec::new(),
         });

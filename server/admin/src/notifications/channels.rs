@@ -57,7 +57,16 @@ pub fn list(admin: &Admin) -> Result<NotificationsResponse, AdminError> {
         }
     };
     let channels = channels.list().iter().map(status).collect();
-    Ok(NotificationsResponse { channels, history })
+    let declared_in = admin
+        .member
+        .settings()
+        .view()
+        .local_source(NOTIFICATION_CHANNELS);
+    Ok(NotificationsResponse {
+        channels,
+        declared_in,
+        history,
+    })
 }
 
 /// Adds or replaces a channel.
@@ -80,6 +89,18 @@ async fn change(
     actor: &Actor,
     edit: impl FnOnce(&mut Channels) -> Result<(), ChannelError>,
 ) -> Result<(), AdminError> {
+    if let Some(source) = admin
+        .member
+        .settings()
+        .view()
+        .local_source(NOTIFICATION_CHANNELS)
+    {
+        let text = format!(
+            "the channels are declared in {source}: change them there on all hosts, and reload the service"
+        );
+        return Err(AdminError::new(ErrorCode::Conflict, text));
+    }
+
     let _editing = admin.process.notifications.editing().lock().await;
     admin.member.read_barrier().await?;
 

@@ -5,7 +5,7 @@ use kvorum_admin_api::health::{CheckName, HealthCheck};
 use serde::{Deserialize, Serialize};
 
 /// Checks that each member evaluates for itself.
-pub(crate) const MEMBER_CHECKS: [CheckName; 12] = [
+pub(crate) const MEMBER_CHECKS: [CheckName; 13] = [
     CheckName::ServerCertificate,
     CheckName::DiskSpace,
     CheckName::MemoryLimit,
@@ -13,6 +13,7 @@ pub(crate) const MEMBER_CHECKS: [CheckName; 12] = [
     CheckName::ErrorRate,
     CheckName::DataLoss,
     CheckName::MemberRebuilt,
+    CheckName::Formation,
     CheckName::CertificateRenewal,
     CheckName::ClientCertificate,
     CheckName::AccessControl,

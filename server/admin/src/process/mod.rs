@@ -8,6 +8,7 @@ pub(crate) mod notifications;
 
 use std::sync::Arc;
 
+use kvorum_admin_api::applications::GrantAccessRequest;
 use kvorum_admin_api::{BackupReport, LogPage, LogRequest, SettingReport};
 use kvorum_backup::BackupService;
 use tokio::sync::watch;
@@ -17,11 +18,24 @@ use crate::process::health_results::HealthResults;
 use crate::process::host::HostInfo;
 use crate::process::notifications::Notifications;
 
+/// Application that the configuration file declares.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeclaredApplication {
+    /// Its name and keys.
+    pub access: GrantAccessRequest,
+    /// Absolute path of the directory in which this member keeps its key and certificate.
+    pub certificate_dir: Option<String>,
+    /// File and line of the declarations.
+    pub source: String,
+}
+
 /// Settings, log and backup status of this process.
 #[derive(Clone, Debug)]
 pub struct ProcessInfo {
     /// Effective settings, without secrets.
     pub settings: watch::Receiver<Arc<[SettingReport]>>,
+    /// Applications of the configuration file.
+    pub applications: watch::Receiver<Vec<DeclaredApplication>>,
     /// Latest results of the health checks.
     pub health: HealthResults,
     /// URL under which browsers reach this member's console; `None` if it has none.

@@ -188,7 +188,15 @@ fn check_names(options: &RestoreOptions) -> Result<(), OfflineError> {
 
 /// Returns `true` for entries that a restore does not produce, such as the snapshot being read.
 fn is_kept(name: &OsStr) -> bool {
-    name == LOST_AND_FOUND || name == RESTORING || is_temp_file(&name.to_string_lossy())
+    // A listed host has the socket while it waits for its cluster.
+    [
+        LOST_AND_FOUND,
+        RESTORING,
+        kvorum_pki::local_socket::ADMIN_SOCKET,
+    ]
+    .iter()
+    .any(|kept| name == *kept)
+        || is_temp_file(&name.to_string_lossy())
 }
 
 /// Removes the files of a failed or interrupted restore; the directory was empty before.

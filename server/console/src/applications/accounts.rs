@@ -3,22 +3,25 @@
 use bytes::Bytes;
 use kvorum_admin::{Admin, AdminError};
 use kvorum_admin_api::ErrorCode;
-use kvorum_admin_api::applications::Application;
+use kvorum_admin_api::applications::{Application, KeyScope};
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::CaState;
 use kvorum_member::ca::CaChange;
 use kvorum_member::{AuthInfo, MemberHandle};
-use kvorum_proto::authpb::Permission;
+use kvorum_pki::is_terminal_control;
+use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::kvorumpb::{
     AuthEnable, CertificateEntry, RoleGrant, TokenRole, UserAdd, UserPassword, UserRole,
     auth_op::Op, revocation::Subject,
 };
+use kvorum_proto::prefix_range_end;
 
 use crate::error::ApiError;
 use crate::users;
 
 const ROLE_PREFIX: &str = "app:";
 const NAME_BYTES_MAX: usize = 63;
+const PREFIX_BYTES_MAX: usize = 256;
 /// Names that would be mistaken for an administrator or a part of the cluster. `ca` would overwrite `ca.crt`.
 const RESERVED_NAMES: [&str; 7] = [
     ROOT_USER,
@@ -30,7 +33,7 @@ const RESERVED_NAMES: [&str; 7] = [
     "kvorum",
 ];
 
-fn role_name(name: &str) -> String {
+pub(super) fn role_name(name: &str) -> String {
     format!("{ROLE_PREFIX}{name}")
 }
 
@@ -57,6 +60,38 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     }
 
     Ok(())
+}
+
+/// Returns the only permission of an application's role.
+pub(super) fn permission(keys: &KeyScope, is_read_only: bool) -> Result<Permission, ApiError> {
+    let (key, range_end) = match keys {
+        KeyScope::Prefix(prefix) => (prefix.as_bytes().to_vec(), prefix_end(prefix)?),
+        // etcd's notation for the whole keyspace.
+        KeyScope::All => (vec![0], vec![0]),
+    };
+    let access = if is_read_only {
+        Type::Read
+    } else {
+        Type::Readwrite
+    };
+    Ok(Permission {
+        perm_type: access.into(),
+        key: key.into(),
+        range_end: range_end.into(),
+    })
+}
+
+fn prefix_end(prefix: &str) -> Result<Vec<u8>, ApiError> {
+    let is_valid = prefix.len() <= PREFIX_BYTES_MAX
+        && prefix.trim() == prefix
+        && !prefix.contains(is_terminal_control);
+    let range_end = prefix_range_end(prefix.as_bytes()).filter(|_| is_valid);
+    range_end.ok_or_else(|| {
+        ApiError::unprocessable(format!(
+            "invalid prefix: use 1 to {PREFIX_BYTES_MAX} bytes without control characters or surrounding spaces, such \
+             as /billing/"
+        ))
+    })
 }
 
 /// Returns the certificates of a user that are not revoked, including expired ones, which can still be renewed.
@@ -90,6 +125,7 @@ pub(super) fn list(store: &AuthStore, ca_state: &CaState) -> Vec<Application> {
             expires_unix_s: certificates(ca_state, name)
                 .map(|entry| entry.not_after_unix_s)
                 .max(),
+            declared_in: None,
         })
     });
     applications.collect()

@@ -13,15 +13,13 @@ use kvorum_admin_api::applications::{
 };
 use kvorum_admin_api::{Empty, ErrorCode, GrantedAccess};
 use kvorum_member::ConnectionInfo;
-use kvorum_pki::is_terminal_control;
 use kvorum_proto::AuditOperation;
-use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::kvorumpb::CertificateKind;
-use kvorum_proto::prefix_range_end;
 use kvorum_settings::{BACKUP_TARGET, NOTIFICATION_CHANNELS};
 
-use super::accounts::{self, Accounts};
+use super::accounts::{self, Accounts, permission};
 use super::credentials::{generate_password, issue_certificate};
+use super::declared;
 use super::endpoints::Endpoints;
 use super::snippets::Connection;
 use crate::audit_record::{record, run_to_completion};
@@ -31,7 +29,6 @@ use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::web::json_body::JsonBody;
 use crate::web::response::json_response;
 
-const PREFIX_BYTES_MAX: usize = 256;
 const TTL_MAX_S: i64 = 3650 * 24 * 3600;
 /// Smallest number of voters that tolerates a failure.
 const FAULT_TOLERANT_VOTERS: usize = 3;
@@ -45,8 +42,13 @@ type RequestContext = (
 
 pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
     let member = &console.member;
+    let mut applications = accounts::list(&member.auth().store(), &member.ca().state());
+    for application in &mut applications {
+        application.declared_in = declared::source(&console.admin, &application.name);
+    }
+
     json_response(&ApplicationsResponse {
-        applications: accounts::list(&member.auth().store(), &member.ca().state()),
+        applications,
         uses_certificates: Endpoints::of(member, console.admin.process.host.client_tls)
             .accept_certificates(),
         auth_warning: accounts::auth_warning(&console.admin),
@@ -162,6 +164,11 @@ pub(crate) async fn delete(
 ) -> Result<Response, ApiError> {
     run_to_completion(async move {
         let deleted = async {
+            if let Some(source) = declared::source(&console.admin, &name) {
+                let text = format!("{name} is declared in {source}: first remove it there on all hosts, and reload the service");
+                return Err(ApiError::new(ErrorCode::Conflict, text));
+            }
+
             catch_up(&console).await?;
             accounts(&console, &caller)
                 .delete(&name, caller.user().unwrap_or_default())
@@ -226,37 +233,6 @@ fn lifetime_s(requested: Option<i64>) -> Result<i64, ApiError> {
             "the certificate lifetime is out of range: use 1s to 3650d",
         )),
     }
-}
-
-fn permission(keys: &KeyScope, is_read_only: bool) -> Result<Permission, ApiError> {
-    let (key, range_end) = match keys {
-        KeyScope::Prefix(prefix) => (prefix.as_bytes().to_vec(), prefix_end(prefix)?),
-        // etcd's notation for the whole keyspace.
-        KeyScope::All => (vec![0], vec![0]),
-    };
-    let access = if is_read_only {
-        Type::Read
-    } else {
-        Type::Readwrite
-    };
-    Ok(Permission {
-        perm_type: access.into(),
-        key: key.into(),
-        range_end: range_end.into(),
-    })
-}
-
-fn prefix_end(prefix: &str) -> Result<Vec<u8>, ApiError> {
-    let is_valid = prefix.len() <= PREFIX_BYTES_MAX
-        && prefix.trim() == prefix
-        && !prefix.contains(is_terminal_control);
-    let range_end = prefix_range_end(prefix.as_bytes()).filter(|_| is_valid);
-    range_end.ok_or_else(|| {
-        ApiError::unprocessable(format!(
-            "invalid prefix: use 1 to {PREFIX_BYTES_MAX} bytes without control characters or surrounding spaces, such \
-             as /billing/"
-        ))
-    })
 }
 
 /// Returns `false` if the application already has the access.

@@ -4,6 +4,7 @@
 
 pub(crate) mod accounts;
 mod credentials;
+pub(crate) mod declared;
 mod endpoints;
 pub(crate) mod handlers;
 mod snippets;

@@ -17,7 +17,8 @@ use kvorum_admin_api::backups::{
 use kvorum_admin_api::health::{DismissAdviceRequest, HealthCheck};
 use kvorum_admin_api::lockout::{LockoutReport, LockoutRequest, LockoutReview};
 use kvorum_admin_api::members::{
-    AddMemberRequest, AddedMember, MemberAddress, MemberUrlsRequest, Membership, RelocateRequest,
+    AddMemberRequest, AddedMember, AdmitHostRequest, MemberAddress, MemberUrlsRequest, Membership,
+    RelocateRequest,
 };
 use kvorum_admin_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
 use kvorum_admin_api::recovery::RecoveryPlan;
@@ -323,6 +324,15 @@ pub(crate) const RULES: &[RouteRule] = &[
         || {
             json::<Vec<MemberAddress>>("Connects to members at new addresses, without a quorum")
                 .body::<RelocateRequest>()
+        },
+    ),
+    changes(
+        "/admin/v1/members/admit",
+        Root,
+        || post(members::admit),
+        || {
+            json::<Empty>("Lets a listed host join again after its removal")
+                .body::<AdmitHostRequest>()
         },
     ),
     changes(

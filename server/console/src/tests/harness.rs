@@ -79,6 +79,7 @@ fn process_info() -> ProcessInfo {
         ..LogPage::default()
     };
     ProcessInfo {
+        applications: watch::channel(Vec::new()).1,
         console_url: None,
         login_url: None,
         health: HealthResults::default(),

@@ -89,6 +89,7 @@ impl CaState {
             Op::LockoutBegin(request) => self.begin_lockout(request, members, now_unix_s)?,
             Op::LockoutAdvance(advance) => self.advance_lockout(advance, members, now_unix_s)?,
             Op::LockoutDismiss(_) => self.dismiss_lockout(),
+            Op::HostAdmit(name) => self.lift_bar(name),
         }
         Ok(CommandResult::Done)
     }
@@ -237,6 +238,7 @@ impl CaState {
         if members.get(id).is_some() && is_valid && self.member_statuses.get(&id) != Some(status) {
             self.writes.push(CaTableKey::MemberStatus(id).put(status));
             self.member_statuses.insert(id, status.clone());
+            self.record_secret(&status.bootstrap_secret_id);
         }
     }
 

@@ -211,6 +211,7 @@ impl CaState {
             _ => return Err(CaError::VersionMismatch),
         }
 
+        self.disable_known_secrets();
         self.metadata.withdrawals += 1;
         self.writes.push(MetadataWrite::MetaPut(
             METADATA_KEY.into(),

@@ -6,6 +6,7 @@
 //!
 //! [`CaState`] holds the tables. Start reading at `CaState::apply` in `apply.rs`.
 
+mod admission;
 mod apply;
 mod cluster_key;
 mod garbage_collection;
@@ -24,8 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    CaMetadata, CertificateEntry, ClusterKeyRecord, IssuingCaRecord, JoinToken, Lockout,
-    MemberCaStatus, Revocation, RootCaRecord,
+    AdmissionRecord, CaMetadata, CertificateEntry, ClusterKeyRecord, IssuingCaRecord, JoinToken,
+    Lockout, MemberCaStatus, Revocation, RootCaRecord,
 };
 
 use crate::backend::MetadataWrite;
@@ -52,6 +53,7 @@ pub struct CaState {
     metadata: CaMetadata,
     cluster_key: ClusterKeyRecord,
     lockout: Option<Lockout>,
+    admission: AdmissionRecord,
     /// Trusted roots by ID, oldest first.
     pub roots: BTreeMap<u64, RootCaRecord>,
     /// Join tokens by ID, including used and recently expired ones.

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    CaMetadata, CertificateEntry, JoinToken, MemberCaStatus, Revocation, RootCaRecord,
+    AdmissionRecord, CaMetadata, CertificateEntry, JoinToken, MemberCaStatus, Revocation,
+    RootCaRecord,
 };
 use prost::Message;
 
@@ -18,6 +19,7 @@ pub(super) const METADATA_KEY: &str = "ca/metadata";
 
 /// Key of one CA row in the meta table.
 pub(super) enum CaTableKey<'a> {
+    Admission,
     ClusterKey,
     Lockout,
     Root(u64),
@@ -31,6 +33,7 @@ pub(super) enum CaTableKey<'a> {
 impl CaTableKey<'_> {
     fn name(&self) -> String {
         match self {
+            Self::Admission => format!("{PREFIX}admission"),
             Self::ClusterKey => format!("{PREFIX}cluster-key"),
             Self::Lockout => format!("{PREFIX}lockout"),
             Self::Root(id) => format!("{PREFIX}root/{id:016x}"),
@@ -63,6 +66,7 @@ impl CaState {
         match table.unwrap_or_default() {
             "metadata" => self.metadata = CaMetadata::decode(value).unwrap_or_default(),
             "cluster-key" => self.cluster_key = Message::decode(value).unwrap_or_default(),
+            "admission" => self.admission = Message::decode(value).unwrap_or_default(),
             "lockout" => self.lockout = Message::decode(value).ok(),
             "root" => {
                 let row = RootCaRecord::decode(value);
@@ -98,6 +102,9 @@ impl CaState {
         let head =
             MetadataWrite::MetaPut(METADATA_KEY.into(), self.metadata.encode_to_vec().into());
         let mut writes = vec![head, Key::ClusterKey.put(&self.cluster_key)];
+        if self.admission != AdmissionRecord::default() {
+            writes.push(Key::Admission.put(&self.admission));
+        }
         writes.extend(self.lockout.iter().map(|row| Key::Lockout.put(row)));
         writes.extend(self.roots.iter().map(|(id, row)| Key::Root(*id).put(row)));
         writes.extend(self.tokens.iter().map(|(id, row)| Key::Token(id).put(row)));

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 
 use kvorum_proto::kvorumpb::{
-    AuthOp, CaInit, CaOp, CertificateEntry, ClusterKeyUpdate, Command, IssuingCaRecord, JoinToken,
-    Lockout, LockoutAdvance, MemberCaStatus, MemberChange, MemberOp, NewMember, ReplacedKeys,
-    RotationBegin, TokenRole, UserAdd, UserPassword, UserRole, auth_op, ca_op, command, member_op,
+    AuthOp, CaInit, CaOp, CertificateEntry, ClusterKeyUpdate, Command, HostAdmission,
+    IssuingCaRecord, JoinToken, Lockout, LockoutAdvance, MemberCaStatus, MemberChange, MemberOp,
+    NewMember, ReplacedKeys, RotationBegin, TokenRole, UserAdd, UserPassword, UserRole, auth_op,
+    ca_op, command, member_op,
 };
 
 use super::*;
 use crate::backend::RecoveredState;
 use crate::ca::{KeyStep, LockoutStep, certificate_fingerprint};
+use crate::formation::{ListedHost, plan_admission};
 use crate::mvcc::MvccStore;
 use crate::mvcc::tests::EmptyReader;
 use crate::{ApplyContext, Index, MemberId, StateMachine, StateMachineOptions, Term};
@@ -129,6 +131,30 @@ impl Cluster {
         self.ca(ca_op::Op::ClusterKeyUpdate(self.key_update()));
     }
 
+    /// Returns `true` if a listed host is admitted with this bootstrap secret.
+    fn join_with_secret(&mut self, id: u64, secret: &'static str) -> bool {
+        let name = format!("host{id}");
+        let host = ListedHost {
+            name: name.clone(),
+            host: name.clone(),
+            port: 1,
+            is_arbiter: false,
+        };
+        let admission = HostAdmission {
+            name,
+            secret_id: secret.into(),
+            ..HostAdmission::default()
+        };
+        let change = plan_admission(self.machine.members(), &host, MemberId(id), admission)
+            .expect("a new ID");
+        let is_admitted = self
+            .machine
+            .change_members(&mut self.store, &change)
+            .is_ok();
+        self.report(id);
+        is_admitted
+    }
+
     fn key_update(&self) -> ClusterKeyUpdate {
         self.machine.ca().due_key_update(self.machine.members())
     }
@@ -138,6 +164,7 @@ impl Cluster {
         let status = MemberCaStatus {
             member_id: id,
             public_key: format!("key{id}"),
+            bootstrap_secret_id: "secret".into(),
             bundle_version: ca.bundle_version(),
             // The certificate's key changes with the issuer.
             key_sha256: format!("{:?}", ca.issuer().map(|issuer| issuer.root)).into(),
@@ -203,7 +230,7 @@ impl Cluster {
     /// Does one thing that an administrator can.
     fn act_as_thief(&mut self) {
         let number = 100 + self.index;
-        match self.below(7) {
+        match self.below(8) {
             0 => self.add_member(number),
             1 => self.add_user(&format!("thief{number}")),
             2 => self.issue("thief"),
@@ -219,6 +246,7 @@ impl Cluster {
                 role: TokenRole::Voter.into(),
                 ..JoinToken::default()
             }))),
+            6 => drop(self.join_with_secret(number, "secret")),
             _ => drop(self.ca(ca_op::Op::RotationBegin(RotationBegin {
                 expected_version: self.machine.ca().version(),
                 root_der: "thief".into(),
@@ -347,6 +375,9 @@ fn only_what_was_confirmed_keeps_access() {
             "seed {seed}"
         );
         assert!(ca.tokens.is_empty(), "seed {seed}");
+        assert!(!cluster.join_with_secret(50, "secret"), "seed {seed}");
+        assert!(cluster.join_with_secret(50, "new secret"), "seed {seed}");
+        assert!(ca.for_restored_cluster().is_secret_disabled(b"secret"));
         assert!(
             ca.roots
                 .values()

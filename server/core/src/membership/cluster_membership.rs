@@ -9,6 +9,7 @@ use prost::Message;
 
 use crate::backend::MetadataWrite;
 use crate::error::Error;
+use crate::mutants::{self, Mutant};
 use crate::types::MemberId;
 
 /// Prefix of the meta keys of members. The value is an encoded `etcdserverpb.Member`.
@@ -21,6 +22,8 @@ const META_PROMOTE: &str = "promote/";
 const META_INCARNATION: &str = "incarnation/";
 /// Prefix of the meta keys of arbiters. The value is empty.
 const META_ARBITER: &str = "arbiter/";
+/// Meta key of the number of voters that a new cluster waits for. The value is one byte.
+const META_FOUNDERS: &str = "founders";
 
 /// Role for which a member was added. Voters and arbiters are learners until they have caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +44,8 @@ pub struct ClusterMembership {
     pending_promotions: BTreeSet<MemberId>,
     incarnations: BTreeMap<MemberId, u64>,
     arbiters: BTreeSet<MemberId>,
+    /// Number of voters from which a new cluster serves clients; `None` once it has had them.
+    founders: Option<u8>,
 }
 
 impl ClusterMembership {
@@ -52,6 +57,21 @@ impl ClusterMembership {
             members,
             ..Self::default()
         }
+    }
+
+    /// Makes a new cluster serve no client until it has had this many voters. If its creator dies before that, no
+    /// acknowledged write is lost with it.
+    #[must_use]
+    pub fn with_founders(mut self, voters: u8) -> Self {
+        let is_reached = self.voters().count() >= voters.into();
+        self.founders = (!is_reached && !mutants::on(Mutant::ServedWhileForming)).then_some(voters);
+        self
+    }
+
+    /// Returns the number of voters that a new cluster is still waiting to reach.
+    #[must_use]
+    pub const fn awaited_founders(&self) -> Option<u8> {
+        self.founders
     }
 
     /// Returns the members, sorted by ID.
@@ -164,8 +184,12 @@ impl ClusterMembership {
             .arbiters
             .iter()
             .map(|id| marker_write(META_ARBITER, *id));
+        let founders = self
+            .founders
+            .map(|voters| MetadataWrite::MetaPut(META_FOUNDERS.into(), vec![voters].into()));
 
         members
+            .chain(founders)
             .chain(removed)
             .chain(promote)
             .chain(incarnations)
@@ -175,6 +199,10 @@ impl ClusterMembership {
 
     /// Loads one metadata row. Returns `false` if the key is not a membership key.
     pub fn restore(&mut self, key: &str, value: &Bytes) -> bool {
+        if key == META_FOUNDERS {
+            self.founders = value.first().copied();
+            return true;
+        }
         if key.starts_with(META_MEMBER) {
             if let Ok(member) = pb::Member::decode(value.clone()) {
                 self.members.insert(MemberId(member.id), member);
@@ -220,6 +248,14 @@ impl ClusterMembership {
         }
 
         after.check_voters()?;
+        let voters = after.voters().count();
+        if after
+            .founders
+            .take_if(|awaited| voters >= usize::from(*awaited))
+            .is_some()
+        {
+            new_writes.push(MetadataWrite::MetaDelete(META_FOUNDERS.into()));
+        }
 
         *self = after;
         writes.append(&mut new_writes);

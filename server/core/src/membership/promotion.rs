@@ -24,6 +24,7 @@ pub fn next_promotion(
     };
     let promotion = |id: crate::types::MemberId| MemberChange {
         is_automatic: false,
+        admission: None,
         request_id: 0,
         ops: vec![MemberOp {
             op: Some(Op::Promote(id.0)),

@@ -38,6 +38,7 @@ fn change(ops: impl IntoIterator<Item = Op>) -> MemberChange {
     let ops = ops.into_iter().map(|op| MemberOp { op: Some(op) });
     MemberChange {
         is_automatic: false,
+        admission: None,
         request_id: 7,
         ops: ops.collect(),
         caller: None,
@@ -234,6 +235,7 @@ fn invalid_changes_return_etcd_errors() {
 
     let unknown_kind = MemberChange {
         is_automatic: false,
+        admission: None,
         request_id: 1,
         ops: vec![MemberOp { op: None }],
         caller: None,

@@ -454,6 +454,7 @@ fn new_learner() -> MemberOp {
 fn change(ops: Vec<MemberOp>) -> MemberChange {
     MemberChange {
         is_automatic: false,
+        admission: None,
         request_id: 0,
         ops,
         caller: None,

@@ -1,8 +1,11 @@
 //! `kvorum init`: creates a cluster with this host's installed service as its first member.
 
+use std::path::{Path, PathBuf};
+
 use anyhow::{Result, bail};
 use clap::Args;
-use kvorum_admin_api::CreateSetupLinkRequest;
+use kvorum_admin_api::{CreateSetupLinkRequest, Empty};
+use kvorum_console::socket::START_EMPTY;
 use kvorum_pki::secret_files;
 
 use super::service;
@@ -28,13 +31,54 @@ pub(crate) struct InitArgs {
     /// advertises that of the default route]
     #[arg(long, value_name = "HOSTS")]
     advertise: Option<String>,
+    /// On a host in the members setting: create a new cluster, although backups or certificates of an earlier one exist
+    #[arg(long, conflicts_with = "advertise")]
+    start_empty: bool,
+    /// Data directory of that host [default: the service's]
+    #[arg(long, value_name = "DIR", requires = "start_empty")]
+    data_dir: Option<PathBuf>,
 }
 
 impl InitArgs {
     pub(super) fn run(self) -> Result<String> {
+        if self.start_empty {
+            return start_empty(&self.data_dir.unwrap_or_else(config::default_data_dir));
+        }
+
         let flag = self.advertise.map(|hosts| (config::ADVERTISE, hosts));
         init(flag.into_iter().collect())
     }
+}
+
+fn start_empty(data_dir: &Path) -> Result<String> {
+    if data_dir.join(MEMBER).exists() {
+        return Ok("This host is already a member of a cluster; nothing changed.\n".to_owned());
+    }
+
+    let Empty {} = AdminClient::local(data_dir).post(START_EMPTY, &Empty {})?;
+    Ok("The hosts create a new cluster once all of them are reachable and empty. `kvorum status` shows the progress.\n".to_owned())
+}
+
+/// Returns the result of `init` or `join` on a host that is a member. Fails if the flags request something else.
+pub(super) fn already_member(flags: &Flags) -> Result<String> {
+    let current = service::settings(&Vec::new())?;
+    let requested = service::settings(flags)?;
+    if (&requested.name, member_pki::peer_urls(&requested))
+        != (&current.name, member_pki::peer_urls(&current))
+    {
+        bail!(
+            "this host is already member {:?} at {}; to change that, set name or advertise in {} and run `systemctl restart \
+             kvorum`",
+            current.name,
+            member_pki::peer_urls(&current).join(","),
+            service::CONFIG_FILE
+        );
+    }
+    Ok(format!(
+        "This host is already member {:?}; {}.\n",
+        current.name,
+        service::ensure_running()?
+    ))
 }
 
 fn init(flags: Flags) -> Result<String> {
@@ -49,14 +93,17 @@ fn init(flags: Flags) -> Result<String> {
         );
     }
 
+    if service::settings(&flags)?.data_dir.join(MEMBER).exists() {
+        return already_member(&flags);
+    }
+
     let settings = settings(flags)?;
     let data_dir = &settings.data_dir;
-    if data_dir.join(MEMBER).exists() {
-        bail!(
-            "{} already contains a member; start it with `systemctl enable --now kvorum` and check it with `kvorum \
-             status`",
-            data_dir.display()
-        );
+    if settings.formation.is_some() {
+        return Ok(format!(
+            "This host forms its cluster with the others in the members setting; {}. `kvorum status` shows the progress.\n",
+            service::ensure_running()?
+        ));
     }
 
     service::prepare(&settings)?;

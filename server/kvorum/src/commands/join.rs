@@ -9,13 +9,16 @@ use clap::Args;
 use kvorum_admin_api::MemberRole;
 use kvorum_admin_api::StatusReport;
 use kvorum_member::ca::{self, JoinError, JoinOptions, JoinedMember};
-use kvorum_pki::{JoinToken, shell_quote};
+use kvorum_member::fence;
+use kvorum_pki::{JoinToken, RootPin, certificates_from_pem, safe_path, secret_files, shell_quote};
 
 use super::cert::enroll;
+use super::client::AdminClient;
 use super::join_token::{JOIN_TIMEOUT, read_token};
-use super::{read_settings, service};
+use super::{init, read_settings, service};
 use crate::cli_flags::SettingFlags;
 use crate::config::{self, Config, Flags, SingleAddress};
+use crate::data_dir::files::{MEMBER, PKI};
 use crate::data_dir::owner;
 use crate::host::{network, sudo};
 use crate::member_pki;
@@ -88,6 +91,14 @@ impl MemberArgs {
 
 fn join(mut flags: Flags, token: &JoinToken) -> Result<String> {
     let settings = read_settings(&flags)?;
+    // A member that has run and is stopped may have been removed.
+    let dir = &settings.data_dir;
+    let is_current =
+        || !dir.join("state.redb").exists() || AdminClient::local(dir).status().is_ok();
+    if is_member_of(&settings, token) && is_current() {
+        return Ok("this host is already a member of that cluster; nothing changed\n".to_owned());
+    }
+
     let reread = |flags: &Flags| read_settings(flags).map_err(|error| anyhow!("{error}"));
     let settings = &with_address(&mut flags, settings, token, reread)?;
     owner::check(
@@ -121,6 +132,10 @@ fn join(mut flags: Flags, token: &JoinToken) -> Result<String> {
 /// Joins as the installed service, starts it, and waits until it is a voter (unless the token is for a learner).
 fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String> {
     let settings = service::settings(&flags)?;
+    if is_member_of(&settings, token) {
+        return init::already_member(&flags);
+    }
+
     let settings = &with_address(&mut flags, settings, token, service::settings)?;
     member_pki::check_new(&settings.data_dir)?;
     service::prepare(settings)?;
@@ -152,6 +167,17 @@ fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String> {
         report.overview.members.len(),
         sudo::prefix()
     ))
+}
+
+/// Returns `true` if the data directory has a usable member of the cluster that created the token.
+fn is_member_of(settings: &Config, token: &JoinToken) -> bool {
+    let dir = &settings.data_dir;
+    let roots = safe_path::read(&dir.join(PKI).join(secret_files::CA_PEM)).unwrap_or_default();
+    let roots = certificates_from_pem(&roots).unwrap_or_default();
+    let is_pinned = roots
+        .iter()
+        .any(|root| RootPin::from_certificate(root).is_ok_and(|pin| pin == token.pin));
+    is_pinned && dir.join(MEMBER).exists() && matches!(fence::reason(dir), Ok(None))
 }
 
 /// If the settings have no peer URL, advertises the local address from which this host reaches the cluster.

@@ -6,8 +6,8 @@ use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use kvorum_admin_api::backups::BackupOverview;
 use kvorum_admin_api::members::{
-    AddMemberRequest, AddedMember, MemberAddress, MemberUrlsRequest, Membership, NewMemberRole,
-    RelocateRequest,
+    AddMemberRequest, AddedMember, AdmitHostRequest, MemberAddress, MemberUrlsRequest, Membership,
+    NewMemberRole, RelocateRequest,
 };
 use kvorum_admin_api::{
     CaResponse, ChangeMemberRequest, Empty, MemberRole, MemberStatus, Overview, parse_hex_id,
@@ -53,6 +53,13 @@ pub(crate) enum MemberCommand {
         target: Target,
         #[command(flatten)]
         lockout: LockoutArgs,
+    },
+    /// Let a host in the members setting join again after its removal
+    Admit {
+        /// Name of the host
+        name: String,
+        #[command(flatten)]
+        cluster: EndpointArgs,
     },
     /// Promote a caught-up learner to a voter
     Promote(Target),
@@ -167,6 +174,16 @@ impl MemberCommand {
                 lockout.run(&target.cluster.client()?, &target.member)
             }
             Self::Remove { target, .. } => remove(&target),
+            Self::Admit { name, cluster } => {
+                let request = AdmitHostRequest { name };
+                let Empty {} = cluster
+                    .client()?
+                    .post("/admin/v1/members/admit", &request)?;
+                Ok(format!(
+                    "{} may join; it does so when it starts with an empty data directory\n",
+                    request.name
+                ))
+            }
             Self::Promote(target) => {
                 let id = target.change("/admin/v1/members/promote")?;
                 Ok(format!("member {id} is now a voter\n"))

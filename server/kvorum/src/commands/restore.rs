@@ -180,17 +180,28 @@ pub(super) fn create_first_member(
     flags: &Flags,
     create: impl FnOnce(&Config) -> Result<String>,
 ) -> Result<String> {
+    let instructions = |settings: &Config| match settings.formation {
+        Some(_) => {
+            "  the hosts in the members setting join by themselves once their data directories are empty\n"
+        }
+        None => JOIN_INSTRUCTIONS,
+    };
+
     if service::can_manage() && service::is_targeted_by(flags) {
-        let output = service::start_with(&init::settings(flags.clone())?, create)?;
+        let settings = init::settings(flags.clone())?;
+        let output = service::start_with(&settings, create)?;
         return Ok(format!(
             "{output}The service is running. On any remaining members of the old cluster, run `systemctl disable --now \
-             kvorum`. To add more members:\n{JOIN_INSTRUCTIONS}"
+             kvorum`. To add more members:\n{}",
+            instructions(&settings)
         ));
     }
 
-    let output = create(&read_settings(flags)?)?;
+    let settings = read_settings(flags)?;
+    let output = create(&settings)?;
     Ok(format!(
-        "{output}Start this member with the same settings, then add the others:\n{JOIN_INSTRUCTIONS}"
+        "{output}Start this member with the same settings, then add the others:\n{}",
+        instructions(&settings)
     ))
 }
 

@@ -18,8 +18,8 @@ use crate::commands::client::AdminClient;
 use crate::commands::output::progress::Progress;
 use crate::config::{self, Config, DATA_DIR, Flags};
 use crate::host::file_owner::{ids, user};
-use crate::listeners;
 use crate::startup::own_address;
+use crate::{formation, listeners};
 
 const UNIT: &str = "kvorum.service";
 const UNIT_DIRS: [&str; 3] = [
@@ -81,11 +81,11 @@ pub(super) fn settings(flags: &Flags) -> Result<Config> {
 
 /// Checks that the service's ports are available and creates its data directory.
 pub(super) fn prepare(settings: &Config) -> Result<()> {
-    if unit_state()?.is("active") {
+    if unit_state()?.is("active") && !formation::must_wait(settings) {
         bail!("the service is already running; see `kvorum status`");
     }
 
-    // Stop a service that is in a restart loop.
+    // Stop a service that is in a restart loop, or waits for its cluster.
     systemctl(&["stop", UNIT])?;
     check_ports(settings)?;
     create_data_dir(&settings.data_dir)
@@ -224,6 +224,20 @@ pub(super) fn start(
         progress.show(&unit.status);
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Enables and starts the service of an existing member, without waiting for a quorum. Describes what has changed.
+pub(super) fn ensure_running() -> Result<&'static str> {
+    let unit = unit_state()?;
+    let is_running = !unit.has_failed() && (unit.is("active") || unit.is("activating"));
+    systemctl(&["--quiet", "enable", UNIT])?;
+    if is_running {
+        return Ok("nothing changed");
+    }
+
+    systemctl(&["start", UNIT])
+        .map_err(|error| failure().map_or(error, |failure| anyhow!(failure)))?;
+    Ok("its service was started")
 }
 
 /// Describes the failure of the service, or returns `None` if it has not failed.

@@ -226,10 +226,9 @@ impl RestoreFlags {
 }
 
 fn restore_member(args: RestoreArgs) -> Result<String> {
-    let has_initial_cluster = args.flags.initial_cluster.is_some();
     let name = args
         .name
-        .unwrap_or_else(|| config::default_name(has_initial_cluster));
+        .unwrap_or_else(|| config::default_name(args.flags.initial_cluster.as_deref()));
     let options = args.flags.into_options(name, args.data_dir)?;
 
     owner::check(&options.data_dir, "snapshot restore ...")?;

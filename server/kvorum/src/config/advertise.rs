@@ -12,7 +12,7 @@ use super::parser::{ConfigParser, split};
 use super::url::{self, ClientAddress, ListenUrl, Scheme};
 
 const CLIENT_PORT: u16 = 2379;
-const PEER_PORT: u16 = 2380;
+pub(super) const PEER_PORT: u16 = 2380;
 
 /// Value that selects the address automatically.
 pub(super) const AUTO: &str = "auto";
@@ -125,7 +125,7 @@ fn parse(text: &str) -> Result<AdvertiseAddress, InvalidValue> {
 }
 
 /// Returns a host as used in URLs, and its address unless it is a name.
-fn parse_host(text: &str) -> Result<(String, Option<IpAddr>), InvalidValue> {
+pub(super) fn parse_host(text: &str) -> Result<(String, Option<IpAddr>), InvalidValue> {
     if text.contains("://") || text.contains('/') {
         return Err("must be an address or name, such as 10.0.0.1 or node1.example".into());
     }

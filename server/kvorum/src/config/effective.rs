@@ -8,7 +8,7 @@ use kvorum_admin_api::settings::LocalSetting;
 use kvorum_settings::{self as catalog, SettingDefinition, SettingKind, host_settings};
 
 use super::settings::Config;
-use super::sources::ConfigSource;
+use super::sources::{ConfigSource, NOTIFICATIONS};
 use super::units;
 use super::url::ClientAddress;
 use crate::logging::LogFormat;
@@ -34,6 +34,28 @@ impl Config {
                     source: given.source.to_string(),
                 };
                 local.insert((*name).to_owned(), setting);
+            }
+        }
+
+        // Both are overridden, so that a declared channel never gets credentials that were stored for another.
+        if let Some(given) = self.given.get(NOTIFICATIONS) {
+            for (name, value, empty) in [
+                (
+                    catalog::NOTIFICATION_CHANNELS,
+                    self.channels.channels_setting(),
+                    "[]",
+                ),
+                (
+                    catalog::NOTIFICATION_SECRETS,
+                    self.channels.secrets_setting(),
+                    "{}",
+                ),
+            ] {
+                let setting = LocalSetting {
+                    value: value.unwrap_or_else(|| empty.to_owned()),
+                    source: given.source.to_string(),
+                };
+                local.insert(name.to_owned(), setting);
             }
         }
 

@@ -3,6 +3,7 @@
 use kvorum_settings::{Reload, SettingDefinition, host_settings};
 
 use super::settings::Config;
+use super::sources::{APPLICATIONS, NOTIFICATIONS};
 
 impl Config {
     /// Returns the names of settings that differ in `new` and take effect only after a restart.
@@ -16,13 +17,21 @@ impl Config {
     /// Copies the values from `new` that do not need a restart.
     pub(crate) fn apply_reloaded(&mut self, new: &Self) {
         self.logging.level = new.logging.level;
-        for option in host_settings() {
-            if option.reload != Reload::Never && self.can_apply(new, option) {
-                match new.given.get(option.name) {
-                    Some(given) => self.given.insert(option.name, given.clone()),
-                    None => self.given.remove(option.name),
-                };
-            }
+        self.formation.clone_from(&new.formation);
+        self.applications.clone_from(&new.applications);
+        self.channels.clone_from(&new.channels);
+
+        let reloaded = host_settings()
+            .filter(|option| option.reload != Reload::Never && self.can_apply(new, option));
+        let names: Vec<_> = reloaded
+            .map(|option| option.name)
+            .chain([APPLICATIONS, NOTIFICATIONS])
+            .collect();
+        for name in names {
+            match new.given.get(name) {
+                Some(given) => self.given.insert(name, given.clone()),
+                None => self.given.remove(name),
+            };
         }
     }
 

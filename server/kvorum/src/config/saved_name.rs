@@ -4,6 +4,7 @@ use std::path::Path;
 
 use kvorum_settings::{self as catalog, DATA_DIR_DEFAULT};
 
+use super::parser::split;
 use super::sources::{ConfigSource, MergedConfig, RawValue};
 use crate::data_dir::files::MEMBER;
 
@@ -11,7 +12,7 @@ use crate::data_dir::files::MEMBER;
 const ETCD_DEFAULT: &str = "default";
 
 /// Adds the name if it is unset.
-pub(super) fn add(merged: &mut MergedConfig) {
+pub(super) fn add(merged: &mut MergedConfig, is_etcd: bool) {
     if merged.contains_key(catalog::NAME) {
         return;
     }
@@ -21,18 +22,30 @@ pub(super) fn add(merged: &mut MergedConfig) {
     let file = Path::new(data_dir).join(MEMBER);
     let (value, source) = match saved(&file) {
         Some(name) => (name, ConfigSource::Saved(file)),
+        None if is_etcd && merged.contains_key(catalog::INITIAL_CLUSTER) => {
+            (ETCD_DEFAULT.to_owned(), ConfigSource::Default)
+        }
         None => {
-            let has_initial_cluster = merged.contains_key(catalog::INITIAL_CLUSTER);
-            (default_name(has_initial_cluster), ConfigSource::Default)
+            let initial_cluster = merged
+                .get(catalog::INITIAL_CLUSTER)
+                .map(|given| given.value.as_str());
+            (default_name(initial_cluster), ConfigSource::Default)
         }
     };
     merged.insert(catalog::NAME, RawValue { value, source });
 }
 
-/// Returns the default name of a new member. With `--initial-cluster`, the name must match an entry in that list, so
-/// etcd's default applies instead of the host name.
-pub(crate) fn default_name(has_initial_cluster: bool) -> String {
-    let host_name = host_name().filter(|_| !has_initial_cluster);
+/// Returns the default name of a new member: the host name, unless `initial_cluster` lists etcd's default in its place.
+pub(crate) fn default_name(initial_cluster: Option<&str>) -> String {
+    let is_listed = |name: &str| {
+        let mut entries = split(initial_cluster.unwrap_or_default());
+        entries.any(|entry| {
+            entry
+                .split_once('=')
+                .is_some_and(|(listed, _)| listed.trim() == name)
+        })
+    };
+    let host_name = host_name().filter(|name| is_listed(name) || !is_listed(ETCD_DEFAULT));
     host_name.unwrap_or_else(|| ETCD_DEFAULT.to_owned())
 }
 
@@ -79,6 +92,13 @@ mod tests {
         let first = (catalog::INITIAL_CLUSTER, "default=https://127.0.0.1:2380");
         let listen = (catalog::LISTEN_PEER_URLS, "https://127.0.0.1:2380");
         assert_eq!(read(&[first, listen]), ETCD_DEFAULT);
+
+        let own = read(&[]);
+        let first = (
+            catalog::INITIAL_CLUSTER,
+            &*format!("{own}=https://127.0.0.1:2380"),
+        );
+        assert_eq!(read(&[first, listen]), own);
 
         fs::write(dir.join(MEMBER), r#"{"name":"edge-7"}"#).expect("write");
         assert_eq!(read(&[]), "edge-7");

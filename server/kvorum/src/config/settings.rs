@@ -4,9 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_admin::DeclaredApplication;
 use kvorum_console::Login;
+use kvorum_core::formation::HostList;
 use kvorum_member::CompactionPolicy;
 use kvorum_member::auth_tokens::AuthOptions;
+use kvorum_member::peer::FormationOptions;
+use kvorum_notify::Channels;
 use kvorum_pki::acme::AcmeOptions;
 use kvorum_pki::tls::TlsPolicy;
 use kvorum_settings as catalog;
@@ -25,7 +29,7 @@ use super::sources::MergedConfig;
 use super::traces::{self, TraceConfig};
 use super::url::{ClientAddress, ListenUrl, ListenUrls, Scheme};
 use super::user_dir::is_writable;
-use super::{auth, compaction, http_access, logging, units};
+use super::{auth, compaction, declared, formation, http_access, logging, units};
 use crate::config::certificates::ca::{self, CaConfig};
 use crate::config::certificates::{acme, plaintext, tls, tls_policy};
 use crate::data_dir::etcd::EtcdDir;
@@ -38,6 +42,11 @@ pub(crate) struct Config {
     pub(crate) data_dir: PathBuf,
     pub(crate) name: String,
     pub(crate) cluster: ClusterSettings,
+    /// The hosts that form the cluster by themselves.
+    pub(crate) formation: Option<Arc<FormationOptions>>,
+    pub(crate) applications: Vec<DeclaredApplication>,
+    /// Notification channels of the configuration file.
+    pub(super) channels: Channels,
     /// True if the member starts as an arbiter. Not a setting: see [`Config::make_arbiter`].
     pub(crate) is_arbiter: bool,
     /// Address of the member, if it is defined by `advertise` alone.
@@ -132,6 +141,22 @@ pub(super) fn check(mut parser: ConfigParser) -> Result<Config, Vec<ConfigError>
 }
 
 impl Config {
+    /// Returns the hosts of `members`, if this host is one of them.
+    pub(crate) fn listed_hosts(&self) -> Option<&HostList> {
+        let hosts = self.formation.as_ref().map(|options| &options.hosts);
+        hosts.filter(|hosts| hosts.get(&self.name).is_some())
+    }
+
+    pub(crate) fn bootstrap_secret_file(&self) -> Option<PathBuf> {
+        let given = self.given.get(catalog::BOOTSTRAP_SECRET_FILE);
+        given.map(|given| PathBuf::from(&given.value))
+    }
+
+    /// Returns `true` if `other` has the same values, and the same bootstrap secret.
+    pub(crate) fn has_same_values(&self, other: &Self) -> bool {
+        self.given == other.given && self.formation == other.formation
+    }
+
     /// Turns off what an arbiter does not do: serving clients and the console, and taking backups.
     pub(crate) fn make_arbiter(&mut self) {
         self.is_arbiter = true;
@@ -147,6 +172,9 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
     let data_dir = data_dir(parser);
     let name = parser.name(catalog::NAME);
     let cluster = cluster::read(parser);
+    let formation = formation::read(parser);
+    let applications = declared::applications(parser, data_dir.as_deref());
+    let channels = declared::channels(parser);
     let advertised = AdvertiseAddress::read(parser, saved_address::is_translated(parser));
     let advertise = advertised
         .as_ref()
@@ -209,6 +237,9 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         data_dir: data_dir?,
         name: name?,
         cluster: cluster?,
+        formation,
+        applications,
+        channels,
         is_arbiter: false,
         advertise,
         listen,

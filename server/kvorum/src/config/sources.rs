@@ -47,6 +47,10 @@ pub(crate) struct RawValue {
     pub(crate) source: ConfigSource,
 }
 
+/// Tables of the configuration file. Their raw value is JSON.
+pub(super) const APPLICATIONS: &str = "applications";
+pub(super) const NOTIFICATIONS: &str = "notifications";
+
 /// Values of all sources, one per setting.
 pub(crate) type MergedConfig = BTreeMap<&'static str, RawValue>;
 
@@ -194,8 +198,21 @@ impl Collected {
     }
 
     fn add_file_key(&mut self, name: &str, value: &DeValue<'_>, source: ConfigSource) {
+        if let Some(table) = [APPLICATIONS, NOTIFICATIONS]
+            .into_iter()
+            .find(|table| *table == name)
+        {
+            let value = json_of(value).to_string();
+            return self.add(table, RawValue { value, source });
+        }
+
         let Some(key) = catalog::host_setting(name) else {
-            let hint = did_you_mean(name, host_settings().map(|key| key.name));
+            let hint = did_you_mean(
+                name,
+                host_settings()
+                    .map(|key| key.name)
+                    .chain([APPLICATIONS, NOTIFICATIONS]),
+            );
             self.problems.push(ConfigError::new(format!(
                 "unknown key {} ({source}){hint}",
                 quote_value(name)
@@ -268,6 +285,25 @@ fn text_of(value: &DeValue<'_>) -> Option<String> {
             texts.map(|texts| texts.join(","))
         }
         _ => None,
+    }
+}
+
+/// Converts a value for serde. Types that no table uses become a float, which every field rejects.
+fn json_of(value: &DeValue<'_>) -> serde_json::Value {
+    match value {
+        DeValue::String(text) => text.as_ref().into(),
+        DeValue::Boolean(value) => (*value).into(),
+        DeValue::Integer(number) => {
+            i64::from_str_radix(number.as_str(), number.radix()).map_or(0.0.into(), Into::into)
+        }
+        DeValue::Array(items) => items.iter().map(|item| json_of(item.get_ref())).collect(),
+        DeValue::Table(table) => {
+            let fields = table.iter();
+            fields
+                .map(|(name, value)| (name.get_ref().to_string(), json_of(value.get_ref())))
+                .collect()
+        }
+        DeValue::Float(_) | DeValue::Datetime(_) => 0.0.into(),
     }
 }
 

@@ -8,5 +8,6 @@ pub(crate) mod memory_limits;
 pub(crate) mod network;
 pub(crate) mod port_user;
 pub(crate) mod process;
+pub(crate) mod signals;
 pub(crate) mod sudo;
 pub(crate) mod systemd;

@@ -22,12 +22,12 @@ use super::options::{CaOptions, CertUse, ROOT_USER};
 use super::pki_dir::PkiDir;
 use super::renewal::{ClusterView, MemberCerts, RenewalContext, is_of_issuer};
 use super::rotation::Leader;
-use super::{join_server, managed};
+use super::{formation, join_server, managed};
 use crate::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError, der, key_digest};
 use crate::handle::MemberHandle;
 use crate::inspect::notices::NoticeKind;
 use crate::metric_families::gauges;
-use crate::peer::IncomingJoin;
+use crate::peer::HostRequest;
 
 /// Maximum number of queued join requests.
 const JOIN_QUEUE_LEN: usize = 16;
@@ -112,11 +112,7 @@ impl CertificateManager {
         running.map(drop)
     }
 
-    async fn run_loop(
-        mut self,
-        handle: MemberHandle,
-        mut join_requests: mpsc::Receiver<IncomingJoin>,
-    ) {
+    async fn run_loop(mut self, handle: MemberHandle, join_requests: mpsc::Receiver<HostRequest>) {
         let expiry = gauges(
             handle.registry(),
             "kvorum_certificate_expiry_seconds",
@@ -135,6 +131,8 @@ impl CertificateManager {
             self.files.clone(),
             self.keys.clone(),
         ));
+        // Separate from the loop below, in which each reconciliation waits for a quorum.
+        tokio::spawn(serve_hosts(handle.clone(), join_requests));
 
         let mut member_task = tokio::spawn(handle.run());
         let mut changes = handle.shared.ca_state.subscribe();
@@ -156,9 +154,6 @@ impl CertificateManager {
             tokio::select! {
                 // Completes when the member stops.
                 _ = &mut member_task => return,
-                Some(join) = join_requests.recv() => {
-                    tokio::spawn(join_server::handle_join(handle.clone(), join));
-                }
                 changed = changes.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
             }
@@ -346,6 +341,11 @@ impl CertificateManager {
 
         let ca_state = view.ca_state;
         let chain = &self.certs.node().chain;
+        let secret_id = self
+            .listeners
+            .peer
+            .formation()
+            .map(|options| options.secret.id.to_vec());
         let status = MemberCaStatus {
             member_id: self.options.member_id.0,
             bundle_version: ca_state.bundle_version(),
@@ -356,6 +356,7 @@ impl CertificateManager {
             key_sha256: key_digest(chain),
             public_key: self.keys.public_key(),
             member_name: view.member_name.to_owned(),
+            bootstrap_secret_id: secret_id.unwrap_or_default().into(),
         };
         let is_new = ca_state.member_statuses.get(&self.options.member_id) != Some(&status);
 
@@ -388,6 +389,17 @@ impl CertificateManager {
             ..CertificateEntry::default()
         };
         Some(record_op(chain, entry))
+    }
+}
+
+/// Responds to hosts that are not members.
+async fn serve_hosts(handle: MemberHandle, mut requests: mpsc::Receiver<HostRequest>) {
+    while let Some(request) = requests.recv().await {
+        let handle = handle.clone();
+        match request {
+            HostRequest::Join(request) => tokio::spawn(join_server::handle_join(handle, request)),
+            HostRequest::Formation(request) => tokio::spawn(formation::respond(handle, request)),
+        };
     }
 }
 

@@ -1,7 +1,7 @@
 //! Client side of joining. The joining host has a join token and trusts only the root that the token pins. The result
 //! is either a data directory for a new member or a client certificate.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -119,16 +119,46 @@ fn invalid_response(error: PkiError) -> JoinError {
 /// Joins a cluster and writes the data directory of a member that has not started yet. With the same token and
 /// directory, a retry continues an interrupted attempt. Blocks.
 pub fn join(token: &JoinToken, options: &JoinOptions) -> Result<JoinedMember, JoinError> {
-    let mut data_dir = DataDir::open(&options.data_dir)?;
-    if let Some(known) = data_dir.identity() {
-        return Err(local_error(format!(
-            "{} already contains member {:x}: joining requires an empty data directory",
-            options.data_dir.display(),
-            known.member_id.0
-        )));
-    }
-
+    let data_dir = open_empty(&options.data_dir)?;
     let (files, accepted) = get_certificate(token, options, None)?;
+    write_identity(data_dir, &files, accepted)
+}
+
+/// Like [`join`], for a host whose `key` the cluster has already accepted.
+pub(super) fn install(
+    data_dir: &Path,
+    key: KeyPair,
+    accepted: JoinAccepted,
+) -> Result<JoinedMember, JoinError> {
+    let domain = accepted.domain[..].try_into().map(TrustDomain);
+    let domain = domain.map_err(|_| JoinError::InvalidResponse("invalid trust domain".into()))?;
+    let locked = open_empty(data_dir)?;
+    let files = PkiDir::create(&data_dir.join(PKI))?;
+
+    // Marks the other files as incomplete.
+    files.write(JOINING_KEY, key.to_pem().as_bytes())?;
+    files.create_member_key()?;
+    write_certificates(&files, &domain, key, &accepted)?;
+    write_identity(locked, &files, accepted)
+}
+
+fn open_empty(path: &Path) -> Result<DataDir, JoinError> {
+    let data_dir = DataDir::open(path)?;
+    match data_dir.identity() {
+        Some(known) => Err(local_error(format!(
+            "{} already contains member {:x}: joining requires an empty data directory",
+            path.display(),
+            known.member_id.0
+        ))),
+        None => Ok(data_dir),
+    }
+}
+
+fn write_identity(
+    mut data_dir: DataDir,
+    files: &PkiDir,
+    accepted: JoinAccepted,
+) -> Result<JoinedMember, JoinError> {
     let identity = StoredIdentity {
         cluster_id: ClusterId(accepted.cluster_id),
         member_id: MemberId(accepted.member_id),
@@ -137,7 +167,7 @@ pub fn join(token: &JoinToken, options: &JoinOptions) -> Result<JoinedMember, Jo
         members: accepted.members.iter().map(known_member).collect(),
     };
 
-    crate::cluster::arbiter::set_marked(&options.data_dir, accepted.is_arbiter)
+    crate::cluster::arbiter::set_marked(data_dir.path(), accepted.is_arbiter)
         .map_err(|error| local_error(format!("failed to save the member's role: {error}")))?;
 
     // Written last, because the identity file marks the data directory as initialized.
@@ -196,15 +226,23 @@ fn get_certificate(
         }
     }
 
-    let bundle = received(key, &accepted.chain_der).map_err(invalid_response)?;
-    let roots: Vec<_> = accepted.bundle_der.iter().map(der).collect();
-
     // The member gets the cluster key once it has reported this key. One that rejoins may be the only holder.
     if own.is_none() || files.keys(CertificateLifetimes::default()).is_err() {
         files.create_member_key()?;
     }
-    files.write_member(&domain, &roots, &[(on_disk::MEMBER_PEM, bundle)])?;
+    write_certificates(&files, &domain, key, &accepted)?;
     Ok((files, accepted))
+}
+
+fn write_certificates(
+    files: &PkiDir,
+    domain: &TrustDomain,
+    key: KeyPair,
+    accepted: &JoinAccepted,
+) -> Result<(), JoinError> {
+    let bundle = received(key, &accepted.chain_der).map_err(invalid_response)?;
+    let roots: Vec<_> = accepted.bundle_der.iter().map(der).collect();
+    Ok(files.write_member(domain, &roots, &[(on_disk::MEMBER_PEM, bundle)])?)
 }
 
 /// Loads the key of an earlier attempt or generates one. The key is persisted before the first request, because a token

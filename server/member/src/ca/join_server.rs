@@ -32,12 +32,12 @@ const NAME_BYTES_MAX: usize = 256;
 /// Maximum number of peer URLs of a member.
 const URLS_MAX: usize = 16;
 
-fn rejected(reason: JoinErrorCode, text: String) -> CaRequestError {
+pub(super) fn rejected(reason: JoinErrorCode, text: String) -> CaRequestError {
     CaRequestError::Join(reason, text)
 }
 
 /// Maps an error to the code that tells the joining host how to react.
-fn reason(error: &CaRequestError) -> JoinErrorCode {
+pub(super) fn reason(error: &CaRequestError) -> JoinErrorCode {
     match error {
         CaRequestError::Join(reason, _) => *reason,
         CaRequestError::Rejected(Error::Ca(CaError::TokenUnknown)) => JoinErrorCode::TokenUnknown,
@@ -258,9 +258,7 @@ async fn join(
     }
 
     let key_sha256 = csr::key_sha256(&request.csr_der)?;
-    // The ID is derived from the key, so a retry gets the same one. ID 0 means "no member".
-    let id = Sha256::new_with_prefix(b"kvorum member ").chain_update(key_sha256);
-    let id = MemberId(u64_prefix(&id.finalize()).max(1));
+    let id = new_member_id(&key_sha256);
     if member_role(token).is_some() {
         check_name(&handle.members(), token, &request.name, id)?;
     }
@@ -293,6 +291,28 @@ async fn join(
             )
             .await
         }
+    }
+}
+
+/// Derives the ID of a joining member from its key, so that a retry gets the same one.
+pub(super) fn new_member_id(key_sha256: &[u8]) -> MemberId {
+    let digest = Sha256::new_with_prefix(b"kvorum member ").chain_update(key_sha256);
+    // ID 0 means "no member".
+    MemberId(u64_prefix(&digest.finalize()).max(1))
+}
+
+/// Returns the part of a response that describes the cluster.
+pub(super) fn accepted_by(handle: &MemberHandle) -> JoinAccepted {
+    let ca_state = handle.ca().state();
+    JoinAccepted {
+        bundle_der: ca_state
+            .roots
+            .values()
+            .map(|root| root.der.clone())
+            .collect(),
+        domain: ca_state.trust_domain().clone(),
+        cluster_id: handle.identity().cluster_id.0,
+        ..JoinAccepted::default()
     }
 }
 
@@ -503,15 +523,8 @@ async fn sign(
     let ca_state = handle.ca().state();
     let csr_der = &request.csr_der;
     let accepted = JoinAccepted {
-        bundle_der: ca_state
-            .roots
-            .values()
-            .map(|root| root.der.clone())
-            .collect(),
-        domain: keys.domain.0.to_vec().into(),
-        cluster_id: handle.identity().cluster_id.0,
         name: token.name.clone(),
-        ..JoinAccepted::default()
+        ..accepted_by(handle)
     };
 
     let kind = match token.role() {

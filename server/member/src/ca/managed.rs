@@ -50,11 +50,17 @@ impl Managed {
 
     /// Saves the settings, replacing any for the same directory and user.
     pub(super) fn save(&self, files: &PkiDir) -> Result<(), MemberCertError> {
+        files.write(&self.file_name(), &self.0.encode_to_vec())
+    }
+
+    /// Ends the renewals for this directory and user.
+    pub(super) fn forget(&self, files: &PkiDir) -> Result<(), MemberCertError> {
+        files.remove(&self.file_name())
+    }
+
+    fn file_name(&self) -> String {
         let digest = Sha256::digest(format!("{}/{}", self.0.dir, self.0.user));
-        files.write(
-            &format!("{PREFIX}{:016x}", u64_prefix(&digest)),
-            &self.0.encode_to_vec(),
-        )
+        format!("{PREFIX}{:016x}", u64_prefix(&digest))
     }
 
     /// Writes a public file if its content has changed.

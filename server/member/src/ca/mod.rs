@@ -11,6 +11,8 @@
 mod admin;
 mod certificate_manager;
 mod client_auth;
+mod declared;
+mod formation;
 mod issue;
 mod join;
 mod join_server;
@@ -32,6 +34,7 @@ pub use crate::ca_key_store::{CaRequestError, CertificateLifetimes, MemberCertEr
 pub use admin::CaChange;
 pub use certificate_manager::CertificateManager;
 pub use client_auth::{ClientCertAuthenticator, ClientCertError, VerifiedClient};
+pub use formation::{FormationProgress, WaitingHost};
 pub use join::{JoinError, JoinOptions, JoinedMember, enroll, join, rejoin, renew};
 /// Describes why a handshake failed and what to do.
 pub use kvorum_pki::tls::describe_io_error as explain_tls;

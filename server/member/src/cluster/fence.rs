@@ -23,7 +23,7 @@ pub(crate) fn set(id: u64, options: &MemberOptions, reason: &str) -> String {
     let text = format!(
         "{reason}. This member is fenced: it must not continue under the same ID. Keep this directory: it may hold \
          the only copy of some writes. If it is a copy, and the original is running or can be put back, use only the original. Otherwise check \
-         that the other members have your data, run {rejoin}. To keep this member's data as a separate cluster \
+         that the other members have your data, {rejoin}. To keep this member's data as a separate cluster \
          instead, run `kvorum recover --force-single --sole-survivor --data-dir {}`",
         shell_quote(&dir.display().to_string())
     );
@@ -37,11 +37,11 @@ pub(crate) fn set(id: u64, options: &MemberOptions, reason: &str) -> String {
 /// Returns the commands that replace a member, for a sentence about the other members.
 fn rejoin_steps(id: u64, options: &MemberOptions) -> String {
     if options.data_dir.join("pki").exists() {
-        return join_again(&format!("{id:x}"), &options.data_dir);
+        return join_again(&format!("{id:x}"), options);
     }
 
     format!(
-        "`kvorum member replace {id:x} --name {} --peer-urls {}` on one of them, move this directory aside, and start \
+        "run `kvorum member replace {id:x} --name {} --peer-urls {}` on one of them, move this directory aside, and start \
          with --initial-cluster-state existing",
         shell_quote(&options.name),
         shell_quote(&options.peer_urls.join(","))
@@ -49,14 +49,19 @@ fn rejoin_steps(id: u64, options: &MemberOptions) -> String {
 }
 
 /// Like [`rejoin_steps`], for a member of a cluster with its own CA that is known by its name or ID.
-pub(crate) fn join_again(member: &str, data_dir: &Path) -> String {
-    let role = if arbiter::is_marked(data_dir) {
+pub(crate) fn join_again(member: &str, options: &MemberOptions) -> String {
+    if options.listed_hosts.is_some() {
+        return "move this directory aside, and start kvorum again, which then joins by itself"
+            .to_owned();
+    }
+
+    let role = if arbiter::is_marked(&options.data_dir) {
         " --role arbiter"
     } else {
         ""
     };
     format!(
-        "`kvorum member remove {}` and `kvorum token create{role}` on one of them, move this directory aside, and run \
+        "run `kvorum member remove {}` and `kvorum token create{role}` on one of them, move this directory aside, and run \
          the printed command here",
         shell_quote(member)
     )

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kvorum_core::backend::{FlushMetadata, MetadataWrite, RecoveredState};
+use kvorum_core::formation::HostList;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::raft_node::encode_conf_state;
 use kvorum_core::replica::META_CONF_STATE;
@@ -57,13 +58,19 @@ pub(crate) fn mark_bootstrapped(dir: &mut DataDir) -> Result<StoredIdentity, Sta
 }
 
 /// Writes the first state of a new cluster, which consists of its member list.
-pub(crate) fn write(dir: &DataDir, state: &StateStore) -> Result<(), StorageError> {
+pub(crate) fn write(
+    dir: &DataDir,
+    state: &StateStore,
+    options: &MemberOptions,
+) -> Result<(), StorageError> {
     let members = dir.identity().map_or(&[][..], |stored| &stored.members);
     let mut ids: Vec<u64> = members.iter().map(|m| m.id.0).collect();
     ids.sort_unstable();
     let voters = encode_conf_state(&ids);
     let mut writes = vec![MetadataWrite::MetaPut(META_CONF_STATE.into(), voters)];
-    writes.extend(ClusterMembership::initial(members.iter().map(member_of)).to_metadata_writes());
+    let founders = options.listed_hosts.as_ref().map_or(1, HostList::majority);
+    let members = ClusterMembership::initial(members.iter().map(member_of)).with_founders(founders);
+    writes.extend(members.to_metadata_writes());
 
     let metadata = FlushMetadata {
         applied: INITIAL_POSITION.0,

@@ -80,6 +80,12 @@ impl MemberHandle {
 }
 
 impl ClusterHandle<'_> {
+    /// Returns the number of voters that a new cluster must still reach before it serves clients.
+    #[must_use]
+    pub fn awaited_founders(self) -> Option<u8> {
+        self.handle.shared.view.read().awaited_founders
+    }
+
     /// Adds a voter or a learner.
     ///
     /// # Errors
@@ -340,7 +346,10 @@ impl ClusterHandle<'_> {
         self.request_change(change).await
     }
 
-    async fn request_change(self, change: MemberChange) -> Result<Vec<pb::Member>, Error> {
+    pub(crate) async fn request_change(
+        self,
+        change: MemberChange,
+    ) -> Result<Vec<pb::Member>, Error> {
         let change = |id: kvorum_core::RequestId| {
             let request_id = id.0;
             ReplicaRequest::ChangeMembership(MemberChange {

@@ -23,6 +23,8 @@ pub enum NoticeKind {
     ManagedCertificates,
     /// Client certificates in use expire soon.
     ClientCertificates,
+    /// An application of the configuration file cannot be set up.
+    DeclaredApplications,
 }
 
 impl NoticeKind {
@@ -38,6 +40,7 @@ impl NoticeKind {
             Self::Clock => "Wrong clock",
             Self::ManagedCertificates => "Renewal failed",
             Self::ClientCertificates => "Certificate expires",
+            Self::DeclaredApplications => "Application not set up",
         }
     }
 }

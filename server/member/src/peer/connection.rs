@@ -12,11 +12,14 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
-use kvorum_proto::kvorumpb::{HandshakeRejection, JoinRequest, JoinResponse};
+use kvorum_proto::kvorumpb::{
+    FormationRequest, FormationResponse, HandshakeRejection, JoinRequest, JoinResponse,
+};
 use prost::Message as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::body::Body;
@@ -28,7 +31,7 @@ use tower::util::BoxService;
 use super::codec::MESSAGE_BYTES_MAX;
 use super::error::{TransportError, describe};
 use super::generated::peer_transport_client::PeerTransportClient;
-use super::tls::{PresentedCertificate, describe_dial_error};
+use super::tls::{PresentedCertificate, describe_dial_error, formation_error};
 use super::transport_state::{RemotePeer, TransportState};
 
 /// HTTP/2 ping interval on an idle connection.
@@ -129,6 +132,27 @@ pub async fn send_join_request(
 
     let (mut client, _connection) = start_http(Box::new(stream)).await?;
     Ok(client.join(request).await?.into_inner())
+}
+
+/// Sends a request to a host that proves to have the same bootstrap secret.
+pub(super) async fn send_formation_request(
+    state: &TransportState,
+    url: &str,
+    request: FormationRequest,
+) -> Result<FormationResponse, TransportError> {
+    let options = state.tls.formation().ok_or(TransportError::NoSecret)?;
+    let url = PeerUrl::parse(url).map_err(|_| TransportError::InvalidUrl)?;
+    let socket = dial(state, &url).await?;
+
+    // The secret identifies the peer, so no server name is sent.
+    let connector = TlsConnector::from(options.secret.client.clone());
+    let connecting = connector.connect(std::net::Ipv4Addr::UNSPECIFIED.into(), socket);
+    let stream = timeout(state.handshake_timeout(), connecting).await;
+    let stream = stream.map_err(|_| TransportError::HandshakeTimeout)?;
+    let stream = stream.map_err(|error| formation_error(&error))?;
+
+    let (mut client, _connection) = start_http(Box::new(stream)).await?;
+    Ok(client.formation(request).await?.into_inner())
 }
 
 async fn connect(

@@ -21,6 +21,12 @@ pub enum TransportError {
     Connection(String),
     #[error("another process is connected with this member's ID")]
     Duplicate,
+    #[error("its bootstrap secret differs from this host's; copy the same file to both")]
+    DifferentSecret,
+    #[error(
+        "it has a bootstrap secret, but this member has no members and bootstrap-secret-file settings"
+    )]
+    NoSecret,
     #[error("invalid peer URL")]
     InvalidUrl,
     #[error("timed out")]

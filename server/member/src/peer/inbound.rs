@@ -14,8 +14,9 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kvorum_core::MemberId;
 use kvorum_proto::kvorumpb::{
-    HandshakeRejection as Reason, HandshakeRequest, JoinRequest, JoinResponse, PeerMessage,
-    PeerPong, PeerRequest, PeerResponse, SnapshotPart, SnapshotProgress,
+    FormationRequest, FormationResponse, HandshakeRejection as Reason, HandshakeRequest,
+    JoinRequest, JoinResponse, PeerMessage, PeerPong, PeerRequest, PeerResponse, SnapshotPart,
+    SnapshotProgress,
 };
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -298,13 +299,13 @@ impl PeerService {
 
     /// Returns `true` if the connection can only be used for the join protocol.
     fn is_join_only(&self) -> bool {
-        matches!(self.caller, Caller::Joining(_))
+        !matches!(self.caller, Caller::Member(_))
     }
 
     fn certificate(&self) -> Option<&PresentedCertificate> {
         match &self.caller {
             Caller::Member(certificate) => certificate.as_ref(),
-            Caller::Joining(_) => None,
+            Caller::Joining(_) | Caller::Listed(_) => None,
         }
     }
 
@@ -539,10 +540,27 @@ impl PeerTransport for PeerService {
             is_client_port: self.is_client_port,
             certificate: match &self.caller {
                 Caller::Joining(certificate) => certificate.clone(),
-                Caller::Member(_) => None,
+                Caller::Member(_) | Caller::Listed(_) => None,
             },
         };
         let response = rpc::handle_join(&self.state, request.into_inner(), origin);
+        response.await.map(Response::new)
+    }
+
+    async fn formation(
+        &self,
+        request: Request<FormationRequest>,
+    ) -> Result<Response<FormationResponse>, Status> {
+        let (Caller::Listed(options), Ok(())) =
+            (&self.caller, self.accept((MemberId(0), CallKind::Join)))
+        else {
+            return Err(Status::permission_denied(
+                "this call requires the bootstrap secret",
+            ));
+        };
+
+        let request = request.into_inner();
+        let response = rpc::handle_formation(&self.state, request, self.remote, options.clone());
         response.await.map(Response::new)
     }
 }

@@ -56,7 +56,8 @@ use kvorum_core::MemberId;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    PeerMessage, PeerRequest, RaftMessage, peer_response::Response as ResponseBody,
+    FormationRequest, PeerMessage, PeerRequest, RaftMessage,
+    formation_response::Result as FormationResult, peer_response::Response as ResponseBody,
 };
 use prometheus::Registry;
 use tokio::net::TcpStream;
@@ -71,12 +72,12 @@ pub use error::TransportError;
 pub use handshake::{PeerIdentity, own_build};
 use history_feed::HistoryFeed;
 pub use kvorum_pki::tls::{CertificateFileError, CertificateFiles};
-pub(crate) use rpc::IncomingJoin;
+pub(crate) use rpc::{HostRequest, IncomingFormation, IncomingJoin};
 pub use rpc::{IncomingRequest, PeerRequestError};
 use runtime_thread::RuntimeThread;
 use send_queue::SendQueue;
 pub use snapshot::{SnapshotChunks, SnapshotSink, SnapshotStaging, Staged};
-pub use tls::PeerTls;
+pub use tls::{FormationOptions, PeerTls};
 pub(crate) use tls::{PeerTlsConfig, TrustedPeers};
 use transport_state::TransportState;
 pub use transport_state::{LocalMember, LogProgress, PeerStatus};
@@ -262,9 +263,24 @@ impl Peers {
     }
 
     /// Starts accepting join requests.
-    pub(crate) fn serve_joins(&self, joins: mpsc::Sender<IncomingJoin>) {
+    pub(crate) fn serve_joins(&self, joins: mpsc::Sender<HostRequest>) {
         // Set once, as a member has one certificate manager.
         let _set = self.state.joins.set(joins);
+    }
+
+    /// Returns the listed hosts and their secret.
+    pub(crate) fn formation(&self) -> Option<Arc<FormationOptions>> {
+        self.state.tls.formation()
+    }
+
+    /// Sends a request to the listed host at `url`, from the current runtime. Only the handshake has a timeout.
+    pub(crate) async fn request_formation(
+        &self,
+        url: &str,
+        request: FormationRequest,
+    ) -> Result<FormationResult, TransportError> {
+        let response = connection::send_formation_request(&self.state, url, request).await?;
+        response.result.ok_or(TransportError::EmptyResponse)
     }
 
     /// Takes over a client port connection if it negotiates the join protocol; otherwise returns it.

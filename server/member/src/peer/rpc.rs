@@ -2,12 +2,14 @@
 //! operations.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
 use kvorum_proto::kvorumpb::{
-    HandshakeRejection, JoinRequest, JoinResponse, PeerRequest, PeerResponse,
+    FormationRequest, FormationResponse, HandshakeRejection, JoinRequest, JoinResponse,
+    PeerRequest, PeerResponse, formation_response::Result as FormationResult,
     join_response::Result as JoinResult, peer_response::Response as ResponseBody,
 };
 use tokio::sync::oneshot;
@@ -17,6 +19,7 @@ use tonic::Status;
 use super::connection::{PeerClient, call, rejection};
 use super::error::TransportError;
 use super::outbound::jittered;
+use super::tls::FormationOptions;
 use super::transport_state::TransportState;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -89,6 +92,29 @@ impl IncomingJoin {
     }
 }
 
+/// Request received from a host with the bootstrap secret. Dropping it rejects the request.
+pub(crate) struct IncomingFormation {
+    pub(crate) request: FormationRequest,
+    pub(crate) from: SocketAddr,
+    /// Options whose secret the sender has proven.
+    pub(crate) options: Arc<FormationOptions>,
+    responder: oneshot::Sender<FormationResponse>,
+}
+
+impl IncomingFormation {
+    pub(crate) fn respond(self, result: FormationResult) {
+        let result = Some(result);
+        // If the host has disconnected, it will retry.
+        let _ = self.responder.send(FormationResponse { result });
+    }
+}
+
+/// Request of a host that is not a member.
+pub(crate) enum HostRequest {
+    Join(IncomingJoin),
+    Formation(IncomingFormation),
+}
+
 /// Passes a request to the member and waits for its response.
 pub(crate) async fn handle_request(
     state: &TransportState,
@@ -124,14 +150,42 @@ pub(crate) async fn handle_join(
     request: JoinRequest,
     from: JoinOrigin,
 ) -> Result<JoinResponse, Status> {
+    forward(state, |responder| {
+        HostRequest::Join(IncomingJoin {
+            request,
+            from,
+            responder,
+        })
+    })
+    .await
+}
+
+/// Like [`handle_join`], for a host that has proven the secret of `options`.
+pub(crate) async fn handle_formation(
+    state: &TransportState,
+    request: FormationRequest,
+    from: SocketAddr,
+    options: Arc<FormationOptions>,
+) -> Result<FormationResponse, Status> {
+    forward(state, |responder| {
+        HostRequest::Formation(IncomingFormation {
+            request,
+            from,
+            options,
+            responder,
+        })
+    })
+    .await
+}
+
+async fn forward<R>(
+    state: &TransportState,
+    request: impl FnOnce(oneshot::Sender<R>) -> HostRequest,
+) -> Result<R, Status> {
     let joins = state.joins.get();
     let joins = joins.ok_or_else(|| Status::unavailable("the member is still starting"))?;
     let (responder, receiver) = oneshot::channel();
-    let incoming = IncomingJoin {
-        request,
-        from,
-        responder,
-    };
+    let incoming = request(responder);
 
     // Waiting for queue space is bounded, because the number of join connections is limited.
     let exchange = async {

@@ -9,8 +9,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use kvorum_core::MemberId;
+use kvorum_core::formation::HostList;
 use kvorum_pki::tls::{
-    CertificateFileError, CertificateFiles, PeerAlpn, PeerCheck, describe_io_error,
+    BootstrapSecret, CertificateFileError, CertificateFiles, PeerAlpn, PeerCheck, describe_io_error,
 };
 use kvorum_pki::{CertificatePurpose, IdentityKind, TrustStore};
 use parking_lot::Mutex;
@@ -28,6 +29,14 @@ use crate::clocks::monotonic::system_unix_ms;
 pub struct PeerTls {
     config: Arc<watch::Sender<Option<Arc<PeerTlsConfig>>>>,
     latest: Arc<Mutex<LatestSerials>>,
+    formation: Arc<Mutex<Option<Arc<FormationOptions>>>>,
+}
+
+/// The hosts that may join without a token, and the secret with which they authenticate.
+#[derive(Debug, PartialEq)]
+pub struct FormationOptions {
+    pub hosts: HostList,
+    pub secret: BootstrapSecret,
 }
 
 /// This member's certificates and the certificates that it accepts. Always replaced together.
@@ -73,6 +82,8 @@ pub(super) enum Caller {
     Member(Option<PresentedCertificate>),
     /// User of the join protocol, with its verified client certificate, if it has presented one.
     Joining(Option<CertificateDer<'static>>),
+    /// Holder of the bootstrap secret of these options.
+    Listed(Arc<FormationOptions>),
 }
 
 /// Returns `true` if the client hello offers the join protocol.
@@ -109,6 +120,15 @@ impl PeerTls {
         self.config.send_replace(config);
     }
 
+    /// Sets or replaces the listed hosts and their secret, for new connections.
+    pub fn set_formation(&self, options: Option<Arc<FormationOptions>>) {
+        *self.formation.lock() = options;
+    }
+
+    pub(crate) fn formation(&self) -> Option<Arc<FormationOptions>> {
+        self.formation.lock().clone()
+    }
+
     pub(crate) fn set(&self, config: PeerTlsConfig) {
         self.config.send_replace(Some(Arc::new(config)));
     }
@@ -141,6 +161,15 @@ impl PeerTls {
         &self,
         hello: StartHandshake<TcpStream>,
     ) -> Result<(AcceptedStream, Caller), TransportError> {
+        if PeerAlpn::from_client_hello(hello.client_hello().alpn()) == PeerAlpn::Formation {
+            let options = self.formation().ok_or(TransportError::NoSecret)?;
+            let stream = hello.into_stream(options.secret.server.clone()).await;
+            return Ok((
+                stream.map_err(|error| formation_error(&error))?,
+                Caller::Listed(options),
+            ));
+        }
+
         let mut changes = self.config.subscribe();
         let config = changes
             .borrow_and_update()
@@ -184,6 +213,17 @@ impl PeerTls {
             .map_err(|error| TransportError::Tls(describe_dial_error(&error)))?;
         let certificate = config.present(stream.get_ref().1.peer_certificates(), changes)?;
         Ok((stream, Some(certificate)))
+    }
+}
+
+/// Converts the error of a handshake with a bootstrap secret.
+pub(super) fn formation_error(error: &std::io::Error) -> TransportError {
+    if BootstrapSecret::is_mismatch(error) {
+        TransportError::DifferentSecret
+    } else if error.kind() == std::io::ErrorKind::UnexpectedEof {
+        TransportError::ClosedDuringHandshake
+    } else {
+        TransportError::tls(error)
     }
 }
 

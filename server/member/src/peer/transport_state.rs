@@ -21,7 +21,7 @@ use super::metrics::{PeerMetrics, label};
 use super::send_queue::SendQueue;
 use super::snapshot::{IncomingSnapshot, SnapshotStaging};
 use super::tls::PeerTls;
-use super::{IncomingJoin, IncomingRequest, PeerEvent, PeerOptions, outbound};
+use super::{HostRequest, IncomingRequest, PeerEvent, PeerOptions, outbound};
 
 /// How long a peer may report another leader before it counts as offline. Pongs that cross an election do so briefly.
 const APART_MAX: Duration = Duration::from_secs(3);
@@ -156,7 +156,7 @@ pub(crate) struct TransportState {
     pub(crate) receiving: Mutex<Option<IncomingSnapshot>>,
     pub(crate) local: RwLock<Option<Arc<LocalMember>>>,
     /// Receiver of the requests of joining hosts.
-    pub(crate) joins: OnceLock<mpsc::Sender<IncomingJoin>>,
+    pub(crate) joins: OnceLock<mpsc::Sender<HostRequest>>,
     pub(crate) peers: RwLock<BTreeMap<MemberId, Arc<RemotePeer>>>,
     pub(crate) removed: RwLock<BTreeSet<MemberId>>,
     /// A reference for each open message stream.

@@ -138,6 +138,7 @@ impl OutputDispatcher {
             members,
             removed: machine.members().removed().clone(),
             arbiters: machine.members().arbiters().clone(),
+            awaited_founders: machine.members().awaited_founders(),
             alarms: machine.alarms().list(0),
             cluster_version: machine.cluster_version().map(str::to_owned),
             feature_level: machine.feature_level(),

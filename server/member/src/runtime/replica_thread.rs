@@ -542,6 +542,7 @@ impl ReplicaThread {
         // As in etcd, a member that is ready is listed with its name.
         let is_ready = replica.has_caught_up()
             && machine.cluster_version().is_some()
+            && machine.members().awaited_founders().is_none()
             && (machine.members().get(replica.id())).is_some_and(|own| !own.name.is_empty());
         self.shared
             .ready

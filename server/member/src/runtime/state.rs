@@ -157,6 +157,7 @@ pub(crate) struct ReplicatedView {
     /// Removed members, whose IDs are never used again.
     pub(crate) removed: BTreeSet<MemberId>,
     pub(crate) arbiters: BTreeSet<MemberId>,
+    pub(crate) awaited_founders: Option<u8>,
     pub(crate) alarms: Vec<pb::AlarmMember>,
     pub(crate) cluster_version: Option<String>,
     pub(crate) feature_level: FeatureLevelState,

@@ -51,6 +51,12 @@ impl SettingsView {
         self.local.contains_key(name)
     }
 
+    /// Returns the flag, variable or file with which this member overrides a setting.
+    #[must_use]
+    pub fn local_source(&self, name: &str) -> Option<String> {
+        self.local.get(name).map(|local| local.source.clone())
+    }
+
     /// Returns the replicated value of a setting, unless this member overrides it.
     #[must_use]
     pub fn inherited(&self, name: &str) -> Option<String> {

@@ -130,11 +130,16 @@ impl Timers {
     }
 }
 
+/// A replacement leaves the cluster healthy, but only a person can tell whether it was expected.
+fn is_notified(check: &HealthCheck) -> bool {
+    check.severity.is_alert() || check.name == CheckName::MemberReplaced
+}
+
 /// Returns the failing checks. `no-leader` counts as `quorum`, because one outage can alternate between them. It is the
 /// only check that counts without a quorum: the others are then consequences, or outdated.
 fn failing_checks<'a>(seen: &Observation<'a>) -> BTreeMap<Key, &'a HealthCheck> {
     let mut failing = BTreeMap::new();
-    for check in seen.checks.iter().filter(|check| check.severity.is_alert()) {
+    for check in seen.checks.iter().filter(|check| is_notified(check)) {
         let key = match (check.name, seen.role.has_quorum()) {
             (CheckName::Quorum | CheckName::NoLeader, false) => (CheckName::Quorum, String::new()),
             (CheckName::Quorum | CheckName::NoLeader, true) | (_, false) => continue,
@@ -167,7 +172,7 @@ fn passes((name, subject): &Key, seen: &Observation<'_>) -> bool {
         .iter()
         .find(|check| check.name == *name && shorten(&check.subject, TITLE_BYTES_MAX) == *subject);
     match listed {
-        Some(check) => check.severity == CheckSeverity::Advice,
+        Some(check) => check.severity == CheckSeverity::Advice && !is_notified(check),
         None => is_passing(seen.checks, *name, subject),
     }
 }

@@ -6,6 +6,7 @@
 //! of the peer. Listeners call it again when the trust store changes, to decide if the connection may stay open,
 //! because a resumed session was verified only when it was created.
 
+mod bootstrap_secret;
 mod operator_files;
 mod peer;
 mod pinned;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+pub use bootstrap_secret::{BootstrapSecret, BootstrapSecretError};
 pub use operator_files::{CertificateFileError, CertificateFiles, PeerCheck, TrustedCa};
 pub use peer::{PeerAlpn, PeerTlsConfigs, join_server_config, peer_tls_configs};
 pub use pinned::renewal_client_config;
@@ -36,6 +38,8 @@ pub const CLIENT_PROTOCOLS: &[&[u8]] = &[b"h2", b"http/1.1"];
 pub const PEER_PROTOCOL: &[u8] = b"kvorum-peer/2";
 /// ALPN protocol of joins, enrollments and renewals, on the peer port and the client port.
 pub const JOIN_PROTOCOL: &[u8] = b"kvorum-join/4";
+/// ALPN protocol between hosts that share a bootstrap secret, on the peer port.
+pub const FORMATION_PROTOCOL: &[u8] = b"kvorum-formation/1";
 
 /// Returns a verifier that accepts every server certificate, for clients that are configured to skip verification.
 #[must_use]

@@ -11,7 +11,7 @@ use rustls::{ClientConfig, ConfigBuilder, WantsVerifier};
 
 use super::policy::{TlsPolicy, TlsVersion};
 use super::verifier::ChainVerifier;
-use super::{JOIN_PROTOCOL, PEER_PROTOCOL};
+use super::{FORMATION_PROTOCOL, JOIN_PROTOCOL, PEER_PROTOCOL};
 use crate::crypto_provider::provider;
 use crate::{CertificatePurpose, KeyPairChain, TrustStore};
 
@@ -32,6 +32,8 @@ pub enum PeerAlpn {
     Peer,
     /// Connection from a joining host.
     Join,
+    /// Connection from a host with a bootstrap secret.
+    Formation,
     /// Unknown protocol.
     Other,
 }
@@ -43,6 +45,7 @@ impl PeerAlpn {
         let mut known = offered.into_iter().flatten().filter_map(|name| match name {
             PEER_PROTOCOL => Some(Self::Peer),
             JOIN_PROTOCOL => Some(Self::Join),
+            FORMATION_PROTOCOL => Some(Self::Formation),
             _ => None,
         });
         known.next().unwrap_or(Self::Other)
@@ -113,7 +116,7 @@ pub(super) fn peer_server(
         .with_protocol_versions(&policy.versions())
 }
 
-fn tls13_server() -> Result<ConfigBuilder<ServerConfig, WantsVerifier>, rustls::Error> {
+pub(super) fn tls13_server() -> Result<ConfigBuilder<ServerConfig, WantsVerifier>, rustls::Error> {
     peer_server(&TlsPolicy {
         min_version: TlsVersion::V13,
         ..TlsPolicy::default()
@@ -124,7 +127,7 @@ pub(super) fn tls13_client() -> Result<ConfigBuilder<ClientConfig, WantsVerifier
     ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])
 }
 
-fn never_resume(server: &mut ServerConfig) {
+pub(super) fn never_resume(server: &mut ServerConfig) {
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
 }

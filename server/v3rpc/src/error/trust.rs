@@ -20,6 +20,8 @@ impl From<CaError> for Status {
             | CaError::MemberRemoved
             | CaError::RotationInProgress
             | CaError::NoRotation
+            | CaError::SecretDisabled
+            | CaError::NameBarred
             | CaError::RotationNotReady => Code::FailedPrecondition,
         };
         Self::new(code, format!("kvorum: {error}"))

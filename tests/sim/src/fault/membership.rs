@@ -131,6 +131,7 @@ impl Simulation {
 
         let change = MemberChange {
             is_automatic: false,
+            admission: None,
             request_id: 0,
             ops,
             caller: None,
@@ -156,6 +157,7 @@ impl Simulation {
         let change = MemberChange {
             ops: vec![op(Op::Remove(id)), self.add_learner_op()],
             is_automatic: true,
+            admission: None,
             ..MemberChange::default()
         };
         let contact = self.rng.pick(&others);

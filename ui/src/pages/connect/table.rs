@@ -41,12 +41,17 @@ fn row(application: &Application, now_ms: i64) -> TableRow {
     if application.has_user {
         actions.push(("Reissue", forms::reissue(application).into()));
     }
-    actions.push(("Delete", forms::delete(&application.name)));
+    let name = if let Some(source) = &application.declared_in {
+        Cell::Text(application.name.clone(), format!("declared in {source}"))
+    } else {
+        actions.push(("Delete", forms::delete(&application.name)));
+        Cell::Code(application.name.clone())
+    };
 
     TableRow {
         id: application.name.clone(),
         cells: vec![
-            Cell::Code(application.name.clone()),
+            name,
             Cell::Code(prefixes),
             Cell::text(access),
             credentials(application, now_ms),

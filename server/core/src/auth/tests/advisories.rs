@@ -322,6 +322,7 @@ fn cve_2026_33413_member_change_requires_root_on_apply() {
 
     let change = |caller: AuthInfo| kvorumpb::MemberChange {
         is_automatic: false,
+        admission: None,
         request_id: 1,
         ops: vec![kvorumpb::MemberOp {
             op: Some(kvorumpb::member_op::Op::Add(add.clone())),

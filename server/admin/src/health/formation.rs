@@ -1,0 +1,65 @@
+//! Checks of the hosts that join with a bootstrap secret.
+
+use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
+use kvorum_admin_api::health::{CheckName, HealthCheck};
+use kvorum_core::formation::ADMISSION_ACTOR;
+use kvorum_member::MemberHandle;
+use kvorum_proto::AuditOperation;
+use kvorum_proto::kvorumpb::AuditEvent;
+
+/// How long a replacement is shown.
+const REPLACED_WINDOW_MS: u64 = 3600 * 1000;
+
+/// Returns this member's `formation` check.
+pub(super) fn formation(handle: &MemberHandle) -> Option<HealthCheck> {
+    let name = CheckName::Formation;
+    if let Some(voters) = handle.cluster().awaited_founders() {
+        let detail = format!(
+            "The new cluster serves no clients until it has {voters} voters. Run `kvorum status` on the hosts that have not \
+             joined yet."
+        );
+        return Some(HealthCheck::new(
+            name,
+            Critical,
+            "Cluster is forming",
+            detail,
+        ));
+    }
+
+    let detail = "A compromised host may have had this secret, so no host can join with it. Generate another with `openssl \
+                  rand -hex 32`, and put it into bootstrap-secret-file on all hosts.";
+    let is_disabled = handle.ca().has_disabled_secret();
+    is_disabled.then(|| {
+        HealthCheck::new(
+            name,
+            Warning,
+            "Bootstrap secret disabled",
+            detail.to_owned(),
+        )
+    })
+}
+
+/// Returns a check for each recent replacement. They follow from the audit log, so that all members agree on them.
+pub(super) fn replacements(handle: &MemberHandle) -> Vec<HealthCheck> {
+    let now_ms = handle.time().now_s() * 1000;
+    let is_recent = |event: &&AuditEvent| {
+        event.unix_ms.abs_diff(now_ms) < REPLACED_WINDOW_MS
+            && event.actor == ADMISSION_ACTOR
+            && event.operation == AuditOperation::MemberReplaced.as_str()
+    };
+    let check = |event: &AuditEvent| {
+        let detail = format!(
+            "A host at {} had no data, and has joined as {}. The old disk holds the cluster's keys: wipe it, or run \
+             `kvorum member remove` with the old ID and `--compromised`.",
+            event.from, event.detail
+        );
+        HealthCheck::new(CheckName::MemberReplaced, Advice, "Member replaced", detail)
+            .about(&event.detail)
+    };
+    handle
+        .console()
+        .events(u64::MAX)
+        .filter(is_recent)
+        .map(check)
+        .collect()
+}

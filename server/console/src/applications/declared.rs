@@ -1,0 +1,203 @@
+//! Applications of the configuration file. Every member creates what is missing, one idempotent step at a time. Only the
+//! leader changes a permission, so that members whose files differ do not undo each other's work. Nothing is deleted.
+
+use std::time::Duration;
+
+use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::{Actor, Admin, AdminError, DeclaredApplication};
+use kvorum_admin_api::ErrorCode;
+use kvorum_core::auth::AuthStore;
+use kvorum_member::{AuthInfo, MemberHandle, NoticeKind};
+use kvorum_proto::AuditOperation;
+use kvorum_proto::authpb::Permission;
+use kvorum_proto::kvorumpb::{RoleGrant, RoleInterval, UserAdd, UserRole, auth_op::Op};
+
+use super::accounts::{check_name, permission, role_name};
+use crate::error::ApiError;
+use crate::users;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Members race for each step, so only this many failures in a row are reported.
+const FAILURES_MIN: u32 = 3;
+/// The interval doubles with each failure up to this exponent, because an attempt may add a certificate to the CA state.
+const BACKOFF_EXPONENT_MAX: u32 = 8;
+
+/// Validates the name and the prefix of a declaration.
+pub fn check_declared(application: &DeclaredApplication) -> Result<(), AdminError> {
+    let access = &application.access;
+    let checked =
+        check_name(&access.name).and_then(|()| permission(&access.keys, access.read_only));
+    checked
+        .map(drop)
+        .map_err(|ApiError { code, message, .. }| AdminError { code, message })
+}
+
+/// Returns where this member's configuration declares an application.
+pub(super) fn source(admin: &Admin, name: &str) -> Option<String> {
+    let declared = admin.process.applications.borrow();
+    let found = declared
+        .iter()
+        .find(|application| application.access.name == name);
+    found.map(|application| application.source.clone())
+}
+
+/// Keeps the users, roles and certificate directories of the declared applications in place, while the member runs.
+pub async fn reconcile_declared(admin: Admin) {
+    let member = &admin.member;
+    let mut declared = admin.process.applications.clone();
+    let mut failed_rounds = 0;
+    member.ready().await;
+
+    loop {
+        let applications = declared.borrow_and_update().clone();
+        let can_change = member.leader() != 0 && !member.ca().state().is_locking_out();
+        let mut failures = Vec::new();
+        for application in applications.iter().filter(|_| can_change) {
+            if let Err(error) = reconcile(member, application).await {
+                failures.push(format!(
+                    "{} ({}): {error}",
+                    application.access.name, application.source
+                ));
+            }
+        }
+
+        failed_rounds = if failures.is_empty() {
+            0
+        } else {
+            failed_rounds + 1
+        };
+        let notice = (failed_rounds >= FAILURES_MIN).then(|| {
+            format!(
+                "Failed to set up {}. Correct this, and reload the service.",
+                failures.join("; ")
+            )
+        });
+        member
+            .notices()
+            .set(NoticeKind::DeclaredApplications, notice);
+
+        let exponent = failed_rounds
+            .saturating_sub(FAILURES_MIN)
+            .min(BACKOFF_EXPONENT_MAX);
+        tokio::select! {
+            changed = declared.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(INTERVAL * (1 << exponent)), if !applications.is_empty() => {}
+        }
+    }
+}
+
+async fn reconcile(
+    member: &MemberHandle,
+    application: &DeclaredApplication,
+) -> Result<(), ApiError> {
+    let access = &application.access;
+    let name = &access.name;
+    let permission = permission(&access.keys, access.read_only)?;
+    let actor = Actor {
+        name: "configuration file".to_owned(),
+        source: member.identity().name.clone(),
+        auth_info: AuthInfo::internal(),
+    };
+    let record = async |operation, detail| {
+        actor
+            .record(
+                member,
+                AuditRecord { operation, detail },
+                &Ok::<(), ApiError>(()),
+            )
+            .await;
+    };
+
+    let is_leader = || member.leader() == member.identity().member_id.0;
+    while let Some((op, operation)) =
+        next_step(&member.auth().store(), name, &permission, is_leader())?
+    {
+        member
+            .auth()
+            .change(&actor.auth_info, op)
+            .await
+            .map_err(users::api_error)?;
+        record(
+            operation,
+            format!("application {name}, declared for {}", access.keys.label()),
+        )
+        .await;
+    }
+
+    if let Some(dir) = &application.certificate_dir
+        && member.is_self_arbiter() == Some(false)
+        && member
+            .ca()
+            .ensure_managed(dir, name)
+            .await
+            .map_err(AdminError::from)?
+    {
+        record(
+            AuditOperation::CertificateIssued,
+            format!("for client {name} in {dir}"),
+        )
+        .await;
+    }
+    Ok(())
+}
+
+/// Returns the next change toward a user `name` whose role has exactly `permission`.
+fn next_step(
+    store: &AuthStore,
+    name: &str,
+    permission: &Permission,
+    is_leader: bool,
+) -> Result<Option<(Op, AuditOperation)>, ApiError> {
+    let role = role_name(name);
+    let user = store.user(name);
+
+    // The directory would get another user's access, or that user the application's.
+    let is_foreign = user.is_some_and(|user| {
+        !user.roles.contains(&role) && (!user.roles.is_empty() || !user.password.is_empty())
+    });
+    if is_foreign {
+        let text = "a user of this name exists, and is not an application";
+        return Err(ApiError::new(ErrorCode::Conflict, text));
+    }
+
+    let Some(granted) = store.role(&role).map(|role| &role.key_permission) else {
+        return Ok(Some((Op::RoleAdd(role), AuditOperation::RoleAdded)));
+    };
+    let surplus = granted
+        .iter()
+        .find(|other| *other != permission)
+        .filter(|_| is_leader);
+
+    let step = if granted.is_empty() || (is_leader && !granted.contains(permission)) {
+        let permission = Some(permission.clone());
+        (
+            Op::RoleGrantPermission(RoleGrant { role, permission }),
+            AuditOperation::PermissionGranted,
+        )
+    } else if let Some(Permission { key, range_end, .. }) = surplus.cloned() {
+        (
+            Op::RoleRevokePermission(RoleInterval {
+                role,
+                key,
+                range_end,
+            }),
+            AuditOperation::PermissionRevoked,
+        )
+    } else if user.is_none() {
+        let user = UserAdd {
+            name: name.to_owned(),
+            no_password: true,
+            ..UserAdd::default()
+        };
+        (Op::UserAdd(user), AuditOperation::UserAdded)
+    } else if user.is_some_and(|user| user.roles.is_empty()) {
+        let user = name.to_owned();
+        (
+            Op::UserGrantRole(UserRole { user, role }),
+            AuditOperation::RoleGranted,
+        )
+    } else {
+        return Ok(None);
+    };
+    Ok(Some(step))
+}

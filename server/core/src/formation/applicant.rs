@@ -1,0 +1,272 @@
+//! What a listed host without data does: join, create the cluster, or wait.
+//!
+//! The host queries all others in rounds. One round in which all are empty proves nothing, because the responses are from
+//! different moments: B responds, then joins C, and C is wiped before it responds. So each host publishes a random number
+//! as its *consent*, which ends when it tries to join, and with its process. If two consecutive rounds return the same
+//! numbers, all consents were valid between those rounds. (This is the double collect of an atomic snapshot: Afek et al.,
+//! "Atomic Snapshots of Shared Memory", 1993.) From then on no member exists that could admit a host, and only one host
+//! may create a cluster.
+
+use std::num::NonZeroU64;
+
+use kvorum_proto::kvorumpb::{EmptyHost, MemberHost};
+
+use super::host_list::{HostList, ListedHost};
+use crate::mutants::{self, Mutant};
+
+/// Result of querying another host.
+#[derive(Clone, Debug, PartialEq)]
+pub enum HostState {
+    /// It has not responded, for this reason. It may have data.
+    Unknown(String),
+    /// It has no data.
+    Empty(EmptyHost),
+    /// It runs a member.
+    Member(MemberHost),
+}
+
+/// What to do after a round.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Request admission from these hosts, one after the other.
+    Join(Vec<ListedHost>),
+    /// Search this host for evidence of an earlier cluster, and call [`Applicant::consent`].
+    Inspect,
+    /// Create the cluster.
+    Create,
+    /// Start another round later.
+    Wait(WaitReason),
+}
+
+/// Why a host neither joins nor creates a cluster. Hosts are given by name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WaitReason {
+    /// These hosts have not responded, each for its reason.
+    Unknown(Vec<(String, String)>),
+    /// These hosts are members of different clusters.
+    TwoClusters(String, String),
+    /// The first host's address leads to the second host.
+    WrongHost(String, String),
+    /// This host has this other list.
+    DifferentList(String, String),
+    /// This host has this evidence that the site has had a cluster.
+    EarlierCluster(String, String),
+    /// These hosts are empty, but have not seen all others yet.
+    NoConsent(Vec<String>),
+    /// All hosts agree, and this one is about to create the cluster.
+    Creator(String),
+}
+
+/// A listed host without data. Lives as long as its process.
+#[derive(Clone, Debug)]
+pub struct Applicant {
+    hosts: HostList,
+    own: EmptyHost,
+    /// Consents of all hosts in the previous round, if it allowed a new cluster.
+    previous: Option<Vec<u64>>,
+}
+
+impl Applicant {
+    /// Creates the state of the host `name`.
+    ///
+    /// # Panics
+    /// Panics if the host is not listed.
+    #[must_use]
+    pub fn new(hosts: HostList, name: &str) -> Self {
+        assert!(hosts.get(name).is_some(), "{name} is not in {hosts}");
+        let own = EmptyHost {
+            name: name.to_owned(),
+            hosts: hosts.to_string(),
+            ..EmptyHost::default()
+        };
+        Self {
+            hosts,
+            own,
+            previous: None,
+        }
+    }
+
+    /// Returns the response to the queries of other hosts.
+    #[must_use]
+    pub const fn state(&self) -> &EmptyHost {
+        &self.own
+    }
+
+    /// Returns the hosts to query in each round.
+    pub fn others(&self) -> impl Iterator<Item = &ListedHost> {
+        self.hosts.iter().filter(|host| host.name != self.own.name)
+    }
+
+    /// Completes [`Step::Inspect`] with the evidence that was found, and a number that is never used again.
+    pub fn consent(&mut self, earlier_cluster: Option<String>, random: NonZeroU64) {
+        self.own.earlier_cluster = earlier_cluster.unwrap_or_default();
+        self.own.consent = random.get();
+    }
+
+    /// Ends the consent, because this host may be about to receive data.
+    pub const fn withdraw(&mut self) {
+        self.own.consent = 0;
+    }
+
+    /// Records an administrator's request to disregard the evidence of an earlier cluster, on all hosts.
+    pub const fn start_empty(&mut self) {
+        self.own.start_empty = true;
+    }
+
+    /// Decides on the results of a round, which must have begun after the previous call.
+    ///
+    /// # Panics
+    /// Panics unless there is one result for each of [`others`](Self::others), whose order they must have.
+    pub fn decide(&mut self, states: &[HostState]) -> Step {
+        assert_eq!(states.len(), self.others().count());
+        let previous = self.previous.take();
+
+        let others = match self.all_empty(states) {
+            Ok(others) => others,
+            Err(step) => {
+                if !mutants::on(Mutant::ConsentKeptWhileJoining) {
+                    self.withdraw();
+                }
+                return step;
+            }
+        };
+        if self.own.consent == 0 {
+            return Step::Inspect;
+        }
+
+        let all = [&[&self.own], &others[..]].concat();
+        if let Some(reason) = objection(&all) {
+            return Step::Wait(reason);
+        }
+
+        let consents: Vec<u64> = all.iter().map(|host| host.consent).collect();
+        let creator = &self.hosts.creator().name;
+        let is_creator = *creator == self.own.name || mutants::on(Mutant::CreatedByAnyHost);
+        let is_confirmed = previous.as_ref() == Some(&consents);
+        self.previous = Some(consents);
+        if is_creator && is_confirmed {
+            Step::Create
+        } else {
+            Step::Wait(WaitReason::Creator(creator.clone()))
+        }
+    }
+
+    /// Returns the other hosts if all are empty and configured like this one; otherwise what to do instead.
+    fn all_empty<'a>(&self, states: &'a [HostState]) -> Result<Vec<&'a EmptyHost>, Step> {
+        let mut members = Vec::new();
+        let mut empty = Vec::new();
+        let mut unknown = Vec::new();
+        for (host, state) in self.others().zip(states) {
+            match state {
+                HostState::Member(cluster) => members.push((host, cluster)),
+                HostState::Empty(state) => empty.push((host, state)),
+                HostState::Unknown(reason) => unknown.push((host.name.clone(), reason.clone())),
+            }
+        }
+
+        if let Some((first, cluster)) = members.first() {
+            return Err(match members.iter().find(|(_, other)| other != cluster) {
+                Some((other, _)) => Step::Wait(WaitReason::TwoClusters(
+                    first.name.clone(),
+                    other.name.clone(),
+                )),
+                None => Step::Join(members.iter().map(|(host, _)| (*host).clone()).collect()),
+            });
+        }
+
+        for (host, state) in &empty {
+            let name = host.name.clone();
+            if state.hosts != self.own.hosts {
+                return Err(Step::Wait(WaitReason::DifferentList(
+                    name,
+                    state.hosts.clone(),
+                )));
+            }
+            // Otherwise one empty host could respond for another that has data.
+            if state.name != name {
+                return Err(Step::Wait(WaitReason::WrongHost(name, state.name.clone())));
+            }
+        }
+
+        let is_enough = mutants::on(Mutant::CreatedByMajority) && unknown.len() <= empty.len();
+        if !unknown.is_empty() && !is_enough {
+            return Err(Step::Wait(WaitReason::Unknown(unknown)));
+        }
+        Ok(empty.into_iter().map(|(_, state)| state).collect())
+    }
+}
+
+/// Returns why empty hosts must not create a cluster yet.
+fn objection(all: &[&EmptyHost]) -> Option<WaitReason> {
+    let is_overruled =
+        all.iter().any(|host| host.start_empty) || mutants::on(Mutant::CreatedDespiteEvidence);
+    let witness = all.iter().find(|host| !host.earlier_cluster.is_empty());
+    if let Some(host) = witness.filter(|_| !is_overruled) {
+        return Some(WaitReason::EarlierCluster(
+            host.name.clone(),
+            host.earlier_cluster.clone(),
+        ));
+    }
+
+    let undecided = all.iter().filter(|host| host.consent == 0);
+    let undecided: Vec<_> = undecided.map(|host| host.name.clone()).collect();
+    (!undecided.is_empty()).then_some(WaitReason::NoConsent(undecided))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The simulator covers boots, wipes and partitions. These are the inputs that it does not produce, or too rarely.
+    #[test]
+    fn creates_only_after_two_equal_rounds_with_the_listed_hosts() {
+        let host = |name: &str| ListedHost {
+            name: name.into(),
+            host: name.into(),
+            port: 1,
+            is_arbiter: false,
+        };
+        let hosts = HostList::new(["c", "a", "b"].map(host).into()).expect("valid");
+        let empty = |name: &str, list: &str, consent| {
+            HostState::Empty(EmptyHost {
+                name: name.into(),
+                hosts: list.into(),
+                consent,
+                ..EmptyHost::default()
+            })
+        };
+        let member = |cluster_id| {
+            HostState::Member(MemberHost {
+                cluster_id,
+                ..MemberHost::default()
+            })
+        };
+        let list = &hosts.to_string();
+        let round = |consent| [empty("b", list, 1), empty("c", list, consent)];
+
+        let mut creator = Applicant::new(hosts, "a");
+        assert_eq!(creator.decide(&round(1)), Step::Inspect);
+        creator.consent(None, NonZeroU64::MIN);
+        let pending = WaitReason::Creator("a".into());
+        assert_eq!(creator.decide(&round(1)), Step::Wait(pending.clone()));
+
+        for (states, reason) in [
+            (round(2), pending),
+            (
+                [empty("b", list, 1), empty("b", list, 1)],
+                WaitReason::WrongHost("c".into(), "b".into()),
+            ),
+            (
+                [empty("b", list, 1), empty("c", "x", 1)],
+                WaitReason::DifferentList("c".into(), "x".into()),
+            ),
+            (
+                [member(1), member(2)],
+                WaitReason::TwoClusters("b".into(), "c".into()),
+            ),
+        ] {
+            assert_eq!(creator.clone().decide(&states), Step::Wait(reason));
+        }
+        assert_eq!(creator.decide(&round(1)), Step::Create);
+    }
+}

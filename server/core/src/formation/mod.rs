@@ -1,0 +1,16 @@
+//! Formation of a cluster from identically configured hosts, which share a [`HostList`] and a secret.
+//!
+//! **Invariant: a cluster is created only at a moment when no listed host has data, or is about to receive any.** So with
+//! the same list on all hosts, no sequence of boots, wipes and partitions gives two clusters.
+//!
+//! Start reading at [`Applicant`], which decides for a host without data. [`plan_admission`] decides for the member that
+//! such a host contacts.
+
+mod admission;
+mod applicant;
+mod host_list;
+
+pub(crate) use admission::audit_op;
+pub use admission::{ADMISSION_ACTOR, plan_admission};
+pub use applicant::{Applicant, HostState, Step, WaitReason};
+pub use host_list::{HostList, HostListError, ListedHost};

@@ -1,0 +1,163 @@
+//! The tables `[applications.NAME]` and `[notifications.NAME]` of the configuration file.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use kvorum_admin::DeclaredApplication;
+use kvorum_admin_api::Secret;
+use kvorum_admin_api::applications::{GrantAccessRequest, KeyScope};
+use kvorum_admin_api::notifications::{
+    ChannelKind, EmailSettings, SaveChannelRequest, SmtpSecurity,
+};
+use kvorum_notify::Channels;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+use super::error::{ConfigError, InvalidValue};
+use super::formation::read_secret;
+use super::parser::ConfigParser;
+use super::sources::{APPLICATIONS, NOTIFICATIONS};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct ApplicationTable {
+    prefix: Option<String>,
+    #[serde(default)]
+    all_keys: bool,
+    #[serde(default)]
+    read_only: bool,
+    certificate_dir: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct ChannelTable {
+    r#type: ChannelKind,
+    url: Option<String>,
+    url_file: Option<PathBuf>,
+    #[serde(alias = "smtp-password-file")]
+    token_file: Option<PathBuf>,
+    smtp_host: Option<String>,
+    smtp_port: Option<u16>,
+    #[serde(default)]
+    smtp_security: SmtpSecurity,
+    #[serde(default)]
+    smtp_user: String,
+    #[serde(default)]
+    from: String,
+    #[serde(default)]
+    to: Vec<String>,
+}
+
+/// Returns the valid applications.
+pub(super) fn applications(
+    parser: &mut ConfigParser,
+    data_dir: Option<&Path>,
+) -> Vec<DeclaredApplication> {
+    let mut applications = Vec::new();
+    for_each_table(
+        parser,
+        APPLICATIONS,
+        |name, source, table: ApplicationTable| {
+            let keys = match (table.prefix, table.all_keys) {
+                (Some(prefix), false) => KeyScope::Prefix(prefix),
+                (None, true) => KeyScope::All,
+                _ => return Err("set either prefix or all-keys = true".into()),
+            };
+            if let Some(dir) = table.certificate_dir.as_deref().map(Path::new)
+                && (dir.is_relative() || data_dir.is_some_and(|data_dir| dir.starts_with(data_dir)))
+            {
+                return Err(
+                    "certificate-dir must be an absolute path outside the data directory".into(),
+                );
+            }
+
+            let application = DeclaredApplication {
+                access: GrantAccessRequest {
+                    name,
+                    keys,
+                    read_only: table.read_only,
+                },
+                certificate_dir: table.certificate_dir,
+                source,
+            };
+            kvorum_console::check_declared(&application).map_err(InvalidValue::new)?;
+            applications.push(application);
+            Ok(())
+        },
+    );
+    applications
+}
+
+/// Returns the valid channels, with the credentials from their files.
+pub(super) fn channels(parser: &mut ConfigParser) -> Channels {
+    let read = |path: Option<PathBuf>| {
+        path.map(|path| read_secret(&path).map(|text| Secret(text.to_string())))
+            .transpose()
+    };
+
+    let mut channels = Channels::default();
+    for_each_table(parser, NOTIFICATIONS, |name, _, table: ChannelTable| {
+        if table.url.is_some() && table.url_file.is_some() {
+            return Err("set either url or url-file".into());
+        }
+
+        let email = table.smtp_host.map(|host| EmailSettings {
+            host,
+            port: table
+                .smtp_port
+                .unwrap_or(table.smtp_security.default_port()),
+            security: table.smtp_security,
+            user: table.smtp_user,
+            from: table.from,
+            to: table.to,
+        });
+        let request = SaveChannelRequest {
+            name,
+            kind: table.r#type,
+            replace: false,
+            url: read(table.url_file)?.or(table.url.map(Secret)),
+            secret: read(table.token_file)?,
+            email,
+        };
+        channels.save(request).map_err(InvalidValue::new)
+    });
+    channels
+}
+
+/// Calls `add` with the name, source and content of each `[key.NAME]`, and collects the errors.
+fn for_each_table<T: DeserializeOwned>(
+    parser: &mut ConfigParser,
+    key: &str,
+    mut add: impl FnMut(String, String, T) -> Result<(), InvalidValue>,
+) {
+    let Some(given) = parser.merged().get(key).cloned() else {
+        return;
+    };
+    let source = given.source;
+    let Ok(tables) = serde_json::from_str::<BTreeMap<String, Map<String, Value>>>(&given.value)
+    else {
+        let problem = format!("{key} ({source}): expected one table for each, as in [{key}.NAME]");
+        return parser.problems.push(ConfigError::new(problem));
+    };
+
+    for (name, fields) in tables {
+        // TOML puts all that follows a table into it.
+        let misplaced = fields
+            .keys()
+            .find(|field| kvorum_settings::host_setting(field).is_some());
+        let table = match misplaced {
+            Some(setting) => Err(format!(
+                "{setting} is a setting of the host; move it above the first table"
+            )
+            .into()),
+            None => serde_json::from_value(fields.into()).map_err(InvalidValue::new),
+        };
+        if let Err(reason) = table.and_then(|table| add(name.clone(), source.to_string(), table)) {
+            parser.problems.push(ConfigError::new(format!(
+                "{key}.{name} ({source}): {reason}"
+            )));
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! The process of a listed host until it has a member. It serves only the peer port and the admin socket. Once it has
+//! joined or created a cluster, it restarts as that member. `kvorum_core::formation` makes the decisions.
+
+mod earlier_cluster;
+mod status_text;
+
+use std::fs::{self, DirBuilder};
+use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::time::{Duration, Instant};
+
+use kvorum_backup::RESTORING;
+use kvorum_console::socket;
+use kvorum_member::ca::{FormationProgress, WaitingHost};
+use kvorum_member::peer::{PeerOptions, PeerTls, Peers};
+use kvorum_member::{arbiter, self_replacement};
+use kvorum_pki::secret_files::{DOMAIN, JOINING_KEY};
+use sd_notify::NotifyState;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tracing::{error, info, warn};
+
+use crate::config::Config;
+use crate::data_dir::files::{MEMBER, PKI};
+use crate::exit::{ProcessExit, system_error};
+use crate::host::signals::Signals;
+use crate::host::{process, systemd};
+use crate::listeners::{self, AdvertisedUrls};
+use crate::member_pki;
+use crate::reload::ReadSettings;
+use crate::startup::own_address;
+
+/// The pause between rounds doubles from the first to the second while nothing changes.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Time after which systemd continues the boot, which the other hosts or the network may depend on.
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns `true` if `members` is set, and the data directory has no trace of a member. What cannot be read counts as a
+/// trace, so that an ordinary start reports it.
+pub(crate) fn must_wait(settings: &Config) -> bool {
+    let dir = &settings.data_dir;
+    let has = |name: &str| dir.join(name).try_exists().unwrap_or(true);
+    let has_log = match fs::read_dir(dir.join("log")) {
+        Ok(mut segments) => segments.next().is_some(),
+        Err(error) => error.kind() != ErrorKind::NotFound,
+    };
+    let has_certificates = has(&format!("{PKI}/{DOMAIN}")) && !has(&format!("{PKI}/{JOINING_KEY}"));
+
+    let has_data = has(MEMBER)
+        || has("state.redb")
+        || has_log
+        || has_certificates
+        || self_replacement::is_marked(dir);
+    settings.formation.is_some() && !has_data
+}
+
+/// Waits until this host has a member, and restarts. Returns after an error or a shutdown signal.
+pub(crate) fn run(settings: &Config, read: ReadSettings<'_>) -> ProcessExit {
+    let runtime = match tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+    {
+        Ok(runtime) => runtime,
+        Err(error) => return system_error("start the async runtime", &error),
+    };
+
+    let exit = runtime.block_on(async {
+        // SIGHUP needs no action, because each round reads the settings.
+        let (mut signals, _hangup) =
+            match Signals::register().and_then(|own| Ok((own, signal(SignalKind::hangup())?))) {
+                Ok(signals) => signals,
+                Err(error) => return system_error("register signal handlers", &error),
+            };
+        let formed = async {
+            let formed = form(settings, read).await;
+            // Takes a signal that has arrived during the last step, which the restart would lose.
+            tokio::task::yield_now().await;
+            formed
+        };
+        tokio::select! {
+            biased;
+            signal = signals.next() => {
+                info!(signal, "stopped");
+                ProcessExit::Success
+            }
+            formed = formed => formed.map_or_else(|exit| exit, |()| process::restart()),
+        }
+    });
+    // A thread may be stuck in a name lookup, or on a dead network share.
+    runtime.shutdown_background();
+    exit
+}
+
+/// Returns once the data directory has a member, or the settings have changed.
+async fn form(settings: &Config, read: ReadSettings<'_>) -> Result<(), ProcessExit> {
+    let dir = &settings.data_dir;
+    let mut host = listen(settings)?;
+
+    let (status, shown) =
+        watch::channel("this host has no data, and is contacting the other hosts".to_owned());
+    let (request, start_empty) = watch::channel(false);
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    let serving =
+        created.and_then(|()| socket::serve(dir, socket::waiting_router(shown.clone(), request)));
+    tokio::spawn(serving.map_err(|error| data_dir_error(settings, &error))?);
+    tokio::spawn(report_to_systemd(shown));
+
+    let mut pause = PAUSE_MIN;
+    loop {
+        // `kvorum restore` may fill the directory meanwhile.
+        let is_restoring = || dir.join(RESTORING).exists();
+        let is_outdated =
+            !must_wait(settings) || read().is_ok_and(|new| !new.has_same_values(settings));
+        let text = match &mut host {
+            host if is_restoring() => {
+                host.iter().for_each(WaitingHost::withdraw);
+                "a restore into this host is in progress; if it was interrupted, run it again"
+                    .to_owned()
+            }
+            _ if is_outdated => return Ok(()),
+            None => status_text::unlisted(settings),
+            Some(host) => {
+                if *start_empty.borrow() {
+                    host.start_empty();
+                }
+                let round = host
+                    .run_round(dir, async || earlier_cluster::find(settings).await)
+                    .await;
+                match round.map_err(|error| data_dir_error(settings, &error))? {
+                    FormationProgress::Joined => {
+                        info!("joined the cluster of the listed hosts");
+                        return Ok(());
+                    }
+                    FormationProgress::Create if is_restoring() || !must_wait(settings) => continue,
+                    FormationProgress::Create => return create(settings),
+                    FormationProgress::Waiting(reason) => status_text::waiting(settings, &reason),
+                    FormationProgress::Rejected(member, reason) => {
+                        format!("this host has no data, and {member} has not admitted it: {reason}")
+                    }
+                }
+            }
+        };
+
+        pause = (pause * 2).min(PAUSE_MAX);
+        if *status.borrow() != text {
+            warn!(reason = text, "waiting for a cluster");
+            status.send_replace(text);
+            pause = PAUSE_MIN;
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Opens the peer port. Returns `None` if this host has not found its entry in the list.
+fn listen(settings: &Config) -> Result<Option<WaitingHost>, ProcessExit> {
+    let Some(hosts) = settings.listed_hosts() else {
+        return Ok(None);
+    };
+    if !settings.trust.peers {
+        error!("members requires an https:// URL in listen-peer-urls");
+        return Err(ProcessExit::InvalidConfig);
+    }
+
+    // All ports, so that a host that could not start does not take the place of a member.
+    let bound = listeners::bind(settings).map_err(|error| own_address::report(settings, &error))?;
+    let tls = PeerTls::default();
+    tls.set_formation(settings.formation.clone());
+    let peers = Peers::start(PeerOptions {
+        listeners: bound.peers,
+        tls: Some(tls),
+        election_timeout: settings.timing.election_timeout,
+        ..PeerOptions::default()
+    });
+    let peers = peers.map_err(|error| system_error("start a thread", &error))?;
+    Ok(Some(WaitingHost::start(
+        peers,
+        hosts.clone(),
+        &settings.name,
+    )))
+}
+
+/// Creates the CA. From then on this host has data, and its next start creates the cluster.
+fn create(settings: &Config) -> Result<(), ProcessExit> {
+    info!("all listed hosts are empty; creating the cluster");
+
+    // An interrupted join may have left files. The key marks the domain as incomplete, so it goes last.
+    let pki = settings.data_dir.join(PKI);
+    let remove = |name| match fs::remove_file(pki.join(name)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    };
+    let cleared = arbiter::set_marked(&settings.data_dir, false)
+        .and_then(|()| [DOMAIN, JOINING_KEY].into_iter().try_for_each(remove));
+    cleared.map_err(|error| data_dir_error(settings, &error))?;
+
+    member_pki::open(settings, &AdvertisedUrls::unbound(settings)).map(drop)
+}
+
+fn data_dir_error(settings: &Config, error: &dyn std::fmt::Display) -> ProcessExit {
+    error!(data_dir = %settings.data_dir.display(), %error, "failed to open the data directory");
+    ProcessExit::DataDirError
+}
+
+async fn report_to_systemd(status: watch::Receiver<String>) {
+    let start = Instant::now();
+    loop {
+        let text = status.borrow().replace('\n', " ");
+        let mut states = vec![NotifyState::Status(&text), NotifyState::Watchdog];
+        states.extend((start.elapsed() >= READY_TIMEOUT).then_some(NotifyState::Ready));
+        systemd::notify(&states);
+        tokio::time::sleep(PAUSE_MAX).await;
+    }
+}

@@ -1,0 +1,62 @@
+//! What a host without data waits for, as shown by `kvorum status`, `systemctl status` and the log.
+
+use kvorum_core::formation::WaitReason;
+
+use crate::config::Config;
+
+fn own_list(settings: &Config) -> String {
+    settings
+        .formation
+        .iter()
+        .map(|options| options.hosts.to_string())
+        .collect()
+}
+
+pub(super) fn unlisted(settings: &Config) -> String {
+    format!(
+        "this host ({}) does not find itself in members ({}): no single entry has its name or its address\n\
+         Check its host name and network, or set name to that of its entry.",
+        settings.name,
+        own_list(settings)
+    )
+}
+
+pub(super) fn waiting(settings: &Config, reason: &WaitReason) -> String {
+    let reason = match reason {
+        WaitReason::Unknown(hosts) => {
+            let hosts: Vec<_> = hosts
+                .iter()
+                .map(|(name, reason)| format!("{name} ({reason})"))
+                .collect();
+            format!(
+                "waits for {}\nIt joins as soon as a member responds. A new cluster needs all listed hosts, because any of them \
+                 may have data.",
+                hosts.join(" and ")
+            )
+        }
+        WaitReason::TwoClusters(first, second) => format!(
+            "cannot choose between the different clusters of {first} and {second}\nStop the member that is outdated, and move \
+             its data directory aside."
+        ),
+        WaitReason::WrongHost(expected, found) => {
+            format!(
+                "reaches {found} at the address of {expected}\nCheck DNS, and the names of both hosts."
+            )
+        }
+        WaitReason::DifferentList(name, list) => format!(
+            "its list differs from that of {name}\nHere: {}\nThere: {list}\nGive all hosts the same members and arbiters.",
+            own_list(settings)
+        ),
+        WaitReason::EarlierCluster(name, evidence) => format!(
+            "neither has any other, but this site has had a cluster: on {name}, {evidence}\n\
+             To get its data back, run `kvorum restore --recovery-key FILE --original-is-gone` on one host that is not an \
+             arbiter. To start without it, run `kvorum init --start-empty` on one host. The others then join."
+        ),
+        WaitReason::NoConsent(names) => format!(
+            "waits for {} to reach all hosts and check the backup target\nIf this lasts, run `kvorum status` there.",
+            names.join(" and ")
+        ),
+        WaitReason::Creator(name) => format!("waits for {name} to create the cluster"),
+    };
+    format!("this host has no data, and {reason}")
+}

@@ -1,0 +1,87 @@
+//! Managed certificates that the configuration file declares. The member also generates their private key.
+
+use std::fs::{self, Permissions};
+use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use kvorum_core::ca::CaState;
+use kvorum_pki::{KeyPair, csr, secret_files};
+use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind, ManagedCertificate};
+
+use super::managed::{MANAGED_ISSUER, Managed, blocking};
+use super::pki_dir::{PKI, PkiDir};
+use crate::ca_key_store::{CaRequestError, MemberCertError};
+use crate::handle::CaHandle;
+
+/// The application runs as another user, and gets access through the key's group.
+const KEY_MODE: u32 = 0o640;
+const DIR_MODE: u32 = 0o755;
+
+impl CaHandle<'_> {
+    /// Makes `dir` a managed directory with a key and a certificate of `user`. Returns `false` if it already is one, even
+    /// if its certificate was revoked: only a new key gets another certificate.
+    pub async fn ensure_managed(self, dir: &str, user: &str) -> Result<bool, CaRequestError> {
+        let files = PkiDir::open(&self.handle.shared.options.data_dir.join(PKI))?;
+        let wanted = Managed(ManagedCertificate {
+            dir: dir.to_owned(),
+            user: user.to_owned(),
+            ..ManagedCertificate::default()
+        });
+        let ca_state = self.state();
+        let Some(csr_der) = blocking(move || prepare(&files, &wanted, &ca_state)).await? else {
+            return Ok(false);
+        };
+
+        let request = CertificateIssueRequest {
+            csr_der: csr_der.into(),
+            kind: CertificateKind::Client.into(),
+            user: user.to_owned(),
+            managed_dir: dir.to_owned(),
+            ..CertificateIssueRequest::default()
+        };
+        self.issue_certificate(MANAGED_ISSUER, &request).await?;
+        Ok(true)
+    }
+}
+
+/// Writes a new key and returns its signing request, unless this member manages the certificate of the present one.
+///
+/// A key that is left from an earlier member is not reused, because it may be the key of a revoked certificate.
+fn prepare(
+    files: &PkiDir,
+    wanted: &Managed,
+    ca_state: &CaState,
+) -> Result<Option<Vec<u8>>, MemberCertError> {
+    let dir = Path::new(&wanted.0.dir);
+    let key_file = format!("{}.key", wanted.0.user);
+    let is_missing = dir
+        .join(&key_file)
+        .symlink_metadata()
+        .is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    let is_same = |known: &Managed| known.0.dir == wanted.0.dir && known.0.user == wanted.0.user;
+    if !is_missing && Managed::load_all(files)?.iter().any(is_same) {
+        return Ok(None);
+    }
+
+    // First, so that an interrupted attempt is repeated instead of renewing the certificate of the old key.
+    wanted.forget(files)?;
+    create_dir(dir)
+        .map_err(|error| MemberCertError(format!("failed to create {}: {error}", dir.display())))?;
+    wanted.install_roots(ca_state)?;
+
+    let key = KeyPair::generate()?;
+    secret_files::remove(dir, &format!("{}.crt", wanted.0.user))?;
+    secret_files::write_files(dir, &[(&key_file, key.to_pem().as_bytes())], KEY_MODE)?;
+    Ok(Some(csr::create(&key)?))
+}
+
+/// Creates a directory and its parents, regardless of the service's umask. Existing ones keep their mode.
+fn create_dir(dir: &Path) -> std::io::Result<()> {
+    let missing: Vec<_> = dir.ancestors().take_while(|path| !path.exists()).collect();
+    for path in missing.into_iter().rev() {
+        fs::create_dir(path)?;
+        fs::set_permissions(path, Permissions::from_mode(DIR_MODE))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,186 @@
+//! A member's responses to the hosts that have its bootstrap secret.
+
+use kvorum_core::ca::CaError;
+use kvorum_core::formation::{ListedHost, plan_admission};
+use kvorum_core::{Error, MemberId};
+use kvorum_pki::{csr, shell_quote};
+use kvorum_proto::kvorumpb::{
+    HostAdmission, JoinAccepted, JoinErrorCode, JoinFailure, JoinResponse, MemberHost, ca_op::Op,
+    formation_response::Result as FormationResult, join_response::Result as JoinResult,
+};
+
+use crate::ca::join_server::{accepted_by, new_member_id, reason, rejected};
+use crate::ca_key_store::CaRequestError;
+use crate::handle::{CaHandle, MemberHandle};
+use crate::peer::IncomingFormation;
+
+/// Maximum length of an unlisted name in a message.
+const NAME_CHARS_MAX: usize = 64;
+
+/// Reports that this host has a cluster, which needs no quorum, or admits the sender to it.
+pub(in crate::ca) async fn respond(handle: MemberHandle, incoming: IncomingFormation) {
+    if incoming.request.csr_der.is_empty() {
+        let keys = handle
+            .shared
+            .ca_keys
+            .get()
+            .expect("set before requests are served");
+        return incoming.respond(FormationResult::Member(MemberHost {
+            cluster_id: handle.identity().cluster_id.0,
+            domain: keys.domain.0.to_vec().into(),
+        }));
+    }
+
+    let remote = incoming.from;
+    let result = match admit(&handle, &incoming).await {
+        Ok(accepted) => {
+            tracing::info!(%remote, name = accepted.name, "admitted a listed host");
+            JoinResult::Accepted(accepted)
+        }
+        Err(error) => {
+            let text = error.to_string();
+            if handle
+                .shared
+                .peers
+                .should_log(format!("{} {text}", remote.ip()))
+            {
+                tracing::warn!(%remote, reason = text, "rejected a listed host");
+            }
+            JoinResult::Rejected(JoinFailure {
+                reason: reason(&error).into(),
+                text,
+            })
+        }
+    };
+    incoming.respond(FormationResult::Join(JoinResponse {
+        result: Some(result),
+    }));
+}
+
+async fn admit(
+    handle: &MemberHandle,
+    incoming: &IncomingFormation,
+) -> Result<JoinAccepted, CaRequestError> {
+    // Address and role come from this member's list, never from the request.
+    let request = &incoming.request;
+    let Some(host) = incoming.options.hosts.get(&request.name) else {
+        let name: String = request.name.chars().take(NAME_CHARS_MAX).collect();
+        let text = format!(
+            "{name:?} is not in the members' list: add it to members on their hosts, and reload them"
+        );
+        return Err(rejected(JoinErrorCode::Member, text));
+    };
+    let id = new_member_id(&csr::key_sha256(&request.csr_der)?);
+
+    // A member that cannot sign yet must not change the membership.
+    let keys = handle.ca().keys().await?;
+    let can_sign = keys.issuer(&handle.ca().state()).is_ok();
+    if !can_sign {
+        return Err(rejected(
+            JoinErrorCode::Unavailable,
+            "it has not caught up with its cluster".into(),
+        ));
+    }
+
+    let added = add(handle, incoming, host, id).await;
+    added.map_err(|error| explain(handle, host, error))?;
+
+    let members = handle.members();
+    let own = members
+        .iter()
+        .find(|member| member.id == id.0)
+        .ok_or(Error::MemberNotFound)?;
+    Ok(JoinAccepted {
+        chain_der: handle
+            .ca()
+            .sign_member(&request.csr_der, own, &host.name)
+            .await?,
+        member_id: id.0,
+        members,
+        name: host.name.clone(),
+        is_arbiter: host.is_arbiter,
+        ..accepted_by(handle)
+    })
+}
+
+async fn add(
+    handle: &MemberHandle,
+    incoming: &IncomingFormation,
+    host: &ListedHost,
+    id: MemberId,
+) -> Result<(), Error> {
+    if handle.leader() == 0 {
+        return Err(Error::NoLeader);
+    }
+
+    let admission = HostAdmission {
+        name: host.name.clone(),
+        secret_id: incoming.options.secret.id.to_vec().into(),
+        from: incoming.from.ip().to_string(),
+        unix_ms: handle.time().now_s() * 1000,
+    };
+    // The state machine checks again. This covers a retry, and keeps a barred host from filling the log.
+    handle
+        .ca()
+        .latest_state()
+        .await?
+        .check_admission(&admission)?;
+
+    if let Some(change) = plan_admission(&handle.cluster().member_table(), host, id, admission) {
+        handle.cluster().request_change(change).await?;
+        handle.read_barrier().await?;
+    }
+    Ok(())
+}
+
+/// Adds the recommended action to the error of an admission.
+fn explain(handle: &MemberHandle, host: &ListedHost, error: Error) -> CaRequestError {
+    let name = shell_quote(&host.name);
+    let unreachable = handle.cluster().unreachable_members();
+    let mut connected = handle.members();
+    connected.retain(|member| !unreachable.contains(&MemberId(member.id)));
+
+    let text = match error {
+        Error::Ca(CaError::NameBarred) => {
+            format!("an administrator has removed {name}; to let it join again, run `kvorum member admit {name}` on a member")
+        }
+        Error::Unhealthy if connected.iter().any(|member| member.name == host.name) => {
+            format!("a member named {name} is still connected; stop it, or give this host another name")
+        }
+        Error::Unhealthy | Error::NotEnoughStarted => "too few members have been connected for five seconds".to_owned(),
+        Error::PeerUrlExists => format!(
+            "a member with another name has the address {}; list this host as THAT_NAME={}, or remove that member",
+            host.address(),
+            host.host
+        ),
+        Error::NoLeader | Error::Timeout => {
+            "its cluster has no quorum; start the other members, or if they are lost, run `kvorum recover --plan` there".to_owned()
+        }
+        _ => return error.into(),
+    };
+    rejected(reason(&error.into()), text)
+}
+
+impl CaHandle<'_> {
+    /// Lets the listed host `name` join again after its removal.
+    pub async fn admit_host(self, name: &str) -> Result<(), CaRequestError> {
+        let formation = self.handle.shared.peers.formation();
+        let is_listed = formation.is_some_and(|options| options.hosts.get(name).is_some());
+        if !is_listed && !self.latest_state().await?.is_barred(name) {
+            return Err(CaRequestError::Field(format!(
+                "{name:?} was never removed, and is not in the members setting: check the name"
+            )));
+        }
+
+        self.propose_ca_change(Op::HostAdmit(name.to_owned()))
+            .await?;
+        Ok(())
+    }
+
+    /// Returns `true` if this member has a bootstrap secret that a lockout has disabled.
+    #[must_use]
+    pub fn has_disabled_secret(self) -> bool {
+        let formation = self.handle.shared.peers.formation();
+        formation.is_some_and(|options| self.state().is_secret_disabled(&options.secret.id))
+    }
+}

@@ -1,0 +1,174 @@
+//! A listed host without data: queries the other hosts, responds to them, and joins their cluster.
+
+use std::num::NonZeroU64;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kvorum_core::formation::{Applicant, HostList, HostState, ListedHost, Step, WaitReason};
+use kvorum_pki::{KeyPair, PkiError, csr};
+use kvorum_proto::kvorumpb::{
+    FormationRequest, JoinErrorCode, JoinResponse, formation_response::Result as FormationResult,
+    join_response::Result as JoinResult,
+};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::ca::join::{JoinError, install};
+use crate::ca_key_store::MemberCertError;
+use crate::peer::{HostRequest, Peers, TransportError};
+
+/// Long enough for a name server that times out once.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(12);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(40);
+const QUEUE_LEN: usize = 16;
+
+/// Result of one round.
+#[derive(Debug)]
+pub enum FormationProgress {
+    /// The data directory now has a member that has not started yet.
+    Joined,
+    /// This host must create the cluster.
+    Create,
+    /// No cluster can be joined or created yet.
+    Waiting(WaitReason),
+    /// A cluster exists, and this member has not admitted this host for this reason.
+    Rejected(String, String),
+}
+
+/// A listed host without data.
+pub struct WaitingHost {
+    peers: Peers,
+    applicant: Arc<Mutex<Applicant>>,
+    /// Key of a request whose outcome is unknown. A retry with it does not replace the member that it may have added.
+    key: Option<KeyPair>,
+}
+
+impl WaitingHost {
+    /// Starts responding to other hosts, in the current runtime. `peers` must have the bootstrap secret.
+    #[must_use]
+    pub fn start(peers: Peers, hosts: HostList, name: &str) -> Self {
+        let applicant = Arc::new(Mutex::new(Applicant::new(hosts, name)));
+        let (sender, mut requests) = mpsc::channel(QUEUE_LEN);
+        peers.serve_joins(sender);
+
+        let shared = applicant.clone();
+        tokio::spawn(async move {
+            while let Some(request) = requests.recv().await {
+                if let HostRequest::Formation(request) = request {
+                    request.respond(FormationResult::Empty(shared.lock().state().clone()));
+                }
+            }
+        });
+        Self {
+            peers,
+            applicant,
+            key: None,
+        }
+    }
+
+    /// See [`Applicant::start_empty`].
+    pub fn start_empty(&self) {
+        self.applicant.lock().start_empty();
+    }
+
+    /// See [`Applicant::withdraw`].
+    pub fn withdraw(&self) {
+        self.applicant.lock().withdraw();
+    }
+
+    /// Queries the other hosts, and joins their cluster if they have one. If they have none, `find_earlier_cluster` may be
+    /// called, which describes this host's evidence that the site has had a cluster.
+    ///
+    /// # Errors
+    /// Fails if a key cannot be generated, or `data_dir` cannot be written.
+    pub async fn run_round(
+        &mut self,
+        data_dir: &Path,
+        mut find_earlier_cluster: impl AsyncFnMut() -> Option<String>,
+    ) -> Result<FormationProgress, JoinError> {
+        let others: Vec<_> = self.applicant.lock().others().cloned().collect();
+        loop {
+            let states = join_all(others.iter().map(|host| self.query(host))).await;
+            let step = self.applicant.lock().decide(&states);
+            match step {
+                Step::Join(members) => return self.join(data_dir, &members).await,
+                Step::Create => return Ok(FormationProgress::Create),
+                Step::Wait(reason) => return Ok(FormationProgress::Waiting(reason)),
+                Step::Inspect => {
+                    let evidence = find_earlier_cluster().await;
+                    let random = getrandom::u64()
+                        .map_err(PkiError::Random)
+                        .map_err(MemberCertError::from)?;
+                    self.applicant
+                        .lock()
+                        .consent(evidence, NonZeroU64::MIN | random);
+                }
+            }
+        }
+    }
+
+    async fn send(
+        &self,
+        to: &ListedHost,
+        csr_der: &[u8],
+        limit: Duration,
+    ) -> Result<FormationResult, TransportError> {
+        let request = FormationRequest {
+            name: self.applicant.lock().state().name.clone(),
+            csr_der: csr_der.to_vec().into(),
+        };
+        let response = timeout(limit, self.peers.request_formation(&to.peer_url(), request)).await;
+        response.unwrap_or(Err(TransportError::Timeout))
+    }
+
+    async fn query(&self, host: &ListedHost) -> HostState {
+        match self.send(host, &[], QUERY_TIMEOUT).await {
+            Ok(FormationResult::Empty(state)) => HostState::Empty(state),
+            Ok(FormationResult::Member(cluster)) => HostState::Member(cluster),
+            Ok(FormationResult::Join(_)) => HostState::Unknown("invalid response".to_owned()),
+            Err(error) => HostState::Unknown(format!("{}: {error}", host.address())),
+        }
+    }
+
+    async fn join(
+        &mut self,
+        data_dir: &Path,
+        members: &[ListedHost],
+    ) -> Result<FormationProgress, JoinError> {
+        let key = self
+            .key
+            .take()
+            .map_or_else(KeyPair::generate, Ok)
+            .map_err(MemberCertError::from)?;
+        let csr_der = csr::create(&key).map_err(MemberCertError::from)?;
+
+        let mut failures = Vec::new();
+        for member in members {
+            let (is_temporary, reason) = match self.send(member, &csr_der, JOIN_TIMEOUT).await {
+                Ok(FormationResult::Join(JoinResponse {
+                    result: Some(result),
+                })) => match result {
+                    JoinResult::Accepted(accepted) => {
+                        install(data_dir, key, accepted)?;
+                        return Ok(FormationProgress::Joined);
+                    }
+                    JoinResult::Rejected(failure) => {
+                        (failure.reason() == JoinErrorCode::Unavailable, failure.text)
+                    }
+                },
+                Ok(_) => (true, "it no longer has data".to_owned()),
+                Err(error) => (true, error.to_string()),
+            };
+            failures.push((is_temporary, member.name.clone(), reason));
+        }
+
+        // A lasting rejection is the one to report. It may be about the ID that follows from the key, so that is dropped.
+        let (is_temporary, member, reason) =
+            failures.into_iter().min().expect("a member has responded");
+        self.key = is_temporary.then_some(key);
+        Ok(FormationProgress::Rejected(member, reason))
+    }
+}
