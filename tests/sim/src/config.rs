@@ -114,6 +114,8 @@ pub enum Profile {
     Swarm,
     /// No faults.
     Calm,
+    /// Identically configured hosts form a cluster, while they boot, are wiped and are partitioned.
+    Formation,
     /// Power failures, killed processes and disk faults.
     Disks,
     /// Network partitions.
@@ -142,9 +144,10 @@ pub enum Profile {
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Self); 14] = [
+    pub const ALL: [(&'static str, Self); 15] = [
         ("swarm", Self::Swarm),
         ("calm", Self::Calm),
+        ("formation", Self::Formation),
         ("disks", Self::Disks),
         ("partitions", Self::Partitions),
         ("pauses", Self::Pauses),
@@ -177,7 +180,7 @@ impl Profile {
         use Fault as F;
         match self {
             Self::Swarm => &FAULTS,
-            Self::Calm => &[],
+            Self::Calm | Self::Formation => &[],
             Self::Disks => &[
                 F::Crash,
                 F::CrashAll,

@@ -7,11 +7,13 @@
 //! - `client`: the workload
 //! - `fault`: fault injection and operator actions
 //! - `check`: Raft's invariants at every step, and the client history at the end
+//! - `formation`: a separate, smaller simulation of hosts that form a cluster from one list
 
 mod check;
 mod client;
 mod config;
 mod fault;
+mod formation;
 mod member;
 mod mutant;
 mod net;

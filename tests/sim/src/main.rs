@@ -17,7 +17,7 @@ usage: cargo xtask sim [OPTIONS]
   --seed SEED     run only this seed
   --trace         print the events of the run
   --ops N         client requests per seed (10,000)
-  --profile NAME  swarm, calm, disks, partitions, pauses, members, duplicates, leases, upgrades, logs,
+  --profile NAME  swarm, calm, formation, disks, partitions, pauses, members, duplicates, leases, upgrades, logs,
                   reverts, files, copies or growth (swarm)
   --mutant NAME   enable this deliberate bug
   --jobs N        number of threads (all cores)
@@ -74,7 +74,10 @@ impl Options {
                 }
                 "--mutant" => {
                     let name = args.next().unwrap_or_default();
-                    let found = Mutant::ALL.iter().find(|m| m.name() == name);
+                    let found = Mutant::ALL
+                        .iter()
+                        .chain(&Mutant::FORMATION)
+                        .find(|m| m.name() == name);
                     options.mutant =
                         Some(*found.with_context(|| format!("unknown mutant {name:?}"))?);
                 }

@@ -42,6 +42,10 @@ pub struct RunStats {
     pub fenced: u64,
     /// Faults during which the cluster had to make progress.
     pub lasting_faults: u64,
+    /// Clusters that listed hosts have created.
+    pub formed: u64,
+    /// Listed hosts that have replaced their former member.
+    pub swapped: u64,
     /// Requested membership changes.
     pub changes: u64,
     /// Members that learned of their removal.
@@ -98,6 +102,8 @@ impl RunStats {
             (&mut self.log_losses, other.log_losses),
             (&mut self.fenced, other.fenced),
             (&mut self.lasting_faults, other.lasting_faults),
+            (&mut self.formed, other.formed),
+            (&mut self.swapped, other.swapped),
             (&mut self.changes, other.changes),
             (&mut self.removed, other.removed),
             (&mut self.snapshots, other.snapshots),
@@ -128,6 +134,7 @@ impl fmt::Display for RunStats {
              calls: {} completed, {} rejected, {} unknown; {} watch events\n\
              members: {} starts, {} power failures, {} cluster-wide, {} kills, {} pauses, \
              {} changes requested, {} removed\n\
+             formation: {} clusters created, {} hosts swapped\n\
              network: {} messages, {} lost, {} partitions, {} rejected\n\
              disks: {} slow, {} stalled, {} sync errors, {} full, {} with flipped bits, {} corrupt members\n\
              files: {} logs repaired, {} starts with a possible loss, {} members fenced; {} lasting faults\n\
@@ -148,6 +155,8 @@ impl fmt::Display for RunStats {
             of(&[Fault::Pause]),
             self.changes,
             self.removed,
+            self.formed,
+            self.swapped,
             self.messages,
             self.lost,
             self.cuts,

@@ -10,7 +10,8 @@ use kvorum_proto::etcdserverpb as pb;
 
 use crate::check::history::{self, Replay};
 use crate::check::{Checked, Violation, fail};
-use crate::config::{Fault, SimConfig, SimRequest};
+use crate::config::{Fault, Profile, SimConfig, SimRequest};
+use crate::formation;
 use crate::panics;
 use crate::report::RunStats;
 use crate::simulation::Simulation;
@@ -40,6 +41,16 @@ pub struct SimResult {
 pub fn run(params: SimRequest, print_trace: bool) -> SimResult {
     panics::begin_seed(params.seed);
     kvorum_core::mutants::set(params.mutant);
+    if params.profile == Profile::Formation {
+        let (stats, hash, violation) = formation::run(params, print_trace);
+        kvorum_core::mutants::set(None);
+        return SimResult {
+            stats,
+            hash,
+            violation,
+        };
+    }
+
     let config = SimConfig::draw(params);
     let mut sim = Simulation::new(config, print_trace);
     if print_trace {

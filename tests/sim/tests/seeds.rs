@@ -59,6 +59,29 @@ fn no_violations_without_mutant() {
     }
 }
 
+#[test]
+fn formation_is_safe_and_its_mutants_are_found() {
+    let first_violation = |mutant, seeds| {
+        (1..=seeds).find_map(|seed| {
+            let request = SimRequest {
+                mutant,
+                ..params(seed, 3_000, Profile::Formation)
+            };
+            Some((seed, run(request, false).violation?))
+        })
+    };
+
+    assert_eq!(first_violation(None, scaled(500)), None);
+    for mutant in Mutant::FORMATION
+        .into_iter()
+        .chain([Mutant::ReplacedWhileConnected])
+    {
+        let found = first_violation(Some(mutant), 5_000);
+        eprintln!("{}: {found:?}", mutant.name());
+        assert!(found.is_some(), "{} was not found", mutant.name());
+    }
+}
+
 /// A failure here is a real violation. It prints the command that reproduces it.
 #[test]
 fn no_violations_with_fresh_seeds() {
