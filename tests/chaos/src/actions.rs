@@ -80,7 +80,18 @@ pub(crate) const ACTIONS: &[Action] = &[
         flip_while_running,
     ),
     action("delete-file", 3, Model::allows_damage, delete_file),
-    action("empty-directory", 2, Model::allows_damage, empty_directory),
+    action(
+        "empty-directory",
+        2,
+        |model| !model.is_listed && model.allows_damage(),
+        empty_directory,
+    ),
+    action(
+        "swap",
+        10,
+        |model| model.is_listed && has_peers(model) && model.allows_damage(),
+        swap,
+    ),
     // The operator.
     action("take-image", 1, Model::is_calm, take_image),
     action("revert", 5, others_know_better, revert),
@@ -88,13 +99,13 @@ pub(crate) const ACTIONS: &[Action] = &[
     action(
         "join",
         2,
-        |model| model.is_calm() && model.voters.len() < 5,
+        |model| is_changeable(model) && model.voters.len() < 5,
         join,
     ),
     action(
         "remove",
         2,
-        |model| model.is_calm() && model.servers().len() > 1,
+        |model| is_changeable(model) && model.servers().len() > 1,
         remove,
     ),
     action("upgrade", 2, Model::is_calm, upgrade),
@@ -107,10 +118,15 @@ pub(crate) const ACTIONS: &[Action] = &[
     action(
         "lock-out",
         2,
-        |model| model.is_calm() && model.servers().len() > 1 && model.voters.len() > 2,
+        |model| is_changeable(model) && model.servers().len() > 1 && model.voters.len() > 2,
         lock_out,
     ),
-    action("recover", 1, is_calm_with_peers, recover),
+    action(
+        "recover",
+        1,
+        |model| is_changeable(model) && has_peers(model),
+        recover,
+    ),
 ];
 
 /// Faults that the model does not record, with the invariant that a check must then find violated.
@@ -140,6 +156,11 @@ fn has_peers(model: &Model) -> bool {
 
 fn is_calm_with_peers(model: &Model) -> bool {
     model.is_calm() && has_peers(model)
+}
+
+/// Returns `true` if the operator may add and remove hosts.
+fn is_changeable(model: &Model) -> bool {
+    model.is_calm() && !model.is_listed
 }
 
 fn others_know_better(model: &Model) -> bool {
@@ -346,6 +367,13 @@ fn empty_directory(site: &mut Site, host: HostId) -> Outcome {
     site.kill(host);
     files::remove(&site.data_dir(host));
     start_damaged(site, host, Damage::Evident)
+}
+
+/// Swaps a listed host for an empty one, which must rejoin without the operator.
+fn swap(site: &mut Site, host: HostId) -> Outcome {
+    site.model.voter_mut(host).damage = Some(Damage::Evident);
+    operator::start_empty(site, host);
+    Ok(())
 }
 
 fn take_image(site: &mut Site, host: HostId) -> Outcome {

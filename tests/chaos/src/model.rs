@@ -45,6 +45,8 @@ pub(crate) struct Model {
     /// Pairs of hosts of which the first cannot connect to the second.
     pub(crate) cuts: BTreeSet<(HostId, HostId)>,
     pub(crate) has_rotated: bool,
+    /// True if the hosts have formed the cluster from one list, which the round does not change.
+    pub(crate) is_listed: bool,
     /// Set by a recovery or a reported loss. The clients' history cannot be checked across it, so the round ends.
     pub(crate) has_timeline_ended: bool,
 }

@@ -1,7 +1,10 @@
 //! What an administrator does: create a cluster, end faults, and follow the advice that kvorum prints.
 
 use std::fs;
+use std::time::Duration;
 
+use kvorum_tests::network::address;
+use kvorum_tests::process::write_private;
 use serde_json::Value;
 
 use crate::checks::has_recovered;
@@ -17,9 +20,14 @@ pub(crate) fn run(site: &mut Site, host: HostId, line: &str) -> Outcome<String> 
 
 /// Creates a cluster with one member for each role. Every host keeps an image from the time of its first start.
 pub(crate) fn create_cluster(site: &mut Site, roles: &[Role], has_auth: bool) -> Outcome {
-    // `kvorum init` would do the same through systemd.
-    add_voter(site, 1, Role::Server);
-    site.start_with(1, &[]);
+    if site.model.is_listed {
+        form_from_list(site, roles)?;
+    } else {
+        // `kvorum init` would do the same through systemd.
+        add_voter(site, 1, Role::Server);
+        site.start_with(1, &[]);
+    }
+
     run(site, 1, "kvorum cert client root --admin --out-dir client")?;
     if has_auth {
         run(site, 1, "kvorum user add root --no-password")?;
@@ -32,11 +40,72 @@ pub(crate) fn create_cluster(site: &mut Site, roles: &[Role], has_auth: bool) ->
     )?;
     settle(site)?;
 
-    for (host, role) in (1..).zip(roles).skip(1) {
+    for (host, role) in (1..).zip(roles).skip(site.model.voters.len()) {
         join(site, 1, host, token_command(*role))?;
         settle(site)?;
     }
     Ok(())
+}
+
+/// Boots identically configured hosts in a random order, with crashes and partitions, until they are one cluster.
+fn form_from_list(site: &mut Site, roles: &[Role]) -> Outcome {
+    (1..)
+        .zip(roles)
+        .for_each(|(host, role)| add_voter(site, host, *role));
+    let hosts = site.model.all();
+    let entry = |host: &HostId| format!("m{host}={}", address(*host));
+    let list = |hosts: &[HostId]| hosts.iter().map(entry).collect::<Vec<_>>().join(",");
+    let secret = [(); 4]
+        .map(|()| format!("{:016x}", site.random.next()))
+        .concat();
+    write_private(&site.dir.join("secret"), secret.as_bytes());
+    site.flags = vec![
+        format!("--members={}", list(&hosts)),
+        format!(
+            "--arbiters={}",
+            list(&site.model.hosts(|voter| voter.role == Role::Arbiter))
+        ),
+        "--bootstrap-secret-file=secret".to_owned(),
+    ];
+
+    let mut unbooted = hosts.clone();
+    for _ in 0..3 * hosts.len() {
+        if !unbooted.is_empty()
+            && hosts
+                .iter()
+                .any(|host| site.data_dir(*host).join("pki").exists())
+        {
+            return Err(Invariant::OneHistory
+                .violated(format!("a cluster exists before {unbooted:?} have booted")));
+        }
+
+        let [host, other] = [(); 2].map(|()| site.pick(&hosts));
+        site.note(&format!("boot m{host}"));
+        site.kill(host);
+        site.start(host);
+        unbooted.retain(|waiting| *waiting != host);
+        if site.random.below(4) == 0 {
+            site.cut(host, other);
+        } else {
+            site.heal_network();
+        }
+        let pause = Duration::from_millis(site.random.below(1200));
+        site.pause(pause)?;
+    }
+
+    site.heal_network();
+    unbooted.into_iter().for_each(|host| site.start(host));
+    site.wait(Invariant::Progress, |site| healthy_ids(site))
+        .map(drop)
+}
+
+/// Starts a listed host with an empty data directory.
+pub(crate) fn start_empty(site: &mut Site, host: HostId) {
+    site.note(&format!("  m{host} starts empty"));
+    site.kill(host);
+    files::rename(&site.data_dir(host), &site.disk(host).join("old"));
+    files::remove(&site.image(host));
+    site.start(host);
 }
 
 pub(crate) fn token_command(role: Role) -> &'static str {
@@ -231,6 +300,11 @@ fn follow_advice(site: &mut Site, host: HostId) -> Outcome {
             // The member has reported that it needs a backup, and there is none.
             None => forget(site, host),
         }
+        return Ok(());
+    }
+
+    if site.model.is_listed {
+        start_empty(site, host);
         return Ok(());
     }
 

@@ -37,6 +37,9 @@ pub struct Options {
     /// Enable authentication
     #[arg(long)]
     auth: bool,
+    /// Form every cluster from a list of hosts, instead of every third
+    #[arg(long)]
+    listed: bool,
     /// Perform only these actions
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(ACTIONS.iter().map(|action| action.name)))]
     actions: Vec<String>,
@@ -168,13 +171,16 @@ fn round(
 ) -> Outcome {
     let name = shape.to_possible_value().expect("every shape has a name");
     let auth = if options.auth { " --auth" } else { "" };
+    let listed = if options.listed { " --listed" } else { "" };
     println!(
-        "round: --seed {seed} --shape {}{auth} (in {})",
+        "round: --seed {seed} --shape {}{auth}{listed} (in {})",
         name.get_name(),
         dir.display()
     );
 
     let site = &mut Site::new(dir, &options.binary, seed);
+    // Three is coprime to the number of shapes, so each shape gets such rounds.
+    site.model.is_listed = options.listed || (seed % 3 == 2);
     operator::create_cluster(site, shape.roles(), options.auth)?;
 
     loop {

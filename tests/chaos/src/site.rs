@@ -53,6 +53,8 @@ pub(crate) struct Site {
     pub(crate) ids: BTreeMap<HostId, String>,
     pub(crate) history: History,
     pub(crate) dir: PathBuf,
+    /// Additional flags of every server.
+    pub(crate) flags: Vec<String>,
     services: BTreeMap<HostId, Service>,
     network: Network,
     load: Option<Load>,
@@ -74,6 +76,7 @@ impl Site {
             ids: BTreeMap::new(),
             history: History::default(),
             dir: dir.to_owned(),
+            flags: Vec::new(),
             services: (1..=HOSTS).map(|host| (host, Service::Stopped)).collect(),
             network,
             load: None,
@@ -200,6 +203,7 @@ impl Site {
         ]);
         command.arg("--backup-allowed-paths").arg(&self.dir);
         command.args(identity_flags(host).split(' ')).args(flags);
+        command.args(&self.flags);
         command
             .stdout(self.append_to_log(host))
             .stderr(self.append_to_log(host));
