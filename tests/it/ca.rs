@@ -10,6 +10,7 @@ mod enable_tls;
 mod enroll;
 mod file_permissions;
 mod first_start;
+mod formation;
 mod invalid_arguments;
 mod invalid_pki_dir;
 mod join_attacks;

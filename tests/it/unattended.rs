@@ -7,6 +7,6 @@ mod alerts;
 mod auto_restore;
 mod certificates;
 mod clocks;
-mod notifications;
+pub(crate) mod notifications;
 mod site;
 mod space;

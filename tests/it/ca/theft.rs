@@ -241,7 +241,7 @@ fn attack(
 }
 
 /// Reviews and confirms the lockout of `c`, as a script would, and returns the output.
-fn lock_out(member: &Member, rejected: &[String]) -> String {
+pub(super) fn lock_out(member: &Member, rejected: &[String]) -> String {
     let mut args = vec!["member", "remove", "c", "--compromised"];
     args.extend(rejected.iter().flat_map(|item| ["--reject", item]));
 

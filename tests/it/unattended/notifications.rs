@@ -16,7 +16,7 @@ const FLAGS: [&str; 2] = ["--heartbeat-interval=50ms", "--election-timeout=300ms
 const REPEAT_WINDOW: Duration = Duration::from_secs(6);
 
 /// Starts a webhook receiver. Returns its URL and the bodies that it receives.
-fn receiver() -> (String, Receiver<Value>) {
+pub(crate) fn receiver() -> (String, Receiver<Value>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}/hook", listener.local_addr().expect("an address"));
     let (sender, bodies) = mpsc::channel();

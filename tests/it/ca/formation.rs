@@ -1,0 +1,233 @@
+//! Hosts that form a cluster from one file. The simulator covers the orders of boots and faults; these tests cover the
+//! secret, the files, the messages and the commands.
+
+use std::fs;
+use std::path::PathBuf;
+
+use kvorum_tests::backup::BackupKeys;
+use kvorum_tests::cli::{output, succeeded, text};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, write_private};
+use kvorum_tests::rng::Rng;
+use kvorum_tests::tls::Files;
+use kvorum_tests::until::{WAIT_TIMEOUT, until};
+
+use super::theft::lock_out;
+use crate::unattended::notifications::receiver;
+
+/// Returns the path of a file of one host.
+fn path(host: &Member, file: &str) -> PathBuf {
+    host.dir().path().join(format!("{}-{file}", host.name()))
+}
+
+fn new_host(dir: &TestDir, name: &str) -> Member {
+    let host = Member::with_ca(dir, name);
+    set_secret(&host, 1);
+    let config = format!("--config={}", path(&host, "kvorum.toml").display());
+    host.flag(config)
+}
+
+fn set_secret(host: &Member, seed: u64) {
+    let mut random = Rng::new(seed);
+    let secret = [(); 4].map(|()| format!("{:016x}", random.next())).concat();
+    write_private(&path(host, "secret.new"), secret.as_bytes());
+    fs::rename(path(host, "secret.new"), path(host, "secret")).expect("the directory is writable");
+}
+
+/// Writes a host's file, with the application `shop` after `more`.
+fn configure(host: &Member, listed: &[Member], prefix: &str, more: &str) {
+    let members: Vec<_> = listed
+        .iter()
+        .map(|host| format!("{}={}", host.name(), host.peer_address()))
+        .collect();
+    let file = format!(
+        "members = {members:?}\nbootstrap-secret-file = {:?}\n{more}\n\
+         [applications.shop]\nprefix = {prefix:?}\ncertificate-dir = {:?}\n",
+        path(host, "secret"),
+        path(host, "shop")
+    );
+    write_private(&path(host, "kvorum.toml.new"), file.as_bytes());
+    fs::rename(path(host, "kvorum.toml.new"), path(host, "kvorum.toml"))
+        .expect("the directory is writable");
+}
+
+#[track_caller]
+fn wait_status(host: &Member, parts: &[&str]) {
+    until(|| {
+        let status = text(&host.run_cli(&["status"]));
+        parts
+            .iter()
+            .all(|part| status.contains(part))
+            .then_some(())
+            .ok_or(status)
+    });
+}
+
+fn wipe(host: &mut Member) {
+    host.kill();
+    fs::remove_dir_all(&host.data_dir).expect("the data directory exists");
+}
+
+/// Runs one of etcdctl's commands with the managed certificate of a host.
+fn as_shop(host: &Member, args: &[&str]) -> Result<String, String> {
+    let mut command = host.host.kvorum(&["ctl", "--endpoints", &host.url()]);
+    succeeded(&output(
+        command
+            .args(Files::in_dir(&path(host, "shop"), "shop").flags())
+            .args(args),
+    ))
+}
+
+#[test]
+fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
+    let dir = TestDir::new("formation");
+    let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
+    let (url, notifications) = receiver();
+    let more = &format!("arbiters = ['a']\n[notifications.ops]\ntype = 'webhook'\nurl = {url:?}");
+    hosts
+        .iter()
+        .for_each(|host| configure(host, &hosts, "/shop/", more));
+
+    // Each mistake shows on both sides, and is corrected without a restart.
+    set_secret(&hosts[0], 2);
+    configure(&hosts[0], &hosts[..2], "/shop/", more);
+    hosts[..2].iter_mut().for_each(Member::spawn);
+    hosts[..2]
+        .iter()
+        .for_each(|host| wait_status(host, &["its bootstrap secret differs"]));
+    set_secret(&hosts[0], 1);
+    hosts[..2]
+        .iter()
+        .for_each(|host| wait_status(host, &["its list differs"]));
+    configure(&hosts[0], &hosts, "/shop/", more);
+    hosts[..2]
+        .iter()
+        .for_each(|host| wait_status(host, &["waits for c ("]));
+
+    hosts[2].spawn();
+    wait_status(&hosts[2], &["3 of 3 voters online", "arbiter"]);
+    until(|| as_shop(&hosts[1], &["put", "/shop/order", "kept"]));
+    let denied = as_shop(&hosts[1], &["put", "/other", ""]).expect_err("outside of the prefix");
+    assert!(denied.contains("permission denied"), "{denied}");
+    assert!(
+        !path(&hosts[0], "shop").exists(),
+        "an arbiter has no applications"
+    );
+    let edited = text(&hosts[2].run_cli(&["notify", "remove", "ops"]));
+    assert!(edited.contains("declared in file"), "{edited}");
+
+    // The creator of the cluster must not create another.
+    wipe(&mut hosts[1]);
+    fs::remove_dir_all(path(&hosts[1], "shop")).expect("the directory exists");
+    hosts[1].spawn();
+    wait_status(&hosts[1], &["3 of 3 voters online", "Member replaced"]);
+    assert!(until(|| as_shop(&hosts[1], &["get", "/shop/order"])).contains("kept"));
+    assert_eq!(
+        hosts[1]
+            .run_ok(&["audit"])
+            .matches("member replaced")
+            .count(),
+        1
+    );
+
+    for host in &hosts {
+        configure(host, &hosts, "/store/", more);
+        host.process().signal("HUP");
+    }
+    until(|| as_shop(&hosts[2], &["put", "/store/order", ""]));
+    until(|| {
+        as_shop(&hosts[2], &["get", "/shop/order"])
+            .err()
+            .filter(|error| error.contains("permission denied"))
+            .ok_or("still allowed")
+    });
+
+    let mut bodies = std::iter::from_fn(|| notifications.recv_timeout(WAIT_TIMEOUT).ok());
+    assert!(bodies.any(|body| body.to_string().contains("member-replaced")));
+}
+
+#[test]
+fn secret_admits_only_listed_names_until_a_host_is_stolen() {
+    let dir = TestDir::new("formation-theft");
+    let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
+    hosts[..2]
+        .iter()
+        .for_each(|host| configure(host, &hosts[..2], "/", ""));
+    configure(&hosts[2], &hosts, "/", "");
+    hosts.iter_mut().for_each(Member::spawn);
+    wait_status(&hosts[2], &["is not in the members' list"]);
+
+    hosts[0].wait_ready();
+    configure(&hosts[0], &hosts, "/", "");
+    hosts[0].process().signal("HUP");
+    configure(&hosts[1], &hosts, "/", "");
+    hosts[1].wait_ready();
+    hosts[1].process().signal("HUP");
+    wait_status(&hosts[2], &["3 of 3 voters online"]);
+
+    // The thief has the file, and poses as a host that is running.
+    let mut thief = new_host(&TestDir::new("formation-thief"), "b");
+    configure(&thief, &hosts, "/", "");
+    thief.spawn();
+    wait_status(&thief, &["a member named b is still connected"]);
+    thief.kill();
+
+    wipe(&mut hosts[2]);
+    let tasks = lock_out(&hosts[0], &[]);
+    assert!(tasks.contains("new bootstrap secret"), "{tasks}");
+    hosts[2].spawn();
+    wait_status(&hosts[2], &["secret was disabled"]);
+
+    hosts.iter().for_each(|host| set_secret(host, 2));
+    wait_status(&hosts[2], &["`kvorum member admit c`"]);
+    hosts[1].run_ok(&["member", "admit", "c"]);
+    until(|| as_shop(&hosts[2], &["put", "/back", ""]));
+}
+
+#[test]
+fn site_that_lost_all_data_waits_for_a_restore_or_a_request() {
+    let dir = TestDir::new("formation-loss");
+    let keys = BackupKeys::new(&dir);
+    let target = dir.path().join("backups");
+    fs::create_dir(&target).expect("the directory is writable");
+    let mut hosts = ["a", "b"].map(|name| new_host(&dir, name).flag(keys.member_flag()));
+    let more = &format!("backup-target = {target:?}");
+    hosts
+        .iter()
+        .for_each(|host| configure(host, &hosts, "/", more));
+    hosts.iter_mut().for_each(Member::spawn);
+    for host in &hosts {
+        until(|| as_shop(host, &["put", "/order", "kept"]));
+    }
+    until(|| succeeded(&hosts[0].run_cli(&["backup", "now"])));
+
+    for host in &mut hosts {
+        wipe(host);
+        fs::remove_dir_all(path(host, "shop")).expect("the directory exists");
+    }
+    hosts.iter_mut().for_each(Member::spawn);
+    wait_status(&hosts[1], &["has backups of this site", "kvorum restore"]);
+    let mut restore =
+        hosts[1].cli_with_settings(&["restore", &keys.recovery_flag(), "--original-is-gone"]);
+    succeeded(&output(&mut restore)).expect("the waiting host is empty");
+    for host in &hosts {
+        assert!(until(|| as_shop(host, &["get", "/order"])).contains("kept"));
+    }
+
+    // Now the only evidence is on the host that does not create clusters.
+    hosts.iter_mut().for_each(wipe);
+    for lost in [target, path(&hosts[0], "shop")] {
+        fs::remove_dir_all(lost).expect("the directory exists");
+    }
+    hosts.iter_mut().for_each(Member::spawn);
+    wait_status(
+        &hosts[0],
+        &[
+            "on b,",
+            "certificate of an earlier CA",
+            "kvorum init --start-empty",
+        ],
+    );
+    hosts[1].run_ok(&["init", "--start-empty"]);
+    assert_eq!(until(|| as_shop(&hosts[1], &["get", "/order"])), "");
+}
