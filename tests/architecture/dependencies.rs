@@ -26,6 +26,7 @@ const SERVER: &[&str] = &[
     "kvorum-etcd-files",
     "kvorum-backup",
     "kvorum-notify",
+    "kvorum-outbound",
     "kvorum-pki",
     "kvorum-member",
     "kvorum-memcmp",
@@ -190,6 +191,7 @@ const RULES: &[Rule] = &[
         workspace: &[
             "kvorum-admin-api",
             "kvorum-core",
+            "kvorum-outbound",
             "kvorum-pki",
             "kvorum-proto",
             "kvorum-etcd-files",
@@ -241,7 +243,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-ctl",
-        workspace: &["kvorum-pki", "kvorum-proto"],
+        workspace: &["kvorum-outbound", "kvorum-pki", "kvorum-proto"],
         only: None,
         deny_direct: &["raft", "redb"],
         deny_transitive: &[],

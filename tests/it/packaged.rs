@@ -3,22 +3,19 @@
 //! `cargo xtask test --slow` builds it without optimization and names it in `KVORUM_TEST_BIN`; `cargo xtask machines`
 //! names the binary of a real package. The development build is linked dynamically, so these tests do not apply to it.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
-use std::thread;
 
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_port, kvorum_bin, lock_tool_dir};
 use kvorum_tests::skip::{program_or_skip, skip};
 use kvorum_tests::until::until_async;
-use parking_lot::Mutex;
 
 use crate::limits::memory_usage::status_bytes;
 use crate::support::compare::put;
+use crate::support::name_server::{NameServer, OtherFamily, SEARCH_DOMAIN};
 
 /// Each of these makes glibc load a module from the host, and with it a second libc.
 const NSS_CONFIGURATIONS: [&str; 3] = [
@@ -26,8 +23,6 @@ const NSS_CONFIGURATIONS: [&str; 3] = [
     "hosts: files mdns4_minimal [NOTFOUND=return] dns",
     "hosts: files resolve [!UNAVAIL=return] dns",
 ];
-
-const SEARCH_DOMAIN: &str = "site.test";
 
 #[tokio::test]
 #[ignore = "slow tier"]
@@ -158,7 +153,7 @@ fn debian_root(release: &str) -> Option<PathBuf> {
 
 /// Runs three members in `root`, whose peer URLs resolve in three ways, and moves one to another address.
 async fn assert_forms_cluster(root: &Path) {
-    let dns = NameServer::start();
+    let dns = NameServer::start(OtherFamily::Fails);
     dns.set("b", Ipv4Addr::new(127, 0, 0, 3).into());
     dns.set("c", Ipv6Addr::LOCALHOST.into());
 
@@ -246,72 +241,4 @@ fn spawn_in_root(dir: &TestDir, root: &Path, name: &str, ip: &str, peer_port: u1
     member.program.push("etcd".to_owned());
     member.spawn();
     member
-}
-
-/// DNS server on a loopback address of its own, with A and AAAA records below [`SEARCH_DOMAIN`] (RFC 1035, section 4).
-struct NameServer {
-    address: IpAddr,
-    /// By name in wire format.
-    records: Arc<Mutex<BTreeMap<Vec<u8>, IpAddr>>>,
-}
-
-impl NameServer {
-    fn start() -> Self {
-        // resolv.conf has no syntax for a port.
-        let mut addresses = (1..=254).map(|last| Ipv4Addr::new(127, 53, 0, last));
-        let socket = addresses.find_map(|address| UdpSocket::bind((address, 53)).ok());
-        let socket = socket.expect("port 53 is free on a loopback address");
-
-        let server = Self {
-            address: socket.local_addr().expect("bound").ip(),
-            records: Arc::default(),
-        };
-        let records = Arc::clone(&server.records);
-        thread::spawn(move || {
-            let mut query = [0; 512];
-            while let Ok((length, client)) = socket.recv_from(&mut query) {
-                let response = Self::respond(&query[..length], &records.lock());
-                socket.send_to(&response, client).expect("loopback works");
-            }
-        });
-        server
-    }
-
-    fn set(&self, host: &str, address: IpAddr) {
-        let mut name = Vec::new();
-        for label in format!("{host}.{SEARCH_DOMAIN}.").split('.') {
-            name.push(u8::try_from(label.len()).expect("a short label"));
-            name.extend(label.bytes());
-        }
-        self.records.lock().insert(name, address);
-    }
-
-    fn respond(query: &[u8], records: &BTreeMap<Vec<u8>, IpAddr>) -> Vec<u8> {
-        const HEADER_BYTES: usize = 12;
-        const TYPE_A: u8 = 1;
-        const TYPE_AAAA: u8 = 28;
-        const NAME_ERROR: u8 = 3;
-
-        // The question is a name, then two bytes each of type and class.
-        let (name, type_and_class) = query[HEADER_BYTES..].split_at(query.len() - HEADER_BYTES - 4);
-        let mut response = query.to_vec();
-        response[2..4].copy_from_slice(&[0x81, 0x80]); // A response, with recursion available.
-
-        let address = match (records.get(name), type_and_class[1]) {
-            (Some(IpAddr::V4(address)), TYPE_A) => address.octets().to_vec(),
-            (Some(IpAddr::V6(address)), TYPE_AAAA) => address.octets().to_vec(),
-            (Some(_), _) => return response,
-            (None, _) => {
-                response[3] |= NAME_ERROR;
-                return response;
-            }
-        };
-
-        response[7] = 1; // The number of answers.
-        response.extend([name, type_and_class].concat());
-        response.extend(3600_u32.to_be_bytes()); // The TTL, for which a caching resolver would keep the old address.
-        response.extend(u16::try_from(address.len()).expect("4 or 16").to_be_bytes());
-        response.extend(address);
-        response
-    }
 }

@@ -7,6 +7,7 @@ mod alerts;
 mod auto_restore;
 mod certificates;
 mod clocks;
+mod dns;
 pub(crate) mod notifications;
 mod site;
 mod space;

@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use hyper_util::rt::TokioIo;
 use opentelemetry::{KeyValue, global};
-use opentelemetry_otlp::{SpanExporter, WithExportConfig as _};
+use opentelemetry_otlp::{SpanExporter, WithTonicConfig as _};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
+use tonic::transport::{Endpoint, Uri};
 
 use crate::config::TraceConfig;
 
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for exporting the remaining spans at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -20,10 +23,24 @@ pub(crate) struct Traces(SdkTracerProvider);
 impl Traces {
     /// Starts the exporter. Must be called within the Tokio runtime that is to send the traces.
     pub(crate) fn start(config: &TraceConfig, member: &str) -> Result<Self> {
+        let connector = tower::service_fn(|uri: Uri| async move {
+            let server = format!(
+                "{}:{}",
+                uri.host().unwrap_or_default(),
+                uri.port_u16().unwrap_or(80)
+            );
+            let socket = kvorum_outbound::connect(&server).await?;
+            socket.set_nodelay(true).map(|()| TokioIo::new(socket))
+        });
+        let channel = Endpoint::from_shared(config.url.clone())?
+            .connect_timeout(EXPORT_TIMEOUT)
+            .timeout(EXPORT_TIMEOUT)
+            .connect_with_connector_lazy(connector);
         let exporter = SpanExporter::builder()
             .with_tonic()
-            .with_endpoint(&config.url);
-        let exporter = exporter.build()?;
+            .with_channel(channel)
+            .build()?;
+
         let sampler = Sampler::TraceIdRatioBased(f64::from(config.per_million) / 1e6);
         let resource = Resource::builder()
             .with_service_name("kvorum")

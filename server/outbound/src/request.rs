@@ -138,7 +138,7 @@ fn server(uri: &Uri) -> String {
 
 async fn connect(uri: &Uri) -> Result<ProgressTimeout<TcpStream>, RequestError> {
     let server = server(uri);
-    let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(&server)).await;
+    let connected = timeout(CONNECT_TIMEOUT, crate::dial::connect(&server)).await;
     match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok(socket) => Ok(ProgressTimeout::new(socket, IDLE_TIMEOUT)),
         Err(source) => Err(RequestError::Connect { server, source }),

@@ -191,7 +191,7 @@ impl Endpoint {
     pub(super) async fn dial(&self) -> Result<TcpStream, ConnectError> {
         let (_, authority) = self.authority();
         let connect = async {
-            let stream = TcpStream::connect(authority).await?;
+            let stream = kvorum_outbound::connect(authority).await?;
             stream.set_nodelay(true)?;
             io::Result::Ok(stream)
         };

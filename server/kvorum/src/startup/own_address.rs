@@ -1,7 +1,7 @@
 //! Checks that listen and advertise addresses belong to this host, and explains bind failures.
 
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::thread;
 
 use anyhow::{Result, anyhow, bail};
@@ -107,11 +107,11 @@ pub(crate) fn check_resolvable(settings: &Config) -> Result<()> {
 }
 
 fn resolve(host: &str) -> Result<Vec<SocketAddr>> {
-    let host = host.trim_matches(['[', ']']);
-    let addresses = (host, 0).to_socket_addrs();
-    let addresses =
-        addresses.map_err(|error| anyhow!("--advertise: failed to resolve {host}: {error}"));
-    Ok(addresses?.collect())
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()?;
+    let addresses = runtime.block_on(kvorum_outbound::resolve(host, 0));
+    addresses.map_err(|error| anyhow!("--advertise: failed to resolve {host}: {error}"))
 }
 
 /// Checks that a name or address resolves to this host. Blocks on DNS.

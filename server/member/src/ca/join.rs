@@ -416,7 +416,7 @@ async fn dial(address: &str, config: ClientConfig) -> Result<TlsStream<TcpStream
     let name = ServerName::from(std::net::Ipv4Addr::UNSPECIFIED);
     let connecting = async {
         connector
-            .connect(name, TcpStream::connect(address).await?)
+            .connect(name, kvorum_outbound::connect(address).await?)
             .await
     };
     let error = match timeout(HANDSHAKE_TIMEOUT, connecting).await {

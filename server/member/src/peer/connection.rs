@@ -8,7 +8,6 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Bytes, Frame};
 use hyper::client::conn::http2;
 use hyper::rt::Executor;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
@@ -25,11 +24,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::body::Body;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
-use tower::Service as _;
 use tower::util::BoxService;
 
 use super::codec::MESSAGE_BYTES_MAX;
-use super::error::{TransportError, describe};
+use super::error::TransportError;
 use super::generated::peer_transport_client::PeerTransportClient;
 use super::tls::{PresentedCertificate, describe_dial_error, formation_error};
 use super::transport_state::{RemotePeer, TransportState};
@@ -183,20 +181,13 @@ async fn dial(state: &TransportState, url: &PeerUrl) -> Result<TcpStream, Transp
         return Ok(crate::net::stream_socket::connect_unix(&url.host).await?);
     }
 
-    let mut connector = HttpConnector::new();
-    connector.enforce_http(false);
-    connector.set_nodelay(true);
+    let socket = kvorum_outbound::connect(&format!("{}:{}", url.host, url.port)).await?;
+    socket.set_nodelay(true)?;
 
-    // The timeout is divided among the host's addresses, so that an unresponsive one leaves time for the next.
-    connector.set_connect_timeout(Some(state.handshake_timeout()));
-
-    // Lets the kernel detect a peer that stops acknowledging data.
-    connector.set_tcp_user_timeout(Some(state.idle_timeout()));
-    let uri = Uri::try_from(url.to_string()).map_err(|_| TransportError::InvalidUrl)?;
-    let connected = connector.call(uri).await;
-    Ok(connected
-        .map_err(|error| TransportError::Connection(describe(&error)))?
-        .into_inner())
+    // Lets the kernel detect a peer that stops acknowledging data. Some sandboxes lack the option; pings still work there.
+    let timeout_ms = u32::try_from(state.idle_timeout().as_millis()).unwrap_or(u32::MAX);
+    let _ = rustix::net::sockopt::set_tcp_user_timeout(&socket, timeout_ms);
+    Ok(socket)
 }
 
 /// Runs the tasks of a connection until its guard is dropped.

@@ -35,8 +35,11 @@ pub(super) async fn send(
         SmtpSecurity::Starttls => (None, Some(tls_parameters(&settings.host).await?)),
         SmtpSecurity::None => (None, None),
     };
-    let server = (settings.host.as_str(), settings.port);
-    let connection = AsyncSmtpConnection::connect_tokio1(server, None, &hello, implicit_tls, None);
+    let addresses = kvorum_outbound::resolve(&settings.host, settings.port).await;
+    let addresses = addresses.map_err(|error| smtp_error(error.to_string()))?;
+
+    let connection =
+        AsyncSmtpConnection::connect_tokio1(&addresses[..], None, &hello, implicit_tls, None);
     let mut connection = connection.await.map_err(failed)?;
     if let Some(tls) = starttls {
         if !connection.can_starttls() {
