@@ -233,3 +233,44 @@ async fn fill(rpc: &Rpc, keys: u64) {
     let count = rpc.call(all).await.expect("count").count;
     assert_eq!(count, i64::try_from(keys).expect("the count fits"));
 }
+
+#[tokio::test]
+async fn slow_link_carries_the_backlog_about_once() {
+    const BACKLOG_BYTES: usize = 3 << 20;
+
+    let _guard = lock_cluster().await;
+    let mut cluster = Cluster::start("slow-link", 3);
+    let leader = cluster.wait_for_stable_leader().await;
+    let lagging = (leader + 1) % 3;
+    cluster.kill(lagging);
+
+    let value = "x".repeat(BACKLOG_BYTES / 24);
+    let rpc = cluster.rpc(leader).await;
+    for _ in 0..24 {
+        rpc.call(put("bulk", &value)).await.expect("put");
+    }
+
+    // A full message takes ten heartbeat intervals.
+    let link = LinkFaults {
+        bytes_per_second: 1 << 20,
+        ..LinkFaults::default()
+    };
+    cluster.net.set(leader, lagging, link);
+    cluster.restart(lagging);
+    caught_up(&cluster, lagging).await;
+
+    let page = cluster.members[lagging]
+        .page("/metrics")
+        .expect("the member runs");
+    let counters = page
+        .text
+        .lines()
+        .filter(|line| line.starts_with("etcd_network_peer_received_bytes_total"));
+    let received: f64 = counters
+        .filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok())
+        .sum();
+    assert!(
+        received > 0.0 && received < 2.0 * BACKLOG_BYTES as f64,
+        "{received}"
+    );
+}

@@ -12,6 +12,7 @@ mod conf_change;
 mod convert;
 mod error;
 mod evicted;
+mod flow_control;
 mod mem_storage;
 mod message_check;
 mod snapshot;
@@ -259,9 +260,7 @@ impl RaftNode {
         self.observe_commit(&message);
         self.limit_inflight(&message);
         let message = convert::raft_message(message)?;
-
-        // Raft's errors can be ignored here: they concern messages of an older term or of a removed member.
-        let _ignored = self.raw.step(message);
+        self.step_with_flow_control(message);
         self.randomize_election_timeout();
         Ok(())
     }
