@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::PathBuf;
 
 use kvorum_pki::describe_pem_error;
+use kvorum_pki::tls::CertificateFileError;
 use rustls::pki_types::{InvalidDnsNameError, pem};
 use tonic::Code;
 
@@ -15,7 +16,10 @@ pub enum TlsConfigError {
     )]
     MissingCa,
     #[error("--cacert {}: {cause}", path.display())]
-    InvalidRoot { path: PathBuf, cause: rustls::Error },
+    InvalidRoot {
+        path: PathBuf,
+        cause: CertificateFileError,
+    },
     #[error("--cert and --key must be specified together")]
     IncompleteKeyPair,
     #[error("--cert, --key: {0}")]

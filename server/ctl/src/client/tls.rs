@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use kvorum_pki::safe_path;
-use kvorum_pki::tls::accept_any_server;
+use kvorum_pki::tls::{accept_any_server, server_verifier};
+use rustls::ClientConfig;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, RootCertStore};
 
 use crate::client::endpoint::Endpoint;
 use crate::client::error::TlsConfigError;
@@ -25,16 +25,14 @@ pub(crate) async fn client_config(endpoint: &Endpoint) -> Result<ClientConfig, T
             .dangerous()
             .with_custom_certificate_verifier(accept_any_server()),
         Some(ca) => {
-            let mut roots = RootCertStore::empty();
-            for certificate in certificates(ca)? {
-                roots
-                    .add(certificate)
-                    .map_err(|cause| TlsConfigError::InvalidRoot {
-                        path: ca.clone(),
-                        cause,
-                    })?;
-            }
-            config.with_root_certificates(roots)
+            let verifier = server_verifier(&certificates(ca)?);
+            let verifier = verifier.map_err(|cause| TlsConfigError::InvalidRoot {
+                path: ca.clone(),
+                cause,
+            })?;
+            config
+                .dangerous()
+                .with_custom_certificate_verifier(verifier)
         }
         None => return Err(TlsConfigError::MissingCa),
     };

@@ -20,7 +20,9 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 pub use bootstrap_secret::{BootstrapSecret, BootstrapSecretError};
-pub use operator_files::{CertificateFileError, CertificateFiles, PeerCheck, TrustedCa};
+pub use operator_files::{
+    CertificateFileError, CertificateFiles, PeerCheck, TrustedCa, server_verifier,
+};
 pub use peer::{PeerAlpn, PeerTlsConfigs, join_server_config, peer_tls_configs};
 pub use pinned::renewal_client_config;
 pub use policy::{TlsPolicy, TlsVersion};

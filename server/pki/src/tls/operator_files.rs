@@ -4,16 +4,18 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoClientAuth, WebPkiClientVerifier};
+use rustls::server::{NoClientAuth, ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
 use webpki::EndEntityCert;
-use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate, X509Version};
+use x509_parser::prelude::{
+    CertificateRevocationList, ExtendedKeyUsage, FromDer, X509Certificate, X509Version,
+};
 
 use super::policy::TlsPolicy;
 use super::server_config::{finish, versions};
@@ -22,7 +24,7 @@ use super::{CLIENT_PROTOCOLS, PeerTlsConfigs};
 use crate::crypto_provider::provider;
 use crate::der::parsed;
 use crate::trust_store::{check_size, unix_time};
-use crate::{CertificateError, Validity, certificates_from_pem};
+use crate::{CertificateError, Validity, certificates_from_pem, certificates_to_pem};
 
 /// Unusable certificate file.
 #[derive(Debug, thiserror::Error)]
@@ -140,12 +142,7 @@ impl CertificateFiles {
 
         let verifier: Arc<dyn ServerCertVerifier> = match self.trusted_ca {
             TrustedCa::Any => super::accept_any_server(),
-            _ => match WebPkiServerVerifier::builder_with_provider(check.store.clone(), provider())
-                .build()
-            {
-                Ok(verifier) => verifier,
-                Err(_) => Arc::new(ChainVerifier::new(|_, _| Err(unknown_issuer()))),
-            },
+            _ => check.clone().server_verifier(),
         };
 
         let client = ClientConfig::builder_with_provider(Arc::new(self.policy.provider()))
@@ -172,14 +169,16 @@ impl CertificateFiles {
                     store.add(root.clone()).map_err(|error| unusable(&error))?;
                 }
             }
-            _ => drop(
-                store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs),
-            ),
+            _ => {
+                roots = rustls_native_certs::load_native_certs().certs;
+                store.add_parsable_certificates(roots.iter().cloned());
+            }
         }
 
         let store = Arc::new(store);
         let clients = WebPkiClientVerifier::builder_with_provider(store.clone(), provider());
         Ok(PeerCheck {
+            has_ca_file: matches!(self.trusted_ca, TrustedCa::Pem(_)),
             roots,
             store,
             clients: clients.build().ok(),
@@ -196,7 +195,8 @@ impl CertificateFiles {
 /// Verifies the peer of a connection against the operator's CA, revocation list and allowed names.
 #[derive(Debug)]
 pub struct PeerCheck {
-    /// Certificates of the operator's CA; empty without that file.
+    has_ca_file: bool,
+    /// Certificates of the operator's CA, or else of the host's.
     roots: Vec<CertificateDer<'static>>,
     store: Arc<RootCertStore>,
     /// `None` if no CA is trusted.
@@ -211,21 +211,16 @@ impl PeerCheck {
     #[must_use]
     pub fn still_trusts(&self, chain: &[CertificateDer<'_>], at_unix: i64) -> bool {
         // A member may have a certificate for servers only, and another for clients.
-        let as_server = |leaf, rest| {
-            let leaf = EndEntityCert::try_from(leaf).ok()?;
-            let algorithms = provider().signature_verification_algorithms.all;
-            let time = unix_time(at_unix);
-            let usage = webpki::KeyUsage::server_auth();
-            leaf.verify_for_usage(algorithms, &self.store.roots, rest, time, usage, None, None)
-                .ok()
-                .map(drop)
-        };
-        self.roots.is_empty()
+        !self.has_ca_file
             || self.verify_client(chain, at_unix).is_ok()
-            || chain
-                .split_first()
-                .and_then(|(leaf, rest)| as_server(leaf, rest))
-                .is_some()
+            || self.verify_server(chain, at_unix).is_ok()
+    }
+
+    fn server_verifier(self: Arc<Self>) -> Arc<dyn ServerCertVerifier> {
+        let mut verifier =
+            ChainVerifier::new(move |chain, now_unix| self.verify_server(chain, now_unix));
+        verifier.checks_name = true;
+        Arc::new(verifier)
     }
 
     /// Checks that a verified chain is not revoked, and has one of the allowed names.
@@ -276,27 +271,64 @@ impl PeerCheck {
         let verifier = self.clients.as_ref().ok_or_else(unknown_issuer)?;
 
         match verifier.verify_client_cert(leaf, rest, unix_time(now_unix)) {
-            Err(_) if self.is_accepted_by_go(leaf, now_unix) => Ok(()),
+            Err(_) if self.is_accepted_by_go(leaf, now_unix, |usage| usage.client_auth) => Ok(()),
             verified => verified.map(drop),
         }
     }
 
-    /// Returns `true` for certificates that Go accepts and webpki does not, if signed by a trusted root: X.509 version
-    /// 1 and CA certificates. The latter is safe because the holder of a CA key could issue any client certificate
-    /// anyway.
-    fn is_accepted_by_go(&self, certificate: &CertificateDer<'_>, now_unix: i64) -> bool {
-        let Ok(certificate) = parsed(certificate) else {
+    fn verify_server(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now_unix: i64,
+    ) -> Result<(), rustls::Error> {
+        let (leaf, rest) = chain
+            .split_first()
+            .ok_or(rustls::Error::NoCertificatesPresented)?;
+        let parsed = ParsedCertificate::try_from(leaf)?;
+        let algorithms = provider().signature_verification_algorithms.all;
+        let now = unix_time(now_unix);
+
+        match verify_server_cert_signed_by_trust_anchor(&parsed, &self.store, rest, now, algorithms)
+        {
+            Err(_) if self.is_accepted_by_go(leaf, now_unix, |usage| usage.server_auth) => Ok(()),
+            verified => verified,
+        }
+    }
+
+    /// Returns `true` for certificates that Go accepts and webpki does not: those that are trusted themselves, and
+    /// X.509 version 1 and CA certificates that a trusted root has signed. The latter is safe because the holder of a CA
+    /// key could issue any certificate anyway.
+    fn is_accepted_by_go(
+        &self,
+        der: &CertificateDer<'_>,
+        now_unix: i64,
+        has_purpose: fn(&ExtendedKeyUsage<'_>) -> bool,
+    ) -> bool {
+        let Ok(certificate) = parsed(der) else {
             return false;
         };
 
-        let is_for_clients = certificate.extended_key_usage().is_ok_and(|usage| {
-            usage.is_none_or(|usage| usage.value.client_auth || usage.value.any)
+        let is_usable = certificate.extended_key_usage().is_ok_and(|usage| {
+            usage.is_none_or(|usage| has_purpose(usage.value) || usage.value.any)
         });
-        (certificate.is_ca() || certificate.version() == X509Version::V1)
-            && Validity::of(&certificate).contains(now_unix)
-            && is_for_clients
-            && self.roots.iter().any(|root| has_signed(root, &certificate))
+        let is_unusual = certificate.is_ca() || certificate.version() == X509Version::V1;
+        let is_trusted = self
+            .roots
+            .iter()
+            .any(|root| root == der || (is_unusual && has_signed(root, &certificate)));
+        is_usable && is_trusted && Validity::of(&certificate).contains(now_unix)
     }
+}
+
+/// Returns a verifier of servers that accepts what etcd's clients accept with these trusted certificates.
+pub fn server_verifier(
+    roots: &[CertificateDer<'_>],
+) -> Result<Arc<dyn ServerCertVerifier>, CertificateFileError> {
+    let files = CertificateFiles {
+        trusted_ca: TrustedCa::Pem(certificates_to_pem(roots).into()),
+        ..CertificateFiles::default()
+    };
+    Ok(Arc::new(files.check()?).server_verifier())
 }
 
 fn unknown_issuer() -> rustls::Error {

@@ -4,9 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_name;
 use rustls::crypto::{
     verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
 };
+use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
@@ -23,6 +25,8 @@ pub(super) struct ChainVerifier {
     check: Box<Check>,
     /// Clients must present a certificate.
     pub(super) is_mandatory: bool,
+    /// The certificate of a server must have the name that was dialed.
+    pub(super) checks_name: bool,
     /// CA names that are sent to clients.
     pub(super) hints: Vec<DistinguishedName>,
 }
@@ -34,6 +38,7 @@ impl ChainVerifier {
         Self {
             check: Box::new(check),
             is_mandatory: true,
+            checks_name: false,
             hints: Vec::new(),
         }
     }
@@ -155,16 +160,19 @@ impl ClientCertVerifier for ChainVerifier {
 }
 
 impl ServerCertVerifier for ChainVerifier {
-    /// Ignores the server name: the certificate identifies the member, or the cluster.
+    /// Ignores the server name by default: a certificate of the cluster CA identifies the member, or the cluster.
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
+        server_name: &ServerName<'_>,
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.check(end_entity, intermediates, now)?;
+        if self.checks_name {
+            verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+        }
         Ok(ServerCertVerified::assertion())
     }
 

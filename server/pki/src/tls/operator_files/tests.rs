@@ -69,3 +69,31 @@ fn ca_certificate_is_verified_like_leaf() {
 
     assert_eq!(accepted, 2, "with and without clientAuth");
 }
+
+#[test]
+fn self_signed_server_needs_trust_name_purpose_and_dates() {
+    use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+
+    let self_signed = |usage| -> CertificateDer<'static> {
+        let mut params = CertificateParams::new(["a.example".to_owned()]).expect("a name");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.extended_key_usages.push(usage);
+        let key = KeyPair::generate().expect("a key");
+        params.self_signed(&key).expect("a certificate").into()
+    };
+    let trusted = [ServerAuth, ClientAuth].map(self_signed);
+    let verifier = server_verifier(&trusted).expect("valid roots");
+    let accepts = |leaf: &CertificateDer<'_>, name: &str, year: i64| {
+        let name = ServerName::try_from(name).expect("a name");
+        let now = unix_time(year * 31_556_952);
+        verifier
+            .verify_server_cert(leaf, &[], &name, &[], now)
+            .is_ok()
+    };
+
+    assert!(accepts(&trusted[0], "a.example", 50));
+    assert!(!accepts(&trusted[0], "b.example", 50));
+    assert!(!accepts(&trusted[0], "a.example", 3000));
+    assert!(!accepts(&trusted[1], "a.example", 50));
+    assert!(!accepts(&self_signed(ServerAuth), "a.example", 50));
+}
