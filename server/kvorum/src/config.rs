@@ -28,6 +28,7 @@ mod saved_address;
 mod saved_name;
 mod settings;
 mod sources;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod traces;

@@ -94,6 +94,9 @@ settings! {
             .default("1");
         AUTO_PROMOTE "auto-promote" boolean() "Promote this learner to a voter once it has caught up"
             .default("false");
+        TAKEOVER_SKIP_CHECKS "takeover-skip-checks" text("CHECKS")
+            "Checks to skip before etcd's data directory is converted: `v2-keys`, `certificates`"
+            .example("v2-keys").see("[Checks](replace-etcd.md#checks-before-the-conversion)").per_member();
         HEARTBEAT_INTERVAL "heartbeat-interval" duration(millis(1), seconds(10)) "Interval between leader heartbeats"
             .default("100ms");
         ELECTION_TIMEOUT "election-timeout" duration(millis(10), seconds(50))

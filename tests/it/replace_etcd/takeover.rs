@@ -1,14 +1,19 @@
 //! In-place takeover: clusters switch between etcd and kvorum on the same data directories, after crashes under load.
 
+use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use kvorum_etcd_files::wal::{FIRST_WAL_FILE, WalReader, encode_wal};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::{output, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::TestDir;
+use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::reference;
+use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until_async;
 use tokio::task::JoinSet;
 
@@ -180,4 +185,120 @@ async fn converted_member_rejoins_without_rolling_back_others() {
             assert_eq!(found.count, 1, "runs etcd: {runs_etcd}");
         }
     }
+}
+
+fn assert_takeover_is_rejected(member: &mut Member, reason: &str) {
+    let database = member.data_dir.join("member/snap/db");
+    let before = fs::read(&database).expect("etcd's database");
+
+    let (status, log) = member.start_failing();
+    assert!(status.code() == Some(3) && log.contains(reason), "{log}");
+    assert!(fs::read(&database).is_ok_and(|after| after == before));
+}
+
+#[test]
+fn self_signed_certificate_works_and_unusable_one_prevents_takeover() {
+    let (Some(etcd), Some(openssl)) = (reference::etcd(), program_or_skip("openssl")) else {
+        return;
+    };
+    let dir = TestDir::new("takeover-self-signed");
+    let [cert, key] =
+        ["cert.pem", "key.pem"].map(|name| dir.path().join(name).display().to_string());
+    let generate = |address: &str| {
+        let mut command = Command::new(&openssl);
+        command.args("req -x509 -newkey rsa:2048 -nodes -subj /CN=etcd -addext".split(' '));
+        command.args([
+            &format!("subjectAltName=IP:{address}"),
+            "-out",
+            &cert,
+            "-keyout",
+            &key,
+        ]);
+        assert!(output(&mut command).status.success());
+    };
+    generate("127.0.0.1");
+
+    let https = |url: String| url.replace("http:", "https:");
+    let mut members = Cluster::fixed((0..2).map(|_| Member::etcd(&etcd, &dir))).members;
+    let initial = https(format!(
+        "m0={},m1={}",
+        members[0].peer_url(),
+        members[1].peer_url()
+    ));
+    for member in &mut members {
+        let peer = https(member.peer_url());
+        let client = https(member.url());
+        member.set_flags([
+            "--listen-peer-urls",
+            &peer,
+            "--initial-advertise-peer-urls",
+            &peer,
+        ]);
+        member.set_flags([
+            "--listen-client-urls",
+            &client,
+            "--advertise-client-urls",
+            &client,
+        ]);
+        member.set_flags(["--cert-file", &cert, "--key-file", &key]);
+        member.set_flags(["--peer-cert-file", &cert, "--peer-key-file", &key]);
+        member.set_flags([
+            "--peer-trusted-ca-file",
+            &cert,
+            "--initial-cluster",
+            &initial,
+        ]);
+        member.spawn();
+    }
+    members.iter().for_each(Member::wait_ready);
+
+    let kvorum = link_as_etcd(&dir);
+    for member in &mut members {
+        member.kill();
+        member.program = vec![kvorum.display().to_string()];
+    }
+    generate("192.0.2.1");
+    assert_takeover_is_rejected(&mut members[0], "peers would reject");
+
+    generate("127.0.0.1");
+    members.iter_mut().for_each(Member::spawn);
+    members[0].wait_ready();
+    let mut put = Command::new(kvorum_bin());
+    put.args([
+        "put",
+        "k",
+        "v",
+        "--cacert",
+        &cert,
+        "--endpoints",
+        &https(members[0].url()),
+    ]);
+    assert_eq!(text(&output(&mut put)), "OK\n");
+}
+
+#[test]
+fn v2_keys_prevent_takeover_unless_accepted() {
+    let Some(etcd) = reference::etcd() else {
+        return;
+    };
+    let dir = TestDir::new("takeover-v2");
+    let mut member = Member::etcd(&etcd, &dir).started();
+    member.terminate();
+
+    // The reference etcd has no v2 API. The request replaces the leader's empty entry, which is already applied.
+    let path = member.data_dir.join("member/wal").join(FIRST_WAL_FILE);
+    let mut reader = WalReader::new(0);
+    reader
+        .read("wal", &fs::read(&path).expect("etcd's WAL"), true)
+        .expect("a valid WAL");
+    let mut wal = reader.finish();
+    let empty = wal.entries.iter_mut().find(|entry| entry.data.is_empty());
+    empty.expect("an election").data = "\x12\x03PUT\x1a\x0a/1/flannel".into();
+    fs::write(&path, encode_wal(&wal)).expect("writable");
+
+    member.program = vec![link_as_etcd(&dir).display().to_string()];
+    assert_takeover_is_rejected(&mut member, "/flannel");
+    member
+        .under(["env", "KVORUM_TAKEOVER_SKIP_CHECKS=v2-keys"])
+        .start();
 }

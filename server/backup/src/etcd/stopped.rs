@@ -5,8 +5,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use kvorum_core::MemberId;
 use kvorum_etcd_files::bbolt::{SnapshotTables, read_members};
-use kvorum_etcd_files::wal::{EtcdWal, WalEntry, WalReader};
+use kvorum_etcd_files::wal::{EtcdWal, WalEntry, WalReader, v2_keys};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ConfChange;
 use prost::Message as _;
@@ -67,6 +68,28 @@ impl StoppedEtcd {
     #[must_use]
     pub fn database(&self) -> &Path {
         &self.file
+    }
+
+    /// Returns the ID of the member that wrote the files.
+    #[must_use]
+    pub fn member_id(&self) -> MemberId {
+        self.wal.member_id
+    }
+
+    /// Returns the keys of the v2 API, possibly with some that no longer exist.
+    pub fn v2_keys(&self) -> Result<BTreeSet<String>, OfflineError> {
+        let path = self.file.with_file_name(self.wal.snapshot.file_name());
+        let snap_file = match fs::read(&path) {
+            Ok(content) => Some(content),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => {
+                return Err(rejected(format!(
+                    "failed to read {}: {error}",
+                    path.display()
+                )));
+            }
+        };
+        Ok(v2_keys(&self.wal, snap_file.as_deref())?)
     }
 
     /// Returns the auth revision stored in the database file.

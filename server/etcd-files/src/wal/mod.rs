@@ -7,6 +7,7 @@ mod read;
 mod records;
 #[cfg(test)]
 mod tests;
+mod v2_keys;
 mod write;
 
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use kvorum_core::{ClusterId, MemberId};
 use kvorum_proto::kvorumpb::ConfState;
 
 pub use read::WalReader;
+pub use v2_keys::v2_keys;
 pub use write::{FIRST_WAL_FILE, encode_snap_file, encode_wal};
 
 /// Entry of etcd's Raft log.
@@ -36,6 +38,14 @@ pub struct WalSnapshot {
     pub term: u64,
     /// Voters and learners; `None` before etcd 3.5.
     pub conf_state: Option<ConfState>,
+}
+
+impl WalSnapshot {
+    /// Returns the name of its `.snap` file.
+    #[must_use]
+    pub fn file_name(&self) -> String {
+        format!("{:016x}-{:016x}.snap", self.term, self.index)
+    }
 }
 
 /// Content of a log.

@@ -28,7 +28,7 @@ pub struct WalReader {
 }
 
 impl WalReader {
-    /// Creates a reader that keeps all configuration changes, and the other entries from `first_index` on.
+    /// Creates a reader that keeps configuration changes, requests for v2 keys, and all entries from `first_index` on.
     #[must_use]
     pub fn new(first_index: u64) -> Self {
         Self {
@@ -124,7 +124,10 @@ impl WalReader {
         entries.truncate(entries.partition_point(|existing| existing.index < entry.index));
 
         let is_conf_change = entry.kind != 0;
-        if is_conf_change || entry.index >= self.first_index {
+        if is_conf_change
+            || entry.index >= self.first_index
+            || records::V2KeyRequest::parse(&entry.data).is_some()
+        {
             entries.push(WalEntry {
                 index: entry.index,
                 term: entry.term,

@@ -93,3 +93,29 @@ pub(super) struct RaftSnapshotMetadata {
     #[prost(uint64, required, tag = "3")]
     pub(super) term: u64,
 }
+
+/// Request of the v2 API (`etcdserverpb.Request`).
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct V2KeyRequest {
+    #[prost(string, tag = "2")]
+    pub(super) method: String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub(super) path: Bytes,
+    #[prost(bool, tag = "5")]
+    pub(super) is_directory: bool,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub(super) previous_value: Bytes,
+    #[prost(uint64, tag = "7")]
+    pub(super) previous_index: u64,
+    #[prost(bool, tag = "12")]
+    pub(super) is_recursive: bool,
+}
+
+impl V2KeyRequest {
+    /// Decodes an entry if it concerns a key of a client. These are stored under `/1`, which is removed from the path.
+    pub(super) fn parse(data: &Bytes) -> Option<Self> {
+        let mut request: Self = prost::Message::decode(data.clone()).ok()?;
+        request.path = request.path.slice_ref(request.path.strip_prefix(b"/1")?);
+        (!request.method.is_empty()).then_some(request)
+    }
+}

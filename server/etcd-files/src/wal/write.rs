@@ -92,8 +92,7 @@ pub fn encode_snap_file(snapshot: &WalSnapshot, tables: &SnapshotTables) -> (Str
         data,
     };
 
-    let name = format!("{:016x}-{:016x}.snap", snapshot.term, snapshot.index);
-    (name, file.encode_to_vec())
+    (snapshot.file_name(), file.encode_to_vec())
 }
 
 fn v2_store(tables: &SnapshotTables) -> Value {

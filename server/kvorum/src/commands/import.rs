@@ -108,6 +108,7 @@ fn restore_directory(dir: &EtcdDir, settings: &Config) -> Result<(RestoredMember
         );
     }
 
+    crate::startup::takeover_checks::check_v2_keys(&etcd, settings)?;
     let unapplied = etcd.unapplied_changes()?;
     if unapplied > 0 {
         bail!(

@@ -26,6 +26,7 @@ use super::parser::ConfigParser;
 use super::peers::{self, PeerSettings};
 use super::saved_address::{self, SavedAddress};
 use super::sources::MergedConfig;
+use super::takeover::{self, SkippedChecks};
 use super::traces::{self, TraceConfig};
 use super::url::{ClientAddress, ListenUrl, ListenUrls, Scheme};
 use super::user_dir::is_writable;
@@ -78,6 +79,7 @@ pub(crate) struct Config {
     pub(crate) console_acme: Option<AcmeOptions>,
     pub(crate) logging: LogConfig,
     pub(crate) traces: Option<TraceConfig>,
+    pub(crate) takeover_skips: SkippedChecks,
     /// Authenticate clients as the user in their certificate's common name.
     pub(crate) certificate_users: bool,
     /// Warnings to log at startup.
@@ -263,6 +265,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         console_acme: console_acme?,
         logging: logging?,
         traces: traces?,
+        takeover_skips: takeover::read(parser),
         warnings: Vec::new(),
         etcd: None,
     })

@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result};
 use kvorum_backup::{reject_development_build, remove_other_members};
 use kvorum_pki::secret_files;
 
+use super::takeover_checks;
 use crate::config::{Config, EtcdSettings};
 use crate::data_dir::files::{MEMBER, PKI, check_restored};
 use crate::host::{process, systemd};
@@ -36,8 +37,10 @@ fn prepare_as_etcd(settings: &Config, etcd: &EtcdSettings) -> Result<()> {
     let lease_ttl_min_s = (settings.timing.election_timeout * 3 / 2)
         .as_millis()
         .div_ceil(1000);
-    etcd.dir
-        .prepare(i64::try_from(lease_ttl_min_s).unwrap_or(i64::MAX))?;
+    etcd.dir.prepare(
+        i64::try_from(lease_ttl_min_s).unwrap_or(i64::MAX),
+        |stopped| takeover_checks::check(stopped, settings),
+    )?;
 
     // After an upgrade or a rebuild, the flag would remove the members that were added since the recovery.
     let should_force = etcd.force_new_cluster && !process::has_restarted();

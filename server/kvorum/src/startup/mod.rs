@@ -4,3 +4,4 @@
 pub(crate) mod data_dir_setup;
 pub(crate) mod launch;
 pub(crate) mod own_address;
+pub(crate) mod takeover_checks;

@@ -11,11 +11,15 @@ use std::sync::Arc;
 use kvorum_core::MemberId;
 use kvorum_core::formation::HostList;
 use kvorum_pki::tls::{
-    BootstrapSecret, CertificateFileError, CertificateFiles, PeerAlpn, PeerCheck, describe_io_error,
+    BootstrapSecret, CertificateFileError, CertificateFiles, PeerAlpn, PeerCheck,
+    describe_io_error, describe_tls_error,
 };
 use kvorum_pki::{CertificatePurpose, IdentityKind, TrustStore};
 use parking_lot::Mutex;
-use rustls::{AlertDescription as Alert, CertificateError, ClientConfig, Error, ServerConfig};
+use rustls::{
+    AlertDescription as Alert, CertificateError, ClientConfig, ClientConnection, Connection, Error,
+    ServerConfig, ServerConnection,
+};
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -127,6 +131,37 @@ impl PeerTls {
 
     pub(crate) fn formation(&self) -> Option<Arc<FormationOptions>> {
         self.formation.lock().clone()
+    }
+
+    /// Runs a handshake in memory, as a peer with the same files would that dials this member as `host`.
+    pub fn connect_to_self(&self, host: &str) -> Result<(), TransportError> {
+        let config = self.config.borrow().clone();
+        let config = config.ok_or(TransportError::NoCertificate)?;
+        let name = ServerName::try_from(host.to_owned());
+        let name = name.map_err(|_| TransportError::InvalidServerName(host.to_owned()))?;
+
+        let failed = |error| TransportError::Tls(describe_tls_error(&error));
+        let mut sender: Connection = ClientConnection::new(config.client.clone(), name)
+            .map_err(failed)?
+            .into();
+        let mut receiver: Connection = ServerConnection::new(config.server.clone())
+            .map_err(failed)?
+            .into();
+
+        while sender.wants_write() {
+            let mut flight = Vec::new();
+            while sender.wants_write() {
+                sender.write_tls(&mut flight)?;
+            }
+
+            let mut unread = &flight[..];
+            while !unread.is_empty() {
+                receiver.read_tls(&mut unread)?;
+                receiver.process_new_packets().map_err(failed)?;
+            }
+            std::mem::swap(&mut sender, &mut receiver);
+        }
+        Ok(())
     }
 
     pub(crate) fn set(&self, config: PeerTlsConfig) {

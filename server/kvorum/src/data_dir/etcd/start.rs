@@ -12,10 +12,14 @@ const TAKING_OVER: &str = "kvorum.new";
 
 impl EtcdDir {
     /// Ensures that the member's data, if any, is in [`Self::data_dir`], by taking over etcd's files or moving those
-    /// of `kvorum serve`. `lease_ttl_min_s` is the minimum lease TTL that etcd enforced.
+    /// of `kvorum serve`. `lease_ttl_min_s` is the minimum lease TTL that etcd enforced. `check` can reject a takeover.
     ///
     /// Fails if the files are in use or corrupt, or if there are two sets of data.
-    pub(crate) fn prepare(&self, lease_ttl_min_s: i64) -> Result<()> {
+    pub(crate) fn prepare(
+        &self,
+        lease_ttl_min_s: i64,
+        check: impl FnOnce(&StoppedEtcd) -> Result<()>,
+    ) -> Result<()> {
         self.reject_development_build()?;
         let _lock = self.lock()?;
         self.finish_conversion()?;
@@ -24,7 +28,7 @@ impl EtcdDir {
         let staging = self.member_dir().join(TAKING_OVER);
         let has_member = files::exists(&self.data_dir().join(MEMBER))?;
         if self.has_etcd_database()? && !has_member {
-            self.take_over(lease_ttl_min_s)?;
+            self.take_over(lease_ttl_min_s, check)?;
         } else if !has_member && files::exists(&staging.join(MEMBER))? {
             self.finish_takeover()?;
         }
@@ -34,7 +38,11 @@ impl EtcdDir {
         self.write_database_placeholder()
     }
 
-    fn take_over(&self, lease_ttl_min_s: i64) -> Result<()> {
+    fn take_over(
+        &self,
+        lease_ttl_min_s: i64,
+        check: impl FnOnce(&StoppedEtcd) -> Result<()>,
+    ) -> Result<()> {
         let root = self.root.display();
         let context = || format!("failed to take over etcd's data in {root}");
         let etcd = StoppedEtcd::open(&self.snap_dir(), &self.wal_dir()).with_context(context)?;
@@ -67,6 +75,7 @@ impl EtcdDir {
             return self.finish_takeover();
         }
 
+        check(&etcd).with_context(context)?;
         if let Err(error) = etcd.take_over(&staging, lease_ttl_min_s) {
             files::remove_dir(&staging)?;
             return Err(error).with_context(context);
