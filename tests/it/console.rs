@@ -14,6 +14,7 @@ mod leases;
 mod maintenance;
 mod prefixes;
 mod random_calls;
+mod reverse_proxy;
 mod schemathesis;
 mod settings;
 mod traffic;

@@ -44,6 +44,7 @@ const SLOW_TIER_TOOLS: &[Tool] = &[
     Tool::conda_forge("kube-apiserver", "kubernetes-server"),
     Tool::conda_forge("minio", "minio-server"),
     Tool::debian("mmdebstrap", "mmdebstrap"),
+    Tool::debian("nginx", "nginx-light").probed_with(&["-v"]),
     Tool::conda_forge("prometheus", "prometheus"),
     Tool::debian("protoc", "protobuf-compiler"),
     Tool::debian("protoc", "libprotobuf-dev")

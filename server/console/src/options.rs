@@ -16,8 +16,10 @@ pub struct ConsoleOptions {
     pub listen_addresses: Vec<IpAddr>,
     /// Login requirement for clients.
     pub login: Login,
-    /// Browsers reach the console over TLS, directly or through a proxy whose name is in `host_names`.
+    /// The listener uses TLS.
     pub https: bool,
+    /// `https://` origin at which browsers reach the console through a proxy.
+    pub advertised_origin: Option<String>,
     /// Status of the certificate of a public CA, if configured. Its names are accepted as host names.
     pub public: Option<watch::Receiver<AcmeStatus>>,
     /// Becomes true at shutdown. Ends the event streams, which would otherwise keep their connections open.

@@ -14,6 +14,7 @@ mod backup;
 pub(crate) mod certificates;
 mod cluster;
 mod compaction;
+mod console_url;
 mod declared;
 mod effective;
 mod error;

@@ -68,6 +68,7 @@ impl ConsoleServer {
             listen_addresses: addresses(settings),
             login: settings.console_login,
             https: certificate.is_some(),
+            advertised_origin: settings.advertise_console_url.clone(),
             public: public.as_ref().map(|public| public.status.clone()),
             stopping: Some(stop.clone()),
         };
@@ -131,11 +132,13 @@ impl ConsoleServer {
 
 /// Returns the URL under which browsers reach the console; `None` if it is disabled.
 pub(crate) fn console_url(
+    settings: &Config,
     urls: &AdvertisedUrls,
     certificate: Option<&ConsoleCertificate>,
 ) -> Option<String> {
     let names = certificate.map_or(&[][..], |certificate| &certificate.names);
-    urls.console.as_ref().map(|url| browser_url(url, names))
+    let direct = browser_url(urls.console.as_ref()?, names);
+    Some(settings.advertise_console_url.clone().unwrap_or(direct))
 }
 
 /// Replaces a wildcard address in the URL with a host name that browsers can open.

@@ -137,7 +137,8 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         let signals = Signals::register().map_err(signal_error)?;
         let hangup = signal(SignalKind::hangup()).map_err(signal_error)?;
         let (backups, backup_service) = start_backups(&member, &settings)?;
-        let console_url = console_server::console_url(&urls, console_certificate.as_ref());
+        let console_url =
+            console_server::console_url(&settings, &urls, console_certificate.as_ref());
         let has_login = settings.console_login == Login::Required;
         let program = ProcessInfo {
             settings: live.reports(),

@@ -74,7 +74,8 @@ pub(crate) fn next_steps(
         format!(" --data-dir {}", shell_quote(&absolute(&settings.data_dir)))
     };
 
-    if let Some(console) = &urls.console {
+    if let Some(listener) = &urls.console {
+        let console = settings.advertise_console_url.as_ref().unwrap_or(listener);
         match link {
             Some(link) => step(
                 "Open the console and create the first account (single-use link, valid for 15 minutes):",

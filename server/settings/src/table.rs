@@ -64,6 +64,10 @@ settings! {
             .default("http://127.0.0.1:2381").per_member();
         LISTEN_CONSOLE_URL "listen-console-url" text("URL") "URL to listen on for the web console, or `none`"
             .default("https://127.0.0.1:2382").common().per_member();
+        ADVERTISE_CONSOLE_URL "advertise-console-url" text("URL")
+            "URL at which browsers reach the console through a reverse proxy or a forwarded port"
+            .defaults_to("the listen address").example("https://kvorum.example.com")
+            .see("[Reverse proxy](security.md#behind-a-reverse-proxy)").per_member();
     }
     Cluster {
         MEMBERS "members" text("HOSTS")

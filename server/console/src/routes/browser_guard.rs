@@ -41,6 +41,7 @@ const CSRF_HEADER: &str = "x-kvorum";
 pub(crate) struct AllowedHosts {
     names: Vec<String>,
     addresses: Vec<IpAddr>,
+    advertised_origin: Option<String>,
     next_request: AtomicU64,
 }
 
@@ -57,9 +58,15 @@ impl AllowedHosts {
         Self {
             names: names.map(|name| name.to_ascii_lowercase()).collect(),
             addresses: options.listen_addresses.clone(),
+            advertised_origin: options.advertised_origin.clone(),
             // IDs do not collide across restarts, because a process serves less than one request per nanosecond.
             next_request: AtomicU64::new(now.as_nanos() as u64),
         }
+    }
+
+    /// A proxy may change the scheme, the host and the port, so its origin cannot be derived from the request.
+    fn is_advertised(&self, origin: &str) -> bool {
+        self.advertised_origin.as_deref() == Some(origin)
     }
 
     /// Returns `true` if `authority` (`host` or `host:port`) names this console. The address that the client connected
@@ -70,6 +77,11 @@ impl AllowedHosts {
         };
 
         let host = host.to_ascii_lowercase();
+        let advertised = self.advertised_origin.as_deref();
+        if advertised.and_then(|origin| host_of(origin.strip_prefix("https://")?)) == Some(&host) {
+            return true;
+        }
+
         if let Ok(address) = host.parse::<IpAddr>() {
             let local_address = local_address.map(|local_address| local_address.to_canonical());
             return address.is_loopback()
@@ -161,7 +173,7 @@ impl RequestGuard {
         if self.is_cross_site(request.headers(), &peer) {
             return Err(ApiError::new(
                 ErrorCode::HostNotAllowed,
-                "cross-site requests are not allowed",
+                "cross-site requests are not allowed; behind a proxy, set advertise-console-url to the URL in the browser",
             ));
         }
 
@@ -218,7 +230,9 @@ impl RequestGuard {
             let host = host_of(authority).unwrap_or(authority);
             return Err(ApiError::new(
                 ErrorCode::HostNotAllowed,
-                format!("host {host:?} is not allowed; add it to the console's host names"),
+                format!(
+                    "host {host:?} is not allowed; set advertise-console-url to the URL in the browser"
+                ),
             ));
         }
 
@@ -232,6 +246,7 @@ impl RequestGuard {
             let origin = origin.to_str().ok();
             let authority = origin.and_then(|origin| origin.strip_prefix(self.scheme()));
             authority.is_some_and(|authority| self.hosts.allow(authority, peer.local_address))
+                || origin.is_some_and(|origin| self.hosts.is_advertised(origin))
         };
         let mut origins = headers.get_all(header::ORIGIN).iter();
         matches!(site, Some(b"cross-site" | b"same-site")) || origins.any(|origin| !is_own(origin))
@@ -251,7 +266,9 @@ impl RequestGuard {
         let second = origins.next();
         let origin = origin.and_then(|origin| origin.to_str().ok());
         if second.is_some()
-            || !origin.is_some_and(|origin| origin.eq_ignore_ascii_case(&expected_origin))
+            || !origin.is_some_and(|origin| {
+                origin.eq_ignore_ascii_case(&expected_origin) || self.hosts.is_advertised(origin)
+            })
         {
             return forbidden("changes require an Origin header with this console's URL");
         }

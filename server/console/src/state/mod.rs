@@ -50,7 +50,11 @@ impl ConsoleState {
             backup_views: ViewSlots::default(),
             store: KeyStore::new(member.clone()),
             feed: OverviewStream::start(admin.clone(), options.stopping.clone()),
-            gate: Arc::new(Gate::new(options.login, options.https, member.clone())),
+            gate: Arc::new(Gate::new(
+                options.login,
+                options.https || options.advertised_origin.is_some(),
+                member.clone(),
+            )),
             tails: TailLimit::default(),
             bulk: BulkChanges::default(),
             public: options.public.clone(),

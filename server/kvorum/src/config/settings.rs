@@ -30,7 +30,7 @@ use super::takeover::{self, SkippedChecks};
 use super::traces::{self, TraceConfig};
 use super::url::{ClientAddress, ListenUrl, ListenUrls, Scheme};
 use super::user_dir::is_writable;
-use super::{auth, compaction, declared, formation, http_access, logging, units};
+use super::{auth, compaction, console_url, declared, formation, http_access, logging, units};
 use crate::config::certificates::ca::{self, CaConfig};
 use crate::config::certificates::{acme, plaintext, tls, tls_policy};
 use crate::data_dir::etcd::EtcdDir;
@@ -76,6 +76,8 @@ pub(crate) struct Config {
     /// Adds latency histograms for each request type.
     pub(crate) extensive_metrics: bool,
     pub(crate) console_login: Login,
+    /// Origin of the console behind a reverse proxy.
+    pub(crate) advertise_console_url: Option<String>,
     pub(crate) console_acme: Option<AcmeOptions>,
     pub(crate) logging: LogConfig,
     pub(crate) traces: Option<TraceConfig>,
@@ -262,6 +264,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         io_threads: usize::try_from(io_threads?).ok()?,
         extensive_metrics: metrics? == "extensive",
         console_login: console_login?,
+        advertise_console_url: console_url::read(parser, console_login),
         console_acme: console_acme?,
         logging: logging?,
         traces: traces?,
