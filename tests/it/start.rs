@@ -8,6 +8,7 @@ use std::{
 };
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
@@ -161,16 +162,13 @@ fn existing_flag_requires_initialized_data_dir() {
     server.stop();
 }
 
-#[test]
-fn notifies_systemd() {
-    let dir = TestDir::new("systemd");
-    let [path, config] = ["notify", "kvorum.toml"].map(|name| dir.path().join(name));
-    let socket = UnixDatagram::bind(&path).expect("a short path");
+/// Returns a function that waits for all of the given notifications, in any order.
+fn listen_as_systemd(path: &Path) -> impl Fn(&[&str]) {
+    let socket = UnixDatagram::bind(path).expect("a short path");
     let timeout = socket.set_read_timeout(Some(WAIT_TIMEOUT));
     timeout.expect("the timeout is nonzero");
 
-    // Waits for all of these notifications, in any order.
-    let wait_for = |expected: &[&str]| {
+    move |expected: &[&str]| {
         let started = Instant::now();
         let mut seen = String::new();
         while !expected.iter().all(|expected| seen.contains(expected)) {
@@ -182,7 +180,32 @@ fn notifies_systemd() {
             let length = socket.recv(&mut text).expect("a message");
             seen.push_str(&String::from_utf8_lossy(&text[..length]));
         }
-    };
+    }
+}
+
+#[test]
+fn unit_becomes_ready_without_quorum() {
+    let dir = TestDir::new("no-quorum");
+    let path = dir.path().join("notify");
+    let wait_for = listen_as_systemd(&path);
+
+    let mut cluster = Cluster::fixed((0..3).map(|_| Member::plain(&dir)));
+    let member = &mut cluster.members[0];
+    member.wrapper = vec![
+        "env".to_owned(),
+        format!("NOTIFY_SOCKET={}", path.display()),
+    ];
+    member.spawn_with(["--heartbeat-interval=10ms", "--election-timeout=100ms"]);
+
+    wait_for(&["READY=1", "STATUS=no leader until 2 voters are connected"]);
+    assert!(!member.log().contains("ready to serve"));
+}
+
+#[test]
+fn notifies_systemd() {
+    let dir = TestDir::new("systemd");
+    let [path, config] = ["notify", "kvorum.toml"].map(|name| dir.path().join(name));
+    let wait_for = listen_as_systemd(&path);
     fs::write(&config, "log-level = \"info\"").expect("writable");
 
     let mut server = Member::plain(&dir).flag(format!("--config={}", config.display()));

@@ -76,6 +76,7 @@ fn serve(read: ReadSettings<'_>, require_existing: bool) -> ProcessExit {
     };
     logging::start(settings.logging);
     host::process::abort_on_panic();
+    host::systemd::limit_start(settings.timing.election_timeout);
 
     let exit = if require_existing && !member_pki::is_initialized(&settings) {
         member_pki::report_uninitialized(&settings)

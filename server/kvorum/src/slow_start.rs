@@ -27,6 +27,11 @@ pub(crate) fn report(handle: &MemberHandle, own_urls: &[String]) {
         return;
     }
 
+    if handle.leader() != 0 {
+        warn!("not ready: catching up with the leader");
+        return;
+    }
+
     let unreachable = handle.peers().into_iter().filter(|peer| !peer.is_connected);
     let unreachable: Vec<String> = unreachable
         .map(|peer| match members.iter().find(|m| m.id == peer.id.0) {

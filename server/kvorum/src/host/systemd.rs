@@ -9,6 +9,10 @@ use rustix::time::{ClockId, clock_gettime};
 use sd_notify::NotifyState;
 use tracing::warn;
 
+/// Election timeouts for which the unit's start waits for the member to serve clients.
+const START_ELECTION_TIMEOUTS: u32 = 20;
+/// Less than systemd's default start timeout.
+const START_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Timeout extension requested each time startup makes progress.
 const START_EXTENSION_US: u32 = 120_000_000;
 /// Startup counts as making progress if it uses `START_CPU_TIME_MIN` of CPU time per interval.
@@ -26,7 +30,25 @@ fn is_listening() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-/// Extends systemd's start timeout until the returned value is dropped. Replaying the log uses CPU time; a stalled
+/// Reports readiness after a bounded wait, whatever the member is waiting for by then. The rest of the boot waits for
+/// this unit, and may be what brings up the network to the other members.
+pub(crate) fn limit_start(election_timeout: Duration) {
+    if !is_listening() {
+        return;
+    }
+
+    let wait = move || {
+        thread::sleep((election_timeout * START_ELECTION_TIMEOUTS).min(START_WAIT_MAX));
+        // Readiness starts the watchdog, whose timeout is too short for a recovery.
+        notify(&[NotifyState::Ready]);
+        notify(&[NotifyState::ExtendTimeoutUsec(START_EXTENSION_US)]);
+    };
+    if let Err(error) = thread::Builder::new().name("ready".into()).spawn(wait) {
+        warn!(%error, "failed to start the readiness timer; systemd may time out a slow start");
+    }
+}
+
+/// Extends systemd's timeouts until the returned value is dropped. Replaying the log uses CPU time; a stalled
 /// start does not, and gets no extension.
 pub(crate) fn extend_start() -> Sender<()> {
     let (running, finished) = mpsc::channel();
@@ -40,11 +62,9 @@ pub(crate) fn extend_start() -> Sender<()> {
         while finished.recv_timeout(START_CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             let now = cpu_time();
             if now.saturating_sub(used) >= START_CPU_TIME_MIN {
-                notify(&[
-                    NotifyState::ExtendTimeoutUsec(START_EXTENSION_US),
-                    // After a re-exec to rebuild a corrupt member, systemd's watchdog is already active.
-                    NotifyState::Watchdog,
-                ]);
+                // In this order, because a ping resets the extension of the watchdog's timeout.
+                notify(&[NotifyState::Watchdog]);
+                notify(&[NotifyState::ExtendTimeoutUsec(START_EXTENSION_US)]);
             }
             used = now;
         }
@@ -79,10 +99,6 @@ pub(crate) async fn report(handle: MemberHandle) {
 
         if watchdog.is_due(handle.liveness(), Instant::now()) {
             notify(&[NotifyState::Watchdog]);
-            // Without a quorum, startup takes as long as the other members need.
-            if handle.leader() == 0 || !handle.is_ready() {
-                notify(&[NotifyState::ExtendTimeoutUsec(START_EXTENSION_US)]);
-            }
         }
     }
 }
@@ -141,7 +157,12 @@ fn describe(handle: &MemberHandle) -> String {
         }
         (_, false) => format!("follower of {}", name.unwrap_or_default()),
     };
-    format!("{role}, {connected} of {all} voters connected")
+    let progress = if leader == 0 || handle.is_ready() {
+        ""
+    } else {
+        ", catching up"
+    };
+    format!("{role}, {connected} of {all} voters connected{progress}")
 }
 
 #[cfg(test)]
