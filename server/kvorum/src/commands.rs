@@ -126,7 +126,7 @@ impl Command {
             Self::Doctor(args) => exit_code(args.run()),
             Self::Logs(args) => exit_code(args.run()),
             Self::Audit(args) => report(args.run()),
-            Self::Member(command) => report(command.run()),
+            Self::Member(command) => command.run(),
             Self::Config(command) => report(command.run()),
             Self::Notify(command) => report(command.run()),
             Self::Upgrade(args) => report(args.run()),

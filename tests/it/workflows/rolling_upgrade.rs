@@ -53,6 +53,20 @@ async fn upgrade(cluster: &Cluster, index: usize) -> (bool, String) {
     (output.status.success(), text(&output))
 }
 
+/// Returns the exit code of `kvorum member can-restart` on a member's host.
+fn can_restart(host: &Member, args: &[&str]) -> Option<i32> {
+    host.run_cli(&[&["member", "can-restart"], args].concat())
+        .status
+        .code()
+}
+
+fn wait_until_restartable(host: &Member, args: &[&str]) {
+    until(|| match can_restart(host, args) {
+        Some(0) => Ok(()),
+        code => Err(code),
+    });
+}
+
 /// Writes through the members in turn until `is_done`. Returns the acknowledged keys and the longest wait for one.
 async fn write_until(cluster: &Cluster, is_done: &Cell<bool>) -> (Vec<String>, Duration) {
     let mut keys = Vec::new();
@@ -94,10 +108,14 @@ async fn restarts_one_member_at_a_time_without_losing_writes() {
     cluster.stop(2);
     let (succeeded, output) = upgrade(&cluster, 0).await;
     assert!(!succeeded && output.contains("quorum at risk"), "{output}");
+    assert_eq!(can_restart(&cluster.members[0], &[]), Some(1));
+    assert_eq!(can_restart(&cluster.members[2], &[]), Some(7));
+    wait_until_restartable(&cluster.members[0], &["m2"]);
 
     cluster.restart(2);
     install(&kvorum_bin(), &binary);
     let leader = cluster.wait_converged().await;
+    wait_until_restartable(&cluster.members[0], &[]);
     let is_done = Cell::new(false);
     let run = async {
         let result = upgrade(&cluster, leader).await;
@@ -219,6 +237,8 @@ fn restart_does_not_repeat_force_new_cluster() {
     let server = Member::etcd(&binary, &dir)
         .flag("--force-new-cluster")
         .started();
+    assert_eq!(can_restart(&server, &[]), Some(1));
+    wait_until_restartable(&server, &["--allow-downtime"]);
 
     install(&kvorum_bin(), &binary);
     let data_dir = dir.path().join("etcd");

@@ -1,5 +1,6 @@
 //! `kvorum member`: lists and changes the members of a running cluster.
 
+mod can_restart;
 mod lockout;
 
 use anyhow::{Context as _, Result, bail};
@@ -20,6 +21,8 @@ use serde_json::{Value, json};
 use super::client::{AdminClient, EndpointArgs, split_list, warn_if_stale};
 use super::output::escape::escape_for_terminal;
 use super::status::columns;
+use crate::exit::ProcessExit;
+use can_restart::CanRestartArgs;
 use lockout::LockoutArgs;
 
 const REPLACE_HELP: &str = "\
@@ -33,6 +36,14 @@ is still at its old address, or if the members use DNS names.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MemberCommand {
+    #[command(flatten)]
+    Membership(Box<MembershipCommand>),
+    /// Check whether a member can be restarted now without risking the quorum
+    CanRestart(Box<CanRestartArgs>),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MembershipCommand {
     /// List members
     List {
         /// Print the members as JSON
@@ -156,7 +167,16 @@ fn find_id(members: &[MemberStatus], name_or_id: &str) -> Result<String> {
 }
 
 impl MemberCommand {
-    pub(super) fn run(self) -> Result<String> {
+    pub(super) fn run(self) -> ProcessExit {
+        match self {
+            Self::Membership(command) => super::report(command.run()),
+            Self::CanRestart(args) => super::exit_code(args.run()),
+        }
+    }
+}
+
+impl MembershipCommand {
+    fn run(self) -> Result<String> {
         match self {
             Self::List { json, cluster } => {
                 let Membership { members, is_stale } =

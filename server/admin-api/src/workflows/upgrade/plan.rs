@@ -105,15 +105,35 @@ impl UpgradePlan {
     /// Explains why the upgrade cannot continue; `None` if it can, or if it is complete.
     #[must_use]
     pub fn blocker(&self, allow_downtime: bool) -> Option<String> {
-        let next = self.next_member();
+        for member in &self.members {
+            if let BinaryState::Unusable { reason } = &member.binary {
+                let name = &member.name;
+                return Some(format!(
+                    "the binary installed on {name} is unusable: {reason}"
+                ));
+            }
+        }
+
+        self.quorum_blocker(self.next_member(), self.needs_downtime() && !allow_downtime)
+    }
+
+    /// Explains why a member must not be restarted now, for whatever purpose; `None` if it can be.
+    #[must_use]
+    pub fn restart_blocker(&self, member: &UpgradeMember, allow_downtime: bool) -> Option<String> {
+        self.quorum_blocker(
+            Some(member),
+            self.is_indispensable(member) && !allow_downtime,
+        )
+    }
+
+    fn quorum_blocker(
+        &self,
+        next: Option<&UpgradeMember>,
+        has_unwanted_downtime: bool,
+    ) -> Option<String> {
         for member in &self.members {
             let name = &member.name;
             match &member.binary {
-                BinaryState::Unusable { reason } => {
-                    return Some(format!(
-                        "the binary installed on {name} is unusable: {reason}"
-                    ));
-                }
                 BinaryState::Restarting => {
                     return Some(format!("member {name} is still restarting"));
                 }
@@ -135,7 +155,7 @@ impl UpgradePlan {
             }
         }
 
-        (self.needs_downtime() && !allow_downtime).then(|| {
+        has_unwanted_downtime.then(|| {
             format!(
                 "with fewer than {VOTERS_MIN} voters, the cluster has no quorum while a voter restarts: pass \
                  --allow-downtime to accept the pause"
@@ -146,7 +166,13 @@ impl UpgradePlan {
     /// Returns `true` if one of the remaining restarts interrupts service.
     #[must_use]
     pub fn needs_downtime(&self) -> bool {
-        self.voters().count() < VOTERS_MIN && self.voters().any(UpgradeMember::is_pending)
+        self.members
+            .iter()
+            .any(|member| member.is_pending() && self.is_indispensable(member))
+    }
+
+    fn is_indispensable(&self, member: &UpgradeMember) -> bool {
+        member.role != MemberRole::Learner && self.voters().count() < VOTERS_MIN
     }
 
     fn has_quorum(&self) -> bool {
