@@ -43,6 +43,7 @@ pub(crate) fn start(
         allow_plaintext: settings.peers.allow_plaintext,
         advertise_urls: advertised(settings, urls),
         announces_urls: settings.peers.is_announced,
+        feature_level_limit: settings.feature_level_limit,
         election_timeout: settings.timing.election_timeout,
         ..PeerOptions::default()
     })

@@ -331,6 +331,7 @@ fn start_member(
         strict_reconfig_check: settings.cluster.strict,
         learners_max: settings.cluster.learners_max,
         auto_promote: settings.cluster.auto_promote,
+        feature_level_limit: settings.feature_level_limit,
         quota_backend_bytes: settings.limits.quota_backend_bytes.cast_signed(),
         may_move: settings.peers.is_announced,
         compaction: settings.auto_compaction,

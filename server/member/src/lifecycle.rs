@@ -241,6 +241,7 @@ fn replica_options(options: &MemberOptions, id: MemberId) -> Result<ReplicaOptio
         },
         upgrade: UpgradeOptions {
             supported: supported_levels(),
+            limit: options.feature_level_limit,
             ..UpgradeOptions::default()
         },
     })

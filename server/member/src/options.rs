@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kvorum_admin_api::settings::LocalSetting;
 use kvorum_core::compactor::Retention;
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::HostList;
 
 use crate::auth_tokens::AuthOptions;
@@ -54,6 +55,8 @@ pub struct MemberOptions {
     pub learners_max: usize,
     /// As a learner, this member requests its promotion once it has caught up.
     pub auto_promote: bool,
+    /// Feature level above which this member does not let the cluster rise.
+    pub feature_level_limit: Option<FeatureLevel>,
     /// Logical size in bytes at which puts are rejected: 0 for 2 GiB, negative for no quota.
     pub quota_backend_bytes: i64,
     /// Whether the peer URLs may have belonged to another member, as happens when DHCP reassigns addresses.
@@ -128,6 +131,7 @@ impl Default for MemberOptions {
             strict_reconfig_check: true,
             learners_max: 1,
             auto_promote: false,
+            feature_level_limit: None,
             quota_backend_bytes: 0,
             may_move: false,
             compaction: CompactionPolicy::Never,

@@ -98,6 +98,9 @@ settings! {
             .default("1");
         AUTO_PROMOTE "auto-promote" boolean() "Promote this learner to a voter once it has caught up"
             .default("false");
+        MAX_FEATURE_LEVEL "max-feature-level" integer(1, u32::MAX as u64)
+            "Feature level above which the cluster is not raised, so that this host can be rolled back at any time"
+            .defaults_to("no limit").example("1").see("[Upgrade](install.md#upgrade)");
         TAKEOVER_SKIP_CHECKS "takeover-skip-checks" text("CHECKS")
             "Checks to skip before etcd's data directory is converted: `v2-keys`, `certificates`"
             .example("v2-keys").see("[Checks](replace-etcd.md#checks-before-the-conversion)").per_member();

@@ -205,6 +205,21 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
     }
 
     let finalize = ["upgrade", "--finalize"];
+
+    // One member's limit cancels the waiting period, and holds the level against requests on any member.
+    cluster.stop(1);
+    cluster.members[1].set_flags(["--max-feature-level=1"]);
+    cluster.restart(1);
+    wait_for_status(&cluster, "max-feature-level");
+    for member in &cluster.members {
+        let held = until(|| kvorum_tests::cli::succeeded(&member.run_cli(&finalize)));
+        assert!(held.contains("already 1"), "{held}");
+    }
+
+    cluster.stop(1);
+    cluster.members[1].unset_flag("--max-feature-level");
+    cluster.restart(1);
+    wait_for_status(&cluster, PENDING);
     let finalized = text(&run_cli(&cluster.members[0].data_dir, &finalize));
     assert!(finalized.contains("from 1 to 2"), "{finalized}");
     cluster.wait_converged().await;

@@ -518,6 +518,7 @@ fn replica_options(
             auto_promote: config.auto_promote,
         },
         upgrade: UpgradeOptions {
+            limit: None,
             supported,
             wait_ms: crate::fault::upgrade::WAIT_MS,
         },

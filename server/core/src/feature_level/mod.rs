@@ -52,6 +52,12 @@ impl SupportedLevels {
         }
     }
 
+    /// Returns the highest level to which a member with this configured limit lets the cluster rise.
+    #[must_use]
+    pub fn offered(self, limit: Option<FeatureLevel>) -> FeatureLevel {
+        limit.map_or(self.max, |limit| limit.clamp(self.min, self.max))
+    }
+
     /// Checks that a build with this range can run at `level`.
     ///
     /// # Errors

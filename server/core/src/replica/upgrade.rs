@@ -23,6 +23,8 @@ const WAIT_STEPS: u64 = 144;
 pub struct UpgradeOptions {
     /// Levels at which this member can run.
     pub supported: SupportedLevels,
+    /// Feature level above which this member does not let the cluster rise.
+    pub limit: Option<FeatureLevel>,
     /// Time for which all members must have supported a higher level before it takes effect, in milliseconds.
     pub wait_ms: u64,
 }
@@ -31,6 +33,7 @@ impl Default for UpgradeOptions {
     fn default() -> Self {
         Self {
             supported: SupportedLevels::RELEASE,
+            limit: None,
             wait_ms: 24 * 3600 * 1000,
         }
     }
@@ -44,7 +47,8 @@ impl Replica {
 
     /// Returns the highest level that this member and its connected peers support, and `true` if all are connected.
     fn common_level(&self) -> (FeatureLevel, bool) {
-        let mut common = self.options.upgrade.supported.max;
+        let upgrade = self.options.upgrade;
+        let mut common = upgrade.supported.offered(upgrade.limit);
         let mut is_complete = true;
         for peer in self.node.progress() {
             match self.membership.build(peer.id) {

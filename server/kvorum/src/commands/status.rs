@@ -289,7 +289,8 @@ fn describe_feature_level(overview: &Overview) -> String {
         .filter_map(|member| member.feature_level_max);
     match levels.max().filter(|highest| *highest > level) {
         Some(highest) => format!(
-            "Feature level {level}; level {highest} requires that all members are upgraded and connected."
+            "Feature level {level}; level {highest} requires that all members are upgraded and connected, and \
+             that their max-feature-level allows it."
         ),
         None => format!("Feature level {level}"),
     }

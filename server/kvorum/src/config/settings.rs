@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kvorum_admin::DeclaredApplication;
 use kvorum_console::Login;
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::HostList;
 use kvorum_member::CompactionPolicy;
 use kvorum_member::auth_tokens::AuthOptions;
@@ -82,6 +83,7 @@ pub(crate) struct Config {
     pub(crate) logging: LogConfig,
     pub(crate) traces: Option<TraceConfig>,
     pub(crate) takeover_skips: SkippedChecks,
+    pub(crate) feature_level_limit: Option<FeatureLevel>,
     /// Authenticate clients as the user in their certificate's common name.
     pub(crate) certificate_users: bool,
     /// Warnings to log at startup.
@@ -269,6 +271,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         logging: logging?,
         traces: traces?,
         takeover_skips: takeover::read(parser),
+        feature_level_limit: feature_level_limit(parser),
         warnings: Vec::new(),
         etcd: None,
     })
@@ -291,6 +294,11 @@ fn advertise_client_urls(
         }
         _ => parser.advertise_urls(catalog::ADVERTISE_CLIENT_URLS),
     }
+}
+
+fn feature_level_limit(parser: &mut ConfigParser) -> Option<FeatureLevel> {
+    let level = parser.count(catalog::MAX_FEATURE_LEVEL)?;
+    u32::try_from(level).ok().map(FeatureLevel)
 }
 
 fn io_threads(parser: &mut ConfigParser) -> Option<u64> {

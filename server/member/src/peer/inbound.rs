@@ -438,7 +438,9 @@ async fn next_pong(
         leader: state.progress().leader,
         server_version: SERVER_VERSION.into(),
         feature_level_min: supported_levels().min.0,
-        feature_level_max: supported_levels().max.0,
+        feature_level_max: supported_levels()
+            .offered(state.options.feature_level_limit)
+            .0,
         unix_ms: Some(system_unix_ms()),
         run_id: state.identity().unwrap_or_default().run_id,
         history: Vec::new(),

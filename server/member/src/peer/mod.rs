@@ -53,6 +53,7 @@ use std::sync::{Arc, mpsc as sync_mpsc};
 use std::time::{Duration, Instant};
 
 use kvorum_core::MemberId;
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
@@ -104,6 +105,8 @@ pub struct PeerOptions {
     pub advertise_urls: Vec<String>,
     /// Whether `advertise_urls` override and replace this member's URLs in the member list.
     pub announces_urls: bool,
+    /// Feature level above which this member does not let the cluster rise.
+    pub feature_level_limit: Option<FeatureLevel>,
     /// Base value for dead connection detection and all other timeouts.
     pub election_timeout: Duration,
     /// Registry for the metrics.

@@ -127,6 +127,7 @@ fn member(id: u64, ids: &[u64], level_max: u32) -> Member {
             auto_promote: false,
         },
         upgrade: UpgradeOptions {
+            limit: None,
             supported: SupportedLevels::new(1, level_max),
             wait_ms: UPGRADE_WAIT_MS,
         },

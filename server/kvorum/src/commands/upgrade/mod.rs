@@ -68,6 +68,8 @@ fn finalize(client: &AdminClient) -> Result<String> {
     Ok(if level > previous_level {
         format!("Raised the feature level from {previous_level} to {level}.\n")
     } else {
-        format!("The feature level is already {level}, the highest that all members support.\n")
+        format!(
+            "The feature level is already {level}, the highest that all members support and max-feature-level allows.\n"
+        )
     })
 }
