@@ -61,6 +61,9 @@ impl ConsoleServer {
         tokio::spawn(health::monitor(admin.clone()));
         tokio::spawn(kvorum_console::reconcile_declared(admin.clone()));
         tokio::spawn(notifications::run(admin.clone(), settings.data_dir.clone()));
+        if let Some(heartbeat) = settings.health_ping.clone() {
+            tokio::spawn(notifications::send_heartbeats(admin.clone(), heartbeat));
+        }
 
         let public = PublicCertificate::start(settings, certificate.as_ref());
         let options = ConsoleOptions {

@@ -11,4 +11,4 @@ mod delivery;
 
 pub use channels::{ChannelError, Channels, Target};
 pub use decision::{Attempt, Entry, Ledger, Notifier, Observation, Outcome, Role};
-pub use delivery::{DeliveryError, Origin, deliver};
+pub use delivery::{DeliveryError, Heartbeat, Origin, deliver};

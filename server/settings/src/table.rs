@@ -325,6 +325,13 @@ settings! {
             .defaults_to("true on a terminal if no log flags are set").example("false");
     }
     Notifications {
+        HEALTH_PING_URL "health-ping-url" text("URL")
+            "URL of a dead man's switch, such as Healthchecks or Uptime Kuma, to which this member sends heartbeats"
+            .example("https://healthchecks.example.com/ping/UUID").see("[Heartbeats](notifications.md#heartbeats)")
+            .secret().per_member();
+        HEALTH_PING_INTERVAL "health-ping-interval" duration(seconds(1), days(1))
+            "Interval between heartbeats to `health-ping-url`"
+            .default("1m");
         NOTIFICATION_CHANNELS "notification-channels" json() "Webhooks and email recipients that receive alerts"
             .scope(Cluster, "Notification channels");
         NOTIFICATION_SECRETS "notification-secrets" json() "URLs, tokens and passwords of the notification channels"

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
-use kvorum_tests::cli::succeeded;
+use kvorum_tests::cli::{succeeded, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use serde_json::Value;
@@ -95,4 +95,40 @@ fn loss_of_quorum_is_reported_once_and_resolved_once() {
     }
     assert_eq!(bodies.try_recv().ok(), None);
     until(|| (!file.exists()).then_some(()).ok_or("the file remains"));
+}
+
+#[test]
+fn heartbeat_reports_health_and_hides_its_url() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    listener.set_nonblocking(true).expect("a valid socket");
+    let address = listener.local_addr().expect("an address");
+    let next_request = || {
+        let (mut socket, _) = until(|| listener.accept());
+        let line = BufReader::new(&socket).lines().next();
+        let _ = socket.write_all(b"HTTP/1.1 500 Error\r\n\r\n");
+        line.expect("a request").expect("a line")
+    };
+
+    let url = format!("--health-ping-url=http://{address}/api/push/t0ken");
+    let mut cluster = Cluster::proxied("heartbeat", 2);
+    cluster.members[0].set_flags([&url, "--health-ping-interval=1s"]);
+    let mut cluster = cluster.started();
+
+    // A failure does not end the heartbeats.
+    for _ in 0..2 {
+        let request = next_request();
+        assert!(
+            request.starts_with("GET /api/push/t0ken?status=up&msg="),
+            "{request}"
+        );
+    }
+    let member = &cluster.members[0];
+    member.wait_log(|line| line.contains("failed to send health ping"));
+    let settings = member.admin("GET /admin/v1/settings", None).text;
+    assert!(settings.contains("health-ping-url"), "{settings}");
+    assert!(!(settings + &member.log()).contains("t0ken"));
+
+    cluster.kill(1);
+    let plan = text(&cluster.members[0].run_cli(&["recover", "--plan"]));
+    assert!(!plan.contains("t0ken"), "{plan}");
 }

@@ -2,8 +2,10 @@
 
 mod channels;
 mod context;
+mod heartbeat;
 mod local_file;
 mod service;
 
 pub use channels::{list, remove, save, test, test_draft};
+pub use heartbeat::send_heartbeats;
 pub use service::run;

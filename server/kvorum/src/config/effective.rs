@@ -162,6 +162,9 @@ fn list(items: impl IntoIterator<Item: Display>) -> String {
 
 /// Normalizes a value for display and comparison: sizes use their largest unit, and URL credentials are redacted.
 fn normalize(option: &SettingDefinition, value: &str) -> String {
+    if option.is_secret {
+        return "(hidden)".to_owned();
+    }
     if matches!(option.kind, SettingKind::Bytes(..))
         && let Ok(bytes) = units::bytes(value)
     {

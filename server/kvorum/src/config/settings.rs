@@ -11,7 +11,7 @@ use kvorum_core::formation::HostList;
 use kvorum_member::CompactionPolicy;
 use kvorum_member::auth_tokens::AuthOptions;
 use kvorum_member::peer::FormationOptions;
-use kvorum_notify::Channels;
+use kvorum_notify::{Channels, Heartbeat};
 use kvorum_pki::acme::AcmeOptions;
 use kvorum_pki::tls::TlsPolicy;
 use kvorum_settings as catalog;
@@ -82,6 +82,7 @@ pub(crate) struct Config {
     pub(crate) console_acme: Option<AcmeOptions>,
     pub(crate) logging: LogConfig,
     pub(crate) traces: Option<TraceConfig>,
+    pub(crate) health_ping: Option<Heartbeat>,
     pub(crate) takeover_skips: SkippedChecks,
     pub(crate) feature_level_limit: Option<FeatureLevel>,
     /// Authenticate clients as the user in their certificate's common name.
@@ -270,6 +271,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         console_acme: console_acme?,
         logging: logging?,
         traces: traces?,
+        health_ping: health_ping(parser),
         takeover_skips: takeover::read(parser),
         feature_level_limit: feature_level_limit(parser),
         warnings: Vec::new(),
@@ -299,6 +301,13 @@ fn advertise_client_urls(
 fn feature_level_limit(parser: &mut ConfigParser) -> Option<FeatureLevel> {
     let level = parser.count(catalog::MAX_FEATURE_LEVEL)?;
     u32::try_from(level).ok().map(FeatureLevel)
+}
+
+fn health_ping(parser: &mut ConfigParser) -> Option<Heartbeat> {
+    let interval = parser.duration(catalog::HEALTH_PING_INTERVAL)?;
+    parser.read(catalog::HEALTH_PING_URL, |url| {
+        Heartbeat::new(url, interval).map_err(units::InvalidValue::new)
+    })
 }
 
 fn io_threads(parser: &mut ConfigParser) -> Option<u64> {

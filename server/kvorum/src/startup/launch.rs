@@ -72,7 +72,9 @@ fn variables() -> impl Iterator<Item = (String, String)> {
 /// Returns `true` for a credential, or a URL that contains one.
 fn is_secret(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    name.contains("secret")
+    let setting = name.trim_start_matches("kvorum_").replace('_', "-");
+    kvorum_settings::host_setting(&setting).is_some_and(|setting| setting.is_secret)
+        || name.contains("secret")
         || name.contains("password")
         || (value.contains("://") && value.contains('@'))
 }

@@ -1,6 +1,7 @@
 //! Sends one notification to one channel.
 
 mod email;
+mod heartbeat;
 mod message;
 mod webhook;
 
@@ -13,6 +14,7 @@ use kvorum_admin_api::notifications::Notification;
 
 use crate::channels::{ChannelError, Target};
 use crate::decision::Outcome;
+pub use heartbeat::Heartbeat;
 use message::Message;
 pub use message::Origin;
 

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Request;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, USER_AGENT};
 use kvorum_admin_api::notifications::ChannelKind;
 
 use super::DeliveryError;
@@ -16,6 +16,13 @@ const NTFY_BYTES_MAX: usize = 4000;
 pub(super) async fn send(target: &Target, message: Message<'_>) -> Result<(), DeliveryError> {
     let request =
         request(target, parse_url(&target.url.0)?, message).map_err(DeliveryError::prepare)?;
+    exchange(request).await
+}
+
+/// Sends a request, and fails unless the response is a success.
+pub(super) async fn exchange(mut request: Request<String>) -> Result<(), DeliveryError> {
+    let agent = HeaderValue::from_static(concat!("kvorum/", env!("CARGO_PKG_VERSION")));
+    request.headers_mut().insert(USER_AGENT, agent);
 
     // The roots are not kept, as notifications are rare.
     let tls = tokio::task::spawn_blocking(|| kvorum_outbound::tls_config(None)).await;
@@ -36,8 +43,7 @@ fn request(
     uri: hyper::Uri,
     message: Message<'_>,
 ) -> hyper::http::Result<Request<String>> {
-    let mut request =
-        Request::post(uri).header(USER_AGENT, concat!("kvorum/", env!("CARGO_PKG_VERSION")));
+    let mut request = Request::post(uri);
     if let Some(token) = &target.secret {
         request = request.header(AUTHORIZATION, format!("Bearer {}", token.0));
     }
