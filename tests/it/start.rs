@@ -233,3 +233,13 @@ fn notifies_systemd() {
         "{log}"
     );
 }
+
+#[test]
+fn closed_stderr_keeps_the_exit_code() {
+    let dir = TestDir::new("closed-stderr");
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    drop(reader);
+
+    let status = Member::plain(&dir).cli(&["status"]).stderr(writer).status();
+    assert_eq!(status.expect("the binary starts").code(), Some(7));
+}

@@ -4,6 +4,10 @@
 //! `tests/it/etcdctl` compares the two. Start reading at `commands::dispatch`; `session` connects to the members, and
 //! `output` formats responses.
 
+// Unlike the standard macro, this one does not panic if standard error is a closed pipe.
+#[macro_use(eprintln)]
+extern crate anstream;
+
 mod client;
 mod commands;
 mod failure;

@@ -3,6 +3,10 @@
 //! [`cli`] parses the command line, [`config`] validates the settings, and [`server`] runs a member. All other
 //! subcommands are in [`commands`]. Start reading at [`server::run`].
 
+// Unlike the standard macro, this one does not panic if standard error is a closed pipe.
+#[macro_use(eprintln)]
+extern crate anstream;
+
 mod backup;
 mod cli;
 mod cli_flags;

@@ -5,6 +5,10 @@
 //! Start reading at [`Shadow::follow`], the main loop. `changes` watches the source, `replicator` applies each revision
 //! to the target, `compare` verifies the result, and `cut_over` switches the clients.
 
+// Unlike the standard macro, this one does not panic if standard error is a closed pipe.
+#[macro_use(eprintln)]
+extern crate anstream;
+
 mod call;
 mod changes;
 mod clusters;
