@@ -131,6 +131,12 @@ pub struct CertificateSummary {
     pub series: String,
     /// Serial numbers of the certificates that it has replaced.
     pub replaces: Vec<String>,
+    /// Lifetime of a user's certificate, in seconds.
+    pub lifetime_s: i64,
+    /// True if its holder cannot renew it.
+    pub no_renewal: bool,
+    /// True if a member renews it in a directory of its host.
+    pub is_managed: bool,
 }
 
 /// Whether a certificate is accepted, or why not.

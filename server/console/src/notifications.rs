@@ -18,7 +18,7 @@ pub(crate) async fn save(
     Acting(admin, actor): Acting,
     JsonBody(request): JsonBody<SaveChannelRequest>,
 ) -> Result<Response, ApiError> {
-    respond_empty(notifications::save(&admin, &actor, request).await)
+    respond(notifications::save(&admin, &actor, request).await)
 }
 
 pub(crate) async fn remove(

@@ -29,7 +29,7 @@ pub enum ChannelError {
         "the name must have 1 to {NAME_BYTES_MAX} letters, digits, spaces, dots, hyphens or underscores"
     )]
     Name,
-    #[error("a channel named {0:?} already exists; choose another name")]
+    #[error("a channel named {0:?} already exists; replace it, or choose another name")]
     Exists(String),
     #[error("no channel is named {0:?}")]
     NotFound(String),
@@ -185,12 +185,13 @@ impl Channels {
         }
     }
 
-    /// Adds or replaces a channel.
+    /// Adds or replaces a channel. Adding an identical one again changes nothing.
     ///
     /// # Errors
     /// Returns an error if the request is invalid. The channels are then unchanged.
     pub fn save(&mut self, request: SaveChannelRequest) -> Result<(), ChannelError> {
         let old = match (self.find(&request.name), request.replace) {
+            (Ok(_), false) if self.contains(&request) => return Ok(()),
             (Ok(_), false) => return Err(ChannelError::Exists(request.name)),
             (Err(_), false) if self.list.len() >= CHANNELS_MAX => {
                 return Err(ChannelError::TooMany);
@@ -248,6 +249,13 @@ impl Channels {
         self.list.push(channel);
         self.list.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(())
+    }
+
+    /// Returns `true` if the channel that `request` would add exists, with the same credentials.
+    fn contains(&self, request: &SaveChannelRequest) -> bool {
+        let mut requested = Self::default();
+        requested.save(request.clone()).is_ok()
+            && requested.target(&request.name) == self.target(&request.name)
     }
 
     /// Returns the token or password of `old` for a request that keeps it.

@@ -182,6 +182,8 @@ fn token_is_limited_to_its_role() {
 
     // The failed attempts did not consume either token.
     assert_success(&as_user("app"));
+    assert!(assert_success(&as_user("app")).contains("nothing changed"));
+    member.run_ok(&["cert", "revoke", "--user", "app"]);
     assert_fails(&as_user("app"), "already exists");
     assert_success(&b.join(member_token));
     let nameless = member.run_cli(&["token", "create", "--role", "client"]);

@@ -86,7 +86,7 @@ fn issues_and_renews_client_certificate() {
     }
 
     let again = member.run_cli(&["cert", "client", "app", "--out-dir", &out_dir]);
-    assert!(text(&again).contains("already exists"), "{}", text(&again));
+    assert!(text(&again).contains("nothing changed"), "{}", text(&again));
 
     // Renewal keeps the key unless `--new-key` is given, so a concurrent reader always sees a matching pair.
     let read = |path| fs::read(path).expect("the path exists");

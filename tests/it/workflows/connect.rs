@@ -82,6 +82,13 @@ fn example_works_and_is_limited_to_prefix() {
         assert_prints(&run_example(&reissued, "").expect("etcdctl"), &["hello"]);
         assert_ne!(read_secret(), old_secret);
 
+        let repeat = || connect(&member, &files, &format!("shop --prefix /it's/{option}"));
+        assert_prints(&repeat(), &["nothing changed"]);
+        let new_secret = read_secret();
+        fs::write(files.join(secret_file), &old_secret).expect("the file is writable");
+        assert_prints(&repeat(), &["already has credentials"]);
+        fs::write(files.join(secret_file), new_secret).expect("the file is writable");
+
         let secret_line = old_secret.lines().find(|line| !line.starts_with('-'));
         assert!(!member.log().contains(secret_line.expect("a secret")));
 
@@ -270,4 +277,62 @@ fn health_check_reports_unenforced_prefix() {
         &["Wrote"],
     );
     wait_for(&open, None);
+}
+
+#[test]
+fn second_run_succeeds_only_if_nothing_differs() {
+    let dir = TestDir::new("second-run");
+    let member = Member::with_ca(&dir, "a").started();
+    member.wait_for_ca();
+    fs::write(dir.path().join("token"), "secret").expect("the test directory is writable");
+    let run = |line: &str, code| {
+        let mut command = member.cli(&line.split(' ').collect::<Vec<_>>());
+        let output = command
+            .current_dir(dir.path())
+            .output()
+            .expect("the binary starts");
+        assert_eq!(
+            output.status.code(),
+            Some(code),
+            "{line}: {}",
+            text(&output)
+        );
+        text(&output)
+    };
+
+    let cases: [(&str, &[&str]); 5] = [
+        (
+            "connect shop --prefix /shop/",
+            &["x", " --read-only", " --ttl 1d", " --enable-auth"],
+        ),
+        ("connect late --no-credentials --prefix /late/", &["x"]),
+        (
+            "cert client web --ttl 2d",
+            &[
+                " --admin",
+                " --managed",
+                " --no-renewal",
+                " --all-keys",
+                " --owner 4242",
+            ],
+        ),
+        (
+            "cert client api --managed --out-dir api --all-keys",
+            &[" --read-only", " --ttl 1d"],
+        ),
+        (
+            "notify add chat --slack http://127.0.0.1:1/a",
+            &["x", " --token-file token"],
+        ),
+    ];
+    for (command, differences) in cases {
+        assert!(!run(command, 0).contains("nothing changed"), "{command}");
+        for difference in differences {
+            run(&format!("{command}{difference}"), 7);
+        }
+        assert!(run(command, 0).contains("nothing changed"), "{command}");
+    }
+
+    run("cert revoke --user web", 0);
+    assert!(run("cert client web", 7).contains("is revoked"));
 }

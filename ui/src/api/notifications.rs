@@ -1,7 +1,9 @@
 //! Notification requests.
 
 use kvorum_admin_api::Empty;
-use kvorum_admin_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
+use kvorum_admin_api::notifications::{
+    ChannelRef, NotificationsResponse, SaveChannelRequest, SavedChannel,
+};
 
 use super::{ApiError, get, post};
 
@@ -11,7 +13,7 @@ pub(crate) async fn notifications() -> Result<NotificationsResponse, ApiError> {
 }
 
 /// Adds or replaces a channel.
-pub(crate) async fn save_channel(request: &SaveChannelRequest) -> Result<Empty, ApiError> {
+pub(crate) async fn save_channel(request: &SaveChannelRequest) -> Result<SavedChannel, ApiError> {
     post("/admin/v1/notifications/channels", request).await
 }
 

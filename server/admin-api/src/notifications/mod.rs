@@ -137,6 +137,14 @@ pub struct SaveChannelRequest {
     pub email: Option<EmailSettings>,
 }
 
+/// Response of `POST /admin/v1/notifications/channels`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct SavedChannel {
+    /// False if the channel already existed exactly as requested.
+    pub is_changed: bool,
+}
+
 /// Request that names a channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -168,6 +168,9 @@ fn certificates(ca_state: &CaState, members: &[Member], now_s: i64) -> Vec<Certi
             },
             subject: entry.subject.clone(),
             issued_by: entry.issued_by.clone(),
+            lifetime_s: entry.not_after_unix_s.saturating_sub(entry.issued_unix_s),
+            no_renewal: entry.no_renewal,
+            is_managed: !entry.host.is_empty(),
             series: Serial::from_bytes(&ca::first_serial(entry)).to_string(),
             replaces: (entry.replaces.iter())
                 .map(|old| Serial::from_bytes(old).to_string())

@@ -3,7 +3,7 @@
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::notifications::{
     ChannelStatus, Delivery, DeliveryState, Notification, NotificationChannel,
-    NotificationsResponse, SaveChannelRequest,
+    NotificationsResponse, SaveChannelRequest, SavedChannel,
 };
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_notify::{ChannelError, Channels, deliver};
@@ -74,21 +74,24 @@ pub async fn save(
     admin: &Admin,
     actor: &Actor,
     request: SaveChannelRequest,
-) -> Result<(), AdminError> {
-    change(admin, actor, |channels| channels.save(request)).await
+) -> Result<SavedChannel, AdminError> {
+    let is_changed = change(admin, actor, |channels| channels.save(request)).await?;
+    Ok(SavedChannel { is_changed })
 }
 
 /// Removes a channel with its credentials.
 pub async fn remove(admin: &Admin, actor: &Actor, name: &str) -> Result<(), AdminError> {
-    change(admin, actor, |channels| channels.remove(name)).await
+    change(admin, actor, |channels| channels.remove(name))
+        .await
+        .map(drop)
 }
 
-/// Edits the channels, and writes the settings that differ afterward.
+/// Edits the channels, and writes the settings that differ afterward. Returns `false` if none does.
 async fn change(
     admin: &Admin,
     actor: &Actor,
     edit: impl FnOnce(&mut Channels) -> Result<(), ChannelError>,
-) -> Result<(), AdminError> {
+) -> Result<bool, AdminError> {
     if let Some(source) = admin
         .member
         .settings()
@@ -108,6 +111,9 @@ async fn change(
     let old = context::channels(&settings.view())?;
     let mut new = old.clone();
     edit(&mut new)?;
+    if new == old {
+        return Ok(false);
+    }
 
     let mut changes = SettingChanges::default();
     changes
@@ -121,7 +127,8 @@ async fn change(
         changes.0.insert(NOTIFICATION_SECRETS.to_owned(), secrets);
     }
 
-    crate::settings::update(admin, actor, changes).await
+    crate::settings::update(admin, actor, changes).await?;
+    Ok(true)
 }
 
 /// Sends a test to a saved channel, and adds it to the history.

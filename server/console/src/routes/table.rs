@@ -20,7 +20,9 @@ use kvorum_admin_api::members::{
     AddMemberRequest, AddedMember, AdmitHostRequest, MemberAddress, MemberUrlsRequest, Membership,
     RelocateRequest,
 };
-use kvorum_admin_api::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest};
+use kvorum_admin_api::notifications::{
+    ChannelRef, NotificationsResponse, SaveChannelRequest, SavedChannel,
+};
 use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_admin_api::settings::{ClusterConfig, UpdateConfigRequest};
 use kvorum_admin_api::upgrade::{FinalizedUpgrade, RestartMemberRequest, UpgradePlan};
@@ -537,7 +539,10 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/notifications/channels",
         Root,
         || post(notifications::save),
-        || json::<Empty>("Adds or replaces a notification channel").body::<SaveChannelRequest>(),
+        || {
+            json::<SavedChannel>("Adds or replaces a notification channel")
+                .body::<SaveChannelRequest>()
+        },
     ),
     changes(
         "/admin/v1/notifications/channels/remove",

@@ -1,6 +1,7 @@
 //! `kvorum cert`: issues, renews, lists and revokes certificates. Private keys are generated locally and never sent.
 
 mod enroll;
+mod existing;
 mod output_files;
 mod ownership;
 mod renew;
@@ -9,7 +10,7 @@ mod usage_hint;
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow};
 use clap::{Args, Subcommand};
 use kvorum_admin_api::members::Membership;
 use kvorum_admin_api::{
@@ -29,6 +30,7 @@ use crate::error_chain::error_chain;
 use crate::host::sudo;
 
 pub(super) use enroll::enroll;
+pub(super) use existing::RequestedCertificate;
 use output_files::{CreatedDirs, OutputFiles};
 pub(super) use output_files::{absolute, check_file_name, write_public};
 use usage_hint::operand;
@@ -143,6 +145,11 @@ impl CertCommand {
             Self::Client(args) => match &args.token {
                 Some(token) => {
                     let token = super::join_token::read_token(token)?;
+                    if let Some(output) =
+                        existing::enrolled(&token, &args.issue.out_dir, &args.name)
+                    {
+                        return existing::confirm_enrolled(args.issue, &output);
+                    }
                     enroll(
                         &token,
                         &args.issue.out_dir,
@@ -180,11 +187,17 @@ fn create(args: &ClientArgs) -> Result<String> {
     let _cleanup = CreatedDirs::before(&args.issue.out_dir);
     let output = OutputFiles::new(&args.issue.out_dir, user)?;
     if output.key_exists() {
-        bail!(
-            "{} already exists; replace it with `kvorum cert renew {}`, or specify another --out-dir",
-            output.key.display(),
-            operand(user)
-        );
+        existing::check(args, &cluster.client()?, &output).map_err(|difference| {
+            anyhow!(
+                "{} already exists: {}\nMove it to issue a new certificate, or specify another --out-dir",
+                output.key.display(),
+                error_chain(&difference)
+            )
+        })?;
+        return Ok(format!(
+            "{} is valid and as requested; nothing changed\n",
+            output.cert.display()
+        ));
     }
 
     let mut request = IssueCertificateRequest {

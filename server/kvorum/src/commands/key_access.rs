@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::{ArgGroup, Args};
 use kvorum_admin_api::applications::{ApplicationsResponse, GrantAccessRequest, KeyScope};
-use kvorum_admin_api::{Empty, UsersResponse};
+use kvorum_admin_api::{Empty, GrantedAccess, UsersResponse};
 
 use super::client::AdminClient;
 use super::output::escape::escape_for_terminal;
@@ -26,6 +26,29 @@ impl KeyAccessArgs {
     pub(super) fn keys(&self) -> Option<KeyScope> {
         let prefix = self.prefix.clone().map(KeyScope::Prefix);
         prefix.or(self.all_keys.then_some(KeyScope::All))
+    }
+
+    /// Returns `true` if the application has exactly the access that the flags state, or if they state none.
+    pub(super) fn is_granted(&self, client: &AdminClient, name: &str) -> Result<bool> {
+        let Some(keys) = self.keys() else {
+            return Ok(true);
+        };
+        let access = if self.read_only {
+            GrantedAccess::Read
+        } else {
+            GrantedAccess::ReadWrite
+        };
+
+        let ApplicationsResponse { applications, .. } = client.get("/admin/v1/applications")?;
+        let found = applications
+            .iter()
+            .find(|application| application.name == name && application.has_user);
+        Ok(found.is_some_and(|application| {
+            let granted = application.permissions.iter();
+            granted
+                .map(|permission| (KeyScope::of(&permission.keys), permission.access))
+                .eq([(keys, access)])
+        }))
     }
 
     /// Gives all certificates of `user` the access that the flags state. Warns if the user is left without any.

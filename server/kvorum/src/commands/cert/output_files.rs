@@ -6,7 +6,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use kvorum_pki::secret_files::{self, PUBLIC_MODE, SECRET_MODE};
-use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, Serial, certificates_to_pem, safe_path};
+use kvorum_pki::{
+    CertificateChain, KeyPair, KeyPairChain, Serial, certificates_from_pem, certificates_to_pem,
+    safe_path,
+};
 use rustls::pki_types::CertificateDer;
 
 /// File that lists the members' client URLs, one per line, for renewals.
@@ -90,6 +93,21 @@ impl OutputFiles {
 
     pub(super) fn key_exists(&self) -> bool {
         self.key.symlink_metadata().is_ok()
+    }
+
+    /// Reads the key with its certificate, and the trusted roots.
+    pub(super) fn read(&self) -> Result<(KeyPairChain, Vec<CertificateDer<'static>>)> {
+        let read = |path: &Path| {
+            let context = || format!("failed to read {}", path.display());
+            let pem = safe_path::read(path).with_context(context)?;
+            certificates_from_pem(&pem).with_context(context)
+        };
+
+        let chain = CertificateChain::new(read(&self.cert)?)?;
+        Ok((
+            KeyPairChain::new(read_key(&self.key)?, chain)?,
+            read(&self.ca)?,
+        ))
     }
 
     /// Returns the serial number of the existing certificate, or an empty vector if it is missing or invalid.

@@ -8,9 +8,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_member::ca;
 use kvorum_pki::secret_files::ADMIN_KEY;
-use kvorum_pki::{
-    CertificateChain, KeyPair, KeyPairChain, certificates_from_pem, csr, safe_path, shell_quote,
-};
+use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, csr, safe_path, shell_quote};
 use rustix::process::geteuid;
 
 use super::output_files::{self, OutputFiles};
@@ -98,7 +96,7 @@ pub(super) fn next_key(args: &RenewArgs, output: &OutputFiles) -> Result<KeyPair
 
 /// Renews as the user who owns both the key and its directory, if there is one: that user chooses the endpoints and the
 /// roots. Only root can renew a key that belongs to another user than its directory.
-fn renew_unprivileged(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
+pub(super) fn renew_unprivileged(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
     let dir_owner = safe_path::metadata(&output.dir)?.uid();
     match output.key.symlink_metadata() {
         Ok(key) if geteuid().is_root() && dir_owner != 0 && key.uid() == dir_owner => {
@@ -113,13 +111,7 @@ fn renew_unprivileged(args: &RenewArgs, output: &OutputFiles) -> Result<String> 
 
 fn renew(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
     let key = next_key(args, output)?;
-    let read = |path: &Path| {
-        let context = || format!("failed to read {}", path.display());
-        let pem = safe_path::read(path).with_context(context)?;
-        certificates_from_pem(&pem).with_context(context)
-    };
-    let chain = CertificateChain::new(read(&output.cert)?)?;
-    let old = KeyPairChain::new(output_files::read_key(&output.key)?, chain)?;
+    let (old, old_roots) = output.read()?;
 
     let known = match args.issue.cluster.explicit_urls() {
         urls if urls.is_empty() => output.endpoints(),
@@ -137,7 +129,7 @@ fn renew(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
 
     let csr_der = csr::create(&key)?;
     let is_forced = args.name.is_some();
-    let granted = ca::renew(&old, &read(&output.ca)?, &addresses, csr_der, is_forced)
+    let granted = ca::renew(&old, &old_roots, &addresses, csr_der, is_forced)
         .map_err(|error| anyhow!(error))?;
 
     // This host may reach the members at addresses they do not advertise, so keep the known ones as a fallback.

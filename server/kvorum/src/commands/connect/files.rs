@@ -25,8 +25,7 @@ pub(super) struct OutputDir {
 impl OutputDir {
     /// Creates the directory and checks it, before the cluster is changed. It must be empty, unless `may_replace` is set
     /// and it holds the earlier credentials of `name`.
-    pub(super) fn prepare(dir: Option<PathBuf>, name: &str, may_replace: bool) -> Result<Self> {
-        let dir = dir.unwrap_or_else(|| name.into());
+    pub(super) fn prepare(dir: PathBuf, name: &str, may_replace: bool) -> Result<Self> {
         let context = || format!("failed to write to {}", dir.display());
         let is_new = !dir.exists();
         // Replaced files keep their owner.
@@ -43,10 +42,7 @@ impl OutputDir {
         rustix::fs::access(&dir, Access::WRITE_OK).with_context(context)?;
 
         let is_empty = fs::read_dir(&dir).with_context(context)?.next().is_none();
-        let has_credentials = ["key", "password"]
-            .iter()
-            .any(|kind| dir.join(format!("{name}.{kind}")).exists());
-        if !(is_empty || may_replace && has_credentials) {
+        if !(is_empty || may_replace && has_credentials(&dir, name)) {
             bail!(
                 "{} is not empty; specify another --out-dir, or use --reissue to replace an application's credentials",
                 dir.display()
@@ -83,6 +79,12 @@ impl OutputDir {
         safe_path::chown(path, uid, Some(gid))
             .with_context(|| format!("failed to change the owner of {}", path.display()))
     }
+}
+
+pub(super) fn has_credentials(dir: &Path, name: &str) -> bool {
+    ["key", "password"]
+        .iter()
+        .any(|kind| dir.join(format!("{name}.{kind}")).exists())
 }
 
 /// Returns the mode of one of an application's files. The member may have fewer privileges than this command, so it

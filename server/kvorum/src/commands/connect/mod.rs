@@ -2,21 +2,24 @@
 
 mod files;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::{ArgGroup, Args};
 use kvorum_admin_api::applications::{
     Application, ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
     DeleteApplicationRequest, KeyScope, ReissueCredentialsRequest,
 };
-use kvorum_admin_api::{Empty, GrantedAccess};
-use kvorum_pki::shell_quote;
+use kvorum_admin_api::{Empty, GrantedAccess, UsersResponse};
+use kvorum_pki::{safe_path, shell_quote};
+use kvorum_proto::etcdserverpb::AuthenticateRequest;
 
-use super::client::EndpointArgs;
+use super::cert::RequestedCertificate;
+use super::client::{AdminClient, EndpointArgs};
 use super::key_access::KeyAccessArgs;
 use super::output::escape::escape_for_terminal;
 use super::output::time;
+use crate::error_chain::error_chain;
 use files::OutputDir;
 
 const APPLICATIONS: &str = "/admin/v1/applications";
@@ -64,7 +67,7 @@ pub(crate) struct ConnectArgs {
 impl ConnectArgs {
     pub(super) fn run(self) -> Result<String> {
         let client = self.cluster.client()?;
-        let Some(name) = self.name else {
+        let Some(name) = self.name.clone() else {
             return Ok(format_list(&client.get(APPLICATIONS)?));
         };
         if self.delete {
@@ -73,11 +76,31 @@ impl ConnectArgs {
             return Ok(format!("application {} is deleted\n", request.name));
         }
         if self.no_credentials {
+            let change = if self.access.is_granted(&client, &name)? {
+                "; nothing changed"
+            } else {
+                ""
+            };
             self.access.grant(&client, &name)?;
-            return Ok(format!("application {name} has the access\n"));
+            return Ok(format!("application {name} has the access{change}\n"));
         }
 
-        let output = OutputDir::prepare(self.out_dir, &name, self.reissue)?;
+        let dir = self.out_dir.clone().unwrap_or_else(|| PathBuf::from(&name));
+        if !self.reissue && files::has_credentials(&dir, &name) {
+            self.check_existing(&client, &dir, &name).map_err(|difference| {
+                anyhow!(
+                    "{} already has credentials of {name}: {}\nReplace them with --reissue. To start over, move the \
+                     directory, and --delete the application if it exists",
+                    dir.display(),
+                    error_chain(&difference)
+                )
+            })?;
+            return Ok(format!(
+                "application {name} exists as requested; nothing changed\n"
+            ));
+        }
+
+        let output = OutputDir::prepare(dir, &name, self.reissue)?;
         let credentials: ApplicationCredentials = match self.access.keys() {
             Some(keys) => {
                 let request = CreateApplicationRequest {
@@ -103,6 +126,47 @@ impl ConnectArgs {
             eprintln!("warning: {}", escape_for_terminal(warning));
         }
         Ok(format_usage(&credentials, &output))
+    }
+
+    /// Fails with the first difference between the arguments and the result of an earlier run.
+    fn check_existing(&self, client: &AdminClient, dir: &Path, name: &str) -> Result<()> {
+        ensure!(
+            self.access.is_granted(client, name)?,
+            "the application is missing or has different access"
+        );
+        let UsersResponse { auth_enabled, .. } = client.get("/admin/v1/users")?;
+        ensure!(
+            auth_enabled || !self.enable_auth,
+            "authentication is off (`kvorum auth enable` turns it on)"
+        );
+
+        let password_file = dir.join(format!("{name}.password"));
+        if !password_file.exists() {
+            let requested = RequestedCertificate {
+                ttl_s: self.ttl,
+                ..RequestedCertificate::default()
+            };
+            return requested.check(client, dir, name);
+        }
+        // Members verify passwords only while authentication is on.
+        if !auth_enabled {
+            return Ok(());
+        }
+
+        let request = AuthenticateRequest {
+            name: name.into(),
+            password: safe_path::read_to_string(&password_file)?,
+        };
+        let endpoints = self.cluster.resolve()?;
+        let login = kvorum_ctl::call(&endpoints, async |client: kvorum_ctl::Client| {
+            client.auth().authenticate(request).await
+        });
+        super::block_on(async {
+            login
+                .await
+                .map(drop)
+                .context("failed to verify the password")
+        })
     }
 }
 

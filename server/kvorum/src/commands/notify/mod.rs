@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use kvorum_admin_api::notifications::{
     ChannelKind, ChannelRef, ChannelStatus, Delivery, EmailSettings, Notification,
-    NotificationsResponse, SaveChannelRequest, SmtpSecurity,
+    NotificationsResponse, SaveChannelRequest, SavedChannel, SmtpSecurity,
 };
 use kvorum_admin_api::{Empty, Secret, format};
 
@@ -107,8 +107,14 @@ impl NotifyCommand {
         match self {
             Self::Add(args) => {
                 let path = format!("{API}/channels");
-                let Empty {} = args.cluster.client()?.post(&path, &args.request()?)?;
+                let SavedChannel { is_changed } =
+                    args.cluster.client()?.post(&path, &args.request()?)?;
                 let name = &args.name;
+                if !is_changed {
+                    return Ok(format!(
+                        "channel {name} exists as requested; nothing changed\n"
+                    ));
+                }
                 Ok(format!(
                     "channel {name} is saved; test it with `kvorum notify test {name:?}`\n"
                 ))
