@@ -39,6 +39,20 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     first_success(lookups.into()).await
 }
 
+/// Like [`resolve`], for synchronous code on any thread.
+pub fn resolve_blocking(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    let host = host.to_owned();
+
+    // The calling thread may belong to a runtime, and runtimes cannot be nested.
+    let thread = std::thread::Builder::new().spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()?;
+        runtime.block_on(resolve(&host, port))
+    })?;
+    thread.join().expect("the resolver does not panic")
+}
+
 async fn lookup(
     host: String,
     port: u16,

@@ -8,6 +8,6 @@ mod progress;
 mod request;
 mod tls;
 
-pub use dial::{connect, resolve};
+pub use dial::{connect, resolve, resolve_blocking};
 pub use request::{RequestError, send};
 pub use tls::{RootsError, tls_config};

@@ -1,7 +1,7 @@
 //! `members`, `arbiters` and `bootstrap-secret-file`, and this host's own entry in the list.
 
 use std::fs;
-use std::net::{IpAddr, ToSocketAddrs as _};
+use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -77,7 +77,9 @@ fn find_own<'a>(
 
 fn is_local(host: &ListedHost) -> bool {
     let network = HostNetwork::read();
-    let mut addresses = host.address().to_socket_addrs().into_iter().flatten();
+    let mut addresses = kvorum_outbound::resolve_blocking(&host.host, 0)
+        .into_iter()
+        .flatten();
     addresses
         .any(|address| address.ip().is_loopback() || network.interface_of(address.ip()).is_some())
 }

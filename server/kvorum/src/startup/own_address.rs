@@ -107,10 +107,7 @@ pub(crate) fn check_resolvable(settings: &Config) -> Result<()> {
 }
 
 fn resolve(host: &str) -> Result<Vec<SocketAddr>> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .build()?;
-    let addresses = runtime.block_on(kvorum_outbound::resolve(host, 0));
+    let addresses = kvorum_outbound::resolve_blocking(host, 0);
     addresses.map_err(|error| anyhow!("--advertise: failed to resolve {host}: {error}"))
 }
 
