@@ -173,6 +173,7 @@ fn every_command_works_from_another_host() {
         session.ok(line);
     }
     assert!(session.eventually("upgrade").contains("Nothing to upgrade"));
+    session.eventually("member can-restart m2");
 
     manage_access(&mut session);
     manage_backups(&mut session, &cluster, dir.path());
