@@ -298,6 +298,8 @@ pub enum LeaderChangeCause {
         /// Time since its last message, in milliseconds.
         duration_ms: u64,
     },
+    /// The leader's host closed its connections and refused new ones.
+    Crashed,
     /// The leader transferred leadership before shutting down.
     Stopped,
     /// The leader's disk stalled, so it transferred leadership.

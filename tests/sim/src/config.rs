@@ -30,6 +30,10 @@ pub enum Fault {
     Bridge,
     /// A link repeatedly fails and recovers.
     Flap,
+    /// A firewall resets the connections of a member.
+    Reset,
+    /// A firewall makes the leader look crashed, while it continues to lead.
+    Refuse,
     /// Every sync of a disk is slow.
     SlowDisk,
     /// A disk stalls for a while.
@@ -75,7 +79,7 @@ pub enum Fault {
 }
 
 /// Faults that are drawn at random: all except those that have their own profile.
-pub(crate) const FAULTS: [Fault; 28] = [
+pub(crate) const FAULTS: [Fault; 30] = [
     Fault::Crash,
     Fault::CrashAll,
     Fault::Kill,
@@ -86,6 +90,8 @@ pub(crate) const FAULTS: [Fault; 28] = [
     Fault::IsolateLeader,
     Fault::Bridge,
     Fault::Flap,
+    Fault::Reset,
+    Fault::Refuse,
     Fault::SlowDisk,
     Fault::StallDisk,
     Fault::SyncError,
@@ -112,7 +118,7 @@ pub enum Profile {
     /// A random subset of all faults.
     #[default]
     Swarm,
-    /// No faults.
+    /// No faults during the workload. Afterward, the failover is checked.
     Calm,
     /// Identically configured hosts form a cluster, while they boot, are wiped and are partitioned.
     Formation,
@@ -198,6 +204,8 @@ impl Profile {
                 F::IsolateLeader,
                 F::Bridge,
                 F::Flap,
+                F::Reset,
+                F::Refuse,
             ],
             Self::Pauses | Self::Duplicates => &[
                 F::Pause,

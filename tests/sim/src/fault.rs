@@ -3,6 +3,7 @@
 //! Network, disk and process faults are here. `files` damages files, and `lasting` has the faults that do not
 //! end. `membership` and `upgrade` contain the operator's actions.
 
+mod connections;
 mod files;
 mod lasting;
 mod membership;
@@ -72,6 +73,8 @@ impl Simulation {
                     self.crash(id, true);
                 }
             }
+            Fault::Reset => self.reset_connections(id),
+            Fault::Refuse => self.refuse_connections(self.leader().unwrap_or(id)),
             Fault::Pause => self.pause(id, (50_000, 3_000_000)),
             Fault::PauseLeader => self.pause(self.leader().unwrap_or(id), (1_500_000, 6_000_000)),
             Fault::CutOneWay

@@ -146,6 +146,7 @@ fn simulate(sim: &mut Simulation) -> Checked {
         ));
     }
 
+    sim.check_failover()?;
     sim.check_progress_despite_fault()?;
     sim.quiet = true;
     let until = sim.now_us() + LEASES_US;

@@ -37,6 +37,8 @@ pub(crate) enum Event {
         incarnation: u64,
         message: Box<PeerMessage>,
     },
+    /// A member learns that its connection to another was refused.
+    Refused { from: u64, to: u64 },
     /// A client may send its next request.
     Client(usize),
     /// A call reaches a member.
@@ -251,6 +253,10 @@ impl Simulation {
                 incarnation,
                 message,
             } => self.deliver_message(from, to, incarnation, *message),
+            Event::Refused { from, to } => {
+                self.on_refused(from, to);
+                Ok(())
+            }
             Event::Client(client) => self.send_next_request(client),
             Event::Request(call, member, incarnation) => self.request(call, member, incarnation),
             Event::Reply(call, outcome) => self.on_reply(call, outcome),
@@ -284,6 +290,7 @@ impl Simulation {
             Event::EndFault(_) => [9, 0, 0, 0],
             Event::Start(id) => [10, *id, 0, 0],
             Event::Snapshot(transfer) => [11, *transfer, 0, 0],
+            Event::Refused { from, to } => [12, *from, *to, 0],
         };
         self.trace.mix(&[now]);
         self.trace.mix(&words);
@@ -387,6 +394,7 @@ fn target_member(event: &Event) -> Option<u64> {
     match event {
         Event::Member(id, ..) | Event::Request(_, id, _) | Event::Start(id) => Some(*id),
         Event::Arrives { to, .. } => Some(*to),
+        Event::Refused { from, .. } => Some(*from),
         _ => None,
     }
 }

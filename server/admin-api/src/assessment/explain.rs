@@ -30,6 +30,7 @@ pub fn explain_leader_change(change: &LeaderChange) -> String {
             let duration = format::short_duration(*duration_ms);
             format!("{previous} was unresponsive for {duration}")
         }
+        LeaderChangeCause::Crashed => format!("{previous} crashed or refused connections"),
         LeaderChangeCause::Stopped => {
             format!("{previous} transferred leadership before shutting down")
         }

@@ -440,6 +440,7 @@ pub(super) fn count_failovers(changes: &[LeaderChange], now_ms: u64) -> usize {
             && matches!(
                 change.cause,
                 LeaderChangeCause::Unresponsive { .. }
+                    | LeaderChangeCause::Crashed
                     | LeaderChangeCause::SlowDisk
                     | LeaderChangeCause::Corrupt
             )

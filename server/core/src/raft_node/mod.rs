@@ -15,6 +15,7 @@ mod evicted;
 mod flow_control;
 mod mem_storage;
 mod message_check;
+mod pre_vote;
 mod snapshot;
 
 #[cfg(test)]

@@ -27,6 +27,8 @@ pub(super) struct ElectionTracker {
     last_contact_ms: u64,
     /// Time at which this member considered that leader lost.
     lost_ms: Option<u64>,
+    /// True if that leader's host has refused a connection since its last message.
+    has_crashed: bool,
     /// Reason for this leader's outgoing transfer.
     outgoing_transfer: ElectionReport,
     /// Reason for a leadership transfer to this member.
@@ -45,6 +47,10 @@ impl ElectionTracker {
             requested_by,
             ..ElectionReport::default()
         };
+    }
+
+    pub(super) fn record_crash(&mut self) {
+        self.has_crashed = true;
     }
 
     /// Attaches the election report to a heartbeat, or the transfer reason to `MsgTimeoutNow`.
@@ -71,6 +77,7 @@ impl ElectionTracker {
         now_ms: u64,
     ) -> Option<LeaderElection> {
         self.leader = leader.0;
+        self.has_crashed = false;
         self.last_contact_ms = now_ms;
         if kind == MessageType::MsgTimeoutNow as i32 {
             self.incoming_transfer = Some(report.unwrap_or_default());
@@ -137,6 +144,10 @@ impl ElectionTracker {
             }
             // This member lost its quorum and was reelected, with no other leader in between.
             None if self.leader == own.0 => ElectionReport::default(),
+            None if self.has_crashed => ElectionReport {
+                cause: ElectionCause::Crashed.into(),
+                ..ElectionReport::default()
+            },
             None => ElectionReport {
                 cause: ElectionCause::Unresponsive.into(),
                 unresponsive_ms: lost_ms.saturating_sub(self.last_contact_ms),

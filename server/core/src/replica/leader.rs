@@ -86,6 +86,7 @@ impl Replica {
         if changed {
             self.reads.restart();
             if leadership.leader != 0 {
+                self.decided_term = leadership.term;
                 self.pending_requests.resend_all();
             }
         }

@@ -5,11 +5,12 @@
 //!
 //! Start reading at [`Replica::advance`]. A write passes through `forwarding`, `leader` and `apply`; a linearizable
 //! read through `read_index`; a lease renewal through `lease_requests`. `log_loss`, `incarnation` and `fork_check`
-//! handle files that are damaged, emptied or reverted.
+//! handle files that are damaged, emptied or reverted, and `failover` a leader that has crashed.
 
 mod apply;
 mod corruption_check;
 mod elections;
+mod failover;
 mod fork_check;
 mod forwarding;
 mod incarnation;
@@ -54,6 +55,7 @@ use crate::state_machine::StateMachine;
 use crate::types::{Index, MemberId, RequestId, Term};
 use corruption_check::CorruptionChecker;
 use elections::ElectionTracker;
+use failover::Failover;
 use forwarding::{LeaseRequest, LeaseRequestKind, PendingRequest, PendingRequests};
 use lease_requests::LeaderLeases;
 use log_loss::LossTracker;
@@ -124,6 +126,9 @@ pub struct Replica {
     /// Requests rejected during a tick. The next `advance` responds to them.
     rejected: Vec<(RequestId, Error)>,
     elections: ElectionTracker,
+    failover: Option<Failover>,
+    /// Last term whose leader this member has known. In a later term, an election is in progress.
+    decided_term: Term,
     /// Responses to forwarded requests, by member and session.
     remote_responses: BTreeMap<(MemberId, u64), Vec<ForwardedResponse>>,
     /// Requested leadership transfers: request, target and start time.
@@ -186,6 +191,8 @@ impl Replica {
             leaderless_since_ms: None,
             rejected: Vec::new(),
             elections: ElectionTracker::default(),
+            failover: None,
+            decided_term: Term(0),
             remote_responses: BTreeMap::new(),
             transfers: Vec::new(),
             next_digest_ms: 0,
@@ -294,7 +301,9 @@ impl Replica {
         // It would elect itself.
         let is_held = self.node.is_sole_voter()
             && (self.may_lack_members() || now_ms < self.sole_election_ms);
-        if self.timeouts.tick(now_ms) && !is_held {
+        let is_electing = self.node.leadership().term > self.decided_term
+            || self.node.is_transferring_leadership();
+        if self.timeouts.tick(now_ms, is_electing) && !is_held {
             self.node
                 .tick(!is_stalled && !self.stall.is_abstaining(now_ms));
         } else {
@@ -302,6 +311,7 @@ impl Replica {
             self.node.send_heartbeats();
         }
 
+        self.tick_failover(now_ms);
         self.reject_without_leader(now_ms);
         self.reads.tick(
             now_ms,
@@ -406,13 +416,8 @@ impl Replica {
 
     /// Records that the log batch with this number, and all before it, are durable.
     pub fn on_persisted(&mut self, number: u64) {
-        // A member ignores candidates until its own timeout has passed, so the slow disk of an arbiter would delay every
-        // failover between the data members. An arbiter's timeout is several times longer anyway.
         let write_ms = self.slow_disk.finish_write(number);
-        if !self.is_arbiter() {
-            self.timeouts.record_write(write_ms);
-        }
-
+        self.timeouts.record_write(write_ms);
         self.node.on_persisted(number, &mut self.ready);
     }
 
@@ -492,7 +497,13 @@ impl Replica {
         // earlier entries before a snapshot replaces the state.
         let has_more = self.committed.is_empty() && self.node.ready(&mut self.ready);
         self.process_ready(now_ms, out);
+        let applied_term = self.applied_term;
         self.apply(store, observer, now_ms, out)?;
+
+        // A new leader drops read requests until it has committed its first entry.
+        if self.applied_term != applied_term && !self.leadership.is_leader {
+            self.reads.restart();
+        }
 
         self.confirm_leadership(now_ms);
         self.serve_reads(now_ms, out);

@@ -151,7 +151,10 @@ impl Replica {
 
         self.check_incarnation(&raft, out)?;
         self.stall.record_message(&raft, now_ms);
-        if !self.admit_unknown_voter(&raft, now_ms) || !self.admit_despite_loss(&mut raft) {
+        if !self.admit_unknown_voter(&raft, now_ms)
+            || !self.admit_despite_loss(&mut raft)
+            || !self.admit_candidate(&raft, now_ms)
+        {
             return Ok(());
         }
 

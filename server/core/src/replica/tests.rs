@@ -3,6 +3,7 @@
 mod arbiter;
 mod auth;
 mod cluster;
+mod failover;
 mod leases;
 mod untrusted_peers;
 mod upgrade;

@@ -3,6 +3,8 @@
 //! Heartbeats never wait for a disk, but an election does: the candidate and then each voter sync their vote. If that
 //! or the round trip takes longer than the timeout, every election fails. The timeout is never shorter than the
 //! configured one. Members may use different timeouts, because no safety property depends on time.
+//!
+//! Disks therefore lengthen only an election that is in progress, not the detection of a lost leader or quorum.
 
 /// Longest election timeout that measurements can cause, in milliseconds.
 const ELECTION_TIMEOUT_MAX_MS: u64 = 5000;
@@ -74,12 +76,20 @@ impl AdaptiveTimeouts {
         self.round_trip_ms.get()
     }
 
-    /// Returns the effective election timeout, in milliseconds.
+    /// Returns the silence after which a leader or a quorum counts as lost, in milliseconds.
+    pub(super) fn detection_ms(&self) -> u64 {
+        let round_trips_ms = self.round_trip_ms().saturating_mul(ROUND_TRIPS);
+        round_trips_ms
+            .min(ELECTION_TIMEOUT_MAX_MS)
+            .max(self.configured_ms)
+    }
+
+    /// Returns how long an election may take, in milliseconds.
     pub(super) fn election_ms(&self) -> u64 {
         let writes_ms = self.write_ms.get().saturating_mul(WRITES);
-        let round_trips_ms = self.round_trip_ms().saturating_mul(ROUND_TRIPS);
-        let needed_ms = writes_ms.max(round_trips_ms).min(ELECTION_TIMEOUT_MAX_MS);
-        needed_ms.max(self.configured_ms)
+        writes_ms
+            .min(ELECTION_TIMEOUT_MAX_MS)
+            .max(self.detection_ms())
     }
 
     /// Returns how long a log write may take before the disk counts as stalled, in milliseconds.
@@ -96,7 +106,7 @@ impl AdaptiveTimeouts {
 
     /// Advances the time by one heartbeat interval. Returns `true` if Raft's timers should advance too. The Raft library
     /// cannot change its timeout, so ticks are skipped instead.
-    pub(super) fn tick(&mut self, now_ms: u64) -> bool {
+    pub(super) fn tick(&mut self, now_ms: u64, is_electing: bool) -> bool {
         if now_ms >= self.period_end_ms {
             self.period_end_ms = now_ms + PERIOD_MS;
             self.write_ms.start_period();
@@ -104,7 +114,11 @@ impl AdaptiveTimeouts {
             self.stall_elections.start_period();
         }
 
-        let cost = self.election_ms();
+        let cost = if is_electing {
+            self.election_ms()
+        } else {
+            self.detection_ms()
+        };
         self.tick_credit += self.configured_ms;
         let is_due = self.tick_credit >= cost;
         if is_due {
@@ -122,7 +136,7 @@ mod tests {
     fn timeout_lengthens_within_bounds_and_recovers() {
         let mut timeouts = AdaptiveTimeouts::new(1000);
         let raft_ticks =
-            |timeouts: &mut AdaptiveTimeouts| (0..100).filter(|_| timeouts.tick(0)).count();
+            |timeouts: &mut AdaptiveTimeouts| (0..100).filter(|_| timeouts.tick(0, true)).count();
         timeouts.record_write(400);
         timeouts.record_round_trip(150);
         assert_eq!(
@@ -137,9 +151,9 @@ mod tests {
         );
 
         timeouts.record_write(u64::MAX);
-        timeouts.tick(PERIOD_MS);
+        timeouts.tick(PERIOD_MS, true);
         assert_eq!(timeouts.election_ms(), 5000);
-        timeouts.tick(2 * PERIOD_MS);
+        timeouts.tick(2 * PERIOD_MS, true);
         assert_eq!(timeouts.election_ms(), 1000);
 
         let mut configured = AdaptiveTimeouts::new(10_000);

@@ -36,6 +36,7 @@ pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
             ElectionCause::Unresponsive => LeaderChangeCause::Unresponsive {
                 duration_ms: report.unresponsive_ms,
             },
+            ElectionCause::Crashed => LeaderChangeCause::Crashed,
             ElectionCause::Stopped => LeaderChangeCause::Stopped,
             ElectionCause::SlowDisk => LeaderChangeCause::SlowDisk,
             ElectionCause::Arbiter => LeaderChangeCause::Arbiter,

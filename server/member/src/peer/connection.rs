@@ -1,6 +1,7 @@
 //! Outbound gRPC calls to members. Each call has its own connection, which is closed when the response is dropped.
 
 use std::future::Future;
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use http::Uri;
@@ -83,7 +84,7 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     let connecting = timeout(state.handshake_timeout(), connect(state, url)).await;
     let (io, certificate) = connecting
         .unwrap_or(Err(TransportError::Timeout))
-        .map_err(|reason| Status::unavailable(format!("{url}: {reason}")))?;
+        .map_err(|reason| connect_failure(url, &reason))?;
     let certified = certificate.as_ref().and_then(|presented| presented.member);
     if let (Some(to), Some(other)) = (to, certified)
         && other != to
@@ -107,6 +108,24 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
         certificate,
         _connection: connection,
     })
+}
+
+/// Metadata key that marks the status of a refused connection.
+const REFUSED: &str = "kvorum-refused";
+
+fn connect_failure(url: &PeerUrl, error: &TransportError) -> Status {
+    let mut status = Status::unavailable(format!("{url}: {error}"));
+    if matches!(error, TransportError::Io(error) if error.kind() == ErrorKind::ConnectionRefused) {
+        status
+            .metadata_mut()
+            .insert(REFUSED, MetadataValue::from(1));
+    }
+    status
+}
+
+/// Returns `true` if a call failed because nothing listens at the peer's address, or only a process that is starting.
+pub(crate) fn is_refused(status: &Status) -> bool {
+    status.metadata().contains_key(REFUSED) || rejection(status) == HandshakeRejection::Starting
 }
 
 /// Returns the handshake rejection in a status, or `Unspecified` for other errors.

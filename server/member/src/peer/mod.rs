@@ -130,6 +130,8 @@ pub enum PeerEvent {
     Connected { peer: MemberId, build: PeerBuild },
     /// The control stream to this peer broke.
     Disconnected(MemberId),
+    /// After `Disconnected`: the peer's host is up, but the process that was connected is not listening.
+    Refused(MemberId),
     /// A snapshot was received completely and is durable. `raft` is the Raft message that announced it.
     SnapshotArrived {
         from: MemberId,

@@ -12,7 +12,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 use tonic::Streaming;
 
 use super::PeerEvent;
-use super::connection::{Call, PeerClient, call_peer, rejection};
+use super::connection::{Call, PeerClient, call_peer, is_refused, rejection};
 use super::error::{TransportError, describe};
 use super::history_feed::FeedPosition;
 use super::metrics::label;
@@ -47,6 +47,9 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
     let mut logged = String::new();
     let mut messages = queue.stream();
     let mut duplicate_since = None;
+    // A refusal is reported once for each control stream that broke.
+    let mut should_report_refusal = false;
+    let mut was_previous_open = false;
 
     loop {
         let start = Instant::now();
@@ -68,7 +71,12 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
                 Ok(None) => return,
                 Err(failure) => (failure.to_string(), HandshakeRejection::Unspecified),
             },
-            Err(status) => (describe(&status), rejection(&status)),
+            Err(status) => {
+                if is_refused(&status) && std::mem::take(&mut should_report_refusal) {
+                    state.notify(PeerEvent::Refused(peer.id));
+                }
+                (describe(&status), rejection(&status))
+            }
         };
 
         let id = peer.id;
@@ -82,13 +90,15 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
 
         let is_control = channel == PeerChannel::Control;
         let peer_id = format!("{:x}", id.0);
-        if queue.set_input(None) {
+        let was_open = queue.set_input(None);
+        if was_open {
             let lost = state.metrics.sent_failures.with_label_values(&label(id));
             lost.inc();
             if is_control {
                 tracing::warn!(peer = peer_id, error = failure, "lost connection to peer");
                 state.set_connected(&peer, false);
                 state.notify(PeerEvent::Disconnected(id));
+                should_report_refusal = true;
             }
 
             state.notify(PeerEvent::Unreachable(id));
@@ -111,9 +121,11 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
             logged = failure;
         }
 
-        if start.elapsed() > backoff_max * 2 {
+        // A failover waits for the next attempt, so delay it only if streams keep breaking.
+        if start.elapsed() > backoff_max * 2 || (was_open && !was_previous_open) {
             backoff = BACKOFF_MIN;
         }
+        was_previous_open = was_open;
 
         // Retry early if the peer connects to this member, because it is then likely to be reachable.
         let _ = timeout(jittered(backoff), peer.retry.notified()).await;

@@ -202,6 +202,7 @@ impl ReplicaThread {
             PeerEvent::Unreachable(peer) => self.replica.report_unreachable(peer),
             PeerEvent::Connected { peer, build } => self.replica.on_connected(peer, build, now_ms),
             PeerEvent::Disconnected(peer) => self.replica.on_disconnected(peer),
+            PeerEvent::Refused(peer) => self.replica.on_refused(peer, now_ms),
             PeerEvent::SnapshotArrived { from, raft, staged } => {
                 self.handle_snapshot(from, *raft, staged);
             }

@@ -151,6 +151,10 @@ impl Simulation {
         // Senders of a snapshot to this member notice at their next chunk.
         self.transfers.retain(|_, t| t.from != id);
         drop(running);
+
+        if !power_loss {
+            self.refuse_connections(id);
+        }
     }
 
     /// Permanently stops a member that was removed from the cluster.

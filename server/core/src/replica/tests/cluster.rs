@@ -464,6 +464,15 @@ impl Cluster {
         }
     }
 
+    /// Reports to some members, at the same time, that the host of `id` has refused a connection.
+    pub(super) fn refuse(&mut self, id: u64, members: &[u64]) {
+        for member in members {
+            let m = self.members.get_mut(member).expect("member exists");
+            m.replica.on_refused(MemberId(id), self.now_ms);
+        }
+        self.run_until_idle();
+    }
+
     pub(super) fn unsupported(&self, id: u64) -> Option<&Unsupported> {
         self.members[&id].unsupported.as_ref()
     }

@@ -39,6 +39,7 @@ pub(super) fn encode(election: &RecordedElection) -> SlotData {
         LeaderChangeCause::Requested { by } => (5, 0, by.as_str()),
         LeaderChangeCause::Corrupt => (6, 0, ""),
         LeaderChangeCause::Arbiter => (7, 0, ""),
+        LeaderChangeCause::Crashed => (8, 0, ""),
     };
     out.put_u8(code);
     out.put_u32_le(u32::try_from(duration_ms).unwrap_or(u32::MAX));
@@ -80,6 +81,7 @@ pub(super) fn decode(slot: &SlotData) -> Option<RecordedElection> {
         5 => LeaderChangeCause::Requested { by },
         6 => LeaderChangeCause::Corrupt,
         7 => LeaderChangeCause::Arbiter,
+        8 => LeaderChangeCause::Crashed,
         _ => LeaderChangeCause::Unknown,
     };
 

@@ -1,0 +1,122 @@
+//! Failover without the election timeout, for a leader whose process has ended.
+//!
+//! The host of a dead process closes its connections and refuses new ones. A follower that sees both forgets its leader
+//! and requests pre-votes. Members that still follow the leader ignore them, so an election needs the same evidence on a
+//! majority. False evidence is safe: Raft lets an election start at any time, and neither reads nor lease renewals
+//! assume that a leader lasts.
+//!
+//! All followers notice at about the same time, and would split the vote. Each therefore supports only the best candidate
+//! that it knows of. If that one cannot win, the ordinary rules apply again after an election timeout.
+
+use kvorum_proto::kvorumpb::RaftMessage;
+use raft::eraftpb::MessageType;
+
+use super::Replica;
+use crate::raft_log::LogPosition;
+use crate::types::{MemberId, Term};
+
+/// Ticks of silence after which a message that followed the refusal counts as sent before the crash.
+const SILENT_TICKS: usize = 3;
+
+/// Order of candidates; the greatest is preferred. The log comes first, so that every other survivor can vote for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    last_entry: LogPosition,
+    is_data_member: bool,
+    id: MemberId,
+}
+
+/// Attempt to replace the leader of one term.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Failover {
+    term: Term,
+    end_ms: u64,
+    /// Best peer that has requested a pre-vote.
+    best_peer: Option<Rank>,
+}
+
+impl Replica {
+    /// Records that the connection to a peer broke, and that its host then reported that the member is not running.
+    pub fn on_refused(&mut self, peer: MemberId, now_ms: u64) {
+        let leadership = self.node.leadership();
+        if leadership.leader != peer.0 || !self.node.is_voter(self.id()) {
+            return;
+        }
+
+        self.failover = Some(Failover {
+            term: leadership.term,
+            end_ms: now_ms + self.timeouts.detection_ms(),
+            best_peer: None,
+        });
+        self.pursue_failover(now_ms);
+    }
+
+    /// Repeats the requests, which may have been lost, unless the leader turns out to be alive.
+    pub(super) fn tick_failover(&mut self, now_ms: u64) {
+        if self.node.leadership().leader == 0 || self.node.silent_ticks() >= SILENT_TICKS {
+            self.pursue_failover(now_ms);
+        }
+    }
+
+    /// Returns `false` for the pre-vote request of any candidate but the best, which Raft must not see.
+    pub(super) fn admit_candidate(&mut self, message: &RaftMessage, now_ms: u64) -> bool {
+        let Some(mut failover) = self.current_failover(now_ms) else {
+            return true;
+        };
+
+        // A member with a damaged log requests pre-votes only to report its position.
+        let is_candidate = message.kind == MessageType::MsgRequestPreVote as i32
+            && message.term.checked_sub(1) == Some(failover.term.0)
+            && message.loss_session == 0;
+        if !is_candidate || self.node.leadership().leader != 0 {
+            return true;
+        }
+
+        let rank = Some(self.rank(MemberId(message.from), message.log_term, message.index));
+        failover.best_peer = failover.best_peer.max(rank);
+        self.failover = Some(failover);
+
+        // The sender has ignored this member's requests for as long as it followed the leader, so repeat them.
+        self.pursue_failover(now_ms);
+        rank >= failover.best_peer.max(self.own_rank(now_ms))
+    }
+
+    /// Campaigns if this member is the best known candidate. Otherwise leaves the election to the others.
+    fn pursue_failover(&mut self, now_ms: u64) {
+        let Some(failover) = self.current_failover(now_ms) else {
+            return;
+        };
+
+        self.elections.record_crash();
+        self.node.forget_leader();
+        if self.own_rank(now_ms) > failover.best_peer {
+            self.node.request_pre_votes();
+        } else {
+            self.node.cancel_pre_vote();
+        }
+    }
+
+    fn current_failover(&self, now_ms: u64) -> Option<Failover> {
+        let term = self.node.leadership().term;
+        self.failover
+            .filter(|failover| failover.term == term && now_ms < failover.end_ms)
+    }
+
+    /// Returns `None` if this member should not lead.
+    fn own_rank(&self, now_ms: u64) -> Option<Rank> {
+        let can_lead = self.node.can_request_pre_votes()
+            && !self.has_log_loss()
+            && !self.stall.is_abstaining(now_ms)
+            && self.slow_disk.waiting_ms(now_ms) < self.timeouts.stall_limit_ms();
+        let (index, term) = self.node.last_entry();
+        can_lead.then(|| self.rank(self.id(), term.0, index.0))
+    }
+
+    fn rank(&self, id: MemberId, term: u64, index: u64) -> Rank {
+        Rank {
+            last_entry: LogPosition { term, index },
+            is_data_member: !self.state_machine.members().arbiters().contains(&id),
+            id,
+        }
+    }
+}
