@@ -10,7 +10,13 @@ use crate::workspace::{Workspace, execute};
 
 /// Builds the tester, and the server unless the arguments name one. Returns the command that runs the tester.
 pub(crate) fn command(repo: &Workspace, arguments: &[impl AsRef<str>]) -> Result<Command> {
-    install::required(repo, &[Tool::debian("ip", "iproute2")])?;
+    install::required(
+        repo,
+        &[
+            Tool::debian("ip", "iproute2"),
+            Tool::debian("nft", "nftables"),
+        ],
+    )?;
     execute(&mut repo.cargo(&["build", "--bin=kvorum-chaos"]))?;
 
     let arguments: Vec<&str> = arguments.iter().map(AsRef::as_ref).collect();

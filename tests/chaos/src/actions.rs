@@ -12,6 +12,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::network::TEST_PROCESS;
 use kvorum_tests::requests::{get, put};
 
+use crate::elections::{failover, firewall};
 use crate::invariant::{Invariant, Outcome};
 use crate::model::{Damage, Fault, HostId, Model, Role};
 use crate::operator;
@@ -48,6 +49,7 @@ pub(crate) const ACTIONS: &[Action] = &[
     action("stop", 2, always, stop),
     action("freeze", 2, always, freeze),
     action("crash", 3, always, crash),
+    action("failover", 3, has_spare_voter, failover),
     action("power-failure", 3, always, power_failure),
     action("fill-disk", 3, always, fill_disk),
     action("use-tolerance", 2, is_calm_with_peers, use_tolerance),
@@ -56,6 +58,7 @@ pub(crate) const ACTIONS: &[Action] = &[
     action("cut-outbound", 2, has_peers, cut_outbound),
     action("cut-inbound", 2, has_peers, cut_inbound),
     action("cut-link", 2, has_peers, cut_link),
+    action("firewall", 3, has_spare_voter, firewall),
     // Files.
     action("flip-log-bit", 3, Model::allows_damage, flip_log_bit),
     action(
@@ -161,6 +164,10 @@ fn is_calm_with_peers(model: &Model) -> bool {
 /// Returns `true` if the operator may add and remove hosts.
 fn is_changeable(model: &Model) -> bool {
     model.is_calm() && !model.is_listed
+}
+
+fn has_spare_voter(model: &Model) -> bool {
+    model.is_calm() && model.voters.len() > 2 && model.servers().len() > 1
 }
 
 fn others_know_better(model: &Model) -> bool {

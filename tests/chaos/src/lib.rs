@@ -13,6 +13,7 @@
 
 mod actions;
 mod checks;
+mod elections;
 mod files;
 pub mod history_check;
 mod invariant;

@@ -119,6 +119,13 @@ impl Site {
         self.dir.join(format!("m{host}.log"))
     }
 
+    /// Counts the occurrences of a text in the logs of all voters.
+    pub(crate) fn count_logged(&self, text: &str) -> usize {
+        let read = |host| fs::read_to_string(self.log_file(host)).unwrap_or_default();
+        let logs = self.model.all().into_iter().map(read);
+        logs.map(|log| log.matches(text).count()).sum()
+    }
+
     pub(crate) fn last_log_line(&self, host: HostId) -> String {
         let log = fs::read_to_string(self.log_file(host)).unwrap_or_default();
         let lines = log
