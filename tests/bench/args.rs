@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use anyhow::{Result, ensure};
-use clap::Parser;
+use clap::{ArgGroup, Parser};
 
 use crate::{
     edge::Scenario,
@@ -19,6 +19,9 @@ use crate::{
 /// both servers, in alternating order. Results are medians over the rounds.
 #[derive(Debug, Parser)]
 #[command(name = "kvorum-bench", version)]
+#[command(group = ArgGroup::new("suite").conflicts_with_all([
+    "endpoint", "footprint", "quick", "tls", "members", "via", "only", "clients", "connections", "rounds", "csv",
+]))]
 pub(crate) struct Args {
     /// Benchmark only this running server: IP:PORT, without TLS
     #[arg(long, value_name = "ADDRESS")]
@@ -96,12 +99,13 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = "endpoint")]
     pub(crate) footprint: bool,
     /// Measure flash writes, memory, disk stalls and failover on small hardware instead; requires root
-    #[arg(long, conflicts_with_all = [
-        "endpoint", "footprint", "quick", "tls", "members", "via", "only", "clients", "connections", "rounds", "csv",
-    ])]
+    #[arg(long, group = "suite")]
     pub(crate) edge: bool,
-    /// With --edge: scenarios to run [default: all]
-    #[arg(long, value_delimiter = ',', requires = "edge")]
+    /// Measure failover, restarts, listings and large stores instead; requires root
+    #[arg(long, group = "suite")]
+    pub(crate) everyday: bool,
+    /// With --edge or --everyday: scenarios to run [default: those of that flag]
+    #[arg(long, value_delimiter = ',', requires = "suite")]
     pub(crate) scenarios: Vec<Scenario>,
     /// With --edge: seconds to measure load, kubernetes and stalls, after a warm-up of a quarter of that
     #[arg(long, default_value_t = 300, requires = "edge", value_name = "SECONDS")]

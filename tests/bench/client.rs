@@ -21,7 +21,7 @@ use tokio::{
     net::TcpStream,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
-use tokio_stream::Stream;
+use tokio_stream::{Stream, StreamExt as _};
 use tonic::{
     Request, Streaming,
     body::Body,
@@ -127,6 +127,38 @@ impl Client {
         requests: impl Stream<Item = pb::WatchRequest> + Send + 'static,
     ) -> Result<Streaming<pb::WatchResponse>> {
         self.streaming("/etcdserverpb.Watch/Watch", requests).await
+    }
+
+    /// Creates one watcher, and returns the responses after its confirmation.
+    pub(crate) async fn watch_one(
+        &mut self,
+        request: pb::WatchRequest,
+    ) -> Result<Streaming<pb::WatchResponse>> {
+        let requests = tokio_stream::once(request).chain(tokio_stream::pending());
+        let mut responses = self.watch(requests).await?;
+        let created = responses.message().await?.filter(|first| !first.canceled);
+        created.context("the watch was rejected")?;
+        Ok(responses)
+    }
+
+    pub(crate) async fn learner_add(&mut self, url: &str) -> Result<pb::MemberAddResponse> {
+        let request = pb::MemberAddRequest {
+            peer_ur_ls: vec![url.to_owned()],
+            is_learner: true,
+        };
+        self.unary("/etcdserverpb.Cluster/MemberAdd", request).await
+    }
+
+    pub(crate) async fn member_promote(&mut self, id: u64) -> Result<pb::MemberPromoteResponse> {
+        let request = pb::MemberPromoteRequest { id };
+        self.unary("/etcdserverpb.Cluster/MemberPromote", request)
+            .await
+    }
+
+    pub(crate) async fn member_remove(&mut self, id: u64) -> Result<pb::MemberRemoveResponse> {
+        let request = pb::MemberRemoveRequest { id };
+        self.unary("/etcdserverpb.Cluster/MemberRemove", request)
+            .await
     }
 
     async fn unary<Req, Resp>(&mut self, path: &'static str, request: Req) -> Result<Resp>

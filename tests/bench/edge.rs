@@ -1,16 +1,19 @@
-//! `--edge`: flash writes, memory, disk stalls and failover on small hardware.
+//! `--edge`: flash writes, memory, disk stalls and failover on small hardware. `--everyday`: restarts, listings and
+//! large stores.
 //!
-//! This module schedules the scenarios, which are in `steady`, `faults`, `heavy` and `memory_limit`. Each one declares
+//! This module schedules the scenarios, which are in its submodules. Each one declares
 //! its metrics with their goals, and returns one value per metric.
 
 mod cgroup;
 mod cleanup;
 mod disk;
+mod everyday;
 mod faults;
 mod heavy;
 mod memory_limit;
 mod probe;
 mod results;
+mod scale;
 mod steady;
 
 use std::{path::Path, thread, time::Duration};
@@ -50,9 +53,46 @@ pub(crate) enum Scenario {
     Cluster,
     /// kvorum in a 128 MiB cgroup with writers, listings and a snapshot
     MemoryLimit,
+    /// Three members whose leader is frozen, which to its peers is a loss of power
+    Freeze,
+    /// The same after a stall of all disks
+    StallAndFreeze,
+    /// Ranges and a Kubernetes-like mix on one member that was just restarted
+    Restart,
+    /// Ranges after each of --keys was overwritten three times on average
+    Overwrites,
+    /// Puts while other clients read large ranges
+    Listings,
+    /// Traffic between three idle members
+    Idle,
+    /// Three members with --keys (3 million): gets, a restart and a new member
+    Large,
+    /// Three members of kvorum with --keys (10 million) and 10,000 watch connections; only runs by name
+    Scale,
 }
 
 impl Scenario {
+    const EDGE: &[Self] = &[
+        Self::Load,
+        Self::Kubernetes,
+        Self::Stalls,
+        Self::Failover,
+        Self::Rewrite,
+        Self::Writers,
+        Self::Cluster,
+        Self::MemoryLimit,
+    ];
+    const EVERYDAY: &[Self] = &[
+        Self::Failover,
+        Self::Freeze,
+        Self::StallAndFreeze,
+        Self::Restart,
+        Self::Overwrites,
+        Self::Listings,
+        Self::Idle,
+        Self::Large,
+    ];
+
     fn name(self) -> String {
         let value = self.to_possible_value();
         value.map_or_else(String::new, |value| value.get_name().to_owned())
@@ -69,13 +109,13 @@ impl Scenario {
     fn needs_root(self) -> bool {
         matches!(
             self,
-            Self::Load | Self::Kubernetes | Self::Stalls | Self::MemoryLimit
+            Self::Load | Self::Kubernetes | Self::Stalls | Self::MemoryLimit | Self::StallAndFreeze
         )
     }
 
     fn applies_to(self, contender: Contender) -> bool {
         match contender {
-            Contender::Etcd => self != Self::MemoryLimit,
+            Contender::Etcd => !matches!(self, Self::MemoryLimit | Self::Scale),
             Contender::TunedEtcd => self.is_light(),
             Contender::Kvorum => true,
         }
@@ -91,6 +131,14 @@ impl Scenario {
             Self::Writers => heavy::WRITERS_METRICS,
             Self::Cluster => heavy::CLUSTER_METRICS,
             Self::MemoryLimit => memory_limit::METRICS,
+            Self::Freeze => faults::FREEZE_METRICS,
+            Self::StallAndFreeze => faults::STALL_AND_FREEZE_METRICS,
+            Self::Restart => everyday::RESTART_METRICS,
+            Self::Overwrites => everyday::OVERWRITE_METRICS,
+            Self::Listings => everyday::LISTING_METRICS,
+            Self::Idle => everyday::IDLE_METRICS,
+            Self::Large => scale::LARGE_METRICS,
+            Self::Scale => scale::SCALE_METRICS,
         }
     }
 
@@ -104,6 +152,14 @@ impl Scenario {
             Self::Writers => heavy::writers(trial),
             Self::Cluster => heavy::cluster(trial),
             Self::MemoryLimit => memory_limit::run(trial),
+            Self::Freeze => faults::freeze(trial),
+            Self::StallAndFreeze => faults::stall_and_freeze(trial),
+            Self::Restart => everyday::restart(trial),
+            Self::Overwrites => everyday::overwrites(trial),
+            Self::Listings => everyday::listings(trial),
+            Self::Idle => everyday::idle(trial),
+            Self::Large => scale::large(trial),
+            Self::Scale => scale::scale(trial),
         }
     }
 }
@@ -139,7 +195,7 @@ pub(crate) fn run(args: &Args, binaries: &[ServerBinary]) -> Result<Results> {
 
     ensure!(
         !jobs.is_empty(),
-        "memory-limit measures only kvorum; remove --alone etcd"
+        "memory-limit and scale measure only kvorum; remove --alone etcd"
     );
     if jobs.iter().any(|(scenario, ..)| scenario.needs_root()) {
         ensure_root()?;
@@ -197,7 +253,12 @@ pub(crate) fn legend(args: &Args) -> [String; 3] {
 
 fn selected(args: &Args) -> impl Iterator<Item = Scenario> {
     let all = Scenario::value_variants().iter().copied();
-    all.filter(|scenario| args.scenarios.is_empty() || args.scenarios.contains(scenario))
+    let chosen = match &args.scenarios[..] {
+        [] if args.everyday => Scenario::EVERYDAY,
+        [] => Scenario::EDGE,
+        named => named,
+    };
+    all.filter(move |scenario| chosen.contains(scenario))
 }
 
 fn contenders(binaries: &[ServerBinary]) -> Vec<(Contender, ServerBinary)> {
@@ -222,7 +283,7 @@ fn contenders(binaries: &[ServerBinary]) -> Vec<(Contender, ServerBinary)> {
 fn ensure_root() -> Result<()> {
     ensure!(
         rustix::process::geteuid().is_root(),
-        "--edge requires root to create loop devices and a cgroup\n\
+        "these scenarios require root to create loop devices and a cgroup\n\
          Run: sudo {}\n\
          Or select only scenarios that need neither: --scenarios failover,rewrite,writers,cluster",
         std::env::args().collect::<Vec<_>>().join(" ")

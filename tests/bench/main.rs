@@ -74,7 +74,7 @@ fn main() -> Result<()> {
         );
     }
 
-    if args.edge {
+    if args.edge || args.everyday {
         return run_edge(&args, &binaries, &servers);
     }
 

@@ -69,6 +69,16 @@ pub(crate) fn watch_create() -> pb::WatchRequest {
     }
 }
 
+pub(crate) fn watch_key(key: KeyNumber) -> pb::WatchRequest {
+    let create = pb::WatchCreateRequest {
+        key: key_bytes(key),
+        ..Default::default()
+    };
+    pb::WatchRequest {
+        request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
+    }
+}
+
 /// Counts the benchmark's keys without returning them.
 pub(crate) fn count() -> pb::RangeRequest {
     pb::RangeRequest {

@@ -13,9 +13,11 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use kvorum_tests::until::within;
+use rustix::process::{Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::{
     client::ConnectOptions,
+    load::call_once,
     measure::{self, Target},
     process_stats::{Pid, Usage},
     test_certificates::TestCertificates,
@@ -28,6 +30,7 @@ const QUOTA_BYTES: &str = "8589934592";
 const DATA_DIR: &str = "data";
 /// Startup timeout, far above the normal startup time.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// Poll interval during startup. Short, because the startup time is reported.
 const POLL: Duration = Duration::from_millis(1);
 /// Processes are idle if they use less than this share of a core between two polls.
@@ -127,6 +130,10 @@ impl ServerBinary {
             ("--initial-cluster", &slot.cluster),
         ];
 
+        if slot.has_joined {
+            pairs.push(("--initial-cluster-state", "existing"));
+        }
+
         match self.flags {
             ServerKind::Etcd => {
                 pairs.extend(peers);
@@ -178,6 +185,8 @@ struct MemberSlot {
     dir: PathBuf,
     /// All members with their peer URLs, as `--initial-cluster` takes them.
     cluster: String,
+    /// True if the member was added to a running cluster.
+    has_joined: bool,
     /// Certificates for clients. `None` for plain connections.
     certificates: Option<TestCertificates>,
 }
@@ -199,6 +208,7 @@ impl MemberSlot {
                 peer: at(ports[number * 3 + 2]),
                 dir: member_dir(dir, count, number),
                 cluster: String::new(),
+                has_joined: false,
                 certificates: certificates.cloned(),
             })
             .collect();
@@ -353,6 +363,50 @@ impl Server {
             .wait()
             .context("failed to wait for the killed server")?;
         Ok(())
+    }
+
+    /// Sends a signal that ends or freezes a member, and waits until it has taken effect.
+    pub(crate) fn halt(&self, number: usize, signal: Signal) -> Result<()> {
+        let pid = rustix::process::Pid::from_child(&self.members[number].child);
+        kill_process(pid, signal)?;
+        let options = WaitIdOptions::EXITED | WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(pid), options)?;
+        Ok(())
+    }
+
+    /// Replaces a follower with an empty learner. Returns the time from its start until it is a voter and serves a read.
+    pub(crate) fn replace_follower(&mut self) -> Result<Duration> {
+        let leader = self.leader()?;
+        let number = (self.leader_number()? + 1) % self.members.len();
+        let slot = self.members[number].slot.clone();
+        let status = call_once(&slot.endpoint(), async |client| client.status().await)?;
+        let old_id = status.header.context("no header")?.member_id;
+
+        // Both servers reject membership changes for some seconds after a member has connected.
+        self.kill(number)?;
+        within(START_TIMEOUT, IDLE_POLL, || {
+            call_once(&leader, async |client| client.member_remove(old_id).await)
+        })?;
+        let url = format!("http://{}", slot.peer);
+        let added = within(START_TIMEOUT, IDLE_POLL, || {
+            call_once(&leader, async |client| client.learner_add(&url).await)
+        })?;
+        let id = added.member.context("no member")?.id;
+        fs::remove_dir_all(slot.data_dir())?;
+
+        let start = Instant::now();
+        let member = &mut self.members[number];
+        member.slot.has_joined = true;
+        member.child = spawn(&self.binary, &member.slot)?;
+        within(JOIN_TIMEOUT, IDLE_POLL, || {
+            call_once(&leader, async |client| client.member_promote(id).await)
+        })?;
+        self.wait_until_ready(number)?;
+        Ok(start.elapsed())
+    }
+
+    pub(crate) fn peer_ports(&self) -> impl Iterator<Item = u16> {
+        self.members.iter().map(|member| member.slot.peer.port())
     }
 
     /// Restarts a killed member, and returns the time until it serves a linearizable read.

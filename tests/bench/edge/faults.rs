@@ -1,4 +1,4 @@
-//! Scenarios with faults in a cluster of three: stalled disks, and a killed leader.
+//! Scenarios with faults in a cluster of three: stalled disks, and a killed or frozen leader.
 
 use std::{
     thread,
@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::Result;
+use rustix::process::Signal;
 
 use super::{
     Trial,
@@ -32,6 +33,16 @@ pub(super) const STALL_METRICS: &[Metric] = &[
 
 pub(super) const FAILOVER_METRICS: &[Metric] = &[Metric(
     "Failover after `kill -9`: longest of 5, s",
+    Goal::AtMost(0.15),
+)];
+
+pub(super) const FREEZE_METRICS: &[Metric] = &[Metric(
+    "Failover after a freeze: longest of 5, s",
+    Goal::AtMost(2.0),
+)];
+
+pub(super) const STALL_AND_FREEZE_METRICS: &[Metric] = &[Metric(
+    "Failover after a disk stall of 3 s and a freeze, s",
     Goal::AtMost(2.0),
 )];
 
@@ -142,24 +153,59 @@ pub(super) fn failover(trial: &Trial) -> Result<Vec<f64>> {
         thread::sleep(trial.warm_up());
     }
 
+    longest_outage(trial, Signal::KILL)
+}
+
+pub(super) fn freeze(trial: &Trial) -> Result<Vec<f64>> {
+    longest_outage(trial, Signal::STOP)
+}
+
+pub(super) fn stall_and_freeze(trial: &Trial) -> Result<Vec<f64>> {
+    let mut cluster = ServerOnDisks::start(trial, MEMBERS)?;
+    let stall = Stall {
+        delay: Duration::ZERO,
+        length: Duration::from_secs(3),
+    };
+    let round = Round {
+        stalls: [stall; MEMBERS],
+        pause: Duration::from_secs(3),
+    };
+    Probe::default().during(&cluster.server.endpoints(), || {
+        stall_disks(&cluster.disks, &round)
+    })?;
+    thread::sleep(round.pause);
+
+    Ok(vec![
+        outage(&mut cluster.server, Signal::STOP)?.as_secs_f64(),
+    ])
+}
+
+fn longest_outage(trial: &Trial, signal: Signal) -> Result<Vec<f64>> {
     let mut server = Server::start(trial.binary.clone(), trial.dir, MEMBERS, false)?;
     let mut longest = Duration::ZERO;
     for _ in 0..FAILOVERS {
-        let leader = server.leader_number()?;
-        let mut followers = server.endpoints();
-        followers.remove(leader);
-
-        let probe = Probe::default();
-        let outage = probe.during(&followers, || {
-            server.kill(leader)?;
-            probe.wait_for_write(Instant::now())
-        })?;
-        longest = longest.max(outage);
-
-        server.restart(leader)?;
+        longest = longest.max(outage(&mut server, signal)?);
     }
-
     Ok(vec![longest.as_secs_f64()])
+}
+
+/// Returns the time from a signal to the leader until a write succeeds. Restarts that member afterward.
+fn outage(server: &mut Server, signal: Signal) -> Result<Duration> {
+    let leader = server.leader_number()?;
+    let mut followers = server.endpoints();
+    followers.remove(leader);
+
+    let probe = Probe::default();
+    let outage = probe.during(&followers, || {
+        let start = Instant::now();
+        server.halt(leader, signal)?;
+        let halted = Instant::now();
+        Ok(halted - start + probe.wait_for_write(halted)?)
+    })?;
+
+    server.kill(leader)?;
+    server.restart(leader)?;
+    Ok(outage)
 }
 
 #[cfg(test)]

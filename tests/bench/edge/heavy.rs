@@ -25,6 +25,7 @@ use crate::{
     process_stats::Memory,
     request, response,
     server::{Server, wait_until_idle},
+    unary::RunOptions,
     workload::{Row, TargetMembers, Workload},
 };
 
@@ -120,30 +121,34 @@ pub(super) fn cluster(trial: &Trial) -> Result<Vec<f64>> {
     Ok(vec![resident_mib(&put)?])
 }
 
-fn start_with_keys(trial: &Trial, members: usize) -> Result<Server> {
+pub(super) fn start_with_keys(trial: &Trial, members: usize) -> Result<Server> {
     let server = Server::start(trial.binary.clone(), trial.dir, members, false)?;
     measure::fill(&server.leader()?, trial.args.options(Workload::Put))?;
     Ok(server)
 }
 
 fn measure_workload(trial: &Trial, server: &Server, workload: Workload) -> Result<Measurement> {
+    measure_clients(trial, server, trial.args.options(workload), CLIENTS)
+}
+
+pub(super) fn measure_clients(
+    trial: &Trial,
+    server: &Server,
+    options: RunOptions,
+    clients: u32,
+) -> Result<Measurement> {
     let args = trial.args;
+    let workload = options.workload;
     let row = Row {
         via: TargetMembers::Leader,
         workload,
-        clients: CLIENTS,
+        clients,
         connections: CONNECTIONS,
     };
     wait_until_idle(&server.pids(), IDLE_TIMEOUT);
 
     let targets = [server.target(row.via)?];
-    let mut cells = measure::measure(
-        &targets,
-        row,
-        args.options(workload),
-        args.putters,
-        args.durations(),
-    )?;
+    let mut cells = measure::measure(&targets, row, options, args.putters, args.durations())?;
     let cell = cells.pop().context("no measurement")?;
     ensure!(
         cell.errors == 0,

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::pages::render;
 use crate::{
     args::Args,
+    edge::Scenario,
     report::format_number,
     side_by_side::Series,
     summary::{Better, Ratio, Summary},
@@ -48,11 +49,21 @@ pub(crate) enum Kind {
     ThreeMembers,
     Footprint,
     Edge,
+    Everyday,
+    Scale,
 }
 
 impl Kind {
+    /// Returns `true` if a name means the same measurement in both kinds. A scenario can be a part of either suite.
+    fn shares_values(self, other: Self) -> bool {
+        let suites = [Self::Edge, Self::Everyday];
+        self == other || suites.contains(&self) && suites.contains(&other)
+    }
+
     pub(crate) fn of(args: &Args) -> Result<Self> {
         Ok(match (args.members, args.tls) {
+            _ if args.scenarios == [Scenario::Scale] => Self::Scale,
+            _ if args.everyday => Self::Everyday,
             _ if args.edge => Self::Edge,
             (1, false) if args.footprint => Self::Footprint,
             (1, false) => Self::OneMember,
@@ -120,6 +131,20 @@ impl Runs {
             .with_context(|| format!("failed to parse {}", path.display()))
     }
 
+    /// Replaces the run of a kind, and removes older measurements of its values.
+    fn insert(&mut self, kind: Kind, run: Run) {
+        for (_, older) in self
+            .0
+            .iter_mut()
+            .filter(|(other, _)| other.shares_values(kind))
+        {
+            older
+                .values
+                .retain(|old| run.values.iter().all(|new| new.name != old.name));
+        }
+        self.0.insert(kind, run);
+    }
+
     fn run(&self, kind: Kind) -> Result<&Run> {
         self.0
             .get(&kind)
@@ -127,8 +152,8 @@ impl Runs {
     }
 
     fn value(&self, kind: Kind, name: &str) -> Result<&Value> {
-        let mut values = self.run(kind)?.values.iter();
-        values
+        let runs = self.0.iter().filter(|(other, _)| other.shares_values(kind));
+        runs.flat_map(|(_, run)| &run.values)
             .find(|value| value.name == name)
             .with_context(|| format!("the recorded {kind:?} run has no value {name:?}"))
     }
@@ -161,7 +186,7 @@ pub(crate) fn record(
     } else {
         Runs::default()
     };
-    runs.0.insert(Kind::of(args)?, run);
+    runs.insert(Kind::of(args)?, run);
     write(path, &(serde_json::to_string_pretty(&runs)? + "\n"))
 }
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 
 use super::{
-    Kind::{self, Edge, Footprint, OneMember, ThreeMembers, Tls},
+    Kind::{self, Edge, Everyday, Footprint, OneMember, Scale, ThreeMembers, Tls},
     Run, Runs, Value, WORKLOAD_METRICS, chart, number, read, write,
 };
 use crate::summary::Ratio;
@@ -35,6 +35,7 @@ const KUBERNETES: Key = (
     "Idle Kubernetes control plane (simulated): written per member, MB/min",
 );
 const FAILOVER: Key = (Edge, "Failover after `kill -9`: longest of 5, s");
+const FREEZE: Key = (Everyday, "Failover after a freeze: longest of 5, s");
 const ELECTIONS: Key = (Edge, "Disk stalls: elections (term changes)");
 
 #[rustfmt::skip]
@@ -47,8 +48,8 @@ const README: Selection = &[
     ("Memory, 256 writers on 100,000 keys, MiB", (OneMember, "put 256: RSS, MiB")),
     ("Memory, one million keys, MiB", (Footprint, "RSS after load, MiB")),
     ("Flash writes at 7 puts per second, GB per day", FLASH),
-    ("Failover of three members (longest of 5), s", FAILOVER),
     ("First read after `kill -9`, one million keys, s", (Footprint, "kill -9 to first read, s")),
+    ("Failover after a crash of the leader (longest of 5), s", FAILOVER),
 ];
 
 #[rustfmt::skip]
@@ -152,6 +153,13 @@ fn block(name: &str, runs: &Runs) -> Result<String> {
         "workloads" => workloads(runs),
         "footprint" => all_values(Footprint),
         "edge" => all_values(Edge),
+        "everyday" if runs.0.contains_key(&Everyday) => all_values(Everyday),
+        "scale" if runs.0.contains_key(&Scale) => {
+            let values = runs.run(Scale)?.values.iter();
+            let rows = values.map(|value| vec![value.name.clone(), number(value.kvorum)]);
+            Ok(table(&["Metric", "kvorum"], rows))
+        }
+        "everyday" | "scale" => Ok("No results are recorded yet.\n".to_owned()),
         "commands" => Ok(commands(runs)),
         "memory" => mebibytes(MEMORY),
         "disk" => mebibytes(DISK),
@@ -167,11 +175,16 @@ fn select(runs: &Runs, selection: Selection) -> Result<Vec<(&'static str, &Value
 }
 
 fn summary(runs: &Runs) -> Result<String> {
+    let mut rows = select(runs, README)?;
+    if let Ok(value) = runs.value(FREEZE.0, FREEZE.1) {
+        rows.push(("The same after a freeze, as in a power loss, s", value));
+    }
+
     let values = runs.0.values().flat_map(|run| &run.values);
     let compared: Vec<_> = values.filter(|value| value.etcd.is_some()).collect();
     Ok(format!(
         "{}\n† kvorum is behind. That applies to {} of all {} compared values.\n{}.\n",
-        comparison(&select(runs, README)?),
+        comparison(&rows),
         compared.iter().filter(|value| value.is_lost()).count(),
         compared.len(),
         provenance(runs.run(OneMember)?),
