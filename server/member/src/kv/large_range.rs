@@ -168,8 +168,9 @@ impl MemberHandle {
             let bytes: usize = kvs.iter().map(Bytes::len).sum();
             sink.push(kvs);
             done += end;
-            for _ in 0..bytes / CHUNK_BYTES {
-                consume_budget().await;
+            // A batch of full size takes as long as dozens of small requests, so let those go first.
+            if bytes >= BATCH_BYTES / 2 {
+                tokio::task::yield_now().await;
             }
 
             batch = match bytes {

@@ -142,8 +142,8 @@ struct SendMemory {
 }
 
 impl LargeMessage {
-    /// Returns the next chunk, or `None` after the last one. Chunks are copied, because a slice would keep its entire
-    /// part in memory until the client reads it.
+    /// Returns the next chunk, or `None` after the last one. Chunks of a larger part are copied, because a slice would keep
+    /// the entire part in memory until the client reads it.
     ///
     /// Each chunk of a unary response counts as unread until it has been sent, and waits while the client is over its
     /// limit. Chunks of streams do not, because a client may pause one stream while it reads another.
@@ -162,7 +162,11 @@ impl LargeMessage {
         };
 
         let rest = self.part.get(self.sent..).unwrap_or_default();
-        let message = Bytes::copy_from_slice(rest.get(..CHUNK_BYTES).unwrap_or(rest));
+        let message = if self.part.len() <= CHUNK_BYTES {
+            self.part.clone()
+        } else {
+            Bytes::copy_from_slice(rest.get(..CHUNK_BYTES).unwrap_or(rest))
+        };
         self.sent += message.len();
         let sent_chunks = &self.memory.sent_chunks;
         sent_chunks.set(sent_chunks.get() + 1);

@@ -42,6 +42,8 @@ struct Inner<S> {
     read_ahead: Bytes,
     out: Vec<u8>,
     sent: usize,
+    /// Bytes written to the socket since the last `take_written`.
+    written: usize,
     /// True if the socket, which may be TLS, has buffered bytes that need a flush.
     needs_flush: bool,
     light_passes: u32,
@@ -62,6 +64,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingIo<S> {
             read_ahead,
             out: Vec::new(),
             sent: 0,
+            written: 0,
             needs_flush: false,
             light_passes: 0,
             filter: Some(Box::default()),
@@ -96,6 +99,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingIo<S> {
     /// Returns `true` if the client has sent something since the last call.
     pub(crate) fn take_received(&self) -> bool {
         self.0.borrow_mut().monitor.take_received()
+    }
+
+    /// Returns the bytes written to the socket since the last call.
+    pub(crate) fn take_written(&self) -> usize {
+        std::mem::take(&mut self.0.borrow_mut().written)
     }
 
     /// Sends a ping with the next flush.
@@ -175,6 +183,7 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
             self.sent += count;
+            self.written += count;
             self.needs_flush = true;
         }
 

@@ -9,6 +9,7 @@ use std::{
     io,
     pin::{Pin, pin},
     rc::Rc,
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -19,7 +20,7 @@ use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    task::{coop::unconstrained, yield_now},
+    task::coop::unconstrained,
     time::{Instant, Sleep, sleep, timeout},
 };
 
@@ -35,6 +36,7 @@ use crate::grpc::response_writer::{self, LargeCall};
 use crate::grpc::{framing, headers};
 use crate::listener::call_body::CallBody;
 use crate::listener::coalescing_io::CoalescingIo;
+use crate::listener::io_turn::IoTurn;
 use crate::options::{ListenerScope, ServerOptions};
 use crate::route::Rpc;
 use crate::services::reflection;
@@ -59,6 +61,8 @@ const PASS_CALLS_MAX: usize = 256;
 /// Maximum number of bytes read before the calls in them are started. h2 closes a connection that has several thousand
 /// unconsumed small messages.
 const PASS_READ_BYTES: usize = 64 * 1024;
+/// Bytes written in one pass from which the thread's other connections go first.
+const PASS_WRITE_BYTES: usize = 32 * 1024;
 /// Time after a GOAWAY during which calls that were in flight are still accepted.
 const LINGER: Duration = Duration::from_millis(100);
 
@@ -111,6 +115,7 @@ where
         header_block_timer: None,
         ping_interval_min: options.ping_interval_min,
         keepalive: Keepalive::new(options),
+        io_turn: None,
     };
 
     let outcome = tokio::select! {
@@ -203,6 +208,8 @@ struct Driver<'a, S, C> {
     header_block_timer: Option<Pin<Box<Sleep>>>,
     ping_interval_min: Duration,
     keepalive: Keepalive,
+    /// Pause after a long pass.
+    io_turn: Option<Arc<IoTurn>>,
 }
 
 /// Polls a socket even if the connection's calls have used up the task's cooperative budget.
@@ -262,6 +269,11 @@ where
 {
     /// Runs one pass: polls the woken calls, reads and starts new ones, then flushes all output in one write.
     fn poll(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.io_turn.take_if(|turn| turn.is_over());
+        if self.io_turn.is_some() {
+            return Poll::Pending;
+        }
+
         let mut ended = 0;
         loop {
             while ended < PASS_CALLS_MAX && self.calls.poll_ended(task).is_ready() {
@@ -291,9 +303,8 @@ where
             // Yield to other connections.
             task.waker().wake_by_ref();
         } else if self.socket.has_stopped_reading() {
-            // The read budget was spent on frames that start no calls. Yield until after the next I/O poll: with a
-            // plain wake-up, this task could run up to 61 times before the runtime polls other sockets.
-            let _ready_later = pin!(yield_now()).poll(task);
+            // The read budget was spent on frames that start no calls.
+            self.io_turn = Some(IoTurn::start(task));
         }
 
         let socket = &self.socket;
@@ -306,6 +317,9 @@ where
         let flushed = poll_unconstrained(|task| socket.poll_flush_buffer(task), task);
         if let Poll::Ready(Err(error)) = flushed {
             return Poll::Ready(Err(error));
+        }
+        if socket.take_written() >= PASS_WRITE_BYTES {
+            self.io_turn.get_or_insert_with(|| IoTurn::start(task));
         }
 
         if is_dead || self.poll_header_block(task).is_ready() {

@@ -11,4 +11,5 @@ pub(crate) mod frame_monitor;
 pub(crate) mod http1;
 pub(crate) mod http2;
 pub(crate) mod https_redirect;
+mod io_turn;
 pub(crate) mod rejection_log;
