@@ -20,6 +20,7 @@ use crate::clocks::monotonic::MonotonicClock;
 use crate::exit_reason::ExitReason;
 use crate::handle::MemberHandle;
 use crate::inspect::notices::Notices;
+use crate::kv::read_cache::ReadCache;
 use crate::member_files;
 use crate::metrics::collector::MetricsCollector;
 use crate::metrics::instruments::MemberMetrics;
@@ -92,6 +93,7 @@ impl Member {
             run_id,
             peers,
             clock: MonotonicClock::start(),
+            read_cache: ReadCache::new(opened.state.clone(), store.spare_cache_bytes()),
             store: RwLock::new(store),
             state: opened.state,
             replica: inputs,

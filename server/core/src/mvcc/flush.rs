@@ -113,12 +113,28 @@ impl MvccStore {
             .saturating_sub(self.recent.budget_bytes())
     }
 
+    /// Estimates the memory that the latest records of all keys would need, in bytes.
+    fn live_bytes(&self) -> usize {
+        let keys = usize::try_from(self.key_count()).unwrap_or(usize::MAX);
+        keys.saturating_mul(self.size.mean_kv_bytes() + SLOT_BYTES)
+    }
+
+    /// Returns the part of the cache's budget that can hold records from the state store, in bytes. It follows the live
+    /// data, so that a small store does not fill the budget with old versions.
+    #[must_use]
+    pub fn spare_cache_bytes(&self) -> usize {
+        let bytes_max = self
+            .live_bytes()
+            .saturating_mul(2)
+            .min(self.recent.budget_bytes());
+        bytes_max.saturating_sub(self.recent.bytes())
+    }
+
     /// Records a finished flush and evicts records from the cache, so that its size follows the live data. Returns `true`
     /// if more have to be evicted.
     pub fn finish_flush(&mut self, to: Revision) -> bool {
         // The cache is a contiguous range of revisions, so it needs some space for old versions between the live ones.
-        let keys = usize::try_from(self.key_count()).unwrap_or(usize::MAX);
-        let live_bytes = keys.saturating_mul(self.size.mean_kv_bytes() + SLOT_BYTES);
+        let live_bytes = self.live_bytes();
         let live_bytes = live_bytes.saturating_add(live_bytes / 4);
 
         let index = &self.index;

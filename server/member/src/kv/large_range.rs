@@ -109,7 +109,7 @@ impl MemberHandle {
             (scan, more)
         };
         if !more && is_small(scan.rows()) {
-            let records: Arc<dyn RecordReader> = self.shared.state.clone();
+            let records: Arc<dyn RecordReader> = self.shared.read_cache.clone();
             return Ok(RangeOutput::Small(self.finish(scan, &records)?));
         }
 
@@ -184,7 +184,7 @@ impl MemberHandle {
     }
 
     fn fetch_now(&self, rows: &[RangeRow], at: i64) -> Result<Vec<Bytes>, Error> {
-        let records: Arc<dyn RecordReader> = self.shared.state.clone();
+        let records: Arc<dyn RecordReader> = self.shared.read_cache.clone();
         self.check_missing_record(at, fetch(rows, &records))
     }
 

@@ -8,6 +8,7 @@ pub(crate) mod history;
 pub(crate) mod large_range;
 pub(crate) mod proposals;
 pub(crate) mod range_stream;
+pub(crate) mod read_cache;
 pub(crate) mod reads;
 pub(crate) mod recent_watches;
 pub(crate) mod watch_service;

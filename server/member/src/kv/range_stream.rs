@@ -187,7 +187,7 @@ impl RangeStream {
 
     async fn read_pairs(&self, with_count: bool) -> Result<RangeResult, Error> {
         let shared = &self.handle.shared;
-        let records: Arc<dyn RecordReader> = shared.state.clone();
+        let records: Arc<dyn RecordReader> = shared.read_cache.clone();
         let mut scan = RangeScan::new(&shared.store.read(), &self.request)?;
         if !with_count {
             scan = scan.without_count();

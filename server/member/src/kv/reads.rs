@@ -75,7 +75,7 @@ impl MemberHandle {
     }
 
     async fn read_range(&self, request: &pb::RangeRequest) -> Result<RangeResult, Error> {
-        let records: Arc<dyn RecordReader> = self.shared.state.clone();
+        let records: Arc<dyn RecordReader> = self.shared.read_cache.clone();
         let mut scan = {
             let store = self.shared.store.read();
             let mut scan = RangeScan::new(&store, request)?;

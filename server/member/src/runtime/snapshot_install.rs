@@ -38,11 +38,15 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
 
     let revision = store.current();
     let compacted = store.compacted();
+    let spare_bytes = store.spare_cache_bytes();
+    // Nothing from the replaced file stays in memory.
+    shared.read_cache.resize(0);
     {
         let mut guard = shared.store.write();
         *guard = store;
         shared.auth.publish(machine.auth().clone());
     }
+    shared.read_cache.resize(spare_bytes);
     published.removed_to.store(compacted, Ordering::SeqCst);
 
     // The skipped entries may have revoked tokens, so revoke all of them.

@@ -31,6 +31,7 @@ use crate::inspect::console_query::ConsoleQuery;
 use crate::inspect::notices::Notices;
 use crate::inspect::recent_renewals::RecentRenewals;
 use crate::inspect::traffic::TrafficRecorder;
+use crate::kv::read_cache::ReadCache;
 use crate::kv::watch_service::WatchService;
 use crate::metrics::collector::MetricsCollector;
 use crate::metrics::commit_timeline::RecentCommits;
@@ -174,6 +175,8 @@ pub(crate) struct MemberState {
     pub(crate) clock: MonotonicClock,
     pub(crate) store: RwLock<MvccStore>,
     pub(crate) state: Arc<StateStore>,
+    /// The state store, for range requests.
+    pub(crate) read_cache: Arc<ReadCache>,
     pub(crate) replica: mpsc::UnboundedSender<ReplicaInput>,
     pub(crate) log: BatchQueue<LogInput>,
     pub(crate) log_writer: Mutex<LogWriter>,

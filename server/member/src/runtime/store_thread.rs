@@ -333,6 +333,9 @@ impl StoreThread {
         let stats = self.shared.state.flush(pages, &plan.metadata)?;
         self.shared.metrics.flushed(start.elapsed(), &stats);
         while self.shared.store.write().finish_flush(plan.to) {}
+        let spare_bytes = self.shared.store.read().spare_cache_bytes();
+        self.shared.read_cache.resize(spare_bytes);
+
         self.flushed = plan.metadata.applied;
         self.shared.flushed.send_replace(self.flushed.0);
         self.releasable = self.flushed;

@@ -1,0 +1,218 @@
+//! Cache of the records that clients have read from the state store. It uses the part of the value cache that recently
+//! written records leave free.
+//!
+//! The record at a revision never changes, and the key index decides which revisions a read sees, so neither writes nor
+//! compactions invalidate anything.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use kvorum_core::Revision;
+use kvorum_core::backend::{BackendError, Record, RecordReader};
+use kvorum_core::mvcc::encoding::ARENA_BYTES;
+use parking_lot::RwLock;
+
+/// Memory of an entry in the map and in the queue, which are about two thirds full.
+const ENTRY_BYTES: usize =
+    (size_of::<(Revision, Bytes)>() + size_of::<(Revision, usize)>()) * 3 / 2;
+/// A full cache admits one of this many records. Otherwise a repeated listing that does not fit would evict each record
+/// before it reads it again.
+const ADMISSION_INTERVAL: usize = 16;
+
+/// Reader that caches lookups by revision. Scans bypass it.
+pub(crate) struct ReadCache {
+    source: Arc<dyn RecordReader>,
+    entries: RwLock<Entries>,
+}
+
+#[derive(Default)]
+struct Entries {
+    pairs: HashMap<Revision, Bytes>,
+    /// Revision and memory of each entry, oldest first. Evicting in this order frees whole buffers.
+    queue: VecDeque<(Revision, usize)>,
+    arena: BytesMut,
+    bytes: usize,
+    bytes_max: usize,
+    offered_while_full: usize,
+}
+
+impl std::fmt::Debug for ReadCache {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ReadCache").finish_non_exhaustive()
+    }
+}
+
+impl ReadCache {
+    pub(crate) fn new(source: Arc<dyn RecordReader>, bytes_max: usize) -> Arc<Self> {
+        let entries = RwLock::new(Entries {
+            bytes_max,
+            ..Entries::default()
+        });
+        Arc::new(Self { source, entries })
+    }
+
+    /// Changes the size of the cache, and evicts what no longer fits.
+    pub(crate) fn resize(&self, bytes_max: usize) {
+        let mut entries = self.entries.write();
+        entries.bytes_max = bytes_max;
+        entries.evict();
+
+        let capacity = 2 * entries.queue.len();
+        entries.pairs.shrink_to(capacity);
+        entries.queue.shrink_to(capacity);
+    }
+}
+
+impl Entries {
+    fn get(&self, revision: Revision) -> Option<Record> {
+        let kv = self.pairs.get(&revision)?.clone();
+        Some(Record {
+            revision,
+            tombstone: false,
+            kv,
+        })
+    }
+
+    fn offer(&mut self, record: &Record) {
+        let len = record.kv.len();
+        let mut bytes = len + ENTRY_BYTES;
+        if self.bytes + bytes > self.bytes_max {
+            self.offered_while_full = (self.offered_while_full + 1) % ADMISSION_INTERVAL;
+            if self.offered_while_full != 0 || bytes > self.bytes_max {
+                return;
+            }
+        }
+        if record.tombstone || self.pairs.contains_key(&record.revision) {
+            return;
+        }
+
+        // The allocator would round each pair up by as much as a quarter, so small ones share buffers.
+        let kv = if len > ARENA_BYTES / 4 {
+            bytes += len / 4;
+            record.kv.clone()
+        } else {
+            if self.arena.capacity() < len {
+                bytes += self.arena.capacity();
+                self.arena = BytesMut::with_capacity(ARENA_BYTES);
+            }
+            self.arena.extend_from_slice(&record.kv);
+            self.arena.split().freeze()
+        };
+
+        self.pairs.insert(record.revision, kv);
+        self.queue.push_back((record.revision, bytes));
+        self.bytes += bytes;
+        self.evict();
+    }
+
+    fn evict(&mut self) {
+        while self.bytes > self.bytes_max
+            && let Some((revision, bytes)) = self.queue.pop_front()
+        {
+            self.pairs.remove(&revision);
+            self.bytes -= bytes;
+        }
+    }
+}
+
+impl RecordReader for ReadCache {
+    fn get(&self, revision: Revision) -> Result<Option<Record>, BackendError> {
+        Ok(self.get_many(&[revision])?.pop().flatten())
+    }
+
+    fn get_many(&self, revisions: &[Revision]) -> Result<Vec<Option<Record>>, BackendError> {
+        let entries = self.entries.read();
+        let mut records: Vec<_> = revisions.iter().map(|at| entries.get(*at)).collect();
+        drop(entries);
+
+        let missing = revisions
+            .iter()
+            .zip(&records)
+            .filter(|(_, record)| record.is_none());
+        let missing: Vec<Revision> = missing.map(|(revision, _)| *revision).collect();
+        if missing.is_empty() {
+            return Ok(records);
+        }
+
+        // No lock is held while the disk is read.
+        let loaded = self.source.get_many(&missing)?;
+        let mut entries = self.entries.write();
+        for (slot, record) in records.iter_mut().filter(|slot| slot.is_none()).zip(loaded) {
+            *slot = record.inspect(|record| entries.offer(record));
+        }
+        Ok(records)
+    }
+
+    fn scan(
+        &self,
+        from: Revision,
+        to: Revision,
+        limit: usize,
+    ) -> Result<Vec<Record>, BackendError> {
+        self.source.scan(from, to, limit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    const HUNDRED_RECORDS: usize = 100 * (8 + ENTRY_BYTES);
+
+    /// Has a record at every positive revision, and counts lookups.
+    #[derive(Default)]
+    struct Source(AtomicUsize);
+
+    impl RecordReader for Source {
+        fn get(&self, revision: Revision) -> Result<Option<Record>, BackendError> {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            let kv = Bytes::copy_from_slice(&revision.main.to_be_bytes());
+            Ok((revision.main > 0).then_some(Record {
+                revision,
+                tombstone: false,
+                kv,
+            }))
+        }
+
+        fn scan(&self, _: Revision, _: Revision, _: usize) -> Result<Vec<Record>, BackendError> {
+            Ok(Vec::new())
+        }
+    }
+
+    /// Returns a cache, and a function that verifies a read and returns its misses.
+    fn cache() -> (Arc<ReadCache>, impl Fn(Range<i64>) -> usize) {
+        let source = Arc::new(Source::default());
+        let cache = ReadCache::new(source.clone(), HUNDRED_RECORDS);
+        (cache.clone(), move |range: Range<i64>| {
+            let revisions: Vec<_> = range.map(Revision::first_of).collect();
+            for batch in revisions.chunks(10) {
+                assert_eq!(
+                    cache.get_many(batch).ok(),
+                    Source::default().get_many(batch).ok()
+                );
+            }
+            source.0.swap(0, Ordering::Relaxed)
+        })
+    }
+
+    #[test]
+    fn loads_only_missing_records() {
+        let (cache, misses) = cache();
+        assert_eq!([misses(3..6), misses(0..9), misses(0..9)], [3, 6, 1]);
+
+        cache.resize(0);
+        assert_eq!([misses(1..50), misses(1..50)], [49, 49]);
+    }
+
+    #[test]
+    fn helps_oversized_listing_and_follows_working_set() {
+        let (_, misses) = cache();
+        misses(1..126);
+        assert!((0..20).all(|_| (25..35).contains(&misses(1..126))));
+        assert!((0..200).any(|_| misses(1000..1050) == 0));
+    }
+}
