@@ -1,5 +1,7 @@
 //! Reasons for leader changes, for diagnostics only. A leader that transfers leadership sends the reason to its
-//! successor, and the new leader passes it on in its heartbeats.
+//! successor, and the new leader passes it on in its heartbeats until each follower has it.
+
+use std::collections::BTreeSet;
 
 use kvorum_proto::kvorumpb::{ElectionCause, ElectionReport, RaftMessage};
 use raft::eraftpb::MessageType;
@@ -35,6 +37,8 @@ pub(super) struct ElectionTracker {
     incoming_transfer: Option<ElectionReport>,
     /// Report and time of this member's own election.
     own: Option<(ElectionReport, u64)>,
+    /// Followers that have that report.
+    informed: BTreeSet<MemberId>,
     /// Term of the last election reported to the caller.
     reported_term: Term,
 }
@@ -53,17 +57,29 @@ impl ElectionTracker {
         self.has_crashed = true;
     }
 
-    /// Attaches the election report to a heartbeat, or the transfer reason to `MsgTimeoutNow`.
+    /// Attaches the election report to a heartbeat, or the transfer reason to `MsgTimeoutNow`. An empty report in a
+    /// heartbeat response requests the report, as after a restart.
     pub(super) fn add_report(&self, message: &mut RaftMessage, now_ms: u64) {
         if message.kind == MessageType::MsgTimeoutNow as i32 {
             message.election = Some(self.outgoing_transfer.clone());
+        } else if message.kind == MessageType::MsgHeartbeatResponse as i32 {
+            message.election = (self.reported_term.0 < message.term).then(ElectionReport::default);
         } else if message.kind == MessageType::MsgHeartbeat as i32
+            && !self.informed.contains(&MemberId(message.to))
             && let Some((report, elected_ms)) = &self.own
         {
             message.election = Some(ElectionReport {
                 age_ms: now_ms.saturating_sub(*elected_ms),
                 ..report.clone()
             });
+        }
+    }
+
+    pub(super) fn on_heartbeat_response(&mut self, from: MemberId, requests_report: bool) {
+        if requests_report {
+            self.informed.remove(&from);
+        } else {
+            self.informed.insert(from);
         }
     }
 
@@ -109,6 +125,7 @@ impl ElectionTracker {
         if current.is_leader && !(before.is_leader && before.term == current.term) {
             let report = self.build_report(own, now_ms);
             self.own = Some((report.clone(), now_ms));
+            self.informed.clear();
             self.reported_term = current.term;
             return Some(LeaderElection {
                 term: current.term,

@@ -92,7 +92,9 @@ impl Replica {
                 let was_leader = self.node.leadership().leader == from.0;
                 self.receive_raft(from, raft, now_ms, out)?;
                 let Leadership { leader, term, .. } = self.node.leadership();
-                if was_leader || leader == from.0 {
+                if kind == MessageType::MsgHeartbeatResponse as i32 {
+                    self.elections.on_heartbeat_response(from, report.is_some());
+                } else if was_leader || leader == from.0 {
                     let elected = self
                         .elections
                         .on_leader_message(from, term, kind, report, now_ms);

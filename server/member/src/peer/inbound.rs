@@ -413,9 +413,24 @@ impl PeerService {
             let mut pong = next_pong(state, from, messages, ticks).await?;
             if let (Ok(pong), Some(position)) = (&mut pong, position) {
                 pong.history = state.history.encode_new(position);
+                pong.leader = state.progress().leader;
+                pong.unix_ms = Some(system_unix_ms());
             }
 
             Some((pong, receiver))
+        });
+
+        // Only the first pong has the fields that never change.
+        let mut run_id = Some(self.state.identity().unwrap_or_default().run_id);
+        let level_max = supported_levels().offered(self.state.options.feature_level_limit);
+        let pongs = pongs.map(move |mut pong| {
+            if let (Ok(pong), Some(run_id)) = (&mut pong, run_id.take()) {
+                pong.server_version = SERVER_VERSION.into();
+                pong.feature_level_min = supported_levels().min.0;
+                pong.feature_level_max = level_max.0;
+                pong.run_id = run_id;
+            }
+            pong
         });
         Ok(Response::new(pongs.boxed()))
     }
@@ -435,15 +450,7 @@ async fn next_pong(
     let pong = |is_echo| PeerPong {
         is_echo,
         applied: state.progress().applied,
-        leader: state.progress().leader,
-        server_version: SERVER_VERSION.into(),
-        feature_level_min: supported_levels().min.0,
-        feature_level_max: supported_levels()
-            .offered(state.options.feature_level_limit)
-            .0,
-        unix_ms: Some(system_unix_ms()),
-        run_id: state.identity().unwrap_or_default().run_id,
-        history: Vec::new(),
+        ..PeerPong::default()
     };
     loop {
         let received = tokio::select! {
@@ -452,7 +459,11 @@ async fn next_pong(
             _ = ticks.tick() => return Some(Ok(pong(false))),
         };
         let message = match received.transpose()? {
-            Ok(PeerMessage { body: None }) => return Some(Ok(pong(true))),
+            Ok(PeerMessage { body: None }) => {
+                // No keep-alive is needed while the pings arrive on time.
+                ticks.reset_after(ticks.period() * 3 / 2);
+                return Some(Ok(pong(true)));
+            }
             Ok(message) => message,
             Err(status) => {
                 // A lost connection does not count as a receive failure.

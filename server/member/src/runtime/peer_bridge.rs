@@ -9,8 +9,8 @@ use kvorum_core::MemberId;
 use kvorum_core::replica::SnapshotRequest;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{
-    PeerMembersResponse, PeerStatusResponse, peer_request::Request as RequestBody,
-    peer_response::Response as ResponseBody,
+    PeerMembersResponse, PeerMessage, PeerStatusResponse, peer_message::Body,
+    peer_request::Request as RequestBody, peer_response::Response as ResponseBody,
 };
 use kvorum_storage::{RealDisk, SnapshotReader, SnapshotWriter, StoredMember};
 use tower::BoxError;
@@ -90,6 +90,15 @@ pub(crate) fn set_members(shared: &MemberState) {
     connect(&shared.peers, &view.members, &view.removed);
     let members = view.members.iter().map(known_member).collect();
     shared.store_thread.push(StoreInput::SaveMembers(members));
+}
+
+/// Sets the sender and the receiver of a Raft message. They are 0 on the wire: the handshake has established both, and
+/// they would be half of a heartbeat.
+pub(crate) fn set_route(message: &mut PeerMessage, from: MemberId, to: MemberId) {
+    if let Some(Body::Raft(raft)) = &mut message.body {
+        raft.from = from.0;
+        raft.to = to.0;
+    }
 }
 
 /// Sends the last flushed state to a peer. May block on the disk. `number` distinguishes the snapshots that this member

@@ -195,7 +195,8 @@ impl ReplicaThread {
 
     fn handle_peer_event(&mut self, event: PeerEvent, now_ms: u64) {
         match event {
-            PeerEvent::Message { from, message } => {
+            PeerEvent::Message { from, mut message } => {
+                peer_bridge::set_route(&mut message, from, self.replica.id());
                 self.timeline.received(&message);
                 self.handle_peer_message(from, message, now_ms);
             }
@@ -284,7 +285,8 @@ impl ReplicaThread {
         }
 
         self.write_log()?;
-        for send in self.out.messages.drain(..) {
+        for mut send in self.out.messages.drain(..) {
+            peer_bridge::set_route(&mut send.message, MemberId(0), MemberId(0));
             self.shared.peers.send(send.to, send.channel, send.message);
         }
 
