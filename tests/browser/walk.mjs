@@ -181,7 +181,7 @@ await step("shows a leader failure and its cause within three updates", "10-kill
   await leaderChanges.getByText("b took over from a: transfer requested by root.").waitFor();
   const killed = Date.now();
   await cluster.stop("b", "SIGKILL");
-  const change = leaderChanges.filter({ hasText: /[ac] took over from b: b was unresponsive for [\d.]+ m?s\./ });
+  const change = leaderChanges.filter({ hasText: /[ac] took over from b: b crashed or refused connections\./ });
   let elected;
   for (let updates = 0; !(await change.isVisible()); updates++) {
     expect(updates < 3, "no leader change after three updates");
