@@ -5,7 +5,7 @@ mod scripted;
 
 use kvorum_core::mutants::{self, Mutant};
 use kvorum_core::replica::ReplicaResponse;
-use kvorum_core::{Error, RequestId};
+use kvorum_core::{Error, LeaseId, RequestId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::command::Op;
 use scripted::single_member::SingleMember;
@@ -261,6 +261,34 @@ fn issue_20418_paused_leader_serves_no_stale_read() {
         ensure(seen >= acknowledged, || {
             format!("read at revision {seen} after revision {acknowledged} was acknowledged")
         })
+    });
+}
+
+/// Random runs can take hundreds of seeds to find this sequence.
+#[test]
+fn deposed_leader_renews_no_revoked_lease() {
+    assert_detects(Mutant::UnconfirmedRenewal, || {
+        let mut cluster = ThreeMembers::new();
+        cluster.ticks(40);
+        let old = cluster.leader().ok_or("no leader")?;
+        cluster.propose(
+            old,
+            Op::LeaseGrant(pb::LeaseGrantRequest { id: 7, ttl: 60 }),
+        );
+
+        cluster.turn_and_pause(old);
+        cluster.ticks(40);
+        let new = cluster.leader().ok_or("no new leader")?;
+        cluster.propose(new, Op::LeaseRevoke(pb::LeaseRevokeRequest { id: 7 }));
+
+        cluster.resume_without_messages(old);
+        let renewal = cluster.keep_alive(old, LeaseId(7));
+        cluster.ticks(30);
+        let response = cluster.response(old, renewal);
+        ensure(
+            !matches!(response, Some((ReplicaResponse::Renewed(1..), _))),
+            || format!("the renewal returned {response:?}"),
+        )
     });
 }
 

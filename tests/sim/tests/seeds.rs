@@ -191,11 +191,6 @@ fn detects_event_after_progress() {
 }
 
 #[test]
-fn detects_unconfirmed_renewal() {
-    assert_detected(Mutant::UnconfirmedRenewal, Profile::Leases, 2_000, 200);
-}
-
-#[test]
 fn detects_stale_checkpoint() {
     assert_detected(Mutant::StaleCheckpoint, Profile::Leases, 2_000, 200);
 }

@@ -3,13 +3,14 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::RecoveredState;
 use kvorum_core::mvcc::MvccStore;
 use kvorum_core::raft_node::{RaftStart, encode_conf_state};
 use kvorum_core::replica::{
     OutgoingMessage, Replica, ReplicaOutput, ReplicaRequest, ReplicaResponse, StoreAccess,
 };
-use kvorum_core::{Index, MemberId, RequestId, Term};
+use kvorum_core::{Index, LeaseId, MemberId, RequestId, Term};
 use kvorum_proto::kvorumpb::PeerMessage;
 use kvorum_proto::kvorumpb::command::Op;
 use kvorum_storage::MemDisk;
@@ -191,6 +192,13 @@ impl ThreeMembers {
     /// Submits a read index request without advancing the replica.
     pub(crate) fn read(&mut self, id: u64) -> RequestId {
         self.submit(id, ReplicaRequest::ReadIndex)
+    }
+
+    /// Submits a lease renewal without advancing the replica.
+    pub(crate) fn keep_alive(&mut self, id: u64, lease: LeaseId) -> RequestId {
+        self.submit(id, |request| {
+            ReplicaRequest::KeepAlive(request, lease, AuthInfo::internal())
+        })
     }
 
     /// Advances a member, then pauses it before it receives any response.
