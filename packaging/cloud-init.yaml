@@ -1,0 +1,32 @@
+#cloud-config
+# User data for every host of a site that runs Debian or Ubuntu. See the manual's guide "cloud-init".
+# Replace the names of the hosts, BOOTSTRAP_SECRET, PACKAGE_URL and PACKAGE_SHA256.
+
+write_files:
+  - path: /etc/kvorum/kvorum.toml
+    permissions: "0640"
+    content: |
+      members = ["kv1.site", "kv2.site", "kv3.site"]
+      bootstrap-secret-file = "/etc/kvorum/bootstrap-secret"
+
+      [applications.shop]
+      prefix = "/shop/"
+      certificate-dir = "/var/lib/kvorum-clients/shop"
+  - path: /etc/kvorum/bootstrap-secret
+    permissions: "0640"
+    content: "BOOTSTRAP_SECRET"
+
+runcmd:
+  - |
+    set -e
+    curl --fail --location --retry 30 --retry-all-errors --output /root/kvorum.deb 'PACKAGE_URL'
+    echo 'PACKAGE_SHA256  /root/kvorum.deb' | sha256sum --check
+    dpkg --force-confold --install /root/kvorum.deb
+    chgrp kvorum /etc/kvorum/kvorum.toml /etc/kvorum/bootstrap-secret
+
+    # The application's user. The key inherits the group of this directory.
+    useradd --system --user-group shop
+    install -d -o kvorum -g kvorum /var/lib/kvorum-clients
+    install -d -o kvorum -g shop -m 2750 /var/lib/kvorum-clients/shop
+
+    systemctl enable --now --no-block kvorum
