@@ -11,6 +11,7 @@ sysusers=$root/usr/lib/sysusers.d/kvorum.conf
 config=$root/etc/kvorum/kvorum.toml
 man=$root/usr/share/man/man1
 doc=$root/usr/share/doc/kvorum
+licenses=$root/usr/share/licenses/kvorum
 completion=$root/usr/share/bash-completion/completions/kvorum
 
 reload() {
@@ -28,6 +29,7 @@ case "${1:-}" in
     install -D -m 644 kvorum.sysusers "$sysusers"
     install -D -m 644 -t "$man" man/*.1
     install -D -m 644 -t "$doc" alerts.yaml grafana.json
+    install -D -m 644 -t "$licenses" licenses/*
     install -D -m 644 completions/kvorum "$completion"
     [ -e "$config" ] || install -D -m 640 kvorum.toml "$config"
     [ -z "$root" ] || exit 0
@@ -42,10 +44,11 @@ case "${1:-}" in
     ;;
 --uninstall)
     if [ -d /run/systemd/system ] && [ -e "$unit" ]; then
-        systemctl disable --now kvorum
+        systemctl stop kvorum 'kvorum-cert-renew@*.timer'
+        systemctl disable kvorum kvorum-cert-renew@.timer
     fi
     rm -f "$binary" "$unit" "${unit%/*}"/kvorum-cert-renew@.* "$sysusers" "$man"/kvorum*.1 "$completion"
-    rm -rf "$doc"
+    rm -rf "$doc" "$licenses"
     reload
     echo 'kvorum is removed. Its configuration in /etc/kvorum and its data in /var/lib/kvorum are kept.'
     ;;

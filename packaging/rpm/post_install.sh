@@ -1,5 +1,3 @@
-systemd-sysusers kvorum.conf
-chgrp kvorum /etc/kvorum/kvorum.toml
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
 fi

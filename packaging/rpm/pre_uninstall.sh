@@ -1,4 +1,7 @@
 # 0 means that the package is removed, not upgraded.
-if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
-    systemctl disable --now kvorum
+if [ "$1" = 0 ]; then
+    if [ -d /run/systemd/system ]; then
+        systemctl stop kvorum 'kvorum-cert-renew@*.timer'
+    fi
+    systemctl --no-reload disable kvorum kvorum-cert-renew@.timer
 fi

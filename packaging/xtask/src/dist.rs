@@ -4,19 +4,20 @@
 
 mod architecture;
 mod container_image;
+mod licenses;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::Value;
 
 use crate::build;
 use crate::console::ConsoleProfile;
 use crate::install;
-use crate::workspace::{Workspace, create_empty_dir, execute, remove_dir, write};
+use crate::workspace::{Workspace, create_empty_dir, execute, remove_dir, stdout, write};
 
 pub(crate) use architecture::Architecture;
 use container_image::Image;
@@ -116,7 +117,7 @@ pub(crate) fn package(repo: &Workspace, binary: &Path) -> Result<PathBuf> {
     let modified = epoch.parse().context("invalid SOURCE_DATE_EPOCH")?;
     for (kind, suffix) in [(Image::Kvorum, "oci"), (Image::Etcd, "etcd.oci")] {
         let image = out.join(format!("{name}.{suffix}.tar"));
-        container_image::write(kind, &files.join("kvorum"), VERSION, modified, &image)?;
+        container_image::write(kind, &files, VERSION, modified, &image)?;
     }
 
     remove_dir(&build)?;
@@ -221,6 +222,7 @@ fn stage_files(repo: &Workspace, binary: &Path, to: &Path) -> Result<()> {
     }
 
     let architecture = Architecture::of(binary)?;
+    licenses::stage(repo, &architecture, &to.join("licenses"))?;
     execute(
         architecture
             .command(repo, binary)?
@@ -247,17 +249,9 @@ fn source_date_epoch(repo: &Workspace) -> Result<String> {
         return Ok(epoch);
     }
 
-    let mut git = Command::new("git");
-    git.args(["log", "-1", "--format=%ct"]);
-    let output = git
-        .current_dir(repo.path())
-        .output()
-        .context("failed to start git")?;
-    if !output.status.success() {
-        bail!("failed to get the time of the last commit from git; set SOURCE_DATE_EPOCH");
-    }
-
-    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+    let time = stdout(repo.command("git").args(["log", "-1", "--format=%ct"]))
+        .context("failed to get the time of the last commit from git; set SOURCE_DATE_EPOCH")?;
+    Ok(time.trim().to_owned())
 }
 
 /// Installs the tarball's files into an empty directory, and has systemd verify and rate the unit there.
@@ -293,4 +287,18 @@ pub(crate) fn check_installation(repo: &Workspace, binary: &Path) -> Result<()> 
     analyze(&["security", "--offline=true", "--no-pager", EXPOSURE_MAX])?;
 
     remove_dir(&dir)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::VERSION;
+
+    #[test]
+    fn examples_use_the_image_of_this_version() {
+        let compose = include_str!("../../compose.yaml");
+        assert!(compose.contains(&format!("localhost/kvorum:{VERSION}\n")));
+
+        let chart = include_str!("../../helm/Chart.yaml");
+        assert!(chart.contains(&format!("version: {VERSION}\nappVersion: {VERSION}\n")));
+    }
 }

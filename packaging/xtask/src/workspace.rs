@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::thread::ScopedJoinHandle;
 use std::{env, fs, panic};
 
@@ -98,6 +98,19 @@ pub(crate) fn execute(command: &mut Command) -> Result<()> {
     let status = status.with_context(|| format!("failed to start `{line}`"))?;
     ensure!(status.success(), "`{line}` failed ({status})");
     Ok(())
+}
+
+/// Like [`execute`], but returns the standard output.
+pub(crate) fn stdout(command: &mut Command) -> Result<String> {
+    let line = command_line(command);
+    let output = command.stderr(Stdio::inherit()).output();
+    let output = output.with_context(|| format!("failed to start `{line}`"))?;
+    ensure!(
+        output.status.success(),
+        "`{line}` failed ({})",
+        output.status
+    );
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Replaces this process with a command. Returns only if that fails.

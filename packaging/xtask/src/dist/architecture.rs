@@ -158,12 +158,12 @@ mod tests {
     #[test]
     fn image_architecture_matches_binary() {
         let dir = std::env::temp_dir().join(format!("kvorum-dist-{}", std::process::id()));
-        fs::create_dir_all(&dir).expect("a directory");
+        fs::create_dir_all(dir.join("licenses")).expect("a directory");
         let server = dir.join("kvorum");
         let image = dir.join("image");
         for (machine, name) in [(EM_X86_64, "amd64"), (EM_AARCH64, "arm64")] {
             fs::write(&server, elf_file(machine, PT_LOAD)).expect("a server");
-            container_image::write(Image::Kvorum, &server, "1", 0, &image).expect("an image");
+            container_image::write(Image::Kvorum, &dir, "1", 0, &image).expect("an image");
             let image = fs::read(&image).expect("the image");
             let entry = format!(r#""architecture":"{name}""#);
             assert!(String::from_utf8_lossy(&image).contains(&entry), "{name}");

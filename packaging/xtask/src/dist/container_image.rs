@@ -1,4 +1,4 @@
-//! Container image in the OCI layout, built without a container engine.
+//! Container image in the OCI layout and in that of `docker save`, built without a container engine.
 //!
 //! Format: <https://github.com/opencontainers/image-spec>.
 
@@ -13,12 +13,31 @@ use sha2::{Digest as _, Sha256};
 use tar::{Builder, EntryType, Header};
 
 use super::architecture::Architecture;
+use crate::workspace::read;
 
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 /// User and group of the server in the container.
 const USER: u64 = 65532;
+const PATH: &str = "PATH=/usr/local/bin:/usr/bin";
+const LICENSES: &str = "usr/share/licenses/kvorum";
+/// Directories with their mode and owner. A new volume inherits both from its mount point.
+const DIRECTORIES: [(&str, u32, u64); 13] = [
+    ("tmp", 0o1777, 0),
+    ("usr", 0o755, 0),
+    ("usr/bin", 0o755, 0),
+    ("usr/local", 0o755, 0),
+    ("usr/local/bin", 0o755, 0),
+    ("usr/share", 0o755, 0),
+    ("usr/share/licenses", 0o755, 0),
+    (LICENSES, 0o755, 0),
+    ("var", 0o755, 0),
+    ("var/lib", 0o755, 0),
+    ("var/lib/kvorum", 0o700, USER),
+    ("var/lib/kvorum-backups", 0o700, USER),
+    ("var/lib/kvorum-clients", 0o755, USER),
+];
 
 /// Archive with entries in the given order, all modified at the same time.
 struct Archive {
@@ -68,11 +87,10 @@ impl Archive {
 
     /// Adds a blob under its digest, and returns its OCI descriptor.
     fn add_blob(&mut self, media_type: &str, data: &[u8]) -> Result<Value> {
-        let digest = digest(data);
-        self.add_file(&format!("blobs/sha256/{digest}"), data)?;
+        self.add_file(&blob_path(data), data)?;
         Ok(json!({
             "mediaType": media_type,
-            "digest": format!("sha256:{digest}"),
+            "digest": format!("sha256:{}", digest(data)),
             "size": data.len(),
         }))
     }
@@ -93,39 +111,59 @@ impl Image {
             Self::Kvorum => json!({
                 "User": format!("{USER}:{USER}"),
                 "Entrypoint": ["/usr/bin/kvorum"],
+                "Env": [PATH],
+                // Commands such as `cert client` write to the current directory.
+                "WorkingDir": "/var/lib/kvorum-clients",
                 "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}, "2381/tcp": {}, "2382/tcp": {}},
-                "Volumes": {"/var/lib/kvorum": {}},
+                "Volumes": {"/var/lib/kvorum": {}, "/var/lib/kvorum-backups": {}},
             }),
             Self::Etcd => json!({
-                "Cmd": ["/usr/bin/etcd"],
-                "Env": ["PATH=/usr/bin"],
+                "Cmd": ["/usr/local/bin/etcd"],
+                "Env": [PATH],
                 "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}},
             }),
         }
     }
 }
 
-/// Writes an image archive that contains only the server. `modified` is the Unix timestamp of all files.
+/// Returns the file system of both images as a tar archive.
+fn root_file_system(staged: &Path, modified: u64) -> Result<Vec<u8>> {
+    let mut files = Archive::new(modified);
+    for (path, mode, owner) in DIRECTORIES {
+        files.add(path, EntryType::Directory, mode, owner, &[])?;
+    }
+
+    let server = read(&staged.join("kvorum"))?;
+    files.add("usr/bin/kvorum", EntryType::Regular, 0o755, 0, &server)?;
+    // Manifests and operators call these by their path in etcd's image.
+    for name in ["etcd", "etcdctl", "etcdutl"] {
+        files.add_link(&format!("usr/local/bin/{name}"), "../../bin/kvorum")?;
+    }
+
+    let licenses = fs::read_dir(staged.join("licenses")).context("failed to list the licenses")?;
+    let mut licenses = licenses.collect::<Result<Vec<_>, _>>()?;
+    licenses.sort_by_key(fs::DirEntry::file_name);
+    for license in licenses {
+        let path = format!("{LICENSES}/{}", license.file_name().display());
+        files.add_file(&path, &read(&license.path())?)?;
+    }
+
+    Ok(files.entries.into_inner()?)
+}
+
+/// Writes an image archive with the binary and the licenses in `staged`. `modified` is the Unix timestamp of all files.
 pub(super) fn write(
     kind: Image,
-    binary: &Path,
+    staged: &Path,
     version: &str,
     modified: u64,
     to: &Path,
 ) -> Result<()> {
-    let architecture = Architecture::of(binary)?.image_name;
-    let server =
-        fs::read(binary).with_context(|| format!("failed to read {}", binary.display()))?;
-    let mut files = Archive::new(modified);
-    files.add("usr/bin/kvorum", EntryType::Regular, 0o755, 0, &server)?;
-    for name in ["etcd", "etcdctl", "etcdutl"] {
-        files.add_link(&format!("usr/bin/{name}"), "kvorum")?;
-    }
-
-    files.add("var/lib/kvorum/", EntryType::Directory, 0o700, USER, &[])?;
-    let files = files.entries.into_inner()?;
+    let architecture = Architecture::of(&staged.join("kvorum"))?.image_name;
+    let files = root_file_system(staged, modified)?;
     let mut layer = GzEncoder::new(Vec::new(), Compression::best());
     layer.write_all(&files)?;
+    let layer = layer.finish()?;
 
     let mut image = Archive::new(modified);
     let name = match kind {
@@ -134,6 +172,7 @@ pub(super) fn write(
     };
     let mut config = kind.config();
     config["Labels"] = json!({
+        "org.opencontainers.image.licenses": env!("CARGO_PKG_LICENSE"),
         "org.opencontainers.image.title": name,
         "org.opencontainers.image.version": version,
     });
@@ -144,9 +183,19 @@ pub(super) fn write(
         "config": config,
         "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", digest(&files))]},
     });
-    let config = image.add_blob(CONFIG, config.to_string().as_bytes())?;
-    let layer = image.add_blob(LAYER, &layer.finish()?)?;
+    let config = config.to_string().into_bytes();
 
+    // Docker reads only this file, unless it uses containerd's image store.
+    let tag = format!("localhost/{name}:{version}");
+    let docker_manifest = json!([{
+        "Config": blob_path(&config),
+        "RepoTags": [tag],
+        "Layers": [blob_path(&layer)],
+    }]);
+    image.add_file("manifest.json", docker_manifest.to_string().as_bytes())?;
+
+    let config = image.add_blob(CONFIG, &config)?;
+    let layer = image.add_blob(LAYER, &layer)?;
     let manifest = json!({
         "schemaVersion": 2,
         "mediaType": MANIFEST,
@@ -155,7 +204,7 @@ pub(super) fn write(
     });
     let mut manifest = image.add_blob(MANIFEST, manifest.to_string().as_bytes())?;
     manifest["annotations"] = json!({
-        "io.containerd.image.name": format!("localhost/{name}:{version}"),
+        "io.containerd.image.name": tag,
         "org.opencontainers.image.ref.name": version,
     });
 
@@ -164,6 +213,10 @@ pub(super) fn write(
     image.add_file("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#)?;
     fs::write(to, image.entries.into_inner()?)
         .with_context(|| format!("failed to write {}", to.display()))
+}
+
+fn blob_path(data: &[u8]) -> String {
+    format!("blobs/sha256/{}", digest(data))
 }
 
 fn digest(data: &[u8]) -> String {
