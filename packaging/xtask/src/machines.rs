@@ -1,25 +1,65 @@
-//! `cargo xtask machines`: tests the Debian package on three hosts that systemd boots in containers, then runs the
+//! `cargo xtask machines`: tests the packages on hosts that systemd boots in containers, then runs the
 //! manual's commands and the portability tests with the installed binary.
 
 use std::fs;
-use std::process::Command;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use clap::{Args, ValueEnum};
 
 use crate::install::{self, Tool};
-use crate::workspace::{Workspace, execute};
+use crate::workspace::{Workspace, create_empty_dir, execute};
 
-const SCRIPT: &str = include_str!("machines.sh");
+/// Functions that all scenarios use.
+const HOSTS: &str = include_str!("machines/hosts.sh");
+/// Debian packages on each host.
+const PACKAGES: &str = "cloud-init,curl,dbus,dnsmasq-base,iproute2,rpm,sudo,systemd,systemd-sysv";
 
 const TOOLS: &[Tool] = &[
-    Tool::debian("debootstrap", "debootstrap"),
     Tool::debian("ip", "iproute2"),
+    Tool::debian("mmdebstrap", "mmdebstrap"),
     Tool::debian("nsenter", "util-linux"),
+    Tool::debian("openssl", "openssl"),
+    Tool::debian("python3", "python3"),
     Tool::debian("systemd-nspawn", "systemd-container"),
 ];
 
-/// Runs the script with the package that `cargo xtask dist` built.
-pub(crate) fn run(repo: &Workspace) -> Result<()> {
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Run only this scenario
+    #[arg(long, value_name = "SCENARIO")]
+    only: Option<Scenario>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Scenario {
+    /// `init` and `join`, power loss, upgrade, purge, restore and recovery
+    Interactive,
+    /// Formation from identical user data, and the replacement of each host
+    CloudInit,
+    /// Installation and removal of the RPM package and the tarball
+    OtherPackages,
+}
+
+impl Scenario {
+    fn run(self, repo: &Workspace, package: &Path, machines: &Path) -> Result<()> {
+        let steps = match self {
+            Self::Interactive => include_str!("machines/interactive.sh"),
+            Self::CloudInit => include_str!("machines/cloud_init.sh"),
+            Self::OtherPackages => include_str!("machines/other_packages.sh"),
+        };
+
+        let mut script = repo.command("unshare");
+        script.args(["--net", "sh", "-c", &[HOSTS, steps].concat(), "machines"]);
+        let status = script.arg(package).arg(machines).status();
+        let status = status.context("failed to start unshare")?;
+        ensure!(status.success(), "the scenario {self:?} failed ({status})");
+        Ok(())
+    }
+}
+
+/// Runs the scenarios with the packages that `cargo xtask dist` built.
+pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     let dir = repo.target("packages").join(std::env::consts::ARCH);
     let files = fs::read_dir(&dir).into_iter().flatten().flatten();
     let mut files = files.map(|file| file.path());
@@ -27,18 +67,17 @@ pub(crate) fn run(repo: &Workspace) -> Result<()> {
     let package = package
         .with_context(|| format!("no package in {}: run `cargo xtask dist`", dir.display()))?;
     install::required(repo, TOOLS)?;
-    install::etcd(repo)?;
 
     let machines = repo.target("machines");
-    let mut script = Command::new("sh");
-    script
-        .args(["-c", SCRIPT, "machines"])
-        .arg(package)
-        .arg(&machines);
+    install_debian(repo, &machines.join("debian"))?;
+    if let Some(scenario) = options.only {
+        return scenario.run(repo, &package, &machines);
+    }
+    for scenario in Scenario::value_variants() {
+        scenario.run(repo, &package, &machines)?;
+    }
 
-    let status = script.status().context("failed to start sh")?;
-    ensure!(status.success(), "the package test failed ({status})");
-
+    install::etcd(repo)?;
     let mut tests = repo.cargo(&[
         "test",
         "--test",
@@ -49,4 +88,18 @@ pub(crate) fn run(repo: &Workspace) -> Result<()> {
         "packaged::",
     ]);
     execute(tests.env("KVORUM_TEST_BIN", machines.join("a/usr/bin/kvorum")))
+}
+
+/// Creates the root file system that each host gets a copy of, unless it exists.
+fn install_debian(repo: &Workspace, root: &Path) -> Result<()> {
+    if root.exists() {
+        return Ok(());
+    }
+
+    let partial = root.with_extension("partial");
+    create_empty_dir(&partial)?;
+    let mut mmdebstrap = repo.command("mmdebstrap");
+    mmdebstrap.args(["--variant=minbase", "--include", PACKAGES, "bookworm"]);
+    execute(mmdebstrap.arg(&partial))?;
+    fs::rename(&partial, root).with_context(|| format!("failed to create {}", root.display()))
 }

@@ -38,8 +38,8 @@ enum Task {
     Dist(dist::Options),
     /// Test, build and collect the packages of a release for both architectures; does not tag or publish
     Release(release::Options),
-    /// Test the Debian package on three hosts in containers: cluster setup, power loss, upgrade
-    Machines,
+    /// Test the packages on hosts in containers: cluster setup, cloud-init, power loss, upgrade; needs root
+    Machines(machines::Options),
     /// Fuzz the parsers of untrusted input
     Fuzz(fuzz::Options),
     /// Regenerate the table of Kubernetes field names; needs Go
@@ -83,7 +83,7 @@ fn perform(task: Task) -> Result<()> {
         Task::Build => build::server(&repo).map(|path| eprintln!("built {}", path.display())),
         Task::Dist(options) => dist::run(&repo, &options),
         Task::Release(options) => release::run(&repo, &options),
-        Task::Machines => machines::run(&repo),
+        Task::Machines(options) => machines::run(&repo, &options),
         Task::Fuzz(options) => fuzz::run(&repo, &options),
         Task::KubernetesSchema(options) => kubernetes_schema::run(&repo, &options),
         Task::Screenshots => screenshots::run(&repo),
