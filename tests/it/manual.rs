@@ -27,6 +27,7 @@ const PAGES_WITHOUT_COMMANDS: [&str; 22] = [
     "fleets.md",
     "guarantees.md",
     "guides/arbiter.md",
+    "guides/cloud-init.md",
     "guides/containers.md",
     "guides/disk-encryption.md",
     "guides/kubernetes.md",
