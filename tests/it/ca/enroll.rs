@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use kvorum_pki::JoinToken;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::cli::{text, token_of};
 use kvorum_tests::member::Member;
@@ -188,6 +189,23 @@ fn token_is_limited_to_its_role() {
     assert_success(&b.join(member_token));
     let nameless = member.run_cli(&["token", "create", "--role", "client"]);
     assert!(text(&nameless).contains("--name"), "{}", text(&nameless));
+}
+
+#[test]
+fn enrolls_through_endpoints_if_token_addresses_are_unreachable() {
+    let dir = TestDir::new("enrol-tunnel");
+    let member = Member::with_ca(&dir, "a").started();
+    let mut token = JoinToken::parse(&client_token(&member, "client", "app")).expect("a token");
+    token.addresses = vec!["127.0.0.1:1".to_owned()];
+
+    assert_success(&kvorum(&[
+        "cert",
+        "client",
+        "app",
+        &format!("--token={}", *token.to_text()),
+        &format!("--endpoints={}", member.url()),
+        &format!("--out-dir={}", dir.path().join("out").display()),
+    ]));
 }
 
 #[test]

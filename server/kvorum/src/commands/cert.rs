@@ -144,18 +144,18 @@ impl CertCommand {
         match self {
             Self::Client(args) => match &args.token {
                 Some(token) => {
-                    let token = super::join_token::read_token(token)?;
+                    let mut token = super::join_token::read_token(token)?;
+
+                    // This host may reach the members only through a tunnel. The token still pins their CA.
+                    let endpoints = args.issue.cluster.explicit_urls();
+                    let addresses = endpoints.iter().map(|url| renew::address(url));
+                    token.addresses.splice(..0, addresses);
                     if let Some(output) =
                         existing::enrolled(&token, &args.issue.out_dir, &args.name)
                     {
                         return existing::confirm_enrolled(args.issue, &output);
                     }
-                    enroll(
-                        &token,
-                        &args.issue.out_dir,
-                        &args.name,
-                        &args.issue.cluster.explicit_urls(),
-                    )
+                    enroll(&token, &args.issue.out_dir, &args.name, &endpoints)
                 }
                 None => create(&args),
             },

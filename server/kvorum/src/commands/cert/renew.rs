@@ -117,12 +117,7 @@ fn renew(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
         urls if urls.is_empty() => output.endpoints(),
         urls => urls,
     };
-    let address = |url: &String| {
-        url.trim_start_matches("https://")
-            .trim_end_matches('/')
-            .to_owned()
-    };
-    let addresses: Vec<String> = known.iter().map(address).collect();
+    let addresses: Vec<String> = known.iter().map(|url| address(url)).collect();
     if addresses.is_empty() {
         bail!("no member addresses are saved; specify --endpoints");
     }
@@ -159,6 +154,13 @@ fn renew(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
         "renewed {cert}; valid until {}",
         time::format_utc(renewed.chain.validity.not_after_unix)
     ))
+}
+
+/// Returns the host and port of a client URL.
+pub(super) fn address(url: &str) -> String {
+    url.trim_start_matches("https://")
+        .trim_end_matches('/')
+        .to_owned()
 }
 
 /// Returns the name of the packaged timer for a directory, escaped as by `systemd-escape --path`.
