@@ -20,7 +20,7 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 22] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 23] = [
     "console-tour.md",
     "contributing.md",
     "differences-from-etcd.md",
