@@ -18,6 +18,8 @@ use tokio::io::AsyncWriteExt as _;
 use crate::commands::client::AdminClient;
 
 const NAMES: [&str; 3] = ["demo-1", "demo-2", "demo-3"];
+/// Directory of the backups, beside the data directories.
+const BACKUPS: &str = "backups";
 /// Timeout for each step of the startup.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -183,6 +185,10 @@ fn member_flags(name: &str, data_dir: &Path, has_console: bool) -> Result<Vec<Os
     let mut flags = Vec::from(flags.map(OsString::from));
     flags.extend(shared.map(OsString::from));
     flags.push(data_dir.into());
+    flags.extend([
+        "--backup-allowed-paths".into(),
+        data_dir.with_file_name(BACKUPS).into(),
+    ]);
     Ok(flags)
 }
 
@@ -196,6 +202,20 @@ async fn create_token(data_dir: &Path) -> Result<String> {
         .split_whitespace()
         .find(|word| word.starts_with("kv1."));
     Ok(token.context("`token create` printed no token")?.to_owned())
+}
+
+/// Sets up backups to a directory beside `data_dir`.
+pub(super) async fn set_up_backups(data_dir: &Path) -> Result<()> {
+    let target = data_dir.with_file_name(BACKUPS);
+    fs::create_dir_all(&target)?;
+
+    let mut command = kvorum()?;
+    command.args(["backup", "setup"]).arg(target);
+    command
+        .arg("--recovery-key")
+        .arg(data_dir.with_file_name("recovery.key"));
+    command.arg("--data-dir").arg(data_dir);
+    run(command, "").await.map(drop)
 }
 
 /// Passes the token on standard input, because other users can read command lines.

@@ -18,6 +18,7 @@ use crate::commands::admin::setup_link;
 use crate::commands::client::AdminClient;
 use crate::welcome;
 use cluster::Cluster;
+use traffic::Application;
 
 const AFTER_HELP: &str = "\
 The members listen on free ports of 127.0.0.1 and keep their data in a new directory under $TMPDIR
@@ -73,6 +74,13 @@ async fn serve(cluster: &mut Cluster) -> Result<()> {
         .await
         .context("failed to write the sample data")?;
 
+    cluster::set_up_backups(&first)
+        .await
+        .context("failed to set up backups")?;
+    let api = Application::create(&first, "api")?;
+    let checkout = Application::create(&second, "checkout")?;
+    let search = Application::create(&third, "search")?;
+
     let link = setup_link(
         &AdminClient::local(&first),
         &CreateSetupLinkRequest::default(),
@@ -100,9 +108,9 @@ The demo is running. Press Ctrl-C to stop it and delete its data.
     ));
 
     tokio::select! {
-        never = traffic::simulate(&first, "api") => match never {},
-        never = traffic::simulate(&second, "checkout") => match never {},
-        never = traffic::simulate(&third, "search") => match never {},
+        never = api.simulate() => match never {},
+        never = checkout.simulate() => match never {},
+        never = search.simulate() => match never {},
         error = cluster.all_exited() => Err(error),
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
+use kvorum_admin_api::applications::{ApplicationCredentials, KeyScope};
 use kvorum_ctl::{Client, EndpointOptions};
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{
@@ -14,7 +15,7 @@ use kvorum_proto::etcdserverpb::{
 };
 use tokio_stream::StreamExt as _;
 
-use crate::commands::client::find_endpoints;
+use crate::commands::client::{AdminClient, find_endpoints};
 
 const SAMPLE_DATA: [(&str, &str); 9] = [
     ("/config/api/rate-limit", "500"),
@@ -47,34 +48,65 @@ const LEASE_TTL_S: i64 = 30;
 const WRITES_PER_KEEP_ALIVE: u64 = 10;
 
 pub(super) async fn load_sample_data(data_dir: &Path) -> Result<()> {
-    let client = connect(data_dir).await?;
+    let client = connect(&EndpointOptions {
+        data_dir: Some(data_dir.to_owned()),
+        ..EndpointOptions::default()
+    })
+    .await?;
     for (key, value) in SAMPLE_DATA {
         put(&client, key, value, 0).await?;
     }
     Ok(())
 }
 
-/// Acts as a service that is connected to the member in `data_dir`.
-pub(super) async fn simulate(data_dir: &Path, service: &str) -> Infallible {
-    loop {
-        // Errors are expected while the user experiments with the cluster, so reconnect silently.
-        if let Ok(client) = connect(data_dir).await {
-            let _ = tokio::try_join!(
-                work(&client, service),
-                watch(&client, "/config"),
-                watch(&client, "/stats"),
-            );
+/// Simulated service with credentials of its own.
+pub(super) struct Application {
+    name: &'static str,
+    options: EndpointOptions,
+}
+
+impl Application {
+    /// Creates an application that connects to the member in `data_dir`. Its files are written beside that directory.
+    pub(super) fn create(data_dir: &Path, name: &'static str) -> Result<Self> {
+        let admin = AdminClient::local(data_dir);
+        let request = serde_json::json!({"name": name, "keys": KeyScope::Prefix("/".to_owned())});
+        let credentials: ApplicationCredentials = admin.post("/admin/v1/applications", &request)?;
+        for file in credentials.files {
+            std::fs::write(data_dir.with_file_name(file.name), file.content.0)?;
         }
-        tokio::time::sleep(RECONNECT_DELAY).await;
+
+        let members = admin.status()?.overview.members.into_iter();
+        let options = EndpointOptions {
+            endpoints: members
+                .filter(|member| member.is_self)
+                .flat_map(|member| member.client_urls)
+                .collect(),
+            data_dir: None,
+            trusted_ca: Some(data_dir.with_file_name("ca.crt")),
+            cert: Some(data_dir.with_file_name(format!("{name}.crt"))),
+            key: Some(data_dir.with_file_name(format!("{name}.key"))),
+        };
+        Ok(Self { name, options })
+    }
+
+    pub(super) async fn simulate(&self) -> Infallible {
+        loop {
+            // Errors are expected while the user experiments with the cluster, so reconnect silently.
+            if let Ok(client) = connect(&self.options).await {
+                let _ = tokio::try_join!(
+                    work(&client, self.name),
+                    watch(&client, "/config"),
+                    watch(&client, "/stats")
+                );
+            }
+            tokio::time::sleep(RECONNECT_DELAY).await;
+        }
     }
 }
 
 /// Returns a client that has completed one request.
-async fn connect(data_dir: &Path) -> Result<Client> {
-    let endpoints = find_endpoints(&EndpointOptions {
-        data_dir: Some(data_dir.to_owned()),
-        ..EndpointOptions::default()
-    })?;
+async fn connect(options: &EndpointOptions) -> Result<Client> {
+    let endpoints = find_endpoints(options)?;
 
     let client = kvorum_ctl::call(&endpoints, async |client: Client| {
         let response = client.kv().range(range("/config")).await;
@@ -92,6 +124,8 @@ async fn work(client: &Client, service: &str) -> Result<()> {
     let id = client.lease().lease_grant(request).await?.into_inner().id;
     let address = format!(r#"{{"address":"{service}.example.com:8080"}}"#);
     put(client, &format!("/services/{service}"), &address, id).await?;
+    // As with etcd's client libraries, the oldest such key holds the lock, and the others wait.
+    put(client, &format!("/locks/schema-migration/{id:x}"), "", id).await?;
 
     let counter = format!("/stats/{service}/requests");
     let mut count = 0_u64;
