@@ -24,8 +24,7 @@ const { page } = browser;
 const heading = (name) => page.getByRole("heading", { level: 1, name });
 const field = (name) => page.getByLabel(name, { exact: true });
 const button = (name) => page.getByRole("button", { name, exact: true });
-const card = (name) => page.locator("section.card").filter({ has: page.getByRole("heading", { level: 2, name }) });
-const tab = (name) => page.getByRole("group", { name: "View" }).getByRole("link", { name });
+const card = (name) => page.locator("section.card").filter({ has: page.getByRole("heading", { level: 2, name, exact: true }) });
 const dialog = page.getByRole("dialog");
 
 /** Audits the page in both themes and takes screenshots. */
@@ -53,8 +52,8 @@ await check("sets up root over TLS", async () => {
 });
 
 await check("lists certificates", async () => {
-  await page.goto(`${base}/security`);
-  await heading("Security").waitFor();
+  await page.goto(`${base}/certificates`);
+  await heading("Certificates").waitFor();
   const certificates = card("Certificates");
   await certificates.getByRole("row", { name: /^\S+ member/ }).waitFor();
   await certificates.getByRole("row", { name: /root administrator/ }).waitFor({ timeout: 30_000 });
@@ -62,18 +61,15 @@ await check("lists certificates", async () => {
 });
 
 await check("creates and revokes a join token", async () => {
-  const tokens = card("Join tokens");
-  await tab("Join tokens").click();
-  await button("Create token").click();
-  await field("Member name").fill("node2");
-  await button("Create").click();
-  const command = dialog.locator(".dialog-result code");
-  await command.waitFor();
+  const tokens = card("Unused join tokens");
+  await page.goto(`${base}/members?add=1`);
+  await button("Generate join command").click();
+  const command = page.getByText(/^kvorum join kv1/);
   const text = await command.innerText();
   expect(/^kvorum join kv1\.\S+@/.test(text), text);
-  await tokens.getByRole("row", { name: /voter node2/ }).waitFor();
+  await page.getByRole("link", { name: "Close" }).click();
+  await tokens.getByRole("row", { name: /voter any/ }).waitFor();
   const notes = await capture("token");
-  await button("Done").click();
   const id = text.split(".")[1];
   await button(`Revoke: token ${id}`).click();
   await dialog.getByText(`kvorum token revoke ${id}`).waitFor();
@@ -81,39 +77,22 @@ await check("creates and revokes a join token", async () => {
   await dialog.waitFor({ state: "hidden" });
   await button(`Revoke: token ${id}`).click();
   await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
-  await tokens.getByText("No active tokens").waitFor();
+  await tokens.waitFor({ state: "detached" });
   expect(!(await page.content()).includes(text), "the token is still on the page");
   return notes;
 });
 
-await check("client and administrator tokens require a username", async () => {
-  const tokens = card("Join tokens");
-  const command = dialog.locator(".dialog-result code");
-  for (const [kind, user, row] of [
-    ["Client", "app", /client app/],
-    ["Administrator", "eve", /administrator eve/],
-  ]) {
-    await button("Create token").click();
-    await field("Token type").selectOption(kind);
-    await field("Username").fill("");
-    expect(await field("Username").evaluate((input) => !input.validity.valid), `${kind} without a name`);
-    await field("Username").fill(user);
-    await button("Create").click();
-    await tokens.getByRole("row", { name: row }).waitFor();
-    const text = await command.innerText();
-    expect(/^kvorum join --out-dir \. kv1\.\S+@/.test(text), text);
-    if (kind === "Client") await capture("token-client");
-    await button("Done").click();
-    await command.waitFor({ state: "detached" });
-    const id = text.split("kv1.")[1].split(".")[0];
-    await button(`Revoke: token ${id}`).click();
-    await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
-    await tokens.getByRole("row", { name: row }).waitFor({ state: "detached" });
-  }
+await check("offers an administrator certificate", async () => {
+  await page.goto(`${base}/certificates`);
+  await button("New administrator certificate").click();
+  await field("Username").fill("eve");
+  await button("Create").click();
+  await dialog.getByText(/^kvorum .* kv1\.\S+@/).waitFor();
+  await button("Done").click();
+  await card("Pending certificates").getByRole("row", { name: /administrator eve/ }).waitFor();
 });
 
 await check("revokes and reinstates a certificate", async () => {
-  await tab("Certificates").click();
   const row = card("Certificates").getByRole("row", { name: /root administrator/ }).first();
   await row.getByRole("button", { name: /^Revoke/ }).click();
   await dialog.getByText("kvorum cert revoke").waitFor();
@@ -128,7 +107,6 @@ await check("revokes and reinstates a certificate", async () => {
 });
 
 await check("rotates the root CA after typed confirmation", async () => {
-  await tab("Cluster CA").click();
   const authority = card("Certificate authority");
   const before = await authority.locator("dd code").nth(1).getAttribute("title");
   const domain = await authority.locator("dd code").first().innerText();
@@ -157,15 +135,15 @@ await check("rotates the root CA after typed confirmation", async () => {
 });
 
 await check("records CA operations in the audit log", async () => {
-  await page.goto(`${base}/audit`);
-  const events = card("Events");
+  await page.goto(`${base}/events`);
+  const events = card("Timeline");
   for (const what of ["join token created", "join token revoked", "certificate revoked", "root CA rotation started"]) {
     await events.getByText(what).first().waitFor();
   }
 });
 
 await check("fits a narrow window", async () => {
-  await page.goto(`${base}/security`);
+  await page.goto(`${base}/certificates`);
   await card("Certificates").getByRole("table").waitFor();
   await page.setViewportSize({ width: 400, height: 800 });
   const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
@@ -182,7 +160,7 @@ await check("signs in with an administrator certificate", async () => {
   const other = await context.newPage();
   await other.goto(base);
   await other.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
-  await other.goto(`${base}/audit`);
+  await other.goto(`${base}/events`);
   await other.getByRole("row", { name: /user signed in by certificate/ }).first().waitFor();
   // After an explicit sign-out, the certificate must not sign the user in automatically.
   await other.getByRole("button", { name: "Sign out", exact: true }).click();

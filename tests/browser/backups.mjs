@@ -87,7 +87,8 @@ await check("backs up on request and downloads the snapshot", async () => {
 });
 
 await check("finds the deleted prefix", async () => {
-  await follow("Browse and restore keys");
+  await follow("Undelete keys");
+  await button("Show keys").click();
   await follow("app/");
   await follow("config/");
   await page.getByText("Deleted", { exact: true }).first().waitFor();
@@ -116,7 +117,7 @@ await check("restores the prefix, except a key that changed after the preview", 
 });
 
 await check("turns backups off", async () => {
-  await follow("Close backup");
+  await page.getByRole("link", { name: "Backups", exact: true }).click();
   await button("Turn off").click();
   await button("Turn off backups").click();
   await page.getByRole("heading", { name: "Backups are off" }).waitFor();

@@ -6,10 +6,10 @@ import { check, expect } from "./checks.mjs";
 
 const EVENTS = "**/admin/v1/overview/stream";
 const PAGES = [
-  ["/", "Overview", 5],
-  ["/metrics", "Metrics", 16],
-  ["/latency", "Latency", 7],
-  ["/disk", "Disk", 4],
+  ["/", "Overview", 4],
+  ["/metrics", "Metrics", 13],
+  ["/metrics/latency", "Commit latency", 7],
+  ["/storage/disks", "Disk metrics", 4],
 ];
 const MIB = 2 ** 20;
 
@@ -35,14 +35,11 @@ export async function checkHistory(browser, base, out) {
     await page.goto(base);
     await page.getByRole("group", { name: "Time range" }).getByRole("link", { name: "1 h" }).click();
     await page.waitForURL(/span=1h/);
-    for (const [key, name] of [["l", "Latency"], ["d", "Disk"]]) {
-      await page.keyboard.press("g");
-      await page.keyboard.press(key);
-      await heading(name).waitFor();
-      expect(page.url().endsWith("?span=1h"), page.url());
-    }
-    await page.locator('.nav-page[href="/latency?span=1h"]').click();
-    await heading("Latency").waitFor();
+    await page.keyboard.press("g");
+    await page.keyboard.press("r");
+    await heading("Metrics").waitFor();
+    await page.getByRole("link", { name: "Commit latency" }).click();
+    await heading("Commit latency").waitFor();
     await page.reload();
     await page.locator('.switch [aria-current="true"]', { hasText: "1 h" }).waitFor();
   });
@@ -60,7 +57,7 @@ export async function checkHistory(browser, base, out) {
       .waitFor();
     const updates = cluster.updatesSinceChange();
     expect(updates <= 6, `the page had ${updates} updates`);
-    await page.locator(".leader-change title", { hasText: "b took over from a" }).first().waitFor({ state: "attached" });
+    await page.locator(".event-mark title", { hasText: "keys deleted" }).first().waitFor({ state: "attached" });
   });
 
   await check("names an unreachable member on each page", async () => {
@@ -72,19 +69,16 @@ export async function checkHistory(browser, base, out) {
   });
 
   await check("shows slow requests and the disk forecast", async () => {
-    await page.goto(`${base}/latency`);
+    await page.goto(`${base}/metrics/latency`);
     const row = page.getByRole("row").filter({ hasText: "Put app/config/web" });
     await row.getByText("WAL fsync 410 ms, replication 80.0 ms").waitFor();
     await row.getByText("root, 10.0.0.7:51234").waitFor();
-    await page.goto(`${base}/disk`);
+    await page.goto(`${base}/storage/disks`);
     await page.getByText(/^At the current rate, the database will reach its quota in about 3 days/).waitFor();
-    await page.locator(".usage").getByRole("link", { name: "app/", exact: true }).click();
-    await page.waitForURL(/prefix=app\//);
-    await page.locator(".usage").getByRole("link", { name: "config/", exact: true }).waitFor();
   });
 
   await check("shares the cursor across charts", async () => {
-    await page.goto(`${base}/latency`);
+    await page.goto(`${base}/metrics/latency`);
     await charts();
     await page.locator(".plot").first().hover();
     const times = await page.locator(".times b").allInnerTexts();
@@ -92,6 +86,9 @@ export async function checkHistory(browser, base, out) {
     await page.mouse.move(0, 0);
     await page.getByLabel("Chart cursor").press("ArrowLeft");
     expect((await page.locator(".times b").count()) === 7, "the keyboard does not move the cursor");
+
+    await page.locator(".legend").first().hover();
+    await page.locator(".stroke.dimmed").first().waitFor({ state: "attached" });
   });
 
   await check("zooms by dragging, by keyboard and to a custom range", async () => {
@@ -152,11 +149,11 @@ export async function checkHistory(browser, base, out) {
   });
 
   await check("stale charts show the time of the last update", async () => {
-    await page.goto(`${base}/disk`);
+    await page.goto(`${base}/storage/disks`);
     await charts();
     await browser.expectingErrors(async () => {
       cluster.stop();
-      await page.getByText(/^Last updated \d\d:\d\d:\d\d: /).first().waitFor();
+      await page.getByText(/^Last updated \d\d:\d\d:\d\d: The member is not responding/).first().waitFor();
       expect((await line.count()) > 0, "the charts disappeared");
       await cluster.remove();
       await page.getByText(/^Last updated/).first().waitFor({ state: "detached" });
@@ -186,19 +183,13 @@ async function mockCluster(page, base) {
   const bodies = {
     "metrics/history": (query) => recordHistory(Number(query.get("span_s")), Number(query.get("end_unix_s"))),
     "leader-changes": () => changes,
+    events: () => ({
+      events: [{ id: "1", unix_ms: started, kind: "deletion", title: "keys deleted", detail: "", user: "", source: "" }],
+      is_truncated: false,
+      is_restricted: false,
+    }),
     "slow-requests": () => reports([slowRequest(Date.now() - 5000)], []),
     disk: () => reports(diskReport(1800), diskReport(900)),
-    "disk/prefixes": (query) => {
-      const prefix = Buffer.from(query.get("prefix64"), "base64url").toString();
-      const names = prefix ? ["config/", "services/"] : ["app/", "leases/"];
-      return names.map((name, index) => ({
-        prefix: bytes(prefix + name),
-        is_direct: false,
-        keys: 1200,
-        versions: 5400,
-        bytes: (40 - 30 * index) * MIB,
-      }));
-    },
   };
   const routes = [[EVENTS, (route) => route.fulfill(event())]];
   for (const [name, body] of Object.entries(bodies)) {

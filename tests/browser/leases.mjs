@@ -32,7 +32,7 @@ export async function checkLeases(browser, base, capture) {
 
   await check("lists and grants leases", async () => {
     await page.keyboard.press("g");
-    await page.keyboard.press("e");
+    await page.keyboard.press("l");
     await heading(1, "Leases and locks").waitFor();
     await page.getByText("No leases to show.").waitFor();
     await grant(SESSION);

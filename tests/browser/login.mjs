@@ -14,7 +14,7 @@ import { check, expect, finish } from "./checks.mjs";
 import { checkEditing } from "./editing.mjs";
 import { checkLeases } from "./leases.mjs";
 import { checkLogs } from "./logs.mjs";
-import { checkMaintenance } from "./maintenance.mjs";
+import { checkStorage } from "./storage.mjs";
 import { checkMemberChanges } from "./members.mjs";
 import { checkWatches } from "./watches.mjs";
 import { checkPrefixes } from "./prefixes.mjs";
@@ -150,13 +150,10 @@ await checkPrefixes(browser, base, capture);
 await checkUsers(browser, base, capture);
 await checkSettings(browser, base, capture);
 await checkLogs(browser, base, capture);
-await checkMaintenance(browser, base, capture);
+await checkStorage(browser, base, capture);
 
 await check("shows the account", async () => {
-  await page.keyboard.press("g");
-  await page.keyboard.press("s");
-  await heading("Security").waitFor();
-  await page.getByRole("link", { name: "Account", exact: true }).click();
+  await page.getByTitle("Account", { exact: true }).click();
   await page.getByText("Signed in as").waitFor();
   return capture("security");
 });
@@ -212,7 +209,7 @@ await check("rejects a wrong password and signs in by keyboard", async () => {
   await field("Password").focus();
   await page.keyboard.type(password);
   await page.keyboard.press("Enter");
-  await heading("Security").waitFor();
+  await heading("Account").waitFor();
 });
 
 await check("returns to the same page after the session is terminated", async () => {
@@ -298,8 +295,8 @@ await check("CSP forbids inline scripts and framing", async () => {
 await check("fits a narrow window", async () => {
   await page.setViewportSize({ width: 400, height: 800 });
   for (const [address, title] of [
-    [`${base}/security`, "Security"],
-    [`${base}/about`, "About"],
+    [`${base}/account`, "Account"],
+    [`${base}/events`, "Events"],
   ]) {
     await page.goto(address);
     await heading(title).waitFor();

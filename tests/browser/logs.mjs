@@ -22,6 +22,7 @@ export async function checkLogs(browser, base, capture) {
   };
 
   await check("shows, filters and exports the log", async () => {
+    await link("Events").click();
     await link("Logs").click();
     const log = page.getByRole("region", { name: "Log" });
     await log.getByText("ready to serve client requests").waitFor();
@@ -83,7 +84,7 @@ export async function checkLogs(browser, base, capture) {
   });
 
   await check("filters and exports the audit log", async () => {
-    await link("Audit log").click();
+    await page.goto(`${base}/events`);
     const used = page.getByRole("cell", { name: /setup link used/ });
     const granted = page.getByRole("cell", { name: /lease granted/ }).first();
     await granted.waitFor();
@@ -91,7 +92,7 @@ export async function checkLogs(browser, base, capture) {
     await field("Filter").fill("LINK used");
     await granted.waitFor({ state: "detached" });
     await used.waitFor();
-    const [download] = await Promise.all([page.waitForEvent("download"), link("Export CSV").click()]);
+    const [download] = await Promise.all([page.waitForEvent("download"), link("Export audit log").click()]);
     const lines = readFileSync(await download.path(), "utf8").trim().split("\n");
     expect(lines.length === 2 && lines[1].includes("setup link used"), lines.join("\n"));
     await link("Failed").click();

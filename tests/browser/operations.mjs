@@ -1,6 +1,6 @@
 // An administrator's first day and first incident, without a shell: names the cluster, sets up backups to S3 and a
-// webhook, upgrades, connects an application, resolves a quota warning, finds a busy client, and loses two of three
-// members.
+// webhook, upgrades, connects an application, and resolves a quota warning. Then follows the screen through four
+// incidents: a deleted prefix, a latency spike, a full store, and the loss of two of three members.
 //
 //   node tests/browser/operations.mjs path/to/kvorum target/browser
 //
@@ -8,7 +8,7 @@
 // curl, etcdctl and minio.
 
 import { EventEmitter, once } from "node:events";
-import { mkdirSync, readFileSync } from "node:fs";
+import { mkdirSync, readFileSync, renameSync } from "node:fs";
 import { createServer } from "node:http";
 import { join, resolve } from "node:path";
 import { json } from "node:stream/consumers";
@@ -53,6 +53,7 @@ const reports = (name, event) => (sent) => sent.checks.some((check) => check.nam
 const dialog = page.getByRole("dialog");
 const field = (name) => page.getByLabel(name, { exact: true });
 const button = (name, scope = page) => scope.getByRole("button", { name, exact: true });
+const follow = (name, scope = page) => scope.getByRole("link", { name, exact: true }).first().click();
 const attention = page.getByRole("region", { name: "Needs attention" });
 
 function step(name, screenshot, body) {
@@ -75,6 +76,23 @@ async function submit(label) {
   await dialog.waitFor({ state: "hidden" });
 }
 
+/** Drags across a chart, between two fractions of its width. */
+async function zoom(chart, from, to) {
+  await chart.scrollIntoViewIfNeeded();
+  const { x, y, width, height } = await chart.boundingBox();
+  await page.mouse.move(x + width * from, y + height / 2);
+  await page.mouse.down();
+  await page.mouse.move(x + width * to, y + height / 2, { steps: 4 });
+  await page.mouse.up();
+}
+
+/** Follows the open "Add member" guide. */
+async function addMember(name) {
+  await button("Generate join command").click();
+  await cluster.join(name, await page.getByText(/^kvorum join kv1/).innerText());
+  await cluster.start(name);
+}
+
 async function signIn() {
   await field("User").fill("root");
   await field("Password").fill(PASSWORD);
@@ -85,14 +103,14 @@ await step("lists the next steps of an empty cluster", "first", async () => {
   await page.goto(link);
   await field("New password").fill(PASSWORD);
   await field("Confirm password").fill(PASSWORD);
+  await page.getByLabel("Cluster name").fill("harbor");
   await button("Save and sign in").click();
   await page.getByRole("heading", { name: "Next steps" }).waitFor();
 });
 
-await step("names the cluster and sets its quota", "settings", async () => {
+await step("sets the quota", "settings", async () => {
   await open("Settings", "/settings");
   await button("Edit settings").click();
-  await field("Cluster name").fill("harbor");
   await dialog.getByLabel(/quota/i).fill(`${QUOTA_MIB}MiB`);
   await submit("Save");
   await page.getByRole("banner").getByText("harbor").waitFor();
@@ -101,9 +119,7 @@ await step("names the cluster and sets its quota", "settings", async () => {
 await step("adds two members", "members", async () => {
   for (const name of ["b", "c"]) {
     await open("Members", "/members?add=1");
-    await button("Generate join command").click();
-    await cluster.join(name, await page.getByText(/^kvorum join kv1/).innerText());
-    await cluster.start(name);
+    await addMember(name);
   }
   await open("Members", "/members");
   await page.getByText("3 of 3 voters online; one failure is tolerated.").waitFor();
@@ -138,6 +154,8 @@ await step("upgrades all members, including the one that serves the page", "upgr
   expect(await button("Start upgrade").isDisabled(), "there is nothing to upgrade");
 
   cluster.install(binary);
+  await follow("Overview");
+  await follow("Upgrade", attention);
   await members("Restart pending").nth(2).waitFor();
   await button("Start upgrade").click();
   await browser.expectingErrors(async () => {
@@ -165,7 +183,7 @@ await step("tests and saves a webhook", "webhook", async () => {
 /** Runs a shell command with the downloaded credentials, in the environment that the etcdctl snippet sets up. */
 let asApplication;
 await step("connects an application whose snippet works", "connect", async () => {
-  await open("Connect an application", "/connect");
+  await open("Applications", "/applications");
   await button("New application").click();
   await field("Name").fill("billing");
   await field("Key prefix").fill("/billing/");
@@ -185,6 +203,28 @@ await step("connects an application whose snippet works", "connect", async () =>
   asApplication = (command, input) => shell([...exports, command].join("\n"), input);
   const denied = await asApplication("etcdctl put /other x").catch((error) => error.message);
   expect(denied.includes("permission denied"), denied);
+});
+
+// This comes first, because the backups are still small and quick to open.
+await step("undeletes an application's prefix after a compaction", "undeleted", async () => {
+  const puts = Array.from({ length: 120 }, (_, number) => `put /billing/customers/${number} name-${number}\n`);
+  await asApplication("etcdctl txn", `\n${puts.join("")}\n\n`);
+  await asApplication("etcdctl del --prefix /billing/customers/");
+  await open("Storage", "/storage");
+  await button("Compact history").click();
+  await field("Revisions to keep").fill("0");
+  await button("Preview").click();
+  await submit("Compact");
+
+  await follow("Events");
+  await follow("Undelete", page.getByRole("row", { name: /keys deleted 120 keys .* billing/ }));
+  await page.getByRole("heading", { name: /from the backups$/ }).waitFor();
+  await button("Restore prefix").click();
+  await button("Restore 120 keys").click();
+  await button("Done").click();
+  expect((await asApplication("etcdctl get /billing/customers/7")).includes("name-7"), "the key is missing");
+  await follow("Events");
+  await page.getByRole("row", { name: /keys restored from backup/ }).first().waitFor();
 });
 
 await step("notifies within a minute at 85 % of the quota", "quota", async () => {
@@ -207,11 +247,39 @@ await step("resolves the warning with the offered button", "resolved", async () 
   return `${Date.now() - fixed} ms`;
 });
 
-await step("finds the client that causes a load spike", "clients", async () => {
+await step("explains a latency spike, from the chart to the client", "clients", async () => {
   await asApplication("for i in $(seq 8); do etcdctl get --prefix /billing/invoices/ --limit=3 >/dev/null; done");
-  await open("Clients", "/clients");
+  await open("Overview", "/");
+  await zoom(page.getByRole("img", { name: /^Read latency/ }), 0.7, 1);
+  await follow("Events, clients and logs");
+  await page.getByRole("row", { name: /setting changed.*quota/ }).first().waitFor();
+  await page.getByRole("region", { name: "Log" }).waitFor();
   const busiest = page.getByRole("region", { name: "Top clients" }).locator("tbody tr").first();
   await busiest.filter({ hasText: /^billing.*MiB.*Range \/billing\/invoices\// }).waitFor();
+});
+
+await step("finds what fills the store", "full", async () => {
+  const megabyte = join(cluster.dir, "megabyte");
+  await asApplication(`cat >${megabyte}; i=0; while etcdctl put /billing/uploads/$i <${megabyte}; do i=$((i + 1)); done`, "x".repeat(1_200_000));
+  await follow("Overview");
+  await follow("View storage", attention);
+  await page.getByRole("table", { name: "Largest keys" }).getByRole("row", { name: /uploads.*1\.1\d* MiB/ }).first().waitFor();
+  await page.getByRole("row", { name: /^Delete keys/ }).waitFor();
+  return audit(page);
+});
+
+await step("deletes it, without the promise of an undo", "freed", async () => {
+  await page.getByRole("link", { name: /^Manage/ }).first().click();
+  await button("Delete all").click();
+  await dialog.getByText("the history may be compacted within seconds").waitFor();
+  await field("Confirmation").fill("/billing/uploads/");
+  await submit("Delete");
+  await page.getByLabel("Health").getByText("Healthy").waitFor();
+
+  // All keys share this prefix.
+  await follow("Overview");
+  await follow("Keys");
+  await page.waitForURL(/prefix=\/billing\//);
 });
 
 await check("no browser errors", async () => {
@@ -228,19 +296,14 @@ await browser.expectingErrors(async () => {
     await Promise.all(["a", "b"].map((name) => cluster.stop(name, "SIGKILL")));
     await page.getByRole("link", { name: "Open c" }).click();
     await signIn();
-    await page.getByRole("heading", { level: 1, name: "Clients" }).waitFor();
+    await page.getByRole("heading", { level: 1, name: "Keys" }).waitFor();
     base = new URL(page.url()).origin;
   });
 
   await step("zooms into the last minute of a dead member", "zoomed", async () => {
     await open("Metrics", `/metrics?from=${killed_s - 60}&to=${killed_s}`);
     const memory = page.getByRole("img", { name: /^Memory.* a: .*max .*MiB/ });
-    await memory.scrollIntoViewIfNeeded();
-    const { x, y, width, height } = await memory.boundingBox();
-    await page.mouse.move(x + width * 0.4, y + height / 2);
-    await page.mouse.down();
-    await page.mouse.move(x + width * 0.95, y + height / 2, { steps: 4 });
-    await page.mouse.up();
+    await zoom(memory, 0.4, 0.95);
     await page.waitForURL((url) => Number(url.searchParams.get("from")) > killed_s - 45);
     await memory.waitFor();
   });
@@ -252,9 +315,34 @@ await browser.expectingErrors(async () => {
     await page.getByRole("group", { name: "Options" }).getByRole("button", { name: /^Recover/ }).click();
     await page.getByText(/recover --force-single/).waitFor();
 
-    const sent = notifications.slice(before);
+    // Notifications about the full store may still arrive.
+    const sent = notifications.slice(before).filter((sent) => sent.checks.some(({ name }) => !["alarm", "quota"].includes(name)));
     expect(sent.length === 1, JSON.stringify(sent));
     return audit(page);
+  });
+
+  await step("warns after a forced recovery", "recovered", async () => {
+    const command = await page.getByText(/recover --force-single/).innerText();
+    await cluster.stop("c");
+    await run("sh", ["-ec", `PATH="$0:$PATH"; ${command}`, cluster.dir]);
+    await cluster.start("c");
+
+    await open("Overview", "/");
+    await attention.getByText("1 of its former 3 voters").waitFor();
+    await page.locator(".changes").getByText("forced recovery").waitFor();
+  });
+
+  await step("grows back to three members", "regrown", async () => {
+    for (const name of ["a", "b"]) {
+      renameSync(join(cluster.dir, name), join(cluster.dir, `${name}.old`));
+      await follow("Add member", attention);
+      await addMember(name);
+      await follow("Overview");
+    }
+    await page.getByText(/^3 of 3 voters online/).waitFor();
+
+    await follow("Events");
+    for (const name of [/cluster recovered/, /recovery finished/]) await page.getByRole("row", { name }).waitFor();
   });
 });
 

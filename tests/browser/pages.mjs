@@ -25,23 +25,26 @@ const PAGES = {
   Watches: "/watches",
   "Leases and locks": "/leases",
   Metrics: "/metrics",
+  "Commit latency": "/metrics/latency",
   Clients: "/clients",
-  Latency: "/latency",
-  Disk: "/disk",
-  Logs: "/logs",
-  Notifications: "/notifications",
+  Events: "/events",
+  Storage: "/storage",
+  "Disk metrics": "/storage/disks",
   Members: "/members",
-  Backups: "/backups",
-  Maintenance: "/maintenance",
-  Settings: "/settings",
-  Users: "/users",
-  Security: "/security",
-  "Audit log": "/audit",
-  About: "/about",
+  Undelete: "/keys/undelete",
+  Account: "/account",
 };
-/** Pages without a navigation entry. All require the root role. */
-const UNLISTED = { "Connect an application": "/connect", Recovery: "/recovery", Upgrade: "/upgrade" };
-const ROOT_ONLY = ["Logs", "Notifications", "Backups", "Maintenance", "Settings", "Users", "Audit log"];
+const ROOT_PAGES = {
+  Logs: "/logs",
+  Upgrade: "/upgrade",
+  Recovery: "/recovery",
+  Backups: "/backups",
+  Applications: "/applications",
+  Users: "/users",
+  Certificates: "/certificates",
+  Settings: "/settings",
+  Notifications: "/notifications",
+};
 
 const browser = await Browser.launch(base);
 const { page } = browser;
@@ -66,7 +69,7 @@ await check("creates root from the setup link", async () => {
   await heading("Overview").waitFor();
 });
 
-for (const [name, path] of Object.entries({ ...PAGES, ...UNLISTED })) {
+for (const [name, path] of Object.entries({ ...PAGES, ...ROOT_PAGES })) {
   await check(`${name} is accessible in both themes and fits a phone`, async () => {
     await page.goto(base + path);
     await heading(name).waitFor();
@@ -136,7 +139,7 @@ await check("reaches every page by keyboard", async () => {
     if (!letter) continue;
     await page.keyboard.press("g");
     await page.keyboard.press(letter);
-    await heading(name).waitFor();
+    await heading(name === "Access" ? "Applications" : name).waitFor();
   }
   await page.keyboard.press("Control+k");
   await page.keyboard.type("memb");
@@ -204,7 +207,7 @@ await check("leaks no DOM nodes over 20 navigations", async () => {
   };
   const round = async (times) => {
     for (let visit = 0; visit < times; visit++) {
-      for (const [letter, name] of [["k", "Keys"], ["a", "About"]]) {
+      for (const [letter, name] of [["k", "Keys"], ["m", "Members"]]) {
         await page.keyboard.press("g");
         await page.keyboard.press(letter);
         await heading(name).waitFor();
@@ -239,14 +242,18 @@ await check("restricts a user with one prefix", async () => {
   await button("Sign in").click();
   await button("Sign out").waitFor();
   for (const [name, path] of Object.entries(PAGES)) {
-    const isListed = await page.getByRole("navigation", { name: "Pages" }).getByRole("link", { name, exact: true }).count();
-    expect(ROOT_ONLY.includes(name) !== isListed > 0, `${name} is ${isListed ? "" : "not "}in the navigation`);
     await page.goto(base + path);
-    await heading(isListed ? name : "Access denied").waitFor();
+    await heading(name).waitFor();
+    const links = await page.locator("nav a").evaluateAll((links) => links.map((link) => link.pathname));
+    expect(!Object.values(ROOT_PAGES).some((path) => links.includes(path)), `${name} links to ${links}`);
     await settled();
     await audit(page);
     await page.screenshot({ path: join(out, `bob-${name.toLowerCase()}.png`), fullPage: true });
   }
+  await page.goto(base + ROOT_PAGES.Users);
+  await heading("Access denied").waitFor();
+  await page.goto(`${base}/leases?view=locks`);
+  await page.getByText("Leases and locks on keys that you may not read are hidden.").waitFor();
   // Redirects to the only readable prefix.
   await page.goto(`${base}/keys`);
   await page.getByRole("link", { name: "checkout", exact: true }).waitFor();

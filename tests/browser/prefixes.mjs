@@ -24,7 +24,7 @@ export async function checkPrefixes(browser, base, capture) {
     await rows.first().getByRole("link", { name, exact: true }).waitFor();
   };
   const exported = async () => {
-    const [download] = await Promise.all([page.waitForEvent("download"), link("Export").click()]);
+    const [download] = await Promise.all([page.waitForEvent("download"), link("Export JSON Lines").click()]);
     return (await readFile(await download.path(), "utf8")).trim();
   };
 
@@ -90,12 +90,27 @@ export async function checkPrefixes(browser, base, capture) {
     await confirm.click();
     await panel.getByText("1,200 deleted.").waitFor();
     await panel.getByText("No keys.", { exact: true }).waitFor();
-    await button("Undo deletion").click();
+    await link("Undelete").click();
+    await page.getByRole("row", { name: /many\/ root Undelete from the history/ }).getByRole("link").click();
+    await button("Restore prefix").click();
     await dialog.getByRole("button", { name: "Restore", exact: true }).click();
-    await panel.getByText("1,200 written.").waitFor();
+    await page.getByText("1,200 written.").waitFor();
+    await capture("undelete");
+    await page.goto(`${base}/keys?prefix=${PREFIX}&whole=1`);
     await panel.getByText("1,200 keys at revision").waitFor();
     expect((await exported()) === file, "the restored keys have different values");
     return auditResult;
+  });
+
+  await check("replaces a value with a large file", async () => {
+    await page.goto(`${base}/keys?prefix=${PREFIX}&key=${key(0)}`);
+    const buffer = Buffer.alloc(1_400_000, "\x01large");
+    const [chooser] = await Promise.all([page.waitForEvent("filechooser"), button("Upload").click()]);
+    await chooser.setFiles({ name: "large.bin", mimeType: "application/octet-stream", buffer });
+    await button("Replace").click();
+    await page.getByRole("dialog").waitFor({ state: "hidden" });
+    const stored = await page.request.get(`${base}/admin/v1/key/value?key=${key(0)}`);
+    expect(buffer.equals(await stored.body()), "the value differs from the file");
   });
 
   await page.goto(base);

@@ -68,8 +68,8 @@ await check("navigates by keyboard", async () => {
   await page.keyboard.press("Escape");
   await page.getByRole("dialog").waitFor({ state: "hidden" });
   await page.keyboard.press("g");
-  await page.keyboard.press("a");
-  await heading("About").waitFor();
+  await page.keyboard.press("e");
+  await heading("Events").waitFor();
   await page.keyboard.press("g");
   await page.keyboard.press("o");
   await heading("Overview").waitFor();
@@ -94,6 +94,8 @@ await check("opens and closes a key by keyboard", async () => {
   }
   const rows = page.locator(".listing tbody tr:not(.folder) .row");
   const row = wantedKey ? page.locator(`.listing .row[title="${wantedKey}"]`) : rows.first();
+  await rows.first().press("ArrowDown");
+  expect(await hasFocus(rows.nth(1)), "the arrow key does not move to the next row");
   await row.press("Enter");
   await page.waitForURL(/key(64)?=/);
   await page.locator(".panel .strip").waitFor();
@@ -155,7 +157,7 @@ for (const theme of ["light", "dark"]) {
     ["overview", base],
     ["keys", keysUrl],
     ["folders", `${base}/keys`],
-    ["about", `${base}/about`],
+    ["storage", `${base}/storage`],
   ]) {
     await check(`${name}, ${theme}: accessible`, async () => {
       await page.goto(url);
@@ -204,7 +206,7 @@ await check("manual is searchable by keyboard", async () => {
 await check("fits a narrow window", async () => {
   await page.setViewportSize({ width: 400, height: 800 });
   const manual = ["", "/settings", "/performance"].map((name) => `${base}/manual${name}`);
-  for (const url of [base, keysUrl, `${base}/keys`, `${base}/about`, ...manual]) {
+  for (const url of [base, keysUrl, `${base}/keys`, `${base}/storage`, ...manual]) {
     await page.goto(url);
     await page.locator("h1").waitFor();
     const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);

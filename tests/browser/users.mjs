@@ -21,7 +21,8 @@ export async function checkUsers(browser, base, capture) {
     await page.goto(base);
     await heading("Overview").waitFor();
     await page.keyboard.press("g");
-    await page.keyboard.press("u");
+    await page.keyboard.press("a");
+    await link("Users").click();
     await link("Roles").click();
     await button("Add role").click();
     await field("Role name").fill("tour");

@@ -153,21 +153,22 @@ await step("reports an exceeded quota on every page", "7-full", async () => {
   expect(rejection.includes("database space exceeded"), rejection || "everything was written");
   await page.getByLabel("Health").getByText("Out of space").waitFor();
   await open("Overview", "/");
-  await anchor("View recommended actions").click();
-  await heading("Maintenance").waitFor();
-  await page.getByRole("row", { name: /^Compact old versions yes/ }).waitFor();
+  await anchor("View storage").first().click();
+  await heading("Storage").waitFor();
+  await page.getByRole("row", { name: /^Compact old versions Resolves it/ }).waitFor();
 });
 
 await step("clears the alarm and accepts writes again", "8-compacted", async () => {
-  await button("Compact and clear alarm: keep latest values only").click();
+  await page.getByRole("button", { name: /^Compact: / }).click();
   await dialog.getByRole("button", { name: "Compact", exact: true }).click();
-  await page.getByText("No active alarms.").waitFor();
+  await page.getByRole("heading", { name: "Alarms" }).waitFor({ state: "detached" });
   await page.getByLabel("Health").getByText("Healthy").waitFor();
   await reports.put(KEY, "limit: 30\n");
 });
 
 await step("etcdutl accepts a downloaded snapshot", "9-snapshot", async () => {
-  await anchor("Snapshots").click();
+  await anchor("Backups").click();
+  await anchor("Snapshot file").click();
   const [download] = await Promise.all([page.waitForEvent("download"), anchor("Download snapshot").click()]);
   const file = join(out, "walk.db");
   await download.saveAs(file);

@@ -18,11 +18,11 @@ use std::time::Duration;
 
 use gloo_net::http::{Request, Response};
 use kvorum_admin_api::{
-    AuditPage, ByteString, CaResponse, ChangePasswordRequest, CreateJoinTokenRequest,
-    CreateJoinTokenResponse, DeleteKeyRequest, Empty, ErrorBody, ErrorCode, KeyChangeResponse,
-    KeyDetail, KeyHistory, KeyListing, LoginRequest, Overview, OverviewEvent, PutKeyRequest,
-    RevocationTarget, RevokeJoinTokenRequest, RevokeRequest, RotateCaRequest, Secret, SessionState,
-    SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest, base64,
+    ByteString, CaResponse, ChangePasswordRequest, CreateJoinTokenRequest, CreateJoinTokenResponse,
+    DeleteKeyRequest, Empty, ErrorBody, ErrorCode, KeyChangeResponse, KeyDetail, KeyHistory,
+    KeyListing, LoginRequest, Overview, OverviewEvent, PutKeyRequest, RevocationTarget,
+    RevokeJoinTokenRequest, RevokeRequest, RotateCaRequest, Secret, SessionState,
+    SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest, base64, events::EventList,
 };
 use leptos::prelude::*;
 use serde::Serialize;
@@ -82,10 +82,11 @@ impl ApiError {
         }
     }
 
-    fn unreachable(cause: &gloo_net::Error) -> Self {
+    /// Browsers do not reveal why a request failed, so their error is of no use to a person.
+    fn unreachable() -> Self {
         Self {
             code: None,
-            message: format!("Failed to connect to the member ({cause})."),
+            message: "The member is not responding. Check that it is running and that your network is connected.".to_owned(),
             request_id: None,
         }
     }
@@ -246,9 +247,9 @@ async fn end_session(url: &str, body: &impl Serialize) -> Result<SessionState, A
     response
 }
 
-/// Returns a page of the audit log. `query` holds the filter and the position.
-pub(crate) async fn audit(query: String) -> Result<AuditPage, ApiError> {
-    get(&format!("/admin/v1/audit?{query}")).await
+/// Returns the events that match the filters in `query`.
+pub(crate) async fn events(query: String) -> Result<EventList, ApiError> {
+    get(&format!("/admin/v1/events?{query}")).await
 }
 
 thread_local! {
@@ -305,7 +306,7 @@ fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, ApiError> {
 
 /// Sends a request and returns the response body. Not generic, so that the bundle contains only one copy.
 async fn send(request: Result<Request, gloo_net::Error>) -> Result<String, ApiError> {
-    let unreachable = |cause| ApiError::unreachable(&cause);
+    let unreachable = |_| ApiError::unreachable();
     let response = request.map_err(unreachable)?.send().await;
     read_body(response.map_err(unreachable)?).await
 }
@@ -314,7 +315,7 @@ async fn send(request: Result<Request, gloo_net::Error>) -> Result<String, ApiEr
 async fn read_body(response: Response) -> Result<String, ApiError> {
     let text = response.text().await;
     if response.ok() {
-        return text.map_err(|cause| ApiError::unreachable(&cause));
+        return text.map_err(|_| ApiError::unreachable());
     }
 
     let body: Option<ErrorBody> = text.ok().and_then(|text| serde_json::from_str(&text).ok());

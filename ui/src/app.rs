@@ -12,13 +12,13 @@ use crate::auth::{AuthContext, use_auth};
 use crate::live::LiveState;
 use crate::live_context::{LiveContext, use_live};
 use crate::pages::{
-    AboutPage, AuditPage, BackupsPage, ClientsPage, ConnectPage, DiskPage, KeysPage, LatencyPage,
-    LeasesPage, LoginPage, LogsPage, MaintenancePage, MembersPage, MetricsPage, NotFoundPage,
-    NotificationsPage, OverviewPage, RecoveryPage, SecurityPage, SettingsPage, SetupPage,
-    UpgradePage, UsersPage, WatchesPage,
+    AccountPage, ApplicationsPage, BackupsPage, CertificatesPage, ClientsPage, DiskPage,
+    EventsPage, KeysPage, LatencyPage, LeasesPage, LoginPage, LogsPage, MembersPage, MetricsPage,
+    NotFoundPage, NotificationsPage, OverviewPage, RecoveryPage, SettingsPage, SetupPage,
+    SnapshotPage, StoragePage, UndeletePage, UpgradePage, UsersPage, WatchesPage,
 };
 use crate::settings::Settings;
-use crate::shell::{CommandPalette, Nav, OtherConsoles, ShortcutDialog, TopBar};
+use crate::shell::{CommandPalette, Nav, OtherConsoles, PageTabs, ShortcutDialog, TopBar};
 use crate::shortcuts::{self, EscapeTarget};
 use crate::{api, page_list};
 
@@ -110,6 +110,7 @@ fn Shell() -> impl IntoView {
             <Nav/>
             <TopBar help palette/>
             <main id="main" tabindex="-1">
+                <PageTabs/>
                 <OtherConsoles/>
                 {page}
             </main>
@@ -135,25 +136,27 @@ fn page(path: &str) -> AnyView {
     match path.trim_end_matches('/') {
         "" => view! { <OverviewPage/> }.into_any(),
         "/keys" => view! { <KeysPage/> }.into_any(),
+        "/keys/undelete" => view! { <UndeletePage/> }.into_any(),
         "/watches" => view! { <WatchesPage/> }.into_any(),
         "/leases" => view! { <LeasesPage/> }.into_any(),
         "/members" => view! { <MembersPage/> }.into_any(),
-        "/latency" => view! { <LatencyPage/> }.into_any(),
-        "/disk" => view! { <DiskPage/> }.into_any(),
+        "/metrics/latency" => view! { <LatencyPage/> }.into_any(),
+        "/storage/disks" => view! { <DiskPage/> }.into_any(),
         "/users" => view! { <UsersPage/> }.into_any(),
-        "/maintenance" => view! { <MaintenancePage/> }.into_any(),
-        "/security" => view! { <SecurityPage/> }.into_any(),
+        "/storage" => view! { <StoragePage/> }.into_any(),
+        "/certificates" => view! { <CertificatesPage/> }.into_any(),
         "/settings" => view! { <SettingsPage/> }.into_any(),
-        "/audit" => view! { <AuditPage/> }.into_any(),
+        "/events" => view! { <EventsPage/> }.into_any(),
         "/backups" => view! { <BackupsPage/> }.into_any(),
+        "/backups/snapshots" => view! { <SnapshotPage/> }.into_any(),
         "/clients" => view! { <ClientsPage/> }.into_any(),
-        "/connect" => view! { <ConnectPage/> }.into_any(),
+        "/applications" => view! { <ApplicationsPage/> }.into_any(),
         "/logs" => view! { <LogsPage/> }.into_any(),
         "/metrics" => view! { <MetricsPage/> }.into_any(),
         "/notifications" => view! { <NotificationsPage/> }.into_any(),
         "/recovery" => view! { <RecoveryPage/> }.into_any(),
         "/upgrade" => view! { <UpgradePage/> }.into_any(),
-        "/about" => view! { <AboutPage/> }.into_any(),
+        "/account" => view! { <AccountPage/> }.into_any(),
         _ => view! { <NotFoundPage/> }.into_any(),
     }
 }

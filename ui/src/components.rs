@@ -21,7 +21,7 @@ mod timestamp;
 mod usage_bar;
 
 pub(crate) use breadcrumbs::Breadcrumbs;
-pub(crate) use charts::{Chart, HeatmapChart, HistoryCharts, MemberTabs, SpanTabs};
+pub(crate) use charts::{Chart, HeatmapChart, HistoryCharts, MemberTabs, RangeNotice, SpanTabs};
 pub(crate) use code_block::{CodeBlock, with_code};
 pub(crate) use copy_button::CopyButton;
 pub(crate) use dialogs::{

@@ -27,6 +27,8 @@ mod shell;
 mod shortcuts;
 mod tab_storage;
 mod text;
+mod time_zone;
+mod undelete_url;
 
 fn main() {
     console_error_panic_hook::set_once();

@@ -1,143 +1,91 @@
-//! List of pages, which drives the navigation, window titles, keyboard shortcuts and the pages in the command palette.
+//! List of pages, which drives the menu, its tabs, window titles, keyboard shortcuts and the command palette.
 
-use Section::{Access, Cluster, Data, Footer, Monitoring, Top, Unlisted};
+use Place::{Menu, Tab, Unlisted};
 
 use crate::components::IconName;
 
-/// Where a page appears in the navigation.
+/// Where a page appears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Section {
-    Top,
-    Data,
-    Monitoring,
-    Cluster,
-    Access,
-    Footer,
+pub(crate) enum Place {
+    /// Entry of the menu, with its label, its icon and the letter after `g` that opens it.
+    Menu(&'static str, IconName, &'static str),
+    /// Tab of the preceding menu entry.
+    Tab,
     /// Reached through links and the command palette only.
     Unlisted,
 }
 
-/// Sections of the navigation, with their headings.
-pub(crate) const SECTIONS: [(Section, &str); 5] = [
-    (Top, ""),
-    (Data, "Data"),
-    (Monitoring, "Monitoring"),
-    (Cluster, "Cluster"),
-    (Access, "Access"),
-];
-
-/// Navigation entry for a page.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PageInfo {
-    pub(crate) section: Section,
     pub(crate) path: &'static str,
     pub(crate) name: &'static str,
-    pub(crate) icon: IconName,
-    /// Letter after `g` that opens the page.
-    pub(crate) key: &'static str,
-    /// Whether the page requires the root role.
+    pub(crate) place: Place,
     pub(crate) requires_root: bool,
-    /// Whether the page describes only the member that serves it, rather than the cluster.
-    pub(crate) is_member_local: bool,
 }
 
-const fn page(
-    section: Section,
-    path: &'static str,
-    name: &'static str,
-    icon: IconName,
-    key: &'static str,
-) -> PageInfo {
+const fn page(path: &'static str, name: &'static str, place: Place) -> PageInfo {
     PageInfo {
-        section,
         path,
         name,
-        icon,
-        key,
+        place,
         requires_root: false,
-        is_member_local: false,
     }
 }
 
-const fn requires_root(page: PageInfo) -> PageInfo {
+const fn root(path: &'static str, name: &'static str, place: Place) -> PageInfo {
     PageInfo {
         requires_root: true,
-        ..page
+        ..page(path, name, place)
     }
 }
 
 /// All pages, in navigation order.
-pub(crate) const PAGES: [PageInfo; 21] = [
-    page(Top, "/", "Overview", IconName::Gauge, "o"),
-    page(Data, "/keys", "Keys", IconName::Key, "k"),
-    page(Data, "/watches", "Watches", IconName::Eye, "w"),
-    page(
-        Data,
-        "/leases",
-        "Leases and locks",
-        IconName::Hourglass,
-        "e",
-    ),
-    page(Monitoring, "/metrics", "Metrics", IconName::Chart, "r"),
-    page(Monitoring, "/clients", "Clients", IconName::Clients, "c"),
-    page(Monitoring, "/latency", "Latency", IconName::Pulse, "l"),
-    page(Monitoring, "/disk", "Disk", IconName::Disk, "d"),
-    requires_root(page(Monitoring, "/logs", "Logs", IconName::Lines, "j")),
-    requires_root(page(
-        Monitoring,
-        "/notifications",
-        "Notifications",
-        IconName::Bell,
-        "f",
-    )),
-    page(Cluster, "/members", "Members", IconName::Members, "m"),
-    requires_root(page(Cluster, "/backups", "Backups", IconName::Archive, "b")),
-    requires_root(page(
-        Cluster,
-        "/maintenance",
-        "Maintenance",
-        IconName::Wrench,
-        "n",
-    )),
-    requires_root(page(
-        Cluster,
-        "/settings",
-        "Settings",
-        IconName::Sliders,
-        "t",
-    )),
-    requires_root(page(Access, "/users", "Users", IconName::Person, "u")),
-    page(Access, "/security", "Security", IconName::Shield, "s"),
-    requires_root(page(
-        Access,
-        "/audit",
-        "Audit log",
-        IconName::Clipboard,
-        "i",
-    )),
-    requires_root(page(
-        Unlisted,
-        "/connect",
-        "Connect an application",
-        IconName::Plug,
-        "p",
-    )),
-    requires_root(page(
-        Unlisted,
-        "/recovery",
-        "Recovery",
-        IconName::Lifebuoy,
-        "v",
-    )),
-    requires_root(page(Unlisted, "/upgrade", "Upgrade", IconName::Wrench, "y")),
-    PageInfo {
-        is_member_local: true,
-        ..page(Footer, "/about", "About", IconName::About, "a")
-    },
+#[rustfmt::skip]
+pub(crate) static PAGES: &[PageInfo] = &[
+    page("/", "Overview", Menu("Overview", IconName::Gauge, "o")),
+    page("/keys", "Keys", Menu("Keys", IconName::Key, "k")),
+    page("/keys/undelete", "Undelete", Tab),
+    page("/watches", "Watches", Menu("Watches", IconName::Eye, "w")),
+    page("/leases", "Leases and locks", Menu("Leases and locks", IconName::Hourglass, "l")),
+    page("/metrics", "Metrics", Menu("Metrics", IconName::Chart, "r")),
+    page("/metrics/latency", "Commit latency", Tab),
+    page("/clients", "Clients", Tab),
+    page("/events", "Events", Menu("Events", IconName::Pulse, "e")),
+    root("/logs", "Logs", Tab),
+    page("/storage", "Storage", Menu("Storage", IconName::Disk, "s")),
+    page("/storage/disks", "Disk metrics", Tab),
+    page("/members", "Members", Menu("Members", IconName::Members, "m")),
+    root("/upgrade", "Upgrade", Tab),
+    root("/recovery", "Recovery", Tab),
+    root("/backups", "Backups", Menu("Backups", IconName::Archive, "b")),
+    root("/backups/snapshots", "Snapshot file", Tab),
+    root("/applications", "Applications", Menu("Access", IconName::Shield, "a")),
+    root("/users", "Users", Tab),
+    root("/certificates", "Certificates", Tab),
+    root("/settings", "Settings", Menu("Settings", IconName::Sliders, "t")),
+    root("/notifications", "Notifications", Tab),
+    page("/account", "Account", Unlisted),
 ];
 
 pub(crate) fn find(path: &str) -> Option<&'static PageInfo> {
     PAGES.iter().find(|page| page.path == path)
+}
+
+/// Returns the pages that share a menu entry with `path`, that entry first.
+pub(crate) fn group(path: &str) -> &'static [PageInfo] {
+    let mut groups = PAGES.chunk_by(|_, next| next.place == Tab);
+    groups
+        .find(|group| group.iter().any(|page| page.path == path))
+        .unwrap_or_default()
+}
+
+/// Returns each menu entry's page, label, icon and shortcut letter.
+pub(crate) fn menu()
+-> impl Iterator<Item = (&'static PageInfo, &'static str, IconName, &'static str)> {
+    PAGES.iter().filter_map(|page| match page.place {
+        Menu(label, icon, key) => Some((page, label, icon, key)),
+        Tab | Unlisted => None,
+    })
 }
 
 #[cfg(test)]
@@ -146,9 +94,9 @@ mod tests {
 
     #[test]
     fn shortcut_keys_are_unique() {
-        let mut keys: Vec<_> = PAGES.iter().map(|page| page.key).collect();
+        let mut keys: Vec<_> = menu().map(|(.., key)| key).collect();
         keys.sort_unstable();
         keys.dedup();
-        assert_eq!(keys.len(), PAGES.len());
+        assert_eq!(keys.len(), menu().count());
     }
 }

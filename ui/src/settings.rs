@@ -76,23 +76,9 @@ impl Settings {
                 },
             )
         });
+        crate::time_zone::follow(settings.is_utc);
         provide_context(settings);
     }
-
-    /// Returns the UTC offset of the selected time zone at the given time.
-    pub(crate) fn offset_ms(self, unix_ms: u64) -> i64 {
-        if self.is_utc.get() {
-            0
-        } else {
-            local_offset_ms(unix_ms)
-        }
-    }
-}
-
-/// Returns the browser's UTC offset at the given time.
-pub(crate) fn local_offset_ms(unix_ms: u64) -> i64 {
-    let date = js_sys::Date::new(&(unix_ms as f64).into());
-    -(date.get_timezone_offset() as i64) * 60_000
 }
 
 pub(crate) fn settings() -> Settings {

@@ -6,10 +6,10 @@ use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::{use_location, use_navigate};
 use wasm_bindgen::JsCast;
-use web_sys::{HtmlElement, HtmlInputElement, KeyboardEvent};
+use web_sys::{Element, HtmlElement, HtmlInputElement, KeyboardEvent};
 
 use crate::charts::chart_span::keep_span;
-use crate::page_list::PAGES;
+use crate::page_list;
 use crate::settings;
 
 /// Element ID of the search field that `/` focuses.
@@ -24,6 +24,8 @@ pub(crate) enum ShortcutAction {
     Search,
     Help,
     Dismiss,
+    NextRow,
+    PreviousRow,
 }
 
 /// State machine for two-key shortcuts.
@@ -37,14 +39,18 @@ impl Keyboard {
     /// Handles a key press outside of text fields.
     pub(crate) fn press(&mut self, key: &str) -> ShortcutAction {
         if std::mem::take(&mut self.awaiting_page_key) {
-            let page = PAGES.iter().find(|page| page.key == key);
-            return page.map_or(ShortcutAction::None, |page| ShortcutAction::Go(page.path));
+            let page = page_list::menu().find(|(.., letter)| *letter == key);
+            return page.map_or(ShortcutAction::None, |(page, ..)| {
+                ShortcutAction::Go(page.path)
+            });
         }
 
         self.awaiting_page_key = key == "g";
         match key {
             "/" => ShortcutAction::Search,
             "?" => ShortcutAction::Help,
+            "ArrowDown" => ShortcutAction::NextRow,
+            "ArrowUp" => ShortcutAction::PreviousRow,
             "Escape" => ShortcutAction::Dismiss,
             _ => ShortcutAction::None,
         }
@@ -84,7 +90,11 @@ pub(crate) fn listen(help: RwSignal<bool>, palette: RwSignal<bool>, dismiss: Esc
         };
 
         match action {
-            ShortcutAction::None => return,
+            ShortcutAction::NextRow
+                if focus_row(&event, Element::next_element_sibling).is_some() => {}
+            ShortcutAction::PreviousRow
+                if focus_row(&event, Element::previous_element_sibling).is_some() => {}
+            ShortcutAction::None | ShortcutAction::NextRow | ShortcutAction::PreviousRow => return,
             ShortcutAction::Go(to) => go(&search.with_untracked(|search| keep_span(to, search))),
             ShortcutAction::Help => help.set(true),
             ShortcutAction::Search if focus_search() => {}
@@ -134,6 +144,21 @@ fn leave_field(event: &KeyboardEvent) {
     {
         let _ = target.blur();
     }
+}
+
+/// Moves the focus to a neighboring row of a listing, or from the page itself to its first key.
+fn focus_row(event: &KeyboardEvent, neighbor: fn(&Element) -> Option<Element>) -> Option<()> {
+    let focused = target(event)?;
+    let row = match focused.closest(".listing tbody tr").ok()? {
+        Some(row) => neighbor(&row)?,
+        None if focused.matches("body, main, h1, nav a").ok()? => document()
+            .query_selector(".keys .listing tbody tr")
+            .ok()??,
+        None => return None,
+    };
+
+    let link: HtmlElement = row.query_selector("a").ok()??.dyn_into().ok()?;
+    link.focus().ok()
 }
 
 #[cfg(test)]

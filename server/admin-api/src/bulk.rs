@@ -96,7 +96,7 @@ pub struct BulkChange {
     pub keys: Vec<ByteString>,
 }
 
-/// Prefix deletion that can be undone, because the deleted keys have not been compacted yet.
+/// Large deletion that has not been undone. Undoing it needs its revision in the history or in the backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PrefixDeletion {

@@ -35,6 +35,10 @@ pub enum CheckName {
     MemberLag,
     /// The members run different versions.
     MixedVersions,
+    /// A new binary is installed, but the member still runs the old one.
+    RestartPending,
+    /// The cluster has fewer voters than before a forced recovery.
+    ForcedRecovery,
     /// A member has lost writes, or may have.
     DataLoss,
     /// A member has replaced its corrupt files.
@@ -71,7 +75,7 @@ pub enum CheckName {
 
 impl CheckName {
     /// All checks, in order.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 31] = [
         Self::Quorum,
         Self::NoLeader,
         Self::Alarm,
@@ -85,6 +89,8 @@ impl CheckName {
         Self::FrequentElections,
         Self::MemberLag,
         Self::MixedVersions,
+        Self::RestartPending,
+        Self::ForcedRecovery,
         Self::DataLoss,
         Self::MemberRebuilt,
         Self::MemberReplaced,
@@ -120,6 +126,8 @@ impl CheckName {
             Self::FrequentElections => "frequent-elections",
             Self::MemberLag => "member-lag",
             Self::MixedVersions => "mixed-versions",
+            Self::RestartPending => "restart-pending",
+            Self::ForcedRecovery => "forced-recovery",
             Self::DataLoss => "data-loss",
             Self::MemberRebuilt => "member-rebuilt",
             Self::MemberReplaced => "member-replaced",
@@ -157,6 +165,7 @@ impl CheckName {
                 | Self::FrequentElections
                 | Self::MemberLag
                 | Self::MixedVersions
+                | Self::ForcedRecovery
                 | Self::ClockOffset
         )
     }

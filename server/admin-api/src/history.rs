@@ -1,5 +1,6 @@
 //! Metrics history, leader changes, slow requests and disk usage.
 
+pub mod events;
 mod traffic;
 
 pub use traffic::{TrafficEntry, TrafficRates, TrafficReport};
@@ -293,6 +294,8 @@ pub enum LeaderChangeCause {
     Unknown,
     /// Initial election after the members started.
     Started,
+    /// First election after a forced recovery.
+    Recovered,
     /// The leader stopped responding.
     Unresponsive {
         /// Time since its last message, in milliseconds.
@@ -383,7 +386,19 @@ pub struct DiskReport {
     pub is_growth_unknown: bool,
 }
 
-/// Estimated storage used by the keys with a common prefix, including all retained versions.
+/// Storage used under a prefix, as it counts toward the quota.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct StorageUsage {
+    /// Size of all retained versions, in bytes. What `folders` lacks of it is in smaller folders.
+    pub bytes: u64,
+    /// The largest folders, largest first.
+    pub folders: Vec<PrefixUsage>,
+    /// The largest keys, largest first. Each has the key as its `prefix`, and 0 `keys` if it is deleted.
+    pub largest_keys: Vec<PrefixUsage>,
+}
+
+/// Storage used by the keys with a common prefix, including all retained versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PrefixUsage {
@@ -395,7 +410,7 @@ pub struct PrefixUsage {
     pub keys: u64,
     /// Number of retained versions, including the latest.
     pub versions: u64,
-    /// Estimated size, in bytes.
+    /// Size, in bytes.
     pub bytes: u64,
 }
 

@@ -60,8 +60,8 @@ pub use event::OverviewEvent;
 pub use history::{
     ClientOrigin, CommitStages, DiskReport, ErrorRate, HistoryPoint, HistoryResponse,
     LatencyQuantiles, LeaderChange, LeaderChangeCause, NetworkRates, PrefixUsage, RequestRates,
-    RoundTrip, STATUS_CODE_NAMES, SlowRequest, TrafficEntry, TrafficRates, TrafficReport,
-    UnreachableMember,
+    RoundTrip, STATUS_CODE_NAMES, SlowRequest, StorageUsage, TrafficEntry, TrafficRates,
+    TrafficReport, UnreachableMember, events,
 };
 pub use keys::mask::{KUBERNETES_PREFIX, KeyMask};
 pub use keys::{

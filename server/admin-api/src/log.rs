@@ -43,6 +43,10 @@ pub struct LogRequest {
     pub text: String,
     /// Returns only lines after this sequence number; 0 for all buffered lines.
     pub after: u64,
+    /// Returns only lines from this second on, in Unix time.
+    pub from: Option<u32>,
+    /// Returns only lines up to this second, in Unix time.
+    pub to: Option<u32>,
 }
 
 /// Latest lines of a member's log.

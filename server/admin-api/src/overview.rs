@@ -127,6 +127,8 @@ pub enum MemberRole {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MetricsSample {
+    /// True until the member has caught up after its start. The values of the store are outdated until then.
+    pub is_starting: bool,
     /// Time of the sample, in Unix milliseconds.
     pub unix_ms: u64,
     /// Size and revisions of the store.

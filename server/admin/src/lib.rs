@@ -9,6 +9,7 @@ pub mod audit;
 pub mod ca;
 mod context;
 mod error;
+pub mod events;
 pub mod health;
 pub mod lockout;
 pub mod members;

@@ -67,7 +67,7 @@ pub async fn lock_out(
                 "the lockout has not finished yet, and the host still has access. It continues while the cluster has a \
                  quorum: `kvorum status` shows when it is done",
             )),
-            None => Err(conflict("another lockout has replaced this one: check `kvorum audit`, and start again")),
+            None => Err(conflict("another lockout has replaced this one: check `kvorum events`, and start again")),
         }
     })
     .await

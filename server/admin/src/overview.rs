@@ -121,6 +121,7 @@ impl OverviewReader {
     }
     /// Returns the current status. Reads only local state, so it is cheap.
     pub(crate) fn overview(&self) -> Overview {
+        let is_starting = !self.handle.is_ready();
         let status = self.handle.status();
         let metrics = self.handle.inspector().latest_metrics();
         let members = self.handle.members();
@@ -150,6 +151,7 @@ impl OverviewReader {
             alarms: status.alarms.iter().map(alarm).collect(),
             checks: self.checks.borrow().clone(),
             now: MetricsSample {
+                is_starting,
                 unix_ms: unix_ms(),
                 store: StoreStatus {
                     revision: status.revision,

@@ -3,9 +3,10 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use kvorum_admin::health::forced_recovery;
 use kvorum_admin::{settings, status};
 use kvorum_admin_api::Overview;
-use kvorum_admin_api::health::DismissAdviceRequest;
+use kvorum_admin_api::health::{CheckName, DismissAdviceRequest};
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_member::MemberHandle;
 use kvorum_settings::DISMISSED_ADVICE;
@@ -27,11 +28,15 @@ pub(crate) async fn status(State(console): ConsoleStateExt) -> Response {
     json_response(&status::report(&console.admin).await)
 }
 
-/// Adds a check to the `dismissed-advice` setting, or removes it.
+/// Adds a check to the `dismissed-advice` setting, or removes it. A recovery is dismissed only this once.
 pub(crate) async fn dismiss(
     Acting(admin, actor): Acting,
     JsonBody(request): JsonBody<DismissAdviceRequest>,
 ) -> Result<Response, ApiError> {
+    if request.name == CheckName::ForcedRecovery && request.is_dismissed {
+        return respond_empty(forced_recovery::finish(&admin.member, Some(&actor)).await);
+    }
+
     let mut names = admin.member.settings().view().list(DISMISSED_ADVICE);
     names.retain(|name| name != request.name.as_str());
     if request.is_dismissed {

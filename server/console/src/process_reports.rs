@@ -53,6 +53,12 @@ pub(crate) struct LogQuery {
     /// `LogPage::last` from each member's previous response, as `ID:NUMBER,…`.
     #[param(pattern = "^(0*[0-9a-fA-F]{1,16}:[0-9]{1,18}(,0*[0-9a-fA-F]{1,16}:[0-9]{1,18})*)?$")]
     after: String,
+    /// First second, in Unix time.
+    #[param(maximum = 4_294_967_295_u32)]
+    from: Option<u32>,
+    /// Last second, in Unix time.
+    #[param(maximum = 4_294_967_295_u32)]
+    to: Option<u32>,
 }
 
 /// Returns the latest lines of each member's log.
@@ -71,6 +77,8 @@ pub(crate) async fn log(
     let member_query = |id: MemberId| {
         let request = LogRequest {
             level: query.level,
+            from: query.from,
+            to: query.to,
             component: query.component.clone(),
             text: query.text.clone(),
             after: after.get(&id).copied().unwrap_or_default(),

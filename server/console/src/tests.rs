@@ -469,7 +469,7 @@ async fn sets_security_headers() {
 #[tokio::test]
 async fn serves_page_for_client_side_routes() {
     let console = console().await;
-    for path in ["/", "/keys", "/keys/deep", "/about", "/index.html"] {
+    for path in ["/", "/keys", "/keys/deep", "/account", "/index.html"] {
         let response = fetch(&console, path, &[]).await;
         assert_eq!(response.status, StatusCode::OK, "{path}");
         assert_eq!(response.header("content-type"), "text/html; charset=utf-8");

@@ -53,6 +53,7 @@ pub use exit_reason::{ExitReason, can_rebuild_from_peers};
 pub use handle::{AuthHandle, CaHandle, ClusterHandle, MaintenanceHandle, MemberHandle};
 pub use inspect::console_changes;
 pub use inspect::console_query::ConsoleQuery;
+pub use inspect::deletions::Deletion;
 pub use inspect::inspector::Inspector;
 pub use inspect::key_search;
 pub use inspect::notices::{NoticeKind, Notices};

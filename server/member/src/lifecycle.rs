@@ -119,6 +119,7 @@ impl Member {
             recorder: Mutex::new(recorder),
             recent_commits: Mutex::default(),
             slow_requests: Mutex::default(),
+            deletions: Mutex::default(),
             traffic: Mutex::default(),
             lease_renewals: Mutex::default(),
             store_thread: BatchQueue::default(),

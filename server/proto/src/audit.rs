@@ -15,6 +15,15 @@ macro_rules! operations {
         }
 
         impl AuditOperation {
+            /// Returns the operation with this name.
+            #[must_use]
+            pub fn from_name(name: &str) -> Option<Self> {
+                match name {
+                    $($name => Some(Self::$variant),)*
+                    _ => None,
+                }
+            }
+
             /// Returns the name.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
@@ -79,6 +88,8 @@ operations! {
     MemberRestartRequested "member restart requested",
     LeadershipTransferred "leadership transferred",
     UpgradeFinalized "upgrade finalized",
+    ClusterRecovered "cluster recovered",
+    RecoveryFinished "recovery finished",
 
     // Settings and maintenance
     SettingChanged "setting changed",
@@ -101,6 +112,7 @@ operations! {
     KeyCreated "key created",
     KeyChanged "key changed",
     KeyDeleted "key deleted",
+    KeysDeleted "keys deleted",
     PrefixDeleted "prefix deleted",
     PrefixRestored "prefix restored",
     FileCompared "file compared",

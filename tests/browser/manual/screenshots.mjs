@@ -76,7 +76,7 @@ async function tour(page, link, demo) {
   await field("Confirm password").fill(PASSWORD);
   await button("Save and sign in").click();
   await page.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
-  for (const title of ["No backups", "No notifications"]) {
+  for (const title of ["No notifications", "disk"]) {
     const advice = page.getByRole("region", { name: "Needs attention" }).getByRole("listitem").filter({ hasText: title });
     await advice.getByRole("button", { name: "Dismiss" }).click();
     await advice.waitFor({ state: "hidden" });

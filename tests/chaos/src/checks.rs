@@ -49,7 +49,12 @@ pub(crate) fn check_status(site: &mut Site) -> Outcome {
 
 /// Returns `true` if a status is healthy, or warns only about the recent past.
 pub(crate) fn has_recovered(status: &Value) -> bool {
-    const ABOUT_THE_PAST: [&str; 3] = ["error-rate", "frequent-elections", "slow-disk"];
+    const ABOUT_THE_PAST: [&str; 4] = [
+        "error-rate",
+        "forced-recovery",
+        "frequent-elections",
+        "slow-disk",
+    ];
 
     let is_alert = |severity: &Value| severity == "warning" || severity == "critical";
     let checks = status["checks"].as_array().into_iter().flatten();

@@ -1,7 +1,7 @@
 //! Requests for recorded metrics: history, leader changes, slow requests and disk usage.
 
 use kvorum_admin_api::{
-    DiskReport, HistoryResponse, LeaderChange, MemberReport, PrefixUsage, SlowRequest,
+    DiskReport, HistoryResponse, LeaderChange, MemberReport, SlowRequest, StorageUsage,
     TrafficReport, base64,
 };
 
@@ -32,9 +32,9 @@ pub(crate) async fn slow_requests() -> Result<Vec<MemberReport<Vec<SlowRequest>>
     get("/admin/v1/slow-requests").await
 }
 
-/// Returns the busiest clients and prefixes of the last `span_s` seconds.
-pub(crate) async fn traffic(span_s: &str) -> Result<TrafficReport, ApiError> {
-    get(&format!("/admin/v1/traffic?span_s={span_s}")).await
+/// Returns the busiest clients and prefixes of the span in `query`.
+pub(crate) async fn traffic(query: &str) -> Result<TrafficReport, ApiError> {
+    get(&format!("/admin/v1/traffic?{query}")).await
 }
 
 /// Returns each member's disk usage.
@@ -42,8 +42,8 @@ pub(crate) async fn disk_reports() -> Result<Vec<MemberReport<DiskReport>>, ApiE
     get("/admin/v1/disk").await
 }
 
-/// Returns the estimated storage usage of the keys and folders under a prefix, largest first.
-pub(crate) async fn prefix_usage(prefix: &[u8]) -> Result<Vec<PrefixUsage>, ApiError> {
+/// Returns the storage usage of the keys and folders under a prefix, largest first.
+pub(crate) async fn prefix_usage(prefix: &[u8]) -> Result<StorageUsage, ApiError> {
     let prefix = base64::encode_url(prefix);
     get(&format!("/admin/v1/disk/prefixes?prefix64={prefix}")).await
 }

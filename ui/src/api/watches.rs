@@ -25,7 +25,7 @@ pub(crate) async fn stream_error(url: &str) -> Option<ApiError> {
     let error = match request.send().await {
         Ok(response) if response.ok() => None,
         Ok(response) => read_body(response).await.err(),
-        Err(cause) => Some(ApiError::unreachable(&cause)),
+        Err(_) => Some(ApiError::unreachable()),
     };
     abort.abort();
     error

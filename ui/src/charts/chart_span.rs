@@ -8,7 +8,15 @@ pub(crate) const PRESET: &str = "span";
 pub(crate) const FROM: &str = "from";
 pub(crate) const TO: &str = "to";
 /// Pages that show recorded history.
-const PAGES: [&str; 4] = ["/", "/metrics", "/latency", "/disk"];
+const PAGES: [&str; 7] = [
+    "/events",
+    "/logs",
+    "/clients",
+    "/",
+    "/metrics",
+    "/metrics/latency",
+    "/storage/disks",
+];
 
 /// Shortest and longest span, in seconds.
 pub(crate) const SPAN_MIN_S: u64 = 10;
@@ -71,6 +79,15 @@ impl ChartSpan {
         })
     }
 
+    /// Returns the query of an absolute range for pages and the API; `None` if the range follows the current time.
+    pub(crate) fn absolute_query(self) -> Option<String> {
+        let to = self.end_unix_s?;
+        Some(format!(
+            "{FROM}={}&{TO}={to}",
+            to.saturating_sub(self.seconds)
+        ))
+    }
+
     /// Returns the polling interval for new points.
     pub(crate) const fn refresh_ms(self) -> u32 {
         match self.seconds {
@@ -125,17 +142,23 @@ mod tests {
     #[test]
     fn keeps_span_only_for_chart_pages() {
         let search = "prefix=app/&span=1h";
-        assert_eq!(keep_span("/disk", search), "/disk?span=1h");
+        assert_eq!(
+            keep_span("/storage/disks", search),
+            "/storage/disks?span=1h"
+        );
         assert_eq!(keep_span("/keys", search), "/keys");
-        assert_eq!(keep_span("/disk", "prefix=span"), "/disk");
+        assert_eq!(keep_span("/storage/disks", "prefix=span"), "/storage/disks");
     }
 
     #[test]
     fn replaces_only_given_parameters() {
         let search = "prefix=a%26b&span=1h";
-        let replaced = |value| replace_parameters("/disk", search, &[("span", value)]);
-        assert_eq!(replaced(Some("24 h")), "/disk?prefix=a%26b&span=24%20h");
-        assert_eq!(replaced(None), "/disk?prefix=a%26b");
+        let replaced = |value| replace_parameters("/storage/disks", search, &[("span", value)]);
+        assert_eq!(
+            replaced(Some("24 h")),
+            "/storage/disks?prefix=a%26b&span=24%20h"
+        );
+        assert_eq!(replaced(None), "/storage/disks?prefix=a%26b");
         assert_eq!(replace_parameters("/", "span=1h", &[("span", None)]), "/");
     }
 

@@ -11,7 +11,6 @@ pub(crate) enum IconName {
     Eye,
     Hourglass,
     Members,
-    Person,
     About,
     Sun,
     Moon,
@@ -22,19 +21,12 @@ pub(crate) enum IconName {
     Folder,
     Back,
     Shield,
-    Wrench,
     Leave,
     Book,
     Alert,
     Sliders,
     Archive,
-    Bell,
     Chart,
-    Clients,
-    Lines,
-    Clipboard,
-    Plug,
-    Lifebuoy,
     Menu,
 }
 
@@ -60,9 +52,6 @@ impl IconName {
                 "M10 7a2.2 2.2 0 1 0 0-4.4 2.2 2.2 0 0 0 0 4.4M5 17a2.2 2.2 0 1 0 0-4.4 2.2 2.2 0 0 0 0 4.4\
                  M15 17a2.2 2.2 0 1 0 0-4.4 2.2 2.2 0 0 0 0 4.4M9 6.8l-3 6M11 6.8l3 6M7.2 14.8h5.6"
             }
-            Self::Person => {
-                "M10 9.6a3.2 3.2 0 1 0 0-6.4 3.2 3.2 0 0 0 0 6.4M3.8 16.8c.5-3 2.9-4.6 6.2-4.6s5.7 1.6 6.2 4.6"
-            }
             Self::About => "M10 9.2v4.3M10 6.6v.1M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14",
             Self::Sun => {
                 "M10 13a3 3 0 1 0 0-6 3 3 0 0 0 0 6M10 2.8v1.4M10 15.8v1.4M2.8 10h1.4M15.8 10h1.4M4.9 4.9l1 1\
@@ -77,9 +66,6 @@ impl IconName {
             Self::Shield => {
                 "M10 2.8 16 5v4.6c0 3.6-2.4 6-6 7.6-3.6-1.6-6-4-6-7.6V5ZM7.4 9.8l1.9 1.9 3.4-3.6"
             }
-            Self::Wrench => {
-                "M13.8 3.4a4 4 0 0 0-4.9 5.2L3.6 13.9a1.8 1.8 0 0 0 2.5 2.5l5.3-5.3a4 4 0 0 0 5.2-4.9l-2.4 2.4-2.4-.6-.6-2.4Z"
-            }
             Self::Leave => "M11.5 6.5V4h-8v12h8v-2.5M8 10h9M14.2 7.2 17 10l-2.8 2.8",
             Self::Book => {
                 "M10 5.6C8.4 4.4 6 4 3 4v11c3 0 5.4.4 7 1.6 1.6-1.2 4-1.6 7-1.6V4c-3 0-5.4.4-7 1.6ZM10 5.6v11"
@@ -87,16 +73,7 @@ impl IconName {
             Self::Alert => "M10 3.2 17.6 16.4H2.4ZM10 8.2v3.9M10 14.1v.1",
             Self::Sliders => "M3 6h7.5M14.5 6H17M12.5 3.8v4.4M3 14h2.5M9.5 14H17M7.5 11.8v4.4",
             Self::Archive => "M3 4h14v3.5H3ZM4.3 7.5V16h11.4V7.5M8.2 10.6h3.6",
-            Self::Bell => "M4 14h12l-1.5-2.2V8a4.5 4.5 0 0 0-9 0v3.8ZM8.5 16.8h3",
             Self::Chart => "M3.5 3.5v13h13M7.2 13.5v-3M10.8 13.5v-8M14.4 13.5V8.5",
-            Self::Clients => "M4.5 5h11v8h-11ZM2.5 15.5h15",
-            Self::Lines => "M4 5h12M4 8.4h8M4 11.7h12M4 15h6",
-            Self::Clipboard => "M7.5 4.5H5V17h10V4.5h-2.5M7.5 3h5v3h-5ZM7.8 10h4.4M7.8 13h4.4",
-            Self::Plug => "M7.5 3v3.5M12.5 3v3.5M5.5 6.5h9V9a4.5 4.5 0 0 1-9 0ZM10 13.5V17",
-            Self::Lifebuoy => {
-                "M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14M10 13a3 3 0 1 0 0-6 3 3 0 0 0 0 6M5 5l2.9 2.9M15 5l-2.9 2.9\
-                 M5 15l2.9-2.9M15 15l-2.9-2.9"
-            }
             Self::Menu => "M3.5 5.5h13M3.5 10h13M3.5 14.5h13",
             Self::Back => "M11.5 5l-5 5 5 5",
         }

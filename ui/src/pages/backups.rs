@@ -1,11 +1,10 @@
-//! Backups page: setup, status and snapshots, and browsing and restoring keys.
+//! Backups page: setup, status and snapshots.
 
-mod browse;
 mod recovery_key;
-mod restore;
+mod restore_guide;
 mod setup;
+mod snapshots;
 mod status;
-mod url;
 
 use std::sync::Arc;
 
@@ -20,8 +19,7 @@ use crate::components::{
 };
 use crate::last_response::{self, use_polled_value};
 use crate::polling::poll_while_mounted;
-use crate::query::use_query;
-use url::BrowseUrl;
+use snapshots::Snapshots;
 
 const POLL_MS: u32 = 2000;
 /// The snapshot table is also refreshed whenever the inventory changes.
@@ -51,23 +49,22 @@ pub(crate) fn BackupsPage() -> impl IntoView {
         overview.get().map(|overview| setup::form(overview).into())
     });
 
-    let query = use_query();
-    let url = Memo::new(move |_| query.with(BrowseUrl::parse).unwrap_or_default());
-    let is_browsing = Memo::new(move |_| query.with(BrowseUrl::parse).is_some());
     let is_configured = select(overview, |overview| {
         overview.state.is_some() || overview.setting(BACKUP_TARGET).is_some()
     });
 
-    let content = move || match (is_browsing.get(), is_configured.get()) {
-        (true, _) => untrack(|| browse::browser(url)),
-        (false, true) => untrack(|| summary(overview, confirm)),
-        (false, false) => not_configured(),
+    let content = move || {
+        if is_configured.get() {
+            untrack(|| summary(overview, confirm))
+        } else {
+            not_configured()
+        }
     };
     let failure = RwSignal::new(None);
-    let actions = move || match (is_browsing.get(), is_configured.get()) {
-        (true, _) => view! { <a class="button" href="/backups">"Close backup"</a> }.into_any(),
-        (false, true) => untrack(|| actions(overview, refresh, failure)),
-        (false, false) => ().into_any(),
+    let actions = move || {
+        is_configured
+            .get()
+            .then(|| untrack(|| actions(overview, refresh, failure)))
     };
 
     view! {
@@ -78,6 +75,20 @@ pub(crate) fn BackupsPage() -> impl IntoView {
             <FormError failure/>
             <PolledView status refresh lines=6>{content}</PolledView>
             <ConfirmDialog confirm refresh/>
+        </div>
+    }
+    .into_any()
+}
+
+#[component]
+pub(crate) fn SnapshotPage() -> impl IntoView {
+    let confirm = ConfirmContext::provide();
+    let params = Memo::new(|_| String::new());
+    view! {
+        <div class="page">
+            <PageHeader title="Snapshot file" help="A single file in etcd's format, independent of the backups."/>
+            <Snapshots/>
+            <DataTables params fetch=restore_guide::fetch refresh_ms=TABLE_POLL_MS refresh=RwSignal::new(0) confirm/>
         </div>
     }
     .into_any()
@@ -116,7 +127,7 @@ fn actions(
     };
 
     view! {
-        <a class="button" href=BrowseUrl::default().href()>"Browse and restore keys"</a>
+        <a class="button" href="/keys/undelete">"Undelete keys"</a>
         <button class="primary" disabled=is_busy on:click=back_up>
             {move || if is_busy() { "Backing up…" } else { "Back up now" }}
         </button>

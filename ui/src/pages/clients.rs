@@ -2,12 +2,14 @@
 
 use kvorum_admin_api::{TrafficEntry, TrafficRates, TrafficReport, format};
 use leptos::prelude::*;
+use leptos_router::hooks::use_location;
 
 use crate::api;
 use crate::auth::use_auth;
+use crate::charts::chart_span::ChartSpan;
 use crate::components::{
-    Cell, ConfirmContext, DataTable, DataTables, EmptyView, LinkTab, LinkTabs, PageHeader,
-    TableRow, TablesFuture,
+    Cell, ConfirmContext, DataTable, DataTables, EmptyView, PageHeader, QueryTabs, RangeNotice,
+    TableRow, TablesFuture, fixed_options,
 };
 use crate::keys_url::KeysUrl;
 use crate::query::use_query;
@@ -15,52 +17,58 @@ use crate::text::bytes;
 use crate::text::client_name::describe_client;
 
 const REFRESH_MS: u32 = 3000;
-/// Label and length in seconds. The first is the default.
+/// Length in seconds, and label.
 const SPANS: [(&str, &str); 4] = [
-    ("1 min", "60"),
-    ("5 min", "300"),
-    ("15 min", "900"),
-    ("1 h", "3600"),
+    ("", "1 min"),
+    ("300", "5 min"),
+    ("900", "15 min"),
+    ("3600", "1 h"),
 ];
 
 #[component]
 pub(crate) fn ClientsPage() -> impl IntoView {
-    let query = use_query();
-    let span = Memo::new(move |_| {
-        let requested = query.with(|query| query.get("span_s"));
-        let known =
-            requested.filter(|requested| SPANS.iter().any(|(_, span_s)| span_s == requested));
-        known.unwrap_or_else(|| SPANS[0].1.to_owned())
-    });
-    let choices = Memo::new(move |_| {
-        let tab = |(label, span_s)| LinkTab {
-            label,
-            href: format!("/clients?span_s={span_s}"),
-            selected: span.get() == span_s,
-        };
-        SPANS.map(tab).to_vec()
-    });
-
     let confirm = ConfirmContext::provide();
-    let body = if use_auth().can_read_all() {
-        view! { <DataTables params=span fetch refresh_ms=REFRESH_MS refresh=RwSignal::new(0) confirm filterable=true/> }.into_any()
-    } else {
-        view! { <EmptyView title="Permission denied" text="Traffic reveals key names, so it requires read access to all keys."/> }.into_any()
-    };
-
+    let search = use_location().search;
     view! {
         <div class="page clients">
             <PageHeader title="Clients" help="The busiest clients and key prefixes of the whole cluster.">
-                <LinkTabs label="Time range" choices/>
+                <Show when=move || ChartSpan::parse(&search.get()).end_unix_s.is_none()>
+                    <QueryTabs label="Time range" parameter="span_s" options=fixed_options(&SPANS)/>
+                </Show>
             </PageHeader>
-            {body}
+            <RangeNotice/>
+            <Traffic confirm/>
         </div>
     }
     .into_any()
 }
 
-fn fetch(span_s: String) -> TablesFuture {
-    Box::pin(async move { Ok(tables(&api::traffic(&span_s).await?)) })
+/// The busiest clients and prefixes of the time range in the URL.
+#[component]
+pub(super) fn Traffic(confirm: ConfirmContext) -> impl IntoView {
+    let query = use_query();
+    let search = use_location().search;
+    let params = Memo::new(move |_| {
+        let span = ChartSpan::parse(&search.get());
+        let recent_s = query.with(|query| query.get("span_s")?.parse::<u64>().ok());
+        match span.end_unix_s {
+            Some(to) => format!(
+                "span_s={}&to={to}",
+                span.seconds.min(TrafficReport::SPAN_MAX_S)
+            ),
+            None => format!("span_s={}", recent_s.unwrap_or(60)),
+        }
+    });
+
+    if use_auth().can_read_all() {
+        view! { <DataTables params fetch refresh_ms=REFRESH_MS refresh=RwSignal::new(0) confirm filterable=true/> }.into_any()
+    } else {
+        view! { <EmptyView title="Permission denied" text="Traffic reveals key names, so it requires read access to all keys."/> }.into_any()
+    }
+}
+
+fn fetch(query: String) -> TablesFuture {
+    Box::pin(async move { Ok(tables(&api::traffic(&query).await?)) })
 }
 
 fn tables(report: &TrafficReport) -> Vec<DataTable> {
@@ -70,6 +78,9 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
         throughput(report.total.received_bytes_per_s),
         throughput(report.total.sent_bytes_per_s)
     )];
+    if report.clients.is_empty() {
+        notes.clear();
+    }
     if !report.unreachable_members.is_empty() {
         notes.push(format!(
             "No response from {}; their traffic is missing",
@@ -89,7 +100,7 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
             "Largest call",
         ],
         rows: report.clients.iter().map(client_row).collect(),
-        empty: "No requests in this time range.".to_owned(),
+        empty: "No requests are recorded for this time range. Members keep the last hour, until they restart.".to_owned(),
     };
     let prefixes = DataTable {
         title: "Top prefixes".to_owned(),
@@ -105,7 +116,7 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
             "Largest call",
         ],
         rows: report.prefixes.iter().map(prefix_row).collect(),
-        empty: "No key requests in this time range.".to_owned(),
+        empty: "No key requests are recorded for this time range.".to_owned(),
     };
     vec![clients, prefixes]
 }
@@ -140,7 +151,7 @@ fn row(id: String, subject: Cell, entry: &TrafficEntry, call: String) -> TableRo
         sent_bytes_per_s,
     } = entry.rates;
     let errors = if errors_per_s > 0.0 {
-        Cell::Warning(format::rate(errors_per_s), String::new())
+        Cell::Warning(rate(errors_per_s), String::new())
     } else {
         Cell::text("0")
     };
@@ -149,13 +160,22 @@ fn row(id: String, subject: Cell, entry: &TrafficEntry, call: String) -> TableRo
         id,
         cells: vec![
             subject,
-            Cell::text(format::rate(requests_per_s)),
+            Cell::text(rate(requests_per_s)),
             errors,
             Cell::text(throughput(received_bytes_per_s)),
             Cell::text(throughput(sent_bytes_per_s)),
             Cell::Text(format::bytes(entry.largest_bytes), call),
         ],
         actions: Vec::new(),
+    }
+}
+
+/// Formats a rate without rounding a few requests to none.
+fn rate(per_s: f64) -> String {
+    if per_s > 0.0 && per_s < 0.1 {
+        "< 0.1".to_owned()
+    } else {
+        format::rate(per_s)
     }
 }
 

@@ -15,6 +15,8 @@ mod requests;
 mod revision;
 mod search;
 mod toolbar;
+mod undelete;
+mod upload;
 mod value;
 mod version_diff;
 
@@ -38,6 +40,7 @@ use prefix_panel::PrefixPanel;
 use revision::{PastBanner, RevisionBadge, ViewAsOfButton};
 use search::SearchResults;
 use toolbar::Toolbar;
+pub(crate) use undelete::{UndeletePage, UndeleteSources};
 
 /// State shared by the page's components.
 #[derive(Clone, Copy)]
@@ -85,6 +88,7 @@ pub(crate) fn KeysPage() -> impl IntoView {
     });
 
     close_on_esc(url);
+    start_at_shared_prefix(url, listing);
     if query.with_untracked(|query| query.get("focus").is_some()) {
         request_animation_frame(|| {
             shortcuts::focus_search();
@@ -262,6 +266,36 @@ fn NoKeys() -> impl IntoView {
         )
     };
     view! { <EmptyView title text/> }
+}
+
+/// Descends from the first screen while there is only one folder. Later, "All keys" still leads to the top.
+fn start_at_shared_prefix(url: Memo<KeysUrl>, listing: RwSignal<AsyncValue<KeyListing>>) {
+    let navigate = use_navigate();
+    // The effect's value is the URL to descend from, or `None` once that has ended.
+    Effect::new(move |expected: Option<Option<KeysUrl>>| {
+        let expected = expected.unwrap_or_else(|| Some(KeysUrl::default()))?;
+        let page = listing.with(|listing| listing.value.clone().filter(|_| !listing.loading));
+        let Some(page) = page else {
+            return Some(expected);
+        };
+
+        let [only] = &page.folders[..] else {
+            return None;
+        };
+        if url.get_untracked() != expected || !page.keys.is_empty() || page.next_cursor.is_some() {
+            return None;
+        }
+
+        let next = expected.under(&only.prefix.bytes());
+        navigate(
+            &next.href(),
+            NavigateOptions {
+                replace: true,
+                ..NavigateOptions::default()
+            },
+        );
+        Some(next)
+    });
 }
 
 /// Closes the side panel on Esc.

@@ -10,6 +10,7 @@ use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
 use crate::api::{self, ApiError};
+use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, Form, FormField, FormOutcome, FormValues,
     PageHeader, PrimaryLink, ViewTabs,
@@ -71,6 +72,9 @@ pub(crate) fn LeasesPage() -> impl IntoView {
                 <PrimaryLink label="Grant lease" href="/leases?add=1"/>
             </PageHeader>
             <ViewTabs views=VIEWS selected/>
+            {(!use_auth().can_read_all()).then(|| view! {
+                <p class="inline-notice"><span>"Leases and locks on keys that you may not read are hidden."</span></p>
+            })}
             {body}
             <ConfirmDialog confirm refresh/>
         </div>

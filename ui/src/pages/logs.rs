@@ -8,21 +8,21 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use web_sys::Element;
 
-use crate::api;
 use crate::components::{
-    FilterBox, MissingMembers, PageHeader, PolledView, QueryTabs, fixed_options,
+    FilterBox, MissingMembers, PageHeader, PolledView, QueryTabs, RangeNotice, fixed_options,
 };
 use crate::keys_url::escape;
 use crate::last_response::RequestStatus;
 use crate::live_context::use_live;
 use crate::polling::poll_while_mounted;
 use crate::query::use_query;
+use crate::{api, time_zone};
 use lines::{LogEntry, LogLines};
 
 /// Polling interval for new lines.
 const REFRESH_MS: u32 = 1500;
 /// Filter parameters, named the same in the page URL and in the API request.
-const FILTER: [&str; 4] = ["level", "component", "member", "text"];
+const FILTER: [&str; 6] = ["level", "component", "member", "text", "from", "to"];
 const LEVELS: [(&str, &str); 4] = [
     ("", "All levels"),
     ("info", "Info and above"),
@@ -121,12 +121,9 @@ pub(crate) fn LogsPage() -> impl IntoView {
     let state = LogState::follow(parameters);
     let filter = RwSignal::new(String::new());
     let paused = state.is_paused;
-    let lines = state.lines;
 
     let pause = move |_| paused.update(|paused| *paused = !*paused);
     let download = move |event: MouseEvent| state.download(&event);
-    let status = Memo::new(move |_| state.status.get());
-    let missing = Memo::new(move |_| lines.with(|lines| lines.missing.clone()));
 
     view! {
         <div class="page filters">
@@ -134,6 +131,7 @@ pub(crate) fn LogsPage() -> impl IntoView {
                 <button on:click=pause>{move || if paused.get() { "Resume" } else { "Pause" }}</button>
                 <a class="button primary" href="data:," download="kvorum-log.txt" on:click=download>"Export"</a>
             </PageHeader>
+            <RangeNotice/>
             <div class="toolbar">
                 <FilterBox filter parameter="text" hint="message text"/>
                 <QueryTabs label="Level" parameter="level" options=fixed_options(&LEVELS)/>
@@ -142,11 +140,27 @@ pub(crate) fn LogsPage() -> impl IntoView {
                 <QueryTabs label="Component" parameter="component" options=fixed_options(&COMPONENTS)/>
                 <QueryTabs label="Member" parameter="member" options=members()/>
             </div>
-            <PolledView status refresh=state.refresh lines=9>
-                <MissingMembers missing/>
-                <Lines lines/>
-            </PolledView>
+            {polled_lines(state)}
         </div>
+    }
+    .into_any()
+}
+
+/// The log lines of a time range.
+#[component]
+pub(super) fn LogExcerpt(range: Memo<String>) -> impl IntoView {
+    view! { <h2 class="log-title">"Logs"</h2>{polled_lines(LogState::follow(range))} }
+}
+
+fn polled_lines(state: LogState) -> AnyView {
+    let lines = state.lines;
+    let status = Memo::new(move |_| state.status.get());
+    let missing = Memo::new(move |_| lines.with(|lines| lines.missing.clone()));
+    view! {
+        <PolledView status refresh=state.refresh lines=9>
+            <MissingMembers missing/>
+            <Lines lines/>
+        </PolledView>
     }
     .into_any()
 }
@@ -190,7 +204,7 @@ fn Lines(lines: RwSignal<LogLines>) -> impl IntoView {
     view! {
         {list}
         <p class="muted small">
-            "Times are in UTC. Members keep only recent lines in memory; see each host for the full log."
+            "Members keep only recent lines in memory; see each host for the full log."
         </p>
     }
     .into_any()
@@ -200,5 +214,13 @@ fn log_line(line: LogEntry) -> AnyView {
     let LogEntry {
         time, level, text, ..
     } = line;
+    let time = move || match time_zone::parse(&time) {
+        Some(unix_ms) => format!(
+            "{}.{:03}",
+            time_zone::moment(unix_ms.cast_signed()),
+            unix_ms % 1000
+        ),
+        None => time.clone(),
+    };
     view! { <li data-level=level><time>{time}</time>" "<b>{level}</b>" "{text}</li> }.into_any()
 }

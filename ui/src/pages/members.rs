@@ -10,9 +10,10 @@ use kvorum_admin_api::MemberStatus;
 use kvorum_admin_api::quorum::Quorum;
 use leptos::prelude::*;
 
+use super::certificates::tokens;
 use crate::api;
 use crate::auth::use_auth;
-use crate::components::{ConfirmContext, ConfirmDialog, Icon, IconName, Skeleton};
+use crate::components::{ConfirmContext, ConfirmDialog, DataTables, Icon, IconName, Skeleton};
 use crate::keys_url::escape;
 use crate::last_response::{self, use_polled_value};
 use crate::live::LiveState;
@@ -82,13 +83,15 @@ pub(crate) fn MembersPage() -> impl IntoView {
             <header class="head">
                 <h1 tabindex="-1">"Members"</h1>
                 <span class="spacer"></span>
-                {move || is_root.get().then(|| view! { <a class="button" href="/upgrade">"Upgrade"</a> })}
-                <a class="button" href=Guide::Add.href() data-noscroll="">"Add member"</a>
+                <a class="button primary" href=Guide::Add.href() data-noscroll="">"Add member"</a>
             </header>
             <ReadOnlyNotice/>
             <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
                 {open_guide}
                 <MemberList refresh confirm/>
+            </Show>
+            <Show when=move || is_root.get() && guide.with(Option::is_none)>
+                <DataTables params=Memo::new(|_| String::new()) fetch=tokens::fetch_for_members refresh_ms=REFRESH_MS refresh confirm/>
             </Show>
             <ConfirmDialog confirm refresh/>
         </div>

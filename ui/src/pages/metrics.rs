@@ -1,27 +1,30 @@
 //! Metrics page: requests, errors, latency and resource usage of all members or of one.
 
+mod slow_requests;
+
 use kvorum_admin_api::HistoryPoint;
 use leptos::prelude::*;
 
+use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
 use crate::charts::lines::{Line, Members};
 use crate::charts::plot::Unit;
-use crate::components::{Chart, HistoryCharts, MemberTabs, PageHeader, SpanTabs};
-use crate::leader_changes::LeaderChanges;
+use crate::components::{Chart, HeatmapChart, HistoryCharts, MemberTabs, PageHeader, SpanTabs};
+use slow_requests::SlowRequests;
 
 /// Source of a chart's lines.
 #[derive(Clone, Copy)]
-enum Source {
+pub(super) enum Source {
     /// One line per member.
     Each(fn(&HistoryPoint) -> Option<f64>),
     Lines(fn(Members<'_>) -> Vec<Line>),
 }
 
 /// Title, note, unit and source of a chart.
-type ChartSpec = (&'static str, &'static str, Unit, Source);
+pub(super) type ChartSpec = (&'static str, &'static str, Unit, Source);
 
 #[rustfmt::skip]
-const SECTIONS: [(&str, &[ChartSpec]); 5] = {
+const SECTIONS: [(&str, &[ChartSpec]); 4] = {
     use Source::{Each, Lines};
     use Unit::{Bytes, BytesPerSecond, Count, Millis, Percent, Rate};
     [
@@ -34,7 +37,7 @@ const SECTIONS: [(&str, &[ChartSpec]); 5] = {
         ("Latency", &[
             ("Read latency (p50)", "By the member that served the request", Millis, Each(|point| Some(point.read?.p50_ms))),
             ("Read latency (p99)", "By the member that served the request", Millis, Each(|point| Some(point.read?.p99_ms))),
-            ("Write latency (p99)", "By the member that served the request", Millis, Each(|point| Some(point.commit?.p99_ms))),
+            ("Commit latency (p99)", "By the member that served the request", Millis, Each(|point| Some(point.commit?.p99_ms))),
         ]),
         ("Resources", &[
             ("CPU", "100 % is one core", Percent, Each(|point| Some(point.cpu_percent))),
@@ -46,28 +49,41 @@ const SECTIONS: [(&str, &[ChartSpec]); 5] = {
             ("Peer traffic", "Messages sent to other members", BytesPerSecond, Each(|point| Some(point.network.peer_sent_bytes_per_s))),
             ("Round-trip time", "To the slowest peer; select a member to see each", Millis, Lines(|members| members.round_trips())),
         ]),
-        ("Storage", &[
-            ("WAL fsync latency (p99)", "Every write waits for an fsync", Millis, Each(|point| Some(point.sync?.p99_ms))),
-            ("Disk write throughput", "Bytes written by the server process", BytesPerSecond, Each(|point| Some(point.written_bytes_per_s))),
-            ("Database size", "Writes are rejected at the quota", Bytes, Each(|point| Some(point.db_size as f64))),
-        ]),
     ]
 };
+
+#[rustfmt::skip]
+const COMMITS: [ChartSpec; 2] = [
+    ("Commit latency (p50)", "By the member that served the write", Unit::Millis, Source::Each(|point| Some(point.commit?.p50_ms))),
+    ("Commit latency (p99)", "By the member that served the write", Unit::Millis, Source::Each(|point| Some(point.commit?.p99_ms))),
+];
+
+#[rustfmt::skip]
+const STAGES: [ChartSpec; 4] = [
+    ("Queue", "Until the leader appends to its log", Unit::Millis, Source::Each(|point| Some(point.stages.waiting?.p99_ms))),
+    ("WAL fsync", "Until durable on this member", Unit::Millis, Source::Each(|point| Some(point.stages.log_sync?.p99_ms))),
+    ("Replication", "Until replicated to a quorum", Unit::Millis, Source::Each(|point| Some(point.stages.replication?.p99_ms))),
+    ("Apply", "From commit until visible to readers", Unit::Millis, Source::Each(|point| Some(point.stages.apply?.p99_ms))),
+];
+
+/// Renders charts side by side. `width` is a class of the grid.
+pub(super) fn charts(history: HistoryContext, width: &'static str, specs: &[ChartSpec]) -> AnyView {
+    let chart = |&(title, note, unit, source): &ChartSpec| {
+        let lines = match source {
+            Source::Each(value) => history.by_member(value),
+            Source::Lines(lines) => history.lines(lines),
+        };
+        view! { <div class=width><Chart title note lines unit/></div> }
+    };
+    specs.iter().map(chart).collect_view().into_any()
+}
 
 #[component]
 pub(crate) fn MetricsPage() -> impl IntoView {
     let history = HistoryContext::provide();
-    LeaderChanges::provide();
-    let section = move |(heading, charts): (&'static str, &'static [ChartSpec])| {
-        let width = if charts.len() == 3 { "third" } else { "half" };
-        let chart = |&(title, note, unit, source): &ChartSpec| {
-            let lines = match source {
-                Source::Each(value) => history.by_member(value),
-                Source::Lines(lines) => history.lines(lines),
-            };
-            view! { <div class=width><Chart title note lines unit/></div> }
-        };
-        view! { <h2 class="full">{heading}</h2>{charts.iter().map(chart).collect_view()} }
+    let section = move |(heading, specs): (&'static str, &'static [ChartSpec])| {
+        let width = if specs.len() == 3 { "third" } else { "half" };
+        view! { <h2 class="full">{heading}</h2>{charts(history, width, specs)} }
     };
 
     view! {
@@ -75,6 +91,26 @@ pub(crate) fn MetricsPage() -> impl IntoView {
             <PageHeader title="Metrics" help="Requests, errors and resource usage over time."><SpanTabs/></PageHeader>
             <MemberTabs/>
             <HistoryCharts label="Metrics">{SECTIONS.into_iter().map(section).collect_view()}</HistoryCharts>
+        </div>
+    }
+    .into_any()
+}
+
+#[component]
+pub(crate) fn LatencyPage() -> impl IntoView {
+    let history = HistoryContext::provide();
+    view! {
+        <div class="page latency">
+            <PageHeader title="Commit latency" help="How long writes take, and where the time goes."><SpanTabs/></PageHeader>
+            <MemberTabs/>
+            <HistoryCharts label="Commit latency">
+                {charts(history, "half", &COMMITS)}
+                <div class="full"><HeatmapChart/></div>
+                <h2 class="full">"Latency breakdown (p99)"</h2>
+                {charts(history, "quarter", &STAGES)}
+            </HistoryCharts>
+            // Reveals key names, so it requires read access to all keys.
+            {use_auth().can_read_all().then(|| view! { <SlowRequests/> })}
         </div>
     }
     .into_any()

@@ -1,10 +1,8 @@
-//! Notifications page: channels and history.
+//! Notifications page: the channels. What was sent to them is on the Events page.
 
 mod channel_form;
 
-use kvorum_admin_api::notifications::{
-    AlertChange, ChannelStatus, DeliveryState, Notification, NotificationChannel,
-};
+use kvorum_admin_api::notifications::{ChannelStatus, DeliveryState, NotificationChannel};
 use leptos::prelude::*;
 
 use crate::api;
@@ -26,6 +24,7 @@ pub(crate) fn NotificationsPage() -> impl IntoView {
     view! {
         <div class="page notifications">
             <PageHeader title="Notifications" help="Channels are notified when a health check starts failing and when it resolves.">
+                <a class="button" href="/events?kind=alert">"View alerts"</a>
                 <PrimaryLink label="Add channel" href="/notifications?add=1"/>
             </PageHeader>
             <DataTables params fetch refresh_ms=REFRESH_MS refresh confirm filterable=true/>
@@ -46,14 +45,7 @@ fn fetch(_: String) -> TablesFuture {
             rows: response.channels.iter().map(|status| channel_row(status, declared_in.is_some())).collect(),
             empty: "No channels. Add a webhook, Slack, ntfy or email channel to learn about problems before they cause an outage.".to_owned(),
         };
-        let history = DataTable {
-            title: "History".to_owned(),
-            columns: &["Time", "Event", "Check", "Delivery"],
-            rows: response.history.iter().flat_map(history_rows).collect(),
-            empty: "No notifications have been sent.".to_owned(),
-            ..DataTable::default()
-        };
-        Ok(vec![channels, history])
+        Ok(vec![channels])
     })
 }
 
@@ -138,77 +130,4 @@ fn delete_confirmation(channel: &NotificationChannel) -> Confirmation {
             async move { api::remove_channel(name).await.map(drop) }
         },
     )
-}
-
-/// Returns one row for each check of a notification.
-fn history_rows(notification: &Notification) -> Vec<TableRow> {
-    let row = |index: usize, event: Cell, check: Cell| TableRow {
-        id: format!("{}-{index}", notification.id),
-        cells: vec![
-            Cell::Time(notification.unix_ms),
-            event,
-            check,
-            delivery_cell(notification),
-        ],
-        actions: Vec::new(),
-    };
-    if notification.changes.is_empty() {
-        let event = Cell::Badge("neutral", "Test".to_owned(), String::new());
-        return vec![row(0, event, Cell::text(notification.summary()))];
-    }
-
-    let change_row = |(index, change): (usize, &AlertChange)| {
-        let level = match change.label() {
-            "Resolved" => "good",
-            "Critical" => "critical",
-            _ => "warning",
-        };
-        let event = Cell::Badge(level, change.label().to_owned(), String::new());
-        row(
-            index,
-            event,
-            Cell::Text(change.headline(), change.detail.clone()),
-        )
-    };
-    notification
-        .changes
-        .iter()
-        .enumerate()
-        .map(change_row)
-        .collect()
-}
-
-/// Shows the worst result as a badge, followed by the result for each channel.
-fn delivery_cell(notification: &Notification) -> Cell {
-    let deliveries = &notification.deliveries;
-    if deliveries.is_empty() {
-        return Cell::Badge("neutral", "No channels".to_owned(), String::new());
-    }
-
-    let order = [
-        (DeliveryState::Failed, "critical"),
-        (DeliveryState::Retrying, "warning"),
-        (DeliveryState::Pending, "neutral"),
-    ];
-    let worst = order
-        .into_iter()
-        .find(|(state, _)| deliveries.iter().any(|delivery| delivery.state == *state));
-    let (worst, level) = worst.unwrap_or((DeliveryState::Delivered, "good"));
-
-    let mut delivered = Vec::new();
-    let mut notes = Vec::new();
-    for delivery in deliveries {
-        match delivery.state {
-            DeliveryState::Delivered => delivered.push(delivery.channel.as_str()),
-            DeliveryState::Pending => notes.push(format!("{}: queued.", delivery.channel)),
-            _ => notes.push(format!("{}: {}.", delivery.channel, delivery.error)),
-        }
-    }
-    match (delivered.join(", "), notes.is_empty()) {
-        (names, _) if names.is_empty() => {}
-        (names, true) => notes.push(names),
-        (names, false) => notes.push(format!("Delivered to {names}.")),
-    }
-
-    Cell::Badge(level, worst.label().to_owned(), notes.join(" "))
 }

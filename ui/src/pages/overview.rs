@@ -9,7 +9,9 @@ mod next_steps;
 mod tiles;
 
 use leptos::prelude::*;
+use leptos_router::hooks::use_location;
 
+use crate::charts::chart_span::keep_span;
 use crate::charts::history::HistoryContext;
 use crate::components::{Skeleton, SpanTabs};
 use crate::leader_changes::LeaderChanges;
@@ -34,6 +36,11 @@ pub(crate) fn OverviewPage() -> impl IntoView {
             .with(|live| live.is_outdated(context.clock_ms.get()))
     });
 
+    let search = use_location().search;
+    let link = move |path: &'static str, label: &'static str| {
+        view! { <a class="button" href=move || keep_span(path, &search.get())>{label}</a> }
+    };
+
     view! {
         <div class="page overview">
             <header class="head">
@@ -46,6 +53,12 @@ pub(crate) fn OverviewPage() -> impl IntoView {
                 <ClusterCard/>
                 <NextSteps/>
                 <div class:outdated=outdated><Tiles/></div>
+                <nav class="more-links" aria-label="More metrics">
+                    {link("/metrics/latency", "Commit latency")}
+                    {link("/storage/disks", "Disk metrics")}
+                    {link("/clients", "Clients")}
+                    <a class="button" href="/events?kind=leader">"Leader changes"</a>
+                </nav>
                 <Charts/>
                 <div class:outdated=outdated>
                     <section class="grid" aria-label="Details">

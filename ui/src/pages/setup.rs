@@ -3,6 +3,8 @@
 use std::cell::RefCell;
 
 use kvorum_admin_api::SetupLinkCheckResponse;
+use kvorum_admin_api::settings::SettingChanges;
+use kvorum_settings::CLUSTER_NAME;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -93,6 +95,7 @@ fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl In
     let user = RwSignal::new(link.user.clone());
     let password = RwSignal::new(String::new());
     let confirmation = RwSignal::new(String::new());
+    let cluster_name = RwSignal::new(String::new());
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
     let navigate = StoredValue::new_local(use_navigate());
@@ -110,14 +113,16 @@ fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl In
         busy.set(true);
         failure.set(None);
         let secret = password.get_untracked();
+        let name = cluster_name.get_untracked();
         spawn_local(async move {
             let result = api::complete_setup(&code.get_value(), &secret).await;
             busy.set(false);
             match result {
                 Ok(state) => {
                     store_code(String::new());
+                    let next = name_cluster(name.trim()).await;
                     auth.set_status(AuthStatus::Known(state));
-                    navigate.with_value(|navigate| navigate("/", Default::default()));
+                    navigate.with_value(|navigate| navigate(next, Default::default()));
                 }
                 Err(error) => failure.set(Some(error)),
             }
@@ -134,9 +139,22 @@ fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl In
         <form class="form" on:submit=submit>
             <Field id="user" label="User" value=user autocomplete="username" readonly=true/>
             <NewPassword password confirmation focus=true/>
+            {link.first_run.then(|| view! {
+                <Field id="cluster-name" label="Cluster name" value=cluster_name autocomplete="off" optional=true hint="Identifies this cluster in alerts, such as berlin-prod."/>
+            })}
             <FormError failure/>
             <SubmitButton label="Save and sign in" busy/>
         </form>
+    }
+}
+
+/// Saves the cluster's name, and returns the page to continue on: the settings, if the name was rejected.
+async fn name_cluster(name: &str) -> &'static str {
+    let changes = SettingChanges::default().set(CLUSTER_NAME, name);
+    if name.is_empty() || api::update_cluster_config(changes).await.is_ok() {
+        "/"
+    } else {
+        "/settings?edit=1"
     }
 }
 

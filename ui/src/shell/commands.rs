@@ -19,8 +19,8 @@ const PAGE_KEYWORDS: &[(&str, &str)] = &[
         "chart graph cpu memory network errors requests monitoring",
     ),
     ("/clients", "top load traffic hot prefix noisy"),
-    ("/latency", "slow p99 fsync performance"),
-    ("/disk", "storage space size usage quota full"),
+    ("/metrics/latency", "slow p99 fsync performance"),
+    ("/storage/disks", "fsync free throughput"),
     ("/logs", "debug errors messages"),
     ("/notifications", "alert webhook slack ntfy email smtp"),
     (
@@ -28,21 +28,30 @@ const PAGE_KEYWORDS: &[(&str, &str)] = &[
         "node server leader learner promote remove replace quorum",
     ),
     ("/backups", "restore snapshot s3 download"),
-    ("/maintenance", "alarm nospace defragment quota"),
+    (
+        "/storage",
+        "space size usage full largest alarm nospace defragment quota maintenance",
+    ),
     ("/settings", "configuration options flags"),
     ("/users", "account permission rbac acl"),
-    ("/security", "certificate tls ssl pki"),
-    ("/audit", "events history sign-in login export"),
+    ("/certificates", "certificate tls ssl pki"),
     (
-        "/connect",
-        "client certificate credentials snippet etcdctl go python java kubernetes",
+        "/events",
+        "audit log history leader changes alert sign-in login",
+    ),
+    (
+        "/applications",
+        "access connect client certificate credentials snippet etcdctl go python java kubernetes",
     ),
     ("/recovery", "recover restore quorum lost disaster outage"),
     (
         "/upgrade",
         "update rolling restart finalize rollback downgrade",
     ),
-    ("/about", "version license theme dark"),
+    (
+        "/keys/undelete",
+        "restore recover undo deleted prefix backup",
+    ),
 ];
 
 /// Label, URL and synonyms of an action.
@@ -58,18 +67,14 @@ const ACTIONS: &[Action] = &[
         "/leases?view=locks",
         "unlock election mutex",
     ),
-    (
-        "Change password",
-        "/security?view=account&password=1",
-        "my account",
-    ),
+    ("Change password", "/account?password=1", "my account"),
 ];
 
 /// Actions that require the root role.
 const ROOT_ACTIONS: &[Action] = &[
     (
         "New application",
-        "/connect?add=1",
+        "/applications?add=1",
         "add create connect issue client certificate",
     ),
     ("Add member", "/members?add=1", "new join node server scale"),
@@ -79,13 +84,8 @@ const ROOT_ACTIONS: &[Action] = &[
         "configure s3 bucket directory target",
     ),
     (
-        "Restore keys from a backup",
-        "/backups?browse=1",
-        "undelete recover prefix",
-    ),
-    (
         "Download snapshot",
-        "/maintenance?view=snapshots",
+        "/backups/snapshots",
         "backup save verify restore",
     ),
     (
@@ -102,10 +102,10 @@ const ROOT_ACTIONS: &[Action] = &[
     ("Change log level", "/settings?edit=1", "debug verbose"),
     (
         "Compact history",
-        "/maintenance?compact=1",
+        "/storage?compact=1",
         "compaction free space quota revisions",
     ),
-    ("Clear alarm", "/maintenance", "disarm nospace"),
+    ("Clear alarm", "/storage", "disarm nospace"),
     ("Add user", "/users?add=1", "new create account"),
     (
         "Add role",
@@ -119,14 +119,14 @@ const ROOT_ACTIONS: &[Action] = &[
     ),
     ("Enable or disable authentication", "/users", "rbac"),
     (
-        "Create join token",
-        "/security?view=tokens&add=1",
-        "new add issue enroll certificate",
+        "New administrator certificate",
+        "/certificates?add=1",
+        "add issue enroll token",
     ),
-    ("Revoke certificate", "/security", "tls expire"),
+    ("Revoke certificate", "/certificates", "tls expire"),
     (
         "Rotate root CA",
-        "/security?view=ca",
+        "/certificates",
         "certificate authority tls acme",
     ),
 ];
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn matches_synonyms() {
         for (text, expected) in [
-            ("certs", "Connect an application"),
+            ("certs", "Applications"),
             ("backup", "Set up backups"),
             ("restore", "Recovery"),
             ("raise quota", "Change storage quota"),

@@ -1,4 +1,4 @@
-//! Sidebar navigation.
+//! Sidebar navigation, and the tabs of a menu entry.
 
 use leptos::prelude::*;
 use leptos_router::components::A;
@@ -8,25 +8,16 @@ use crate::auth::use_auth;
 use crate::charts::chart_span::keep_span;
 use crate::components::{Icon, IconName, Logo};
 use crate::live_context::use_live;
-use crate::page_list::{PAGES, PageInfo, SECTIONS, Section};
+use crate::page_list::{self, PageInfo};
 
 #[component]
 pub(crate) fn Nav() -> impl IntoView {
     let is_root = use_auth().is_root();
-    let links = move |section: Section| {
-        let is_visible =
-            |page: &&PageInfo| page.section == section && (!page.requires_root || is_root.get());
-        let link = |page: &'static PageInfo| view! { <li><PageLink page/></li> };
-        PAGES.iter().filter(is_visible).map(link).collect_view()
-    };
-    let section = move |(section, heading): (Section, &'static str)| {
-        let heading = (!heading.is_empty()).then_some(heading);
-        view! {
-            <div class="nav-section">
-                {heading.map(|heading| view! { <p aria-hidden="true">{heading}</p> })}
-                <ul aria-label=heading.map(|heading| format!("{heading} pages"))>{move || links(section)}</ul>
-            </div>
-        }
+    let links = move || {
+        let visible = page_list::menu().filter(|(page, ..)| !page.requires_root || is_root.get());
+        visible
+            .map(|(page, label, icon, key)| menu_link(page, label, icon, key))
+            .collect_view()
     };
 
     // On a phone, the menu is collapsed until the button is pressed, and again after a link is followed.
@@ -47,8 +38,8 @@ pub(crate) fn Nav() -> impl IntoView {
                 "Menu"
             </button>
             <div id="menu" class="nav-menu" on:click=move |_| is_expanded.set(false)>
-                {SECTIONS.into_iter().map(section).collect_view()}
-                <ul class="nav-last">{move || links(Section::Footer)}<li><ManualLink/></li></ul>
+                <ul>{links}</ul>
+                <ul class="nav-last"><li><ManualLink/></li></ul>
             </div>
             <Footer/>
         </nav>
@@ -63,18 +54,6 @@ fn ManualLink() -> impl IntoView {
             <Icon shape=IconName::Book/>
             <span>"Manual"</span>
         </a>
-    }
-}
-
-#[component]
-fn PageLink(page: &'static PageInfo) -> impl IntoView {
-    let search = use_location().search;
-    let href = move || search.with(|search| keep_span(page.path, search));
-    view! {
-        <A href=href exact=true attr:class="nav-page" attr:title=format!("{} (g {})", page.name, page.key)>
-            <Icon shape=page.icon/>
-            <span>{page.name}</span>
-        </A>
     }
 }
 
@@ -103,5 +82,45 @@ fn Footer() -> impl IntoView {
             <span class="nav-member">{name}</span>
             <span class="muted">{version}</span>
         </p>
+    }
+}
+
+fn menu_link(page: &'static PageInfo, label: &'static str, shape: IconName, key: &str) -> AnyView {
+    let location = use_location();
+    let href = move || keep_span(page.path, &location.search.get());
+    let current = move || {
+        page_list::group(&location.pathname.get())
+            .contains(page)
+            .then_some("page")
+    };
+    view! {
+        <li>
+            <a href=href class="nav-page" aria-current=current title=format!("{label} (g {key})")>
+                <Icon shape/>
+                <span>{label}</span>
+            </a>
+        </li>
+    }
+    .into_any()
+}
+
+/// Links to the pages of the current menu entry, if it has several.
+#[component]
+pub(crate) fn PageTabs() -> impl IntoView {
+    let location = use_location();
+    let is_root = use_auth().is_root();
+    let link = move |page: &'static PageInfo| {
+        let href = move || keep_span(page.path, &location.search.get());
+        let current = move || (location.pathname.get() == page.path).then_some("page");
+        view! { <a href=href aria-current=current>{page.name}</a> }
+    };
+
+    move || {
+        let pages = page_list::group(&location.pathname.get()).iter();
+        let links: Vec<_> = pages
+            .filter(|page| !page.requires_root || is_root.get())
+            .map(link)
+            .collect();
+        (links.len() > 1).then(|| view! { <nav class="page-tabs" aria-label="Tabs">{links}</nav> })
     }
 }

@@ -4,7 +4,8 @@ use leptos::html::Dialog;
 use leptos::prelude::*;
 
 use crate::components::{Icon, IconName};
-use crate::page_list::PAGES;
+use crate::page_list;
+use crate::settings::settings;
 
 #[component]
 pub(crate) fn ShortcutDialog(open: RwSignal<bool>) -> impl IntoView {
@@ -44,21 +45,27 @@ pub(crate) fn ShortcutDialog(open: RwSignal<bool>) -> impl IntoView {
 }
 
 #[component]
-pub(crate) fn Shortcuts() -> impl IntoView {
+fn Shortcuts() -> impl IntoView {
     let line = |first: &'static str, key: &'static str, description: String| {
         let first = (!first.is_empty()).then(|| view! { <kbd>{first}</kbd> });
         view! { <div><dt>{first}<kbd>{key}</kbd></dt><dd>{description}</dd></div> }.into_any()
     };
-    let pages = PAGES.iter();
-    let pages = pages.map(|page| line("g", page.key, format!("Go to {}", page.name)));
+    let pages =
+        page_list::menu().map(|(_, label, _, key)| line("g", key, format!("Go to {label}")));
+    let enabled = settings().shortcuts;
 
     view! {
         <dl class="shortcuts">
             {line("Ctrl", "k", "Open command palette".to_owned())}
             {line("", "/", "Focus search field".to_owned())}
+            {line("↑", "↓", "Move through the keys".to_owned())}
             {pages.collect_view()}
             {line("", "?", "Show keyboard shortcuts".to_owned())}
             {line("", "Esc", "Close panel or leave field".to_owned())}
         </dl>
+        <label class="option">
+            <input type="checkbox" prop:checked=enabled on:change=move |event| enabled.set(event_target_checked(&event))/>
+            "Enable shortcuts"
+        </label>
     }
 }

@@ -2,14 +2,14 @@
 
 use kvorum_admin_api::format;
 use leptos::prelude::*;
-use leptos_router::hooks::use_location;
 
 use crate::auth::use_auth;
+use crate::charts::time_axis;
 use crate::components::{Icon, IconName};
 use crate::live::ConnectionStatus;
 use crate::live_context::{LiveContext, use_live};
-use crate::page_list;
 use crate::settings::{Theme, settings};
+use crate::{api, time_zone};
 
 #[component]
 pub(crate) fn TopBar(help: RwSignal<bool>, palette: RwSignal<bool>) -> impl IntoView {
@@ -28,25 +28,14 @@ pub(crate) fn TopBar(help: RwSignal<bool>, palette: RwSignal<bool>) -> impl Into
             .unwrap_or_else(|| "kvorum".to_owned())
     };
 
-    // Pages are cluster-wide by default. Name the member on those that are not.
-    let path = use_location().pathname;
-    let member = move || {
-        let is_member_local =
-            path.with(|path| page_list::find(path).is_some_and(|info| info.is_member_local));
-        let name = |live: &crate::live::LiveState| {
-            let overview = live.overview.as_ref()?;
-            Some(format!(" · member {} only", overview.identity.member_name))
-        };
-        is_member_local.then(|| context.live.with(name))
-    };
-
     view! {
         <header class="top">
-            <p class="cluster"><span class="muted">"Cluster"</span> <strong>{cluster}</strong>{member}</p>
+            <p class="cluster"><span class="muted">"Cluster"</span> <strong>{cluster}</strong></p>
             <Health/>
             <span class="spacer"></span>
             <button on:click=move |_| palette.set(true)>"Go to…" <kbd>"Ctrl K"</kbd></button>
             <Connection/>
+            <TimeZoneSwitch/>
             <ThemeSwitch/>
             <Account/>
             <button
@@ -70,7 +59,7 @@ fn Account() -> impl IntoView {
         current_user.get().map(|name| {
             view! {
                 <p class="account">
-                    <a href="/security?view=account" title="Account">{name}</a>
+                    <a href="/account" title="Account">{name}</a>
                     <button
                         class="ghost square"
                         aria-label="Sign out"
@@ -168,6 +157,23 @@ pub(crate) fn ThemeSwitch() -> impl IntoView {
     view! {
         <div class="switch icons" role="group" aria-label="Theme">
             {Theme::ALL.map(button).into_iter().collect_view()}
+        </div>
+    }
+}
+
+#[component]
+fn TimeZoneSwitch() -> impl IntoView {
+    let is_utc = settings().is_utc;
+    let button = move |label: &'static str, title: String, value: bool| {
+        let is_pressed = move || (is_utc.get() == value).to_string();
+        view! { <button title=title aria-pressed=is_pressed on:click=move |_| is_utc.set(value)>{label}</button> }
+    };
+
+    let local = time_axis::zone_name(time_zone::local_offset_ms(api::now_ms()));
+    view! {
+        <div class="switch" role="group" aria-label="Time zone">
+            {button("Local", format!("Show times in {local}"), false)}
+            {button("UTC", "Show times in UTC".to_owned(), true)}
         </div>
     }
 }

@@ -26,6 +26,7 @@ pub fn explain_leader_change(change: &LeaderChange) -> String {
     let reason = match &change.cause {
         LeaderChangeCause::Unknown => "cause unknown".to_owned(),
         LeaderChangeCause::Started => "initial election".to_owned(),
+        LeaderChangeCause::Recovered => "forced recovery".to_owned(),
         LeaderChangeCause::Unresponsive { duration_ms } => {
             let duration = format::short_duration(*duration_ms);
             format!("{previous} was unresponsive for {duration}")

@@ -114,7 +114,7 @@ fn unused_certificates(input: &ClusterInput<'_>) -> Option<HealthCheck> {
     let name = CheckName::ClientCertificate;
     let detail = input.last_certificates.clone()?;
     let check = HealthCheck::new(name, Advice, "Unused certificate expires", detail);
-    Some(check.with_remedy(link("View certificates", "/security")))
+    Some(check.with_remedy(link("View certificates", "/certificates")))
 }
 
 fn clock_offset(input: &ClusterInput<'_>) -> Option<HealthCheck> {
@@ -140,7 +140,7 @@ fn frequent_elections(input: &ClusterInput<'_>, tracker: &Tracker) -> Option<Hea
         FAILOVER_WINDOW_MS / 60_000
     );
     let check = HealthCheck::new(name, Warning, "Frequent elections", detail);
-    Some(check.with_remedy(link("View latency", "/latency")))
+    Some(check.with_remedy(link("View latency", "/metrics/latency")))
 }
 
 fn no_notifications(input: &ClusterInput<'_>) -> Option<HealthCheck> {

@@ -99,6 +99,7 @@ pub(super) struct MemberChecks {
     forecast_job: BlockingJob<Option<u64>>,
     plans: Option<Plans>,
     plans_job: BlockingJob<Plans>,
+    binary_job: BlockingJob<bool>,
 }
 
 impl MemberChecks {
@@ -113,6 +114,7 @@ impl MemberChecks {
             forecast_job: BlockingJob::default(),
             plans: None,
             plans_job: BlockingJob::default(),
+            binary_job: BlockingJob::default(),
         }
     }
 
@@ -147,6 +149,7 @@ impl MemberChecks {
         results.extend(self.watchers.evaluate(&self.handle, Instant::now()));
         results.extend(self.access_control());
         results.extend(self.settings_not_applied());
+        results.extend(self.restart_pending().await);
 
         let warming_up = MEMBER_CHECKS.into_iter();
         let warming_up = warming_up.filter(|name| status.uptime_s < warm_up_s(*name));
@@ -166,6 +169,22 @@ impl MemberChecks {
             is_restore_drill: settings.is_restore_drill(),
             backups: self.process.backups.borrow().clone(),
         }
+    }
+
+    async fn restart_pending(&mut self) -> Option<HealthCheck> {
+        let name = CheckName::RestartPending;
+        let executable = self.process.executable.clone();
+        let Some(is_replaced) = self.binary_job.run(move || executable.is_replaced()).await else {
+            return Some(HealthCheck::unknown(name));
+        };
+
+        let member = &self.handle.identity().name;
+        let detail = format!(
+            "A new binary is installed, but {member} still runs the old one. Once all hosts have it, `kvorum upgrade` \
+             restarts the members in turn."
+        );
+        let check = HealthCheck::new(name, Advice, "Restart pending", detail);
+        is_replaced.then(|| check.with_remedy(link("Upgrade", "/upgrade")))
     }
 
     fn unreachable(&self) -> Vec<String> {
@@ -248,7 +267,7 @@ impl MemberChecks {
             HealthCheck::new(name, Critical, "Disk full", detail)
         };
 
-        Some(check.with_remedy(link("View disk usage", "/disk")))
+        Some(check.with_remedy(link("View disk usage", "/storage/disks")))
     }
 
     /// Returns the revision of the smallest compaction that resolves the `quota` check. Planning scans all keys, so it
@@ -285,7 +304,7 @@ impl MemberChecks {
 
     /// Returns the checks for the conditions that other parts of the member detect.
     fn notices(&self) -> Vec<HealthCheck> {
-        let security = Some(("View certificates", "/security"));
+        let security = Some(("View certificates", "/certificates"));
         let notices = [
             (
                 NoticeKind::ServerCertificate,
@@ -295,7 +314,7 @@ impl MemberChecks {
             (
                 NoticeKind::MemoryLimit,
                 CheckName::MemoryLimit,
-                Some(("View storage", "/maintenance")),
+                Some(("View storage", "/storage")),
             ),
             (NoticeKind::LogDamaged, CheckName::DataLoss, None),
             (NoticeKind::DataLoss, CheckName::DataLoss, None),
@@ -430,7 +449,7 @@ pub(super) fn slow_disk(
         format::millis(typical_ms)
     );
     let check = HealthCheck::new(name, severity, "Slow disk", detail);
-    Some(check.with_remedy(link("View latency", "/latency")))
+    Some(check.with_remedy(link("View latency", "/metrics/latency")))
 }
 
 /// Counts the recent leader changes that no one requested.

@@ -9,6 +9,7 @@ mod backups;
 mod cluster_checks;
 mod cluster_input;
 mod error_rate;
+pub mod forced_recovery;
 mod formation;
 mod member_checks;
 mod monitor;

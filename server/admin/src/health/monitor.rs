@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use super::cluster_checks::ClusterChecks;
 use super::cluster_input::ClusterInput;
-use super::formation;
 use super::member_checks::MemberChecks;
+use super::{forced_recovery, formation};
 use crate::context::Admin;
 use crate::process::member_health::MemberHealth;
 use crate::queries::MemberQuery;
@@ -57,6 +57,7 @@ async fn collect_reports(admin: &Admin, reports: watch::Sender<Reports>) {
 
         let members = queries.query_all(MemberQuery::Health).await;
         reports.send_replace(Reports { request, members });
+        forced_recovery::finish_if_complete(member).await;
         let _ = timeout(REPORT_INTERVAL, requested.changed()).await;
     }
 }
@@ -76,6 +77,7 @@ async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) 
             let reports = reports.borrow_and_update();
             let mut events = formation::replacements(handle);
             events.extend(crate::lockout::health_check(admin));
+            events.extend(forced_recovery::check(handle));
             let input = ClusterInput {
                 overview: &admin.overview(),
                 reports: &reports.members,

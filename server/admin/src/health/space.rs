@@ -70,7 +70,7 @@ fn quota_remedy(input: &ClusterInput<'_>, fullest: &MemberHealth) -> (CheckRemed
             "Most of it is current values, and there is enough disk space for a larger quota."
                 .to_owned(),
         ),
-        Some(advice) => (link("View storage", "/maintenance"), advice),
+        Some(advice) => (link("View storage", "/storage"), advice),
     }
 }
 
@@ -118,7 +118,7 @@ pub(super) fn alarms(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
             NOSPACE => (
                 "Out of space",
                 "Writes are rejected because the database has reached its quota.",
-                link("View recommended actions", "/maintenance"),
+                link("View storage", "/storage"),
             ),
             _ => (
                 "Corruption alarm",

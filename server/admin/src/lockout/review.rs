@@ -135,7 +135,7 @@ fn find_host(ca: &CaState, members: &[Member], name_or_id: &str) -> Result<Stole
         .map(|(id, name)| (id, name.clone()))
         .or(removed.map(|id| (id, String::new())));
     let (id, name) = found.ok_or_else(|| {
-        let message = "no current or former member has this name or ID; `kvorum member list` and `kvorum audit` show them";
+        let message = "no current or former member has this name or ID; `kvorum member list` and `kvorum events` show them";
         AdminError::new(ErrorCode::NotFound, message)
     })?;
     Ok(StolenHost {

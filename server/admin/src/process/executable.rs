@@ -135,6 +135,12 @@ impl Executable {
         })
     }
 
+    /// Returns `true` if another file has taken the place of the running one. May block.
+    pub(crate) fn is_replaced(&self) -> bool {
+        let installed = self.path.as_deref().and_then(|path| file_id(path).ok());
+        installed.is_some() && installed != self.running
+    }
+
     fn inspect(&self, level: FeatureLevel) -> BinaryState {
         let Some(path) = &self.path else {
             return BinaryState::Current;

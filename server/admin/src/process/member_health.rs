@@ -5,12 +5,13 @@ use kvorum_admin_api::health::{CheckName, HealthCheck};
 use serde::{Deserialize, Serialize};
 
 /// Checks that each member evaluates for itself.
-pub(crate) const MEMBER_CHECKS: [CheckName; 13] = [
+pub(crate) const MEMBER_CHECKS: [CheckName; 14] = [
     CheckName::ServerCertificate,
     CheckName::DiskSpace,
     CheckName::MemoryLimit,
     CheckName::SlowDisk,
     CheckName::ErrorRate,
+    CheckName::RestartPending,
     CheckName::DataLoss,
     CheckName::MemberRebuilt,
     CheckName::Formation,

@@ -56,8 +56,8 @@ pub enum MemberQuery {
     Disk,
     /// Recent slow requests.
     SlowRequests,
-    /// Busiest clients and prefixes of the last `span_s` seconds, as a `TrafficReport`.
-    Traffic { span_s: u64 },
+    /// Busiest clients and prefixes of the `span_s` seconds until `age_s` seconds ago, as a `TrafficReport`.
+    Traffic { span_s: u64, age_s: Option<u64> },
     /// Storage usage under a prefix.
     PrefixUsage {
         /// The prefix as URL-safe base64.
@@ -172,7 +172,7 @@ async fn serve_locally(
         } => json(inspector.peer_histories(end_unix_s, span_s, since_unix_s, &reachable)),
         MemberQuery::Leaders => json(inspector.leader_changes()),
         MemberQuery::SlowRequests => json(inspector.slow_requests()),
-        MemberQuery::Traffic { span_s } => json(inspector.traffic(span_s)),
+        MemberQuery::Traffic { span_s, age_s } => json(inspector.traffic(span_s, age_s)),
         MemberQuery::Disk => {
             // Accesses the file system, which blocks on a stalled disk.
             let report = tokio::task::spawn_blocking(move || inspector.disk_report()).await;
@@ -180,7 +180,7 @@ async fn serve_locally(
         }
         MemberQuery::PrefixUsage { prefix64 } => {
             let prefix = base64::decode(&prefix64).ok_or("the prefix is not base64")?;
-            let usage = tokio::task::spawn_blocking(move || inspector.prefix_usage(&prefix, b"/"));
+            let usage = tokio::task::spawn_blocking(move || inspector.prefix_usage(&prefix));
             let usage = usage.await.map_err(|error| error.to_string())?;
             json(usage.map_err(|error| error.to_string())?)
         }

@@ -10,16 +10,20 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use kvorum_core::alarm::META_PREFIX as META_ALARM;
 use kvorum_core::backend::MetadataWrite;
+use kvorum_core::console::{ConsoleStore, RECOVERY_RECORD};
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::raft_log::{EntryKind, LogPosition};
 use kvorum_core::{ClusterId, MemberId, StateMachine};
 use kvorum_member::ca::has_certificate_for;
 use kvorum_member::internals::known_member;
 use kvorum_member::{fence, self_replacement};
+use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp, RecordPut, console_op::Op};
 use kvorum_storage::DataDirError;
 use kvorum_storage::data_dir::IDENTITY;
 use kvorum_storage::{
@@ -247,6 +251,9 @@ fn make_sole_member(
     metadata
         .writes
         .extend(sole_member_writes(&files, &replay.machine, &removed));
+    metadata
+        .writes
+        .extend(event_writes(&files, &replay.machine, revision)?);
     files.state.flush(records.into_iter(), &metadata)?;
     files.log.clear_loss()?;
 
@@ -363,4 +370,47 @@ fn sole_member_writes(
         .collect();
     writes.extend(initial_metadata(&[member], removed));
     writes
+}
+
+/// Returns the metadata writes that record the recovery, for the audit log and the `forced-recovery` health check.
+fn event_writes(
+    files: &OfflineMember,
+    machine: &StateMachine,
+    revision: i64,
+) -> Result<Vec<MetadataWrite>, OfflineError> {
+    let mut console = ConsoleStore::clone(machine.console());
+    let voters = machine
+        .members()
+        .iter()
+        .filter(|member| !member.is_learner)
+        .count();
+    let name = &files.identity.name;
+    let event = AuditEvent {
+        operation: AuditOperation::ClusterRecovered.into(),
+        result: "ok".to_owned(),
+        detail: format!("from {name} at revision {revision}; former voters: {voters}"),
+        ..AuditEvent::default()
+    };
+    let record = RecordPut {
+        name: RECOVERY_RECORD.to_owned(),
+        expected_version: console
+            .record(RECOVERY_RECORD)
+            .map_or(0, |record| record.version),
+        value: voters.to_string().into_bytes().into(),
+    };
+
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let now_unix_ms = i64::try_from(now.as_millis()).unwrap_or_default();
+    let mut writes = Vec::new();
+    for op in [Op::Audit(event), Op::Record(record)] {
+        let change = ConsoleOp {
+            now_unix_ms,
+            op: Some(op),
+        };
+        console
+            .apply(&change, machine.auth(), &mut writes)
+            .map_err(|error| rejected(format!("failed to record the recovery: {error}")))?;
+    }
+
+    Ok(writes)
 }

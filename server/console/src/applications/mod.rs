@@ -1,4 +1,4 @@
-//! Connect page: creates an application's user, role and credentials in one request.
+//! Applications page: creates an application's user, role and credentials in one request.
 //!
 //! An application has no state of its own: it is the role `app:NAME` and the user `NAME`. Start reading at [`handlers`].
 

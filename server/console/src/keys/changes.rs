@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::response::Response;
 use kvorum_admin::audit::AuditRecord;
 use kvorum_admin::text::quote;
@@ -20,19 +20,22 @@ use crate::keys::masking::key_mask;
 use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::store::keys::KeyChange;
-use crate::web::json_body::JsonBody;
+use crate::web::json_body::{JsonBody, read_json};
 use crate::web::query::not_empty;
 use crate::web::response::json_response;
 
-/// Body size limit: a 1.5 MiB value in base64, plus headroom for members that accept larger requests.
+/// Body size limit: a 1.5 MiB value in base64, plus headroom. A member that accepts larger values raises it.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) async fn put(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<PutKeyRequest, BODY_BYTES_MAX>,
+    request: Request,
 ) -> Result<Response, ApiError> {
+    let bytes_max = BODY_BYTES_MAX.max(console.member.request_bytes_max().saturating_mul(2));
+    let request: PutKeyRequest = read_json(request, bytes_max).await?;
+
     let change = KeyChange {
         key: not_empty(decode_bytes("key", &request.key)?)?,
         value: Some(decode_bytes("value", &request.value)?),

@@ -1,4 +1,4 @@
-//! Export of all keys under a prefix as JSON lines, `{"key": …, "value": …}` with base64, at one revision.
+//! Export of all keys under a prefix at one revision.
 //!
 //! The file contains masked values too. The export is audited before the first of them is sent.
 
@@ -14,19 +14,18 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
 use kvorum_admin::text::quote;
-use kvorum_admin_api::base64;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
-use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
+use crate::keys::file_line::FileLine;
 use crate::keys::masking::{key_mask, record_disclosure};
 use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::store::error::StoreError;
 use crate::store::keys::{ListedKey, listed_keys};
-use crate::web::query::KeysQuery;
+use crate::web::query::{ExportQuery, FileFormat};
 use crate::web::response::parameters;
 
 /// Size at which a chunk of the response body is sent, in bytes.
@@ -34,29 +33,13 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// Number of keys per listing page.
 const PAGE_KEYS: usize = 1000;
 
-/// One line of an export file. Unknown fields, such as those in etcdctl's output, are ignored.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct FileLine {
-    /// Key as base64.
-    pub(crate) key: String,
-    /// Value as base64.
-    #[serde(default)]
-    pub(crate) value: String,
-    /// Lease ID, or 0 for none.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub(crate) lease: i64,
-}
-
-const fn is_zero(lease: &i64) -> bool {
-    *lease == 0
-}
-
 /// Export in progress.
 struct Export {
     console: Arc<ConsoleState>,
     caller: Caller,
     peer: ConnectionInfo,
     request: PrefixListingRequest,
+    format: FileFormat,
     /// Keys that were listed but not yet sent.
     pending: VecDeque<ListedKey>,
     is_last_page: bool,
@@ -67,14 +50,16 @@ pub(crate) async fn export(
     State(console): ConsoleStateExt,
     Extension(peer): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
-    query: Result<Query<KeysQuery>, QueryRejection>,
+    query: Result<Query<ExportQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
+    let (request, format) = parameters(query)?.parse()?;
     let mut export = Export {
         request: PrefixListingRequest {
             delimiter: Vec::new(),
             limit: PAGE_KEYS,
-            ..parameters(query)?.parse()?
+            ..request
         },
+        format,
         pending: VecDeque::new(),
         is_last_page: false,
         is_audited: false,
@@ -86,14 +71,18 @@ pub(crate) async fn export(
     // An error on the first page becomes an error response. A later one aborts the connection, so that the client
     // cannot mistake a truncated file for a complete one.
     export.list().await?;
+    let (extension, content_type) = match format {
+        FileFormat::Jsonl => ("jsonl", "application/x-ndjson"),
+        FileFormat::Yaml => ("yaml", "application/yaml"),
+    };
     let name = format!(
-        "attachment; filename=\"keys-at-{}.jsonl\"",
+        "attachment; filename=\"keys-at-{}.{extension}\"",
         export.request.revision
     );
     let chunks = stream::try_unfold(export, Export::next_chunk);
 
     let headers = [
-        (header::CONTENT_TYPE, "application/x-ndjson".to_owned()),
+        (header::CONTENT_TYPE, content_type.to_owned()),
         (header::CONTENT_DISPOSITION, name),
         (header::CACHE_CONTROL, "no-store".to_owned()),
     ];
@@ -158,16 +147,14 @@ impl Export {
             let store = &self.console.store;
             let auth_info = self.caller.auth_info();
             let line = FileLine {
-                key: base64::encode(&kv.pair.key),
+                key: kv.pair.key.to_vec(),
                 lease: kv.pair.lease,
-                value: base64::encode(
-                    &store
-                        .full_value(auth_info, kv, self.request.revision)
-                        .await?,
-                ),
+                value: store
+                    .full_value(auth_info, kv, self.request.revision)
+                    .await?
+                    .into(),
             };
-            serde_json::to_writer(&mut chunk, &line)
-                .map_err(|error| StoreError::Unavailable(error.to_string()))?;
+            chunk.extend(line.write(self.format).into_bytes());
             chunk.push(b'\n');
         }
 

@@ -1,4 +1,4 @@
-//! Import of an exported JSON Lines file. The client uploads it twice: first to compare it with the store, then to
+//! Import of an exported file. The client uploads it twice: first to compare it with the store, then to
 //! write it. The upload is processed line by line as it arrives.
 
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use axum::http::{HeaderMap, header};
 use axum::response::Response;
 use bytes::BytesMut;
 use kvorum_admin::text::quote;
-use kvorum_admin_api::{BulkChange, BulkChangeKind, KeyMask, base64};
+use kvorum_admin_api::{BulkChange, BulkChangeKind, KeyMask};
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::ConnectionInfo;
 
 use crate::audit_record::run_to_completion;
 use crate::error::ApiError;
 use crate::keys::bulk::{Batch, BulkPermit};
-use crate::keys::export::FileLine;
+use crate::keys::file_line::{FileLine, is_blank};
 use crate::keys::masking::key_mask;
 use crate::login::Caller;
 use crate::state::{ConsoleState, ConsoleStateExt};
@@ -121,7 +121,7 @@ async fn read_file(
         && !permit.is_stopping()
     {
         permit.update(|change| change.done = lines.read_bytes);
-        let (key, value, lease) = lines.parse(&line)?;
+        let FileLine { key, value, lease } = lines.parse(&line)?;
 
         // Without its lease, a lock or election key would never expire.
         if lease != 0 {
@@ -182,13 +182,6 @@ async fn existed(
     }
 }
 
-/// Returns the key, value and lease of a line.
-fn parse(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>, i64)> {
-    let line: FileLine = serde_json::from_slice(line).ok()?;
-    let key = base64::decode(&line.key).filter(|key| !key.is_empty())?;
-    Some((key, base64::decode(&line.value)?, line.lease))
-}
-
 /// Line reader over an upload.
 struct Lines {
     upload: Upload,
@@ -235,27 +228,27 @@ impl Lines {
                 tokio::task::yield_now().await;
             }
 
-            if !line.trim_ascii().is_empty() {
+            if !is_blank(&line) {
                 return Ok(Some(line));
             }
         }
     }
 
     /// Parses the line returned last, and checks that its key is under the required prefix.
-    fn parse(&self, line: &[u8]) -> Result<(Vec<u8>, Vec<u8>, i64), StoreError> {
+    fn parse(&self, line: &[u8]) -> Result<FileLine, StoreError> {
         let number = self.number;
-        let Some(parsed) = parse(line) else {
+        let Some(parsed) = FileLine::parse(line).filter(|line| !line.key.is_empty()) else {
             return Err(StoreError::Invalid(format!(
-                "line {number} is not {{\"key\": …, \"value\": …}} with base64"
+                "line {number} is not {{\"key\": …, \"value\": …}} with base64, or 'key': 'value' with quotes"
             )));
         };
 
-        if parsed.0.starts_with(&self.prefix) {
+        if parsed.key.starts_with(&self.prefix) {
             Ok(parsed)
         } else {
             Err(StoreError::Invalid(format!(
                 "line {number}: key {} is not under {}; import the file from the top level instead",
-                quote(&parsed.0),
+                quote(&parsed.key),
                 quote(&self.prefix)
             )))
         }

@@ -6,6 +6,7 @@ pub(crate) mod bulk;
 pub(crate) mod changes;
 pub(crate) mod deletions;
 pub(crate) mod export;
+mod file_line;
 pub(crate) mod import;
 pub(crate) mod json_views;
 pub(crate) mod masking;

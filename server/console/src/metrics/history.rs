@@ -1,6 +1,4 @@
-//! Routes for the metrics history, leader changes, slow requests and disk usage of all members.
-
-use std::collections::BTreeMap;
+//! Routes for the metrics history, slow requests and disk usage of all members.
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
@@ -9,8 +7,8 @@ use axum::response::Response;
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin::time::unix_ms;
 use kvorum_admin_api::{
-    DiskReport, ErrorCode, HistoryPoint, HistoryResponse, LeaderChange, LeaderChangeCause,
-    MemberReport, PrefixUsage, SlowRequest, base64,
+    DiskReport, ErrorCode, HistoryPoint, HistoryResponse, MemberReport, SlowRequest, StorageUsage,
+    base64,
 };
 use serde::Deserialize;
 
@@ -83,35 +81,6 @@ pub(crate) async fn history(
     Ok(json_response(&response))
 }
 
-/// Returns the leader changes recorded by any member, newest first. Only users who may read all keys see who requested
-/// a transfer.
-pub(crate) async fn leaders(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-) -> Response {
-    let reports: Vec<MemberReport<Vec<LeaderChange>>> =
-        console.admin.queries.query_all(MemberQuery::Leaders).await;
-    let recorded = reports.iter().filter_map(MemberReport::report).flatten();
-    let mut by_term: BTreeMap<u64, &LeaderChange> = BTreeMap::new();
-    for change in recorded {
-        let found = by_term.entry(change.term).or_insert(change);
-        if found.cause == LeaderChangeCause::Unknown {
-            *found = change;
-        }
-    }
-
-    let mut changes: Vec<LeaderChange> = by_term.into_values().rev().cloned().collect();
-    if console.store.check_read_all(caller.auth_info()).is_err() {
-        for change in &mut changes {
-            if let LeaderChangeCause::Requested { by } = &mut change.cause {
-                by.clear();
-            }
-        }
-    }
-
-    json_response(&changes)
-}
-
 pub(crate) async fn disk(State(console): ConsoleStateExt) -> Response {
     let reports: Vec<MemberReport<DiskReport>> =
         console.admin.queries.query_all(MemberQuery::Disk).await;
@@ -137,7 +106,7 @@ pub(crate) async fn prefixes(
     let query = MemberQuery::PrefixUsage {
         prefix64: base64::encode_url(&prefix),
     };
-    let usage: Result<Vec<PrefixUsage>, String> =
+    let usage: Result<StorageUsage, String> =
         console.admin.queries.query_one(local.id, query).await;
     let usage = usage.map_err(|reason| ApiError::new(ErrorCode::Unavailable, reason))?;
     Ok(json_response(&usage))

@@ -5,4 +5,5 @@
 pub(crate) mod history;
 pub(crate) mod overview;
 mod peer_copies;
+pub(crate) mod timeline;
 pub(crate) mod traffic;

@@ -34,11 +34,11 @@ use kvorum_admin_api::{
     HistoryResponse, IssueCertificateRequest, IssuedCertificate, KeyChangeResponse, KeyDetail,
     KeyHistory, KeyListing, KeyOutline, KeySearchPage, LeaderChange, LeaseRef, LeaseReport,
     LockReport, LogPage, LoginRequest, MemberProcess, MemberReport, Overview, OverviewEvent,
-    PrefixDeletion, PrefixUsage, PutKeyRequest, RevisionTime, RevocationList, RevocationTarget,
+    PrefixDeletion, PutKeyRequest, RevisionTime, RevocationList, RevocationTarget,
     RevokeJoinTokenRequest, RevokeRequest, RotateCaRequest, SessionState, SettingReport, SetupLink,
     SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest, SlowRequest, SnapshotSummary,
-    StatusReport, StopBulkChangeRequest, TailMessage, TrafficReport, UserChange, UsersResponse,
-    WatchReport,
+    StatusReport, StopBulkChangeRequest, StorageUsage, TailMessage, TrafficReport, UserChange,
+    UsersResponse, WatchReport, events::EventList,
 };
 
 use super::docs::{events, file, json};
@@ -53,12 +53,14 @@ use crate::maintenance::handlers::PlansQuery;
 use crate::maintenance::{self, snapshots};
 use crate::metrics::history::{self, HistoryQuery};
 use crate::metrics::overview;
+use crate::metrics::timeline::{self, EventsQuery};
 use crate::metrics::traffic::{self, TrafficQuery};
 use crate::process_reports::{self, LogQuery};
 use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::watches::{list, live_tail};
 use crate::web::query::{
-    AccessQuery, ImportQuery, KeyQuery, KeysQuery, PrefixQuery, SearchQuery, TailQuery, ValueQuery,
+    AccessQuery, ExportQuery, ImportQuery, KeyQuery, KeysQuery, PrefixQuery, SearchQuery,
+    TailQuery, ValueQuery,
 };
 use crate::web::response::json_response;
 use crate::{backups, ca, health, leases, members, notifications, sessions, settings, users};
@@ -254,16 +256,22 @@ pub(crate) const RULES: &[RouteRule] = &[
         || json::<HistoryResponse>("Metrics history of all members").query::<HistoryQuery>(),
     ),
     reads(
+        "/admin/v1/events",
+        SignedIn,
+        || get(timeline::list),
+        || json::<EventList>("Timeline of events, newest first").query::<EventsQuery>(),
+    ),
+    reads(
         "/admin/v1/leader-changes",
         SignedIn,
-        || get(history::leaders),
+        || get(timeline::leaders),
         || json::<Vec<LeaderChange>>("Leader changes with their reasons, newest first"),
     ),
     reads(
         "/admin/v1/disk/prefixes",
         SignedIn,
         || get(history::prefixes),
-        || json::<Vec<PrefixUsage>>("Storage usage under a prefix").query::<PrefixQuery>(),
+        || json::<StorageUsage>("Storage usage under a prefix").query::<PrefixQuery>(),
     ),
     reads(
         "/admin/v1/slow-requests",
@@ -636,10 +644,10 @@ pub(crate) const RULES: &[RouteRule] = &[
         || get(export::export),
         || {
             file(
-                "Keys and values under a prefix, as JSON Lines. Audited if it includes masked values",
+                "Keys and values under a prefix, as JSON Lines or YAML. Audited if it includes masked values",
                 "application/x-ndjson",
             )
-            .query::<KeysQuery>()
+            .query::<ExportQuery>()
         },
     ),
     reads(
@@ -664,7 +672,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/keys/deletions",
         SignedIn,
         || get(deletions::deletions),
-        || json::<Vec<PrefixDeletion>>("Prefix deletions that can be undone, newest first"),
+        || json::<Vec<PrefixDeletion>>("Large deletions that were not undone, newest first"),
     ),
     changes(
         "/admin/v1/keys/restore",

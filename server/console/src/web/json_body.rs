@@ -27,31 +27,37 @@ impl<T: DeserializeOwned, S: Send + Sync, const BYTES_MAX: usize> FromRequest<S>
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
-        let too_large = || {
-            let text = format!("the body is larger than {} KiB", BYTES_MAX / 1024);
-            ApiError::new(ErrorCode::TooLarge, text)
-        };
-        let declared = request.headers().get(header::CONTENT_LENGTH);
-        let declared = declared.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
-        if declared.is_some_and(|length| length > BYTES_MAX) {
-            return Err(too_large());
-        }
-
-        let body = to_bytes(request.into_body(), BYTES_MAX);
-        let body = tokio::time::timeout(BODY_TIMEOUT, body).await;
-        let body = body.map_err(|_| ApiError::invalid("timed out reading the request body"))?;
-        let body = body.map_err(|_| too_large())?;
-
-        // Parse into a map first, because serde would also accept an array for a struct. serde's error is discarded,
-        // because it may quote a password from the body.
-        let parsed = serde_json::from_slice(&body).and_then(|mut body: Map<String, Value>| {
-            body.values_mut().for_each(normalize_integers);
-            serde_json::from_value(body.into())
-        });
-        let parsed =
-            parsed.map_err(|_| ApiError::invalid("the body is not valid JSON for this route"))?;
-        Ok(Self(parsed))
+        read_json(request, BYTES_MAX).await.map(Self)
     }
+}
+
+/// Parses a body of at most `bytes_max` bytes.
+pub(crate) async fn read_json<T: DeserializeOwned>(
+    request: Request,
+    bytes_max: usize,
+) -> Result<T, ApiError> {
+    let too_large = || {
+        let text = format!("the body is larger than {} KiB", bytes_max / 1024);
+        ApiError::new(ErrorCode::TooLarge, text)
+    };
+    let declared = request.headers().get(header::CONTENT_LENGTH);
+    let declared = declared.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
+    if declared.is_some_and(|length| length > bytes_max) {
+        return Err(too_large());
+    }
+
+    let body = to_bytes(request.into_body(), bytes_max);
+    let body = tokio::time::timeout(BODY_TIMEOUT, body).await;
+    let body = body.map_err(|_| ApiError::invalid("timed out reading the request body"))?;
+    let body = body.map_err(|_| too_large())?;
+
+    // Parse into a map first, because serde would also accept an array for a struct. serde's error is discarded,
+    // because it may quote a password from the body.
+    let parsed = serde_json::from_slice(&body).and_then(|mut body: Map<String, Value>| {
+        body.values_mut().for_each(normalize_integers);
+        serde_json::from_value(body.into())
+    });
+    parsed.map_err(|_| ApiError::invalid("the body is not valid JSON for this route"))
 }
 
 /// Converts numbers like `2.0` to integers. JSON Schema treats them as integers, but serde does not.

@@ -48,6 +48,45 @@ pub(crate) struct KeysQuery {
     revision: Option<String>,
 }
 
+/// Parameters of `/admin/v1/keys/export`.
+#[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ExportQuery {
+    /// Key prefix. Defaults to all keys.
+    prefix: Option<String>,
+    /// `prefix` as base64.
+    #[param(format = Byte)]
+    prefix64: Option<String>,
+    /// Revision to read at; 0 for the latest.
+    #[param(value_type = Option<i64>, minimum = 0)]
+    revision: Option<String>,
+    /// Format of the file. Defaults to `jsonl`.
+    #[param(inline)]
+    format: Option<FileFormat>,
+}
+
+/// Format of an export.
+#[derive(Clone, Copy, Debug, Default, Deserialize, utoipa::ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum FileFormat {
+    #[default]
+    Jsonl,
+    Yaml,
+}
+
+impl ExportQuery {
+    pub(crate) fn parse(self) -> Result<(PrefixListingRequest, FileFormat), ApiError> {
+        let keys = KeysQuery {
+            prefix: self.prefix,
+            prefix64: self.prefix64,
+            revision: self.revision,
+            ..KeysQuery::default()
+        };
+        Ok((keys.parse()?, self.format.unwrap_or_default()))
+    }
+}
+
 /// Parameters of `/admin/v1/watches/tail`: a key or a prefix.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]

@@ -25,6 +25,8 @@ pub use crate::console_error::ConsoleError;
 pub const EVENTS_MAX: usize = 1000;
 /// Maximum number of stored failed logins. Separate from the other events, which an attacker could otherwise evict.
 pub const FAILED_LOGINS_MAX: usize = 500;
+/// Maximum number of stored deletions by clients.
+const DELETIONS_MAX: usize = 200;
 /// Length of the key that signs sessions, in bytes.
 pub const SESSION_KEY_BYTES: usize = 32;
 /// Maximum number of stored sessions that were terminated early. The one that expires first is evicted first.
@@ -32,6 +34,8 @@ const ENDED_MAX: usize = 1024;
 /// Maximum length of a text field of an event, in bytes.
 const TEXT_BYTES_MAX: usize = 256;
 
+/// Task record with the number of voters before a forced recovery, in decimal. Empty once the recovery is finished.
+pub const RECOVERY_RECORD: &str = "forced-recovery";
 /// Maximum size of a task record, in bytes.
 pub const RECORD_BYTES_MAX: usize = 64 * 1024;
 
@@ -47,16 +51,24 @@ enum EventKind {
     User,
     /// Failed logins and other rejected attempts, which anyone can cause.
     Rejected,
+    /// Large deletions by clients, which are routine for some applications.
+    Deletion,
 }
 
 impl EventKind {
-    const ALL: [Self; 3] = [Self::Administration, Self::User, Self::Rejected];
+    const ALL: [Self; 4] = [
+        Self::Administration,
+        Self::User,
+        Self::Rejected,
+        Self::Deletion,
+    ];
 
     /// Returns the maximum number of stored events.
     const fn max(self) -> usize {
         match self {
             Self::Administration | Self::User => EVENTS_MAX,
             Self::Rejected => FAILED_LOGINS_MAX,
+            Self::Deletion => DELETIONS_MAX,
         }
     }
 }

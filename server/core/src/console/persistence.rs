@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
+use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{AuditEvent, ClusterSetting, SessionEnd, SetupLink, TaskRecord};
 use prost::Message;
 
@@ -26,6 +27,7 @@ const fn table(kind: EventKind) -> &'static str {
         EventKind::Administration => "admin-event",
         EventKind::User => "user-event",
         EventKind::Rejected => "rejected-event",
+        EventKind::Deletion => "deletion-event",
     }
 }
 
@@ -109,7 +111,9 @@ impl ConsoleTxn<'_> {
     pub(super) fn push_event(&mut self, event: AuditEvent) {
         let user = self.auth.user(&event.actor);
         let is_user = user.is_some_and(|user| user.roles.iter().all(|role| role != ROOT_ROLE));
-        let kind = if is_user {
+        let kind = if event.operation == AuditOperation::KeysDeleted.as_str() {
+            EventKind::Deletion
+        } else if is_user {
             EventKind::User
         } else {
             EventKind::Administration
@@ -131,7 +135,7 @@ impl ConsoleTxn<'_> {
         let mut removed = Vec::new();
         while events.len() > kind.max() {
             let oldest = match kind {
-                EventKind::User => oldest_event_of_busiest_user(events),
+                EventKind::User | EventKind::Deletion => oldest_event_of_busiest_user(events),
                 EventKind::Administration | EventKind::Rejected => events.keys().next().copied(),
             };
             let Some(oldest) = oldest else { break };

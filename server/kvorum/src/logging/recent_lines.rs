@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kvorum_admin_api::{LogLine, LogPage, LogRequest};
+use kvorum_admin_api::{LogLine, LogPage, LogRequest, format};
 
 const LINES_MAX: usize = 4096;
 /// Maximum total size of the buffered text.
@@ -79,8 +79,14 @@ impl RecentLines {
         drop(ring);
 
         let text = request.text.to_lowercase();
+        // Times sort as text, and a fraction sorts before the `Z` of its whole second.
+        let end_of = |unix_s: i64| format::moment(unix_s * 1000);
+        let after = request.from.map(|from| end_of(i64::from(from) - 1));
+        let until = request.to.map(|to| end_of(to.into()));
         let matches_filter = |line: &&Arc<LogLine>| {
             line.level >= request.level
+                && after.as_ref().is_none_or(|after| line.time > *after)
+                && until.as_ref().is_none_or(|until| line.time <= *until)
                 && (request.component.is_empty() || line.component == request.component)
                 && (text.is_empty() || line.text.to_lowercase().contains(&text))
         };
@@ -155,7 +161,7 @@ mod tests {
                 level,
                 component: component.into(),
                 text: text.into(),
-                after: 0,
+                ..LogRequest::default()
             };
             assert_eq!(texts(&read(&request)), expected, "{request:?}");
         }

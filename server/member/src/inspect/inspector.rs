@@ -34,14 +34,14 @@ impl MemberHandle {
 
 impl Inspector {
     /// Returns the busiest clients and prefixes of this member. The span is shortened by up to 30 seconds, to the start
-    /// of an interval.
+    /// of an interval. One that ended `age_s` seconds ago is extended to whole intervals instead.
     #[must_use]
-    pub fn traffic(&self, span_s: u64) -> TrafficReport {
+    pub fn traffic(&self, span_s: u64, age_s: Option<u64>) -> TrafficReport {
         let recorders = self.handle.shared.traffic.lock().clone();
         TrafficReport::sum(
             recorders
                 .iter()
-                .flat_map(|recorder| recorder.reports(span_s)),
+                .flat_map(|recorder| recorder.reports(span_s, age_s)),
         )
     }
 

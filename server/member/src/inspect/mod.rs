@@ -6,6 +6,7 @@ pub(crate) mod compaction_plans;
 pub mod console_changes;
 pub(crate) mod console_queries;
 pub(crate) mod console_query;
+pub(crate) mod deletions;
 pub(crate) mod disk_report;
 pub(crate) mod inspector;
 pub mod key_search;

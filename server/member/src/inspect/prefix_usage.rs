@@ -1,91 +1,157 @@
-//! Estimated storage usage by prefix.
+//! Exact storage usage by prefix, and the largest keys.
 
-use kvorum_admin_api::{ByteString, PrefixUsage};
-use kvorum_core::mvcc::prefix_usage::{FolderUsage, UsageScan};
+use kvorum_admin_api::{ByteString, PrefixUsage, StorageUsage};
+use kvorum_core::mvcc::prefix_usage::UsageScan;
 use kvorum_core::{Error, Revision};
 
 use crate::inspect::inspector::Inspector;
+use crate::inspect::prefix_listing::READ_BATCH;
 
 /// Overhead of a record in the logical size, in bytes. (core: mvcc/logical_size.rs)
 pub(crate) const RECORD_BYTES: u64 = 33;
-/// Maximum number of folders in the response.
+/// Maximum number of folders, and of keys, in the response.
 const FOLDERS_MAX: usize = 100;
-/// Maximum number of single-folder levels to descend through, such as `/registry/`.
-const SKIPPED_LEVELS: usize = 8;
+const KEYS_MAX: usize = 10;
+
+/// Returns the deepest folder that contains both keys.
+pub(super) fn common_folder<'a>(first: &'a [u8], second: &[u8]) -> &'a [u8] {
+    let shared = first
+        .iter()
+        .zip(second)
+        .take_while(|(left, right)| left == right)
+        .count();
+    let end = first[..shared].iter().rposition(|byte| *byte == b'/');
+    &first[..end.map_or(0, |end| end + 1)]
+}
+
+/// Usage of a key or a folder.
+#[derive(Debug, Default)]
+struct Tally {
+    name: Vec<u8>,
+    keys: u64,
+    versions: u64,
+    bytes: u64,
+}
+
+impl Tally {
+    fn named(name: &[u8]) -> Self {
+        Self {
+            name: name.to_vec(),
+            ..Self::default()
+        }
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.keys += other.keys;
+        self.versions += other.versions;
+        self.bytes += other.bytes;
+    }
+
+    /// Inserts this into a list of at most `max` entries, largest first.
+    fn rank(&self, largest: &mut Vec<PrefixUsage>, max: usize, is_direct: bool) {
+        let position = largest.partition_point(|other| other.bytes >= self.bytes);
+        if self.bytes == 0 || position >= max {
+            return;
+        }
+
+        let usage = PrefixUsage {
+            prefix: ByteString::new(&self.name),
+            is_direct,
+            keys: self.keys,
+            versions: self.versions,
+            bytes: self.bytes,
+        };
+        largest.insert(position, usage);
+        largest.truncate(max);
+    }
+}
 
 impl Inspector {
-    /// Estimates the size of each folder under a prefix from a sample of records, largest first.
+    /// Measures the folders and keys under a prefix. Levels with a single folder, such as `/registry/`, are skipped.
     ///
-    /// Blocks the thread on disk reads. Writers wait for at most one page of keys.
-    pub fn prefix_usage(&self, prefix: &[u8], delimiter: &[u8]) -> Result<Vec<PrefixUsage>, Error> {
-        let mut parent = prefix.to_vec();
-        for _ in 0..SKIPPED_LEVELS {
-            let folders = self.count_folders(&parent, delimiter);
-            match folders.as_slice() {
-                [
-                    FolderUsage {
-                        prefix: Some(only), ..
-                    },
-                ] => parent.clone_from(only),
-                _ => return self.estimate(&parent, folders),
+    /// Reads every record under the prefix, and blocks the thread meanwhile. Writers wait for at most one page of keys.
+    pub fn prefix_usage(&self, prefix: &[u8]) -> Result<StorageUsage, Error> {
+        let store = &self.handle.shared.store;
+        let (first, last) = UsageScan::new(prefix)
+            .extent(&store.read())
+            .unwrap_or_default();
+        let parent = std::cmp::max_by_key(prefix, common_folder(&first, &last), |name| name.len());
+
+        let mut scan = UsageScan::new(parent);
+        let mut usage = StorageUsage::default();
+        let mut direct = Tally::named(parent);
+        let mut folder = Tally::default();
+        for page in std::iter::from_fn(|| scan.page(&store.read())) {
+            let revisions: Vec<Revision> = page
+                .iter()
+                .flat_map(|key| &key.revisions)
+                .copied()
+                .collect();
+            let mut sizes = self.record_sizes(&revisions)?.into_iter();
+            for versions in page {
+                let sizes = sizes.by_ref().take(versions.revisions.len()).flatten();
+                let key = Tally {
+                    name: versions.key,
+                    keys: versions.is_live.into(),
+                    versions: versions.revisions.len() as u64,
+                    bytes: sizes.map(|size| size + RECORD_BYTES).sum(),
+                };
+                usage.bytes += key.bytes;
+                key.rank(&mut usage.largest_keys, KEYS_MAX, false);
+
+                let Some(end) = key.name[parent.len()..]
+                    .iter()
+                    .position(|byte| *byte == b'/')
+                else {
+                    direct.add(&key);
+                    continue;
+                };
+                // Keys are sorted, so a folder is complete when the next one starts.
+                let name = &key.name[..=parent.len() + end];
+                if folder.name != name {
+                    folder.rank(&mut usage.folders, FOLDERS_MAX, false);
+                    folder = Tally::named(name);
+                }
+                folder.add(&key);
             }
         }
 
-        let folders = self.count_folders(&parent, delimiter);
-        self.estimate(&parent, folders)
-    }
-
-    fn count_folders(&self, prefix: &[u8], delimiter: &[u8]) -> Vec<FolderUsage> {
-        let mut scan = UsageScan::new(prefix, delimiter);
-        while scan.page(&self.handle.shared.store.read()) {}
-        scan.finish()
-    }
-
-    fn estimate(
-        &self,
-        parent: &[u8],
-        folders: Vec<FolderUsage>,
-    ) -> Result<Vec<PrefixUsage>, Error> {
-        let mut usage = Vec::with_capacity(folders.len());
-        for folder in folders {
-            let versions = folder.versions.count;
-            let mean = self.mean_bytes(&folder.versions.revisions)?;
-            usage.push(PrefixUsage {
-                is_direct: folder.prefix.is_none(),
-                prefix: ByteString::new(folder.prefix.as_deref().unwrap_or(parent)),
-                keys: folder.keys,
-                versions,
-                bytes: versions * (mean + RECORD_BYTES),
-            });
-        }
-
-        usage.sort_by_key(|folder| std::cmp::Reverse(folder.bytes));
-        usage.truncate(FOLDERS_MAX);
+        folder.rank(&mut usage.folders, FOLDERS_MAX, false);
+        direct.rank(&mut usage.folders, FOLDERS_MAX, true);
         Ok(usage)
     }
 
-    /// Returns the mean size of the sampled records in bytes, ignoring any that have since been compacted.
+    /// Returns the mean size of the sampled records in bytes.
     pub(crate) fn mean_bytes(&self, samples: &[Revision]) -> Result<u64, Error> {
-        let mut bytes = 0;
-        let mut found = 0;
-        for revision in samples {
-            let recent = self.handle.shared.store.read().recent_kv(*revision);
-            let kv = match recent {
-                Some(kv) => Some(kv),
-                None => {
-                    let records = self.handle.shared.store.read().records().clone();
-                    let record = records.get(*revision);
-                    record
-                        .map_err(|e| self.handle.storage_failed(e))?
-                        .map(|r| r.kv)
-                }
-            };
-            if let Some(kv) = kv {
-                bytes += kv.len() as u64;
-                found += 1;
+        let sizes: Vec<u64> = self.record_sizes(samples)?.into_iter().flatten().collect();
+        Ok(sizes.iter().sum::<u64>() / sizes.len().max(1) as u64)
+    }
+
+    /// Returns the size of each record in bytes; `None` for one that has since been compacted.
+    fn record_sizes(&self, revisions: &[Revision]) -> Result<Vec<Option<u64>>, Error> {
+        let mut sizes = Vec::with_capacity(revisions.len());
+        for batch in revisions.chunks(READ_BATCH) {
+            let store = self.handle.shared.store.read();
+            let recent: Vec<_> = batch
+                .iter()
+                .map(|revision| store.recent_kv(*revision))
+                .collect();
+            let records = store.records().clone();
+            drop(store);
+
+            let missing = batch.iter().zip(&recent).filter(|(_, kv)| kv.is_none());
+            let missing: Vec<Revision> = missing.map(|(revision, _)| *revision).collect();
+            let stored = records
+                .get_many(&missing)
+                .map_err(|error| self.handle.storage_failed(error))?;
+
+            let mut stored = stored.into_iter();
+            for kv in recent {
+                let kv = kv.or_else(|| Some(stored.next()??.kv));
+                sizes.push(kv.map(|kv| kv.len() as u64));
             }
         }
 
-        Ok(bytes / found.max(1))
+        Ok(sizes)
     }
 }

@@ -53,9 +53,13 @@ impl TrafficRecorder {
         Self(Arc::new(Mutex::new(Traffic::new(Instant::now()))))
     }
 
-    /// Returns reports whose sum is the average over the last `span_s` seconds.
-    pub(super) fn reports(&self, span_s: u64) -> Vec<TrafficReport> {
-        self.0.lock().reports(span_s, Instant::now())
+    /// Returns reports whose sum is the average over the `span_s` seconds that ended `age_s` seconds ago, or now.
+    pub(super) fn reports(&self, span_s: u64, age_s: Option<u64>) -> Vec<TrafficReport> {
+        let mut traffic = self.0.lock();
+        match age_s {
+            None => traffic.reports(span_s, Instant::now()),
+            Some(age_s) => traffic.past_reports(span_s, age_s, Instant::now()),
+        }
     }
 
     /// Counts a sample. `now` must not decrease by more than the duration of a call.
@@ -145,9 +149,28 @@ impl Traffic {
     /// Returns one report for each interval, with its share of the averages over the last `span_s` seconds.
     fn reports(&mut self, span_s: u64, now: Instant) -> Vec<TrafficReport> {
         self.advance(now);
-        let first = self.first_interval(span_s);
-        let start = self.started + Duration::from_secs(first * INTERVAL_S);
-        let seconds = (now - start).as_secs_f64().max(1.0);
+        self.interval_reports(self.first_interval(span_s), self.interval, now)
+    }
+
+    /// Like `reports`, for all retained intervals that overlap a span which ended `age_s` seconds ago.
+    fn past_reports(&mut self, span_s: u64, age_s: u64, now: Instant) -> Vec<TrafficReport> {
+        self.advance(now);
+        let Some(end_s) = (now - self.started).as_secs().checked_sub(age_s) else {
+            return Vec::new();
+        };
+
+        let oldest = self.first_interval(TrafficReport::SPAN_MAX_S);
+        let first = end_s.saturating_sub(span_s) / INTERVAL_S;
+        self.interval_reports(first.max(oldest), end_s / INTERVAL_S, now)
+    }
+
+    fn interval_reports(&self, first: u64, last: u64, now: Instant) -> Vec<TrafficReport> {
+        let start = |interval: u64| self.started + Duration::from_secs(interval * INTERVAL_S);
+        let end = now.min(start(last + 1));
+        let seconds = end
+            .saturating_duration_since(start(first))
+            .as_secs_f64()
+            .max(1.0);
 
         let entries = |rows: &[Row]| rows.iter().map(|row| row.entry(seconds)).collect();
         let report = |total: &Counts, clients: &[Row], prefixes: &[Row]| TrafficReport {
@@ -157,10 +180,15 @@ impl Traffic {
             unreachable_members: Vec::new(),
         };
 
-        let closed = self.closed.iter().filter(|closed| closed.number >= first);
+        let closed = self
+            .closed
+            .iter()
+            .filter(|closed| (first..=last).contains(&closed.number));
         let closed = closed.map(|closed| report(&closed.total, &closed.clients, &closed.prefixes));
         let open = report(&self.total, &self.clients.rows(), &self.prefixes.rows());
-        closed.chain([open]).collect()
+        closed
+            .chain((last >= self.interval).then_some(open))
+            .collect()
     }
 }
 

@@ -81,6 +81,12 @@ impl MemberHandle {
         Ok(self.txn_with_reservation(caller, request, None).await?.0)
     }
 
+    /// Returns the maximum size of a request, in bytes.
+    #[must_use]
+    pub fn request_bytes_max(&self) -> usize {
+        self.shared.options.max_request_bytes
+    }
+
     /// Returns the maximum number of operations in a transaction.
     #[must_use]
     pub fn txn_ops_max(&self) -> usize {

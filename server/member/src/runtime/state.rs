@@ -28,6 +28,7 @@ use crate::clocks::wall::WallClock;
 use crate::cluster::identity::MemberIdentity;
 use crate::exit_reason::{ExitReason, can_rebuild_from_peers};
 use crate::inspect::console_query::ConsoleQuery;
+use crate::inspect::deletions::DeletionSeries;
 use crate::inspect::notices::Notices;
 use crate::inspect::recent_renewals::RecentRenewals;
 use crate::inspect::traffic::TrafficRecorder;
@@ -214,6 +215,7 @@ pub(crate) struct MemberState {
     pub(crate) recorder: Mutex<Recorder>,
     pub(crate) recent_commits: Mutex<RecentCommits>,
     pub(crate) slow_requests: Mutex<VecDeque<SlowRequest>>,
+    pub(crate) deletions: Mutex<DeletionSeries>,
     /// One recorder for each I/O thread.
     pub(crate) traffic: Mutex<Vec<TrafficRecorder>>,
     pub(crate) lease_renewals: Mutex<RecentRenewals>,

@@ -30,7 +30,7 @@ use crate::limits::client::{ClientLimiter, OpenStreamGuard, QueuedMessage};
 use crate::metrics::CallRecord;
 use crate::route::{Route, Unary};
 use crate::services::caller::Caller;
-use crate::services::kv;
+use crate::services::{audit, kv};
 
 /// Response with the call permit, which is released once the response can be sent.
 pub(crate) type UnaryResponse<'a> = (EncodedResponse, Option<SemaphorePermit<'a>>);
@@ -196,7 +196,7 @@ async fn handle_call<'a>(
     let is_read_only_txn = Cell::new(false);
     let result = call(
         cx,
-        limiter,
+        call_head.connection,
         &caller,
         route,
         rpc,
@@ -264,7 +264,7 @@ async fn handle_blocking(
 /// Each method's future is boxed separately, so that small calls do not pay for the size of the largest.
 async fn call(
     cx: &IoContext,
-    limiter: &ClientLimiter,
+    connection: &ConnectionInfo,
     caller: &Caller,
     route: &Route,
     rpc: Unary,
@@ -273,13 +273,24 @@ async fn call(
 ) -> Result<EncodedResponse, Status> {
     let handle = &cx.handle;
     let auth_info = caller.auth_info();
+    let limiter = &connection.limiter;
+    let on_deletion = move |deletion| {
+        let cert_user = connection.identity.user().map(|user| &**user);
+        let user = audit::actor(&caller.identity, cert_user);
+        handle.record_deletion(user, caller.from, deletion);
+    };
+
     let response = match rpc {
         Unary::Range => {
             return Box::pin(response_writer::range(handle, auth_info, limiter, message)).await;
         }
         Unary::DeleteRange => {
             return Box::pin(response_writer::delete_range(
-                handle, auth_info, limiter, message,
+                handle,
+                auth_info,
+                limiter,
+                message,
+                on_deletion,
             ))
             .await;
         }
@@ -290,6 +301,7 @@ async fn call(
                 limiter,
                 message,
                 is_read_only_txn,
+                on_deletion,
             ))
             .await;
         }

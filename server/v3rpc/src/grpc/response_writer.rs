@@ -11,9 +11,11 @@ use std::{
 use bytes::{BufMut, Bytes, BytesMut};
 use kvorum_core::Error;
 use kvorum_member::{
-    AuthInfo, EncodedRange, MemberHandle, MemoryReservation, REPLY_FREE_BYTES, RangeOutput,
+    AuthInfo, Deletion, EncodedRange, MemberHandle, MemoryReservation, REPLY_FREE_BYTES,
+    RangeOutput,
 };
-use kvorum_proto::etcdserverpb::ResponseHeader;
+use kvorum_proto::etcdserverpb::response_op::Response::{ResponseDeleteRange, ResponseTxn};
+use kvorum_proto::etcdserverpb::{DeleteRangeRequest, ResponseHeader};
 use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len},
@@ -281,8 +283,15 @@ pub(crate) async fn delete_range(
     auth_info: &AuthInfo,
     limiter: &ClientLimiter,
     message: Bytes,
+    on_deletion: impl FnOnce(Deletion),
 ) -> Result<EncodedResponse, Status> {
-    let response = handle.delete_range(auth_info, decode(message)?).await?;
+    let request: DeleteRangeRequest = decode(message)?;
+    let response = handle.delete_range(auth_info, request.clone()).await?;
+    let revision = response.header.unwrap_or_default().revision;
+    if let Some(deletion) = Deletion::of_range(&request, response.deleted, revision) {
+        on_deletion(deletion);
+    }
+
     let reservation = handle
         .reserve_for_response(response.encoded_len(), Some(&limiter.responding))
         .await?;
@@ -296,15 +305,27 @@ pub(crate) async fn txn(
     limiter: &ClientLimiter,
     message: Bytes,
     is_read_only: &std::cell::Cell<bool>,
+    on_deletion: impl FnOnce(Deletion),
 ) -> Result<EncodedResponse, Status> {
     if has_too_many_ops(&message, handle.txn_ops_max()) {
         return Err(Error::TooManyOps.into());
     }
-    let request = decode(message)?;
+    let request = decode(message.clone())?;
     is_read_only.set(kvorum_core::mvcc::txn::is_read_only(&request));
     let (response, reservation) = handle
         .txn_with_reservation(auth_info, request, Some(&limiter.responding))
         .await?;
+
+    // The request is decoded again, so that the many transactions without a deletion need no copy of it.
+    let revision = response.header.unwrap_or_default().revision;
+    let may_delete = response
+        .responses
+        .iter()
+        .any(|op| matches!(op.response, Some(ResponseDeleteRange(_) | ResponseTxn(_))));
+    if may_delete && let Some(deletion) = Deletion::of_txn(&decode(message)?, &response, revision) {
+        on_deletion(deletion);
+    }
+
     encode_with_reservation(response, reservation)
 }
 

@@ -14,18 +14,24 @@ use kvorum_proto::{AuditOperation, kvorumpb::AuditEvent};
 /// needs the response; and a snapshot must be available without a quorum.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the record of a successful call. `cert_user` names a caller that did not have to authenticate.
+/// Returns the caller's name. `cert_user` names a caller that did not have to authenticate.
+pub(crate) fn actor<'a>(caller: &'a CallerIdentity, cert_user: Option<&'a str>) -> &'a str {
+    let name = caller.administrator.as_ref().map(Administrator::name);
+    name.or(caller.auth_info.user_name())
+        .or(cert_user)
+        .unwrap_or("anonymous")
+}
+
+/// Returns the record of a successful call.
 pub(crate) fn event(
     caller: &CallerIdentity,
     cert_user: Option<&str>,
     from: Option<IpAddr>,
     (operation, detail): (AuditOperation, impl Into<String>),
 ) -> AuditEvent {
-    let name = caller.administrator.as_ref().map(Administrator::name);
-    let name = name.or(caller.auth_info.user_name()).or(cert_user);
     let from = from.map(|from| from.to_canonical().to_string());
     AuditEvent {
-        actor: name.unwrap_or("anonymous").to_owned(),
+        actor: actor(caller, cert_user).to_owned(),
         from: from.unwrap_or_default(),
         operation: operation.into(),
         result: "ok".to_owned(),

@@ -109,7 +109,12 @@ pub(crate) fn Chart(
         let label = |fraction: f64| (fraction, format::plain(&unit.show(top * (1.0 - fraction))));
         vec![label(0.0), label(0.5), (1.0, "0".to_owned())]
     });
-    let series = move || lines.with(|lines| series(lines, range.get())).into_any();
+    let hovered = RwSignal::new(None);
+    let series = move || {
+        lines
+            .with(|lines| series(lines, range.get(), hovered))
+            .into_any()
+    };
     let toggle = move || {
         let (peak, lower_top) = tops.get();
         let label = move || {
@@ -121,12 +126,13 @@ pub(crate) fn Chart(
         };
         lower_top.map(|_| view! { <button class="ghost outlier-toggle" on:click=move |_| is_full_scale.update(|is| *is = !*is)>{label}</button> })
     };
-    let legend = view! { <div class="legends"><Legend lines unit/>{toggle}</div> }.into_any();
+    let legend =
+        view! { <div class="legends"><Legend lines unit hovered/>{toggle}</div> }.into_any();
     let overlay = (move || lines.with(|lines| outlier_marks(lines, range.get(), unit))).into_any();
     view! { <ChartFrame title note summary scale legend overlay>{series}</ChartFrame> }.into_any()
 }
 
-/// Chart frame with title, legend, axes, leader change markers and cursor. `children` are SVG elements. `scale` holds
+/// Chart frame with title, legend, axes, event markers and cursor. `children` are SVG elements. `scale` holds
 /// the value axis labels, each with its offset from the top as a fraction of the height.
 #[component]
 pub(crate) fn ChartFrame(
@@ -147,10 +153,10 @@ pub(crate) fn ChartFrame(
         let line = format!("M{:.1} 0V{HEIGHT}", mark.x);
         // A wide, invisible line enlarges the hover target.
         view! {
-            <g class="leader-change">
+            <g class="event-mark">
                 <title>{mark.title}</title>
-                <path class="leader-change-area" d=line.clone()/>
-                <path class="leader-change-line" d=line/>
+                <path class="event-mark-area" d=line.clone()/>
+                <path class="event-mark-line" d=line/>
             </g>
         }
     };
@@ -244,17 +250,22 @@ fn summarize(title: &str, lines: &[Line], time: TimeRange, unit: Unit) -> String
     text
 }
 
-fn series(lines: &[Line], range: PlotRange) -> impl IntoView + use<> {
+fn series(
+    lines: &[Line],
+    range: PlotRange,
+    hovered: RwSignal<Option<usize>>,
+) -> impl IntoView + use<> {
     // With more than two lines, the filled areas would obscure each other.
     let has_areas = lines.len() <= 2;
-    let paths = |line: &Line| {
+    let paths = |(index, line): (usize, &Line)| {
+        let is_dimmed = move || hovered.get().is_some_and(|hovered| hovered != index);
         let area = has_areas.then(|| plot::area(&line.points, range));
         view! {
-            <path class="area" data-tone=line.tone d=area/>
-            <path class="stroke" data-tone=line.tone d=plot::line(&line.points, range)/>
+            <path class="area" class:dimmed=is_dimmed data-tone=line.tone d=area/>
+            <path class="stroke" class:dimmed=is_dimmed data-tone=line.tone d=plot::line(&line.points, range)/>
         }
     };
-    lines.iter().map(paths).collect_view()
+    lines.iter().enumerate().map(paths).collect_view()
 }
 
 /// Marks each value that is cut off at the top edge.
@@ -273,20 +284,20 @@ fn outlier_marks(lines: &[Line], range: PlotRange, unit: Unit) -> impl IntoView 
 
 /// Name of each line with its value at the cursor, or its latest value.
 #[component]
-fn Legend(lines: Signal<Vec<Line>>, unit: Unit) -> impl IntoView {
+fn Legend(lines: Signal<Vec<Line>>, unit: Unit, hovered: RwSignal<Option<usize>>) -> impl IntoView {
     let group: ChartGroup = expect_context();
-    let entry = move |line: &Line| {
+    let entry = move |(index, line): (usize, &Line)| {
         let value = plot::value_at(&line.points, group.selected_ms());
         let value = value.map_or_else(|| "–".to_owned(), |value| unit.show(value));
         view! {
-            <span class="legend">
+            <span class="legend" on:pointerenter=move |_| hovered.set(Some(index)) on:pointerleave=move |_| hovered.set(None)>
                 <svg viewBox="0 0 18 4" aria-hidden="true"><path class="stroke" data-tone=line.tone d="M1 2H17"/></svg>
                 {line.name.clone()}
                 <b>{value}</b>
             </span>
         }
     };
-    move || lines.with(|lines| lines.iter().map(entry).collect_view())
+    move || lines.with(|lines| lines.iter().enumerate().map(entry).collect_view())
 }
 
 fn plot_element(event: &PointerEvent) -> Option<Element> {

@@ -1,4 +1,4 @@
-//! Write latency heatmap for one member or for all members.
+//! Commit latency heatmap for one member or for all members.
 
 use leptos::prelude::*;
 
@@ -27,7 +27,7 @@ pub(crate) fn HeatmapChart() -> impl IntoView {
     let text = move || map.with(|map| map.describe(group.cursor.get()));
     let summary = Signal::derive(move || {
         format!(
-            "Write latency distribution. {}",
+            "Commit latency distribution. {}",
             map.with(|map| map.describe(None))
         )
     });
@@ -48,7 +48,7 @@ pub(crate) fn HeatmapChart() -> impl IntoView {
 
     view! {
         <ChartFrame
-            title="Write latency distribution"
+            title="Commit latency distribution"
             note="Color intensity shows the number of writes"
             summary
             scale

@@ -1,19 +1,21 @@
 //! Container for metrics charts: zoom controls, shared cursor, and notices about unreachable members.
 
-use kvorum_admin_api::explain;
 use leptos::prelude::*;
 
 use super::chart::ChartGroup;
 use super::range_controls::ZoomBar;
+use crate::api;
 use crate::charts::history::{HistoryContext, SpanHistory, member_name};
 use crate::charts::{plot, time_axis};
 use crate::components::{PolledView, Timestamp};
-use crate::last_response;
-use crate::leader_changes::LeaderChanges;
-use crate::settings::settings;
+use crate::last_response::{self, use_polled_value};
+use crate::time_zone::offset_ms;
 
 /// Seconds before and after a member's last point that "Zoom to last minute" shows.
 const LAST_MINUTE_S: (u64, u64) = (60, 10);
+/// Number of the newest events that are marked.
+const MARKS_MAX: usize = 200;
+
 /// Number of cursor positions for keyboard navigation.
 const CURSOR_STEPS: f64 = 120.0;
 
@@ -21,7 +23,7 @@ const CURSOR_STEPS: f64 = 120.0;
 #[component]
 pub(crate) fn HistoryCharts(label: &'static str, children: ChildrenFn) -> impl IntoView {
     let history: HistoryContext = expect_context();
-    let group = provide_group(history, expect_context());
+    let group = provide_group(history);
     let status = last_response::status(history.state);
     let is_outdated = Memo::new(move |_| status.with(|status| status.failure.is_some()));
 
@@ -40,7 +42,7 @@ pub(crate) fn HistoryCharts(label: &'static str, children: ChildrenFn) -> impl I
                 {children()}
             </section>
             <Show when=move || group.marks.with(|marks| !marks.is_empty())>
-                <p class="muted small">"Vertical lines mark leader changes. Hover over a line for details."</p>
+                <p class="muted small">"Vertical lines mark events, such as leader changes. Hover over a line for details."</p>
             </Show>
             <CursorInput group/>
         </PolledView>
@@ -86,7 +88,7 @@ fn UnreachableMembers() -> impl IntoView {
 }
 
 /// Provides the state shared by all charts.
-fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup {
+fn provide_group(history: HistoryContext) -> ChartGroup {
     let time = Memo::new(move |_| {
         let time = history
             .latest
@@ -94,8 +96,6 @@ fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup 
         time.unwrap_or_default()
     });
 
-    let settings = settings();
-    let offset_ms = move |unix_ms| settings.offset_ms(unix_ms);
     let ticks = Memo::new(move |_| {
         let time = time.get();
         time_axis::ticks(time, time_axis::tick_s(time.span_ms), offset_ms)
@@ -103,19 +103,21 @@ fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup 
 
     let format_time =
         move |unix_ms| time_axis::format_cursor_time(unix_ms, time.get().span_ms, offset_ms);
-    let changes_value = last_response::response(changes.state);
+    // Sign-ins and edits of single keys would bury the events that explain a chart.
+    let query = Memo::new(move |_| {
+        let range = history.span.get().absolute_query().unwrap_or_default();
+        format!("except=audit&limit={MARKS_MAX}&{range}")
+    });
+    let list = last_response::response(use_polled_value(query, history.refresh, api::events));
     let marks = Memo::new(move |_| {
-        let changes_value = changes_value.get();
-        let events = changes_value
-            .iter()
-            .flat_map(|changes_value| changes_value.iter())
-            .map(|change| {
-                let explanation = explain::explain_leader_change(change);
-                (
-                    change.unix_ms,
-                    format!("{}: {explanation}", format_time(change.unix_ms)),
-                )
-            });
+        let list = list.get();
+        let events = list.iter().flat_map(|list| &list.events).map(|event| {
+            let time = format_time(event.unix_ms);
+            (
+                event.unix_ms,
+                format!("{time} {}: {}", event.title, event.detail),
+            )
+        });
         plot::marks(events, time.get())
     });
 

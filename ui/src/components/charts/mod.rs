@@ -8,4 +8,4 @@ mod range_controls;
 pub(crate) use chart::Chart;
 pub(crate) use heatmap_chart::HeatmapChart;
 pub(crate) use history_charts::HistoryCharts;
-pub(crate) use range_controls::{MemberTabs, SpanTabs};
+pub(crate) use range_controls::{MemberTabs, RangeNotice, SpanTabs};

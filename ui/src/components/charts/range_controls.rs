@@ -1,4 +1,4 @@
-//! Controls for the time range, the time zone and the member that the charts show.
+//! Controls for the time range and the member that the charts show.
 
 use kvorum_admin_api::format;
 use leptos::ev::SubmitEvent;
@@ -8,15 +8,15 @@ use leptos_router::hooks::use_location;
 use super::chart::ChartGroup;
 use crate::api;
 use crate::charts::chart_span::{
-    ChartSpan, FROM, PRESET, PRESETS, SPAN_MAX_S, SPAN_MIN_S, TO, replace_parameters,
+    ChartSpan, FROM, PRESET, PRESETS, SPAN_MAX_S, SPAN_MIN_S, TO, keep_span, replace_parameters,
 };
 use crate::charts::history::{HistoryContext, MEMBER, SpanHistory, member_name};
 use crate::charts::plot::TimeRange;
 use crate::charts::time_axis;
 use crate::components::{Dialog, LinkTab, LinkTabs};
-use crate::settings::{local_offset_ms, settings};
+use crate::time_zone::{self, offset_ms};
 
-/// Time range picker with presets and an absolute range, and the time zone switch.
+/// Time range picker with presets and an absolute range.
 #[component]
 pub(crate) fn SpanTabs() -> impl IntoView {
     let location = use_location();
@@ -43,22 +43,12 @@ pub(crate) fn SpanTabs() -> impl IntoView {
         PRESETS.map(choice).to_vec()
     });
 
-    let is_utc = settings().is_utc;
-    let zone = move |label: String, value: bool| {
-        let is_pressed = move || (is_utc.get() == value).to_string();
-        view! { <button aria-pressed=is_pressed on:click=move |_| is_utc.set(value)>{label}</button> }
-    };
-    let local = time_axis::zone_name(local_offset_ms(api::now_ms()));
     let open = RwSignal::new(false);
 
     view! {
         <div class="range-picker">
             <LinkTabs label="Time range" choices/>
             <button class:active=move || span.get().end_unix_s.is_some() on:click=move |_| open.set(true)>"Custom range"</button>
-            <div class="switch" role="group" aria-label="Time zone">
-                {zone(format!("Local ({local})"), false)}
-                {zone("UTC".to_owned(), true)}
-            </div>
             <Dialog open title="Custom time range".to_owned()><RangeForm open/></Dialog>
         </div>
     }
@@ -69,7 +59,6 @@ pub(crate) fn SpanTabs() -> impl IntoView {
 #[component]
 fn RangeForm(open: RwSignal<bool>) -> impl IntoView {
     let history: HistoryContext = expect_context();
-    let settings = settings();
     let now_ms = api::now_ms();
     let shown = history
         .latest
@@ -80,22 +69,14 @@ fn RangeForm(open: RwSignal<bool>) -> impl IntoView {
         end_ms: now_ms,
         span_ms: 0,
     });
-    let offset_ms = move |unix_ms| untrack(|| settings.offset_ms(unix_ms));
-    let [from, to] = [shown.start_ms(), shown.end_ms].map(|unix_ms| {
-        let text = format::moment(unix_ms as i64 + offset_ms(unix_ms));
-        RwSignal::new(text.replace('Z', ""))
-    });
+    let [from, to] = [shown.start_ms(), shown.end_ms]
+        .map(|unix_ms| RwSignal::new(time_zone::moment(unix_ms.cast_signed())));
 
     let error = RwSignal::new(None);
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        let zone = if settings.is_utc.get_untracked() {
-            "Z"
-        } else {
-            ""
-        };
         let unix_s = |text: RwSignal<String>| {
-            (js_sys::Date::parse(&(text.get_untracked() + zone)) / 1000.0) as u64
+            time_zone::parse(&text.get_untracked()).unwrap_or_default() / 1000
         };
         match check_range(
             unix_s(from),
@@ -162,9 +143,7 @@ fn moved(time: TimeRange, factor: f64, shift: f64, now: u64) -> (u64, u64) {
 #[component]
 pub(super) fn ZoomBar(group: ChartGroup) -> impl IntoView {
     let history: HistoryContext = expect_context();
-    let settings = settings();
-    let range =
-        move || time_axis::format_range(group.time.get(), |unix_ms| settings.offset_ms(unix_ms));
+    let range = move || time_axis::format_range(group.time.get(), offset_ms);
     let resolution = move || {
         let latest = history.latest.get()?;
         let points = latest
@@ -198,6 +177,12 @@ pub(super) fn ZoomBar(group: ChartGroup) -> impl IntoView {
         view! { <button class="ghost" on:click=zoom>{label}</button> }
     };
     let is_live = move || history.span.get().end_unix_s.is_none();
+    let search = use_location().search;
+    let explain = move || {
+        let href = keep_span("/events", &search.get());
+        (!is_live())
+            .then(|| view! { <a class="button primary" href=href>"Events, clients and logs"</a> })
+    };
 
     view! {
         <div class="zoom-bar">
@@ -208,6 +193,7 @@ pub(super) fn ZoomBar(group: ChartGroup) -> impl IntoView {
                 {button("Zoom in", 0.5, 0.0)}
                 {button("Zoom out", 2.0, 0.0)}
                 <button class="ghost" class:active=move || !is_live() aria-disabled=move || is_live().to_string() on:click=move |_| group.zoom.run(None)>"Reset zoom"</button>
+                {explain}
             </div>
         </div>
     }
@@ -245,6 +231,32 @@ pub(crate) fn MemberTabs() -> impl IntoView {
         </Show>
     }
     .into_any()
+}
+
+/// States the absolute range that a page without charts is limited to, if there is one.
+#[component]
+pub(crate) fn RangeNotice() -> impl IntoView {
+    let location = use_location();
+    move || {
+        let search = location.search.get();
+        let span = ChartSpan::parse(&search);
+        let time = TimeRange {
+            end_ms: span.end_unix_s? * 1000,
+            span_ms: span.seconds * 1000,
+        };
+        let cleared = replace_parameters(
+            &location.pathname.get(),
+            &search,
+            &[(FROM, None), (TO, None)],
+        );
+        Some(view! {
+            <p class="banner past">
+                <span>"Showing "<b>{time_axis::format_range(time, offset_ms)}</b></span>
+                <a class="button" href=keep_span("/metrics", &search)>"View charts"</a>
+                <a class="button" href=cleared>"Clear range"</a>
+            </p>
+        })
+    }
 }
 
 #[cfg(test)]

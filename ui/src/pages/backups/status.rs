@@ -8,33 +8,15 @@ use kvorum_settings::{
 };
 use leptos::prelude::*;
 
-use super::url::{BrowseUrl, Point};
 use super::{Overview, SETUP, recovery_key, select, setup};
 use crate::api;
 use crate::components::{Cell, ConfirmContext, DataTable, TableRow, TablesFuture, sentence};
 use crate::live_context::use_live;
+use crate::time_zone::day_and_time;
+use crate::undelete_url::{Point, UndeleteUrl};
 
 pub(super) fn inventory(overview: &BackupOverview) -> Option<&BackupInventory> {
     overview.state.as_ref()?.inventory.as_ref()
-}
-
-/// Returns the date and the time of day in the browser's time zone.
-pub(super) fn local_time(unix_ms: i64) -> (String, String) {
-    let date = js_sys::Date::new(&(unix_ms as f64).into());
-    (
-        format!(
-            "{}-{:02}-{:02}",
-            date.get_full_year(),
-            date.get_month() + 1,
-            date.get_date()
-        ),
-        format!(
-            "{:02}:{:02}:{:02}",
-            date.get_hours(),
-            date.get_minutes(),
-            date.get_seconds()
-        ),
-    )
 }
 
 /// Returns the state of the service in a word, and the problem, if any.
@@ -73,8 +55,8 @@ fn tile_texts(overview: &BackupOverview, now_ms: u64) -> [(&'static str, String,
     let unknown = || ("–".to_owned(), String::new());
     let range = inventory(overview).and_then(|inventory| inventory.ranges.first());
     let moment = |unix_ms, revision| {
-        let (day, time) = local_time(unix_ms);
-        let is_today = day == local_time(now_ms.cast_signed()).0;
+        let (day, time) = day_and_time(unix_ms);
+        let is_today = day == day_and_time(now_ms.cast_signed()).0;
         let (value, note) = if is_today {
             (time, "today".to_owned())
         } else {
@@ -283,10 +265,10 @@ fn tables(known: Option<&BackupInventory>) -> Vec<DataTable> {
 }
 
 fn browse_link(timeline: &str, revision: i64) -> (String, String) {
-    let url = BrowseUrl {
+    let url = UndeleteUrl {
         timeline: Some(timeline.to_owned()),
         point: Point::Revision(revision),
-        ..BrowseUrl::default()
+        ..UndeleteUrl::default()
     };
     ("Browse".to_owned(), url.href())
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::{BulkChange, BulkChangeKind, BulkChangeState, PrefixDeletion, format};
+use kvorum_admin_api::{BulkChange, BulkChangeKind, BulkChangeState, format};
 use leptos::ev::Event;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -11,8 +11,7 @@ use web_sys::{File, HtmlInputElement};
 
 use super::requests;
 use crate::api::ApiError;
-use crate::async_value::use_async_value;
-use crate::components::{ConfirmContext, Confirmation, ErrorView, FormError, Timestamp};
+use crate::components::{ConfirmContext, Confirmation, FormError, Timestamp};
 use crate::text::bytes;
 
 /// Polling interval while an operation is running.
@@ -183,20 +182,13 @@ impl Bulk {
     }
 
     /// Builds the confirmation for restoring the keys under `prefix` that existed at `revision` and have since been
-    /// deleted. `unix_ms` is the time of that revision, if known.
-    pub(super) fn confirm_restore(
-        self,
-        prefix: Vec<u8>,
-        revision: i64,
-        unix_ms: Option<u64>,
-    ) -> Confirmation {
-        let time = unix_ms.map(|unix_ms| format!(" ({})", format::moment(unix_ms as i64)));
+    /// deleted.
+    pub(super) fn confirm_restore(self, prefix: Vec<u8>, revision: i64) -> Confirmation {
         let text = format!(
-            "This recreates {} that existed at revision {}{} and have since been deleted by any user. Keys that had \
+            "This recreates {} that existed at revision {} and have since been deleted by any user. Keys that had \
              a lease, such as lock keys, are skipped.",
             describe_keys(&prefix),
             format::signed(revision),
-            time.unwrap_or_default(),
         );
 
         let title = "Restore deleted keys?".to_owned();
@@ -327,42 +319,6 @@ fn import_button(change: BulkChange, bulk: Bulk) -> Option<impl IntoView> {
     (is_ready && created + replaced > 0).then_some(button)
 }
 
-/// Lists the prefix deletions that can be undone, including those from before a restart or a later operation.
-#[component]
-pub(super) fn Deletions(bulk: Bulk) -> impl IntoView {
-    let deletions = use_async_value(Memo::new(|_| ()), bulk.refresh, |()| requests::deletions());
-    let list = move || {
-        let known = deletions.get();
-        let rows: Vec<_> = known.value.into_iter().flatten().collect();
-        let failure = known.failure.map(|failure| {
-            view! { <ErrorView failure refresh=bulk.refresh latest=String::new()/> }
-        });
-        let rows = (!rows.is_empty()).then(|| {
-            let rows = rows.into_iter().map(|row| view! { <Deletion row bulk/> });
-            view! { <h3>"Recoverable deletions"</h3> <ul>{rows.collect_view()}</ul> }
-        });
-        (failure, rows)
-    };
-    view! { <section aria-label="Deletions">{list}</section> }.into_any()
-}
-
-#[component]
-fn Deletion(row: PrefixDeletion, bulk: Bulk) -> impl IntoView {
-    let confirm: ConfirmContext = expect_context();
-    let prefix = row.prefix.bytes();
-    let unix_ms = row.unix_ms;
-    let keys = describe_keys(&prefix);
-    let undo =
-        move |_| confirm.open(bulk.confirm_restore(prefix.clone(), row.revision, Some(unix_ms)));
-
-    view! {
-        <li class="actions">
-            <span>{row.user}" deleted "{keys}", "<Timestamp unix_ms/></span>
-            <button on:click=undo>"Undo deletion"</button>
-        </li>
-    }
-}
-
 /// Returns the heading for the operation's key list.
 fn key_list_title(change: &BulkChange) -> &'static str {
     match change.kind {
@@ -372,7 +328,7 @@ fn key_list_title(change: &BulkChange) -> &'static str {
     }
 }
 
-fn describe_keys(prefix: &[u8]) -> String {
+pub(super) fn describe_keys(prefix: &[u8]) -> String {
     match prefix {
         [] => "all keys".to_owned(),
         prefix => format!("keys under {}", bytes::escaped(prefix)),

@@ -6,6 +6,8 @@ use leptos::prelude::*;
 use super::KeysContext;
 use super::history::HistorySection;
 use super::masking::MaskedValue;
+use super::prefix_panel::describe_undo;
+use super::upload::UploadButton;
 use super::value::ValueSection;
 use super::version_diff::VersionDiff;
 use crate::api;
@@ -15,6 +17,7 @@ use crate::components::{
     ConfirmContext, Confirmation, CopyButton, ErrorView, Icon, IconName, Skeleton,
 };
 use crate::keys_url::KeysUrl;
+use crate::live_context::use_live;
 use crate::text::bytes::{self, is_kubernetes_key};
 
 /// The fetched key, or `None` if it does not exist.
@@ -87,15 +90,17 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
             .then(|| view! { <a href=href() class="button">"Edit"</a> })
     };
 
+    let live = use_live().live;
     let delete = move |_| {
         if let Some(row) = latest.get_untracked() {
-            confirm.open(confirm_delete(&row));
+            confirm.open(confirm_delete(&row, live.with_untracked(describe_undo)));
         }
     };
 
     view! {
         <Show when=move || latest.with(Option::is_some)>
             {edit}
+            <UploadButton latest/>
             <button on:click=delete>"Delete"</button>
         </Show>
     }
@@ -106,15 +111,13 @@ fn has_full_value(view: &FetchedKey) -> bool {
     matches!(&view.value, Some(Some(view)) if !view.is_value_truncated && !view.summary.is_masked)
 }
 
-fn confirm_delete(row: &KeySummary) -> Confirmation {
+fn confirm_delete(row: &KeySummary, undo: &str) -> Confirmation {
     let key = row.key.bytes();
     let seen = row.mod_revision;
     let name = bytes::escaped(&key);
     let command = bytes::shell_key(&key);
 
-    let mut text = "Watchers are notified immediately. The value can be restored from the key's history until \
-                    compaction."
-        .to_owned();
+    let mut text = format!("Watchers are notified immediately. {undo}");
     if is_kubernetes_key(&key) || row.decoded.is_some() {
         text += " This key is managed by Kubernetes: deleting it here skips finalizers and admission control. Use \
                  kubectl delete instead.";

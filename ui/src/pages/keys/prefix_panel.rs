@@ -1,18 +1,22 @@
 //! Bulk actions panel: counts, exports, imports and deletes all keys under the prefix.
 
-use kvorum_admin_api::{KeyOutline, format};
+use kvorum_admin_api::{KeyOutline, format, health};
 use leptos::prelude::*;
 
-use super::bulk::{Bulk, BulkView, Deletions};
+use super::bulk::{Bulk, BulkView};
 use super::{KeysContext, requests};
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, Confirmation, ErrorView, Icon, IconName, Skeleton};
 use crate::keys_url::KeysUrl;
+use crate::live::LiveState;
+use crate::live_context::use_live;
 use crate::text::bytes;
 
 /// Confirmation text for deleting all keys, where there is no prefix to type.
 const ALL: &str = "all keys";
+/// Share of the quota above which members compact by default.
+const COMPACTING_USAGE: f64 = 0.5;
 
 #[component]
 pub(super) fn PrefixPanel() -> impl IntoView {
@@ -74,7 +78,6 @@ pub(super) fn PrefixPanel() -> impl IntoView {
             </header>
             {body}
             <BulkView bulk/>
-            <Deletions bulk/>
         </article>
     }
     .into_any()
@@ -102,20 +105,17 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
 
     let text = describe(&outline);
     let is_empty = outline.lines == 0;
-    let revision = outline.revision;
     let outline = StoredValue::new((prefix, outline));
-    let context: KeysContext = expect_context();
-    let is_old = Memo::new(move |_| context.url.with(|url| url.revision.is_some()));
-    let restore = move |_| {
-        let prefix = outline.with_value(|(prefix, _)| prefix.clone());
-        confirm.open(bulk.confirm_restore(prefix, revision, None));
-    };
+    let live = use_live().live;
     let compare = move |event| {
         bulk.compare(&event, outline.with_value(|(prefix, _)| prefix.clone()));
     };
 
     let delete = move |_| {
-        confirm.open(outline.with_value(|(prefix, outline)| confirm_delete(prefix, outline, bulk)));
+        let undo = live.with_untracked(describe_undo);
+        confirm.open(
+            outline.with_value(|(prefix, outline)| confirm_delete(prefix, outline, undo, bulk)),
+        );
     };
     view! {
         <section aria-label="Actions">
@@ -123,13 +123,11 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
             {warning}
             <div class="actions">
                 {(!is_empty).then(|| view! {
-                    <a href=href class="button" download="" rel="external">"Export"</a>
+                    <a href=format!("{href}&format=yaml") class="button" download="" rel="external">"Export YAML"</a>
+                    <a href=href class="button" download="" rel="external">"Export JSON Lines"</a>
                 })}
                 <Show when=move || current_user.with(Option::is_some)>
                     {(!is_empty).then(|| view! { <button on:click=delete>"Delete all"</button> })}
-                    <Show when=move || is_old.get()>
-                        <button on:click=restore>"Restore deleted keys"</button>
-                    </Show>
                     <label class="file">
                         <span>"Import from file"</span>
                         <input type="file" on:change=compare/>
@@ -145,7 +143,7 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
 }
 
 /// Summarizes the key count and range.
-fn describe(outline: &KeyOutline) -> String {
+pub(super) fn describe(outline: &KeyOutline) -> String {
     let (Some(first), Some(last)) = (&outline.first, &outline.last) else {
         return "No keys.".to_owned();
     };
@@ -164,7 +162,18 @@ fn describe(outline: &KeyOutline) -> String {
     }
 }
 
-fn confirm_delete(prefix: &[u8], outline: &KeyOutline, bulk: Bulk) -> Confirmation {
+/// Says whether a deletion could be undone.
+pub(super) fn describe_undo(live: &LiveState) -> &'static str {
+    let used = live.overview.as_ref().and_then(health::quota_used);
+    if used.is_some_and(|used| used > COMPACTING_USAGE) {
+        "Space is short, so the history may be compacted within seconds. Only a backup or an export can then bring the \
+         data back."
+    } else {
+        "Keys without a lease can be undeleted until the history is compacted, and later from a backup."
+    }
+}
+
+fn confirm_delete(prefix: &[u8], outline: &KeyOutline, undo: &str, bulk: Bulk) -> Confirmation {
     let name = bytes::escaped(prefix);
     let revision = outline.revision;
     let (word, command) = match prefix {
@@ -176,8 +185,8 @@ fn confirm_delete(prefix: &[u8], outline: &KeyOutline, bulk: Bulk) -> Confirmati
     };
 
     let mut text = describe(outline);
-    text += " Keys modified in the meantime are skipped. The deletion can be undone until compaction, except for \
-             keys with a lease.";
+    text += " Keys modified in the meantime are skipped. ";
+    text += undo;
     if outline.has_kubernetes {
         text += " Some of these keys are Kubernetes objects, which will be lost.";
     }

@@ -6,11 +6,12 @@ use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
 use super::{KeysContext, requests};
-use crate::api::ApiError;
+use crate::api::{self, ApiError};
 use crate::async_value::use_async_value;
 use crate::components::{ConfirmContext, Form, FormField, FormOutcome, FormValues, Timestamp};
 use crate::keys_url::KeysUrl;
 use crate::live_context::use_live;
+use crate::time_zone;
 
 /// Returns the oldest readable and the latest revision of the store, once they are known.
 fn use_revision_range() -> Memo<Option<(i64, i64)>> {
@@ -94,23 +95,14 @@ fn fields(range: Option<(i64, i64)>) -> Vec<FormField> {
         let (oldest, latest) = (format::signed(oldest), format::signed(latest));
         format!("Revisions {oldest} to {latest} are available.")
     });
-    let now = js_sys::Date::new_0();
-    let now = format!(
-        "{}-{:02}-{:02} {:02}:{:02}:{:02}",
-        now.get_full_year(),
-        now.get_month() + 1,
-        now.get_date(),
-        now.get_hours(),
-        now.get_minutes(),
-        now.get_seconds()
-    );
+    let now = time_zone::moment(api::now_ms().cast_signed());
 
     vec![
         FormField::select("by", "Go back to", &[("time", "A time"), ("revision", "A revision")]),
         FormField::text("time", "Time")
             .value(&now)
             .hint(
-                "Local time; append Z for UTC. Rounded down to 1 s within the last 10 minutes, to 10 s within 6 \
+                "In the selected time zone. Rounded down to 1 s within the last 10 minutes, to 10 s within 6 \
                  hours, and to 1 minute within 2 weeks.",
             )
             .shown_if("by", &["time"]),
@@ -121,11 +113,9 @@ fn fields(range: Option<(i64, i64)>) -> Vec<FormField> {
 }
 
 /// Returns a time in Unix seconds.
-fn parse_time(text: &str) -> Result<u32, ApiError> {
-    // Browsers interpret a date without a time as UTC, so a time is required.
-    let unix_s = js_sys::Date::parse(&text.trim().replacen(' ', "T", 1)) / 1000.0;
-    if unix_s >= 0.0 && text.contains(':') {
-        return Ok(unix_s as u32);
+fn parse_time(text: &str) -> Result<u64, ApiError> {
+    if let Some(unix_ms) = time_zone::parse(text) {
+        return Ok(unix_ms / 1000);
     }
 
     let message = "invalid time: expected a date and a time, such as 2026-12-01 14:05";

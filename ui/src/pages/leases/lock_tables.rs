@@ -32,7 +32,7 @@ fn tables(report: &LockReport) -> Vec<DataTable> {
         columns: &["Lock", "Status", "Client", "Remaining TTL", "Lease"],
         rows: rows(false),
         empty:
-            "No locks are held. Locks acquired with etcdctl lock or an etcd client library appear here."
+            "No locks on keys that you may read. Locks acquired with etcdctl lock or an etcd client library appear here."
                 .to_owned(),
     };
 
@@ -40,7 +40,7 @@ fn tables(report: &LockReport) -> Vec<DataTable> {
         title: "Elections".to_owned(),
         columns: &["Election", "Status", "Client", "Remaining TTL", "Lease", "Value"],
         rows: rows(true),
-        empty: "No elections. Elections started with etcdctl elect or an etcd client library appear here."
+        empty: "No elections on keys that you may read. Elections started with etcdctl elect or an etcd client library appear here."
             .to_owned(),
         ..DataTable::default()
     };

@@ -91,7 +91,7 @@ fn review_view(
     view! {
         {sections}
         <p class="muted small">
-            "Also kept: "{unlisted}". The "<a href="/audit">"audit log"</a>" has "{events}" in this period."
+            "Also kept: "{unlisted}". The "<a href="/events">"audit log"</a>" has "{events}" in this period."
         </p>
         <div class="actions"><button on:click=on_click>{label}</button></div>
     }

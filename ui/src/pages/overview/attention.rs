@@ -163,7 +163,7 @@ fn Item(state: Attention, name: CheckName, subject: String) -> impl IntoView {
             </div>
             <div class="attention-actions">
                 {move || remedy.get().and_then(|remedy| remedy_view(state, remedy))}
-                <Show when=move || state.is_root.get() && severity.get() == CheckSeverity::Advice>
+                <Show when=move || state.is_root.get() && (severity.get() == CheckSeverity::Advice || name == CheckName::ForcedRecovery)>
                     <button class="ghost" on:click=move |_| state.set_dismissed(name, true)>"Dismiss"</button>
                 </Show>
             </div>
@@ -183,7 +183,7 @@ fn detail_view(detail: &str) -> Vec<AnyView> {
     detail.split('`').enumerate().map(part).collect()
 }
 
-/// Number of checks that passed before they became unknown, and the age of that result.
+/// The checks that passed before they became unknown, and the age of that result.
 #[component]
 fn UnknownNote(checks: Memo<Vec<HealthCheck>>) -> impl IntoView {
     let unknown = Memo::new(move |_| {
@@ -194,21 +194,47 @@ fn UnknownNote(checks: Memo<Vec<HealthCheck>>) -> impl IntoView {
             // Without a quorum, these are part of its check.
             let passed = passed
                 .filter(|check| !matches!(check.name, CheckName::NoLeader | CheckName::MemberDown));
-            let times = passed.filter_map(|check| check.evaluated_unix_ms);
-            Some((times.clone().count() as u64, times.min()?))
+            let passed = passed.filter(|check| check.evaluated_unix_ms.is_some());
+            Some((
+                name_checks(passed.clone()),
+                passed.filter_map(|check| check.evaluated_unix_ms).min()?,
+            ))
         })
     });
 
     move || {
-        unknown.get().map(|(count, unix_ms)| {
-            let count = format::plural(count, "other check", "other checks");
+        unknown.get().map(|(names, unix_ms)| {
             view! {
                 <p class="attention-note small muted">
-                    {count}" cannot be evaluated. Last known: passing, "<RelativeTime unix_ms=unix_ms.cast_signed()/>"."
+                    "Cannot be evaluated: "{names}". Last known: passing, "<RelativeTime unix_ms=unix_ms.cast_signed()/>"."
                 </p>
             }
         })
     }
+}
+
+/// Lists each name once, followed by the members that it concerns.
+fn name_checks<'a>(checks: impl Iterator<Item = &'a HealthCheck>) -> String {
+    let (mut names, mut subjects) = (Vec::new(), Vec::new());
+    for check in checks {
+        for (list, text) in [
+            (&mut names, check.name.as_str()),
+            (&mut subjects, check.subject.as_str()),
+        ] {
+            if !text.is_empty() && !list.contains(&text) {
+                list.push(text);
+            }
+        }
+    }
+
+    if subjects.is_empty() {
+        return names.join(", ");
+    }
+    format!(
+        "{} (no data from {})",
+        names.join(", "),
+        subjects.join(", ")
+    )
 }
 
 /// Returns the link or button of a remedy; `None` if the user lacks the role for it.

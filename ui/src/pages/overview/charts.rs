@@ -13,7 +13,6 @@ pub(super) fn Charts() -> impl IntoView {
     let errors = history.lines(|members| members.errors_by_code());
     let reads = history.by_member(|point| Some(point.read?.p99_ms));
     let writes = history.by_member(|point| Some(point.commit?.p99_ms));
-    let syncs = history.by_member(|point| Some(point.sync?.p99_ms));
     let chart = |width: &'static str, title, note, lines, unit| {
         view! { <div class=width><Chart title note lines unit/></div> }.into_any()
     };
@@ -22,9 +21,8 @@ pub(super) fn Charts() -> impl IntoView {
         <HistoryCharts label="Metrics">
             {chart("half", "Throughput", "Successful requests per second, cluster-wide", requests, Unit::Rate)}
             {chart("half", "Errors", "Failed requests per second, cluster-wide", errors, Unit::Rate)}
-            {chart("third", "Read latency (p99)", "Per member", reads, Unit::Millis)}
-            {chart("third", "Write latency (p99)", "Per member", writes, Unit::Millis)}
-            {chart("third", "WAL fsync latency (p99)", "Per member", syncs, Unit::Millis)}
+            {chart("half", "Read latency (p99)", "Per member", reads, Unit::Millis)}
+            {chart("half", "Commit latency (p99)", "Per member", writes, Unit::Millis)}
         </HistoryCharts>
     }
 }

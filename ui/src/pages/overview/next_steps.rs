@@ -42,7 +42,7 @@ fn card(progress: SetupProgress) -> Option<AnyView> {
     let steps = [
         (
             progress.has_application,
-            "/connect",
+            "/applications",
             "Connect an application",
             "Get credentials and example code.",
         ),

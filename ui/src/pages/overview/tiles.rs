@@ -18,7 +18,7 @@ pub(super) fn Tiles() -> impl IntoView {
         view! {
             <div class="tile">
                 <dt>{name}</dt>
-                <dd class="stat">{value}</dd>
+                <dd class="stat" style=("--length", move || value().unwrap_or_default().len().to_string())>{value}</dd>
                 <dd class="muted small">{note}</dd>
             </div>
         }
@@ -48,7 +48,9 @@ fn compaction(sample: Option<&MetricsSample>) -> String {
 }
 
 fn trend(samples: &[MetricsSample], metric: fn(&MetricsSample) -> u64) -> String {
-    let (Some(first), Some(last)) = (samples.first(), samples.last()) else {
+    // A starting member replays its log, which is not a change of the cluster.
+    let first = samples.iter().find(|sample| !sample.is_starting);
+    let (Some(first), Some(last)) = (first, samples.last()) else {
         return String::new();
     };
 
@@ -128,5 +130,11 @@ mod tests {
         assert_eq!(trend(&[sample(0, 5), sample(1000, 2)], keys), "−3 in 1 min");
         assert_eq!(trend(&[sample(0, 5)], keys), "no change");
         assert_eq!(trend(&[], keys), "");
+
+        let starting = MetricsSample {
+            is_starting: true,
+            ..sample(0, 0)
+        };
+        assert_eq!(trend(&[starting, sample(1000, 6098)], keys), "no change");
     }
 }

@@ -1,7 +1,7 @@
 //! Table of applications.
 
 use kvorum_admin_api::applications::{Application, KeyScope};
-use kvorum_admin_api::{GrantedAccess, KeyPermission, format};
+use kvorum_admin_api::{GrantedAccess, KeyPermission};
 
 use super::forms;
 use crate::api;
@@ -70,8 +70,7 @@ fn credentials(application: &Application, now_ms: i64) -> Cell {
         Some(unix_s) => unix_s.saturating_mul(1000),
     };
 
-    let moment = format::moment(expires_ms);
-    let date = moment.split('T').next().unwrap_or_default().to_owned();
+    let (date, _) = crate::time_zone::day_and_time(expires_ms);
     match expires_ms - now_ms {
         ..=0 => Cell::Badge("critical", "Certificate expired".into(), date),
         1..EXPIRY_WARNING_MS => Cell::Warning("Certificate expires soon".into(), date),

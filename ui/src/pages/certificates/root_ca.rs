@@ -3,8 +3,8 @@
 use kvorum_admin_api::{OldCertificate, RootCertificate, RootState, RotationStage, RotationStatus};
 use leptos::prelude::*;
 
-use super::certificates::ExpiryTime;
 use super::confirm::CaAction;
+use super::issued::ExpiryTime;
 use crate::components::RelativeTime;
 use crate::components::{ConfirmContext, CopyButton};
 

@@ -1,4 +1,4 @@
-//! Dialogs of the Connect page.
+//! Dialogs of the Applications page.
 
 use kvorum_admin_api::UserChange;
 use kvorum_admin_api::applications::{
@@ -124,7 +124,7 @@ pub(super) fn reissue(application: &Application) -> Form {
         )
     } else {
         let text = "Generates a new key and certificate. The old certificate stays valid until it expires or you revoke \
-                    it on the Security page.";
+                    it on the Certificates page.";
         (vec![lifetime_field()], text)
     };
 

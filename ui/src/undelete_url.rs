@@ -1,13 +1,13 @@
-//! The point of the backups and the folder that are being browsed, as kept in the URL.
+//! URL of the Undelete page: a point in the past and a folder.
 
 use kvorum_admin_api::base64;
 
 use crate::keys_url::escape;
 use crate::query::Query;
 
-/// Point in the backups.
+/// Point in the history or the backups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Point {
+pub(crate) enum Point {
     #[default]
     Latest,
     Revision(i64),
@@ -16,18 +16,18 @@ pub(super) enum Point {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct BrowseUrl {
+pub(crate) struct UndeleteUrl {
     /// `None` for the newest timeline that has the point.
-    pub(super) timeline: Option<String>,
-    pub(super) point: Point,
-    pub(super) prefix: Vec<u8>,
+    pub(crate) timeline: Option<String>,
+    pub(crate) point: Point,
+    pub(crate) prefix: Vec<u8>,
     /// Empty on the first page.
-    pub(super) cursor: String,
+    pub(crate) cursor: String,
 }
 
-impl BrowseUrl {
-    /// Returns `None` if the URL is not that of a backup.
-    pub(super) fn parse(query: &Query) -> Option<Self> {
+impl UndeleteUrl {
+    /// Returns `None` if the URL is that of the start page.
+    pub(crate) fn parse(query: &Query) -> Option<Self> {
         query.get("browse")?;
         let number = |name| query.get(name)?.parse().ok();
         let point = number("rev")
@@ -43,8 +43,8 @@ impl BrowseUrl {
         })
     }
 
-    pub(super) fn href(&self) -> String {
-        let mut href = "/backups?browse=1".to_owned();
+    pub(crate) fn href(&self) -> String {
+        let mut href = "/keys/undelete?browse=1".to_owned();
         match self.point {
             Point::Latest => {}
             Point::Revision(revision) => href += &format!("&rev={revision}"),
@@ -64,7 +64,7 @@ impl BrowseUrl {
     }
 
     /// Returns the URL of the first page of a folder in the same timeline.
-    pub(super) fn folder(&self, point: Point, prefix: &[u8]) -> String {
+    pub(crate) fn folder(&self, point: Point, prefix: &[u8]) -> String {
         let url = Self {
             timeline: self.timeline.clone(),
             point,

@@ -1,4 +1,4 @@
-//! Connect page: the list of applications, and the dialog that creates one.
+//! Applications page: the list of applications, and the dialog that creates one.
 
 mod credentials;
 mod forms;
@@ -13,7 +13,7 @@ use crate::last_response::{self, use_polled_value};
 const REFRESH_MS: u32 = 10_000;
 
 #[component]
-pub(crate) fn ConnectPage() -> impl IntoView {
+pub(crate) fn ApplicationsPage() -> impl IntoView {
     let confirm = ConfirmContext::provide();
     let refresh = RwSignal::new(0);
     let params = Memo::new(|_| String::new());
@@ -44,7 +44,7 @@ pub(crate) fn ConnectPage() -> impl IntoView {
     view! {
         <div class="page">
             <PageHeader
-                title="Connect an application"
+                title="Applications"
                 help="Give each application its own credentials and key prefix."
             >
                 <button class="primary" disabled=move || state.with(Option::is_none) on:click=open>

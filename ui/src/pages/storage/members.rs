@@ -93,7 +93,7 @@ fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {
     Some(view.into_any())
 }
 
-fn ratio(bytes: u64, total: u64) -> f64 {
+pub(super) fn ratio(bytes: u64, total: u64) -> f64 {
     match total {
         0 => 0.0,
         _ => bytes as f64 / total as f64,

@@ -8,9 +8,9 @@ use kvorum_admin_api::{
 use leptos::prelude::*;
 
 use super::confirm::CaAction;
-use crate::api;
 use crate::components::{Cell, DataTable, TableRow, TablesFuture};
 use crate::live_context::use_live;
+use crate::{api, time_zone};
 
 /// Number of serial number digits displayed.
 const SERIAL_DIGITS: usize = 12;
@@ -18,19 +18,12 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Remaining lifetime below which a certificate is overdue for renewal.
 const EXPIRY_WARNING_MS: u64 = 5 * DAY_MS;
 
-pub(super) const NO_CLUSTER_CA: &str =
-    "The cluster CA is not enabled: this cluster uses certificate files or no TLS.";
-
 /// Fetches the certificates and, if there are any, the revocations.
 pub(super) fn fetch(_: String) -> TablesFuture {
     Box::pin(async {
-        let ca = api::ca_status().await?.cluster_ca;
-        let empty = if ca.is_some() {
-            "No certificates."
-        } else {
-            NO_CLUSTER_CA
+        let Some(ca) = api::ca_status().await?.cluster_ca else {
+            return Ok(Vec::new());
         };
-        let ca = ca.unwrap_or_default();
 
         let now_ms = api::now_ms();
         let scopes = RevocationScopes::new(&ca.certificates);
@@ -46,7 +39,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
                 "Issued by",
             ],
             rows: ca.certificates.iter().map(row).collect(),
-            empty: empty.to_owned(),
+            empty: "No certificates.".to_owned(),
             ..DataTable::default()
         }];
 
@@ -171,7 +164,7 @@ fn abbreviate(serial: &str) -> String {
     }
 }
 
-/// Expiration date in UTC or, if less than a day remains, the remaining time. The tooltip has the exact time.
+/// Expiration date or, if less than a day remains, the remaining time. The tooltip has the exact time.
 #[component]
 pub(super) fn ExpiryTime(unix_s: i64) -> impl IntoView {
     let clock_ms = use_live().clock_ms;
@@ -199,11 +192,7 @@ pub(super) fn format_expiry(unix_ms: i64, left_ms: u64) -> String {
         left if left < DAY_MS => format!("in {}", format::duration(left / 60_000 * 60_000)),
         // Certificates that never expire are dated in the year 9999.
         left if left > 5000 * 365 * DAY_MS => "never".to_owned(),
-        _ => {
-            let mut date = format::moment(unix_ms);
-            date.truncate("YYYY-MM-DD".len());
-            date
-        }
+        _ => time_zone::day_and_time(unix_ms).0,
     }
 }
 

@@ -7,20 +7,16 @@ use kvorum_admin_api::backups::{
     BackupEntry, BackupListing, OpenBackupRequest, RestoreKeysRequest,
 };
 use kvorum_admin_api::{ByteString, ErrorCode, format};
-use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use leptos_router::NavigateOptions;
-use leptos_router::hooks::use_navigate;
 
 use super::restore::RestoreDialog;
-use super::status::local_time;
-use super::url::{BrowseUrl, Point};
 use crate::api::{self, ApiError};
 use crate::async_value::use_async_value;
-use crate::components::{Breadcrumbs, ErrorView, Field, Skeleton};
+use crate::components::{Breadcrumbs, ErrorView, Skeleton};
 use crate::keys_url::ancestors;
 use crate::text::bytes;
+use crate::undelete_url::{Point, UndeleteUrl};
 
 #[derive(Clone, PartialEq)]
 enum ViewState {
@@ -31,7 +27,7 @@ enum ViewState {
     Failed(ApiError),
 }
 
-pub(super) fn browser(url: Memo<BrowseUrl>) -> AnyView {
+pub(super) fn browser(url: Memo<UndeleteUrl>) -> AnyView {
     let point = Memo::new(move |_| url.with(|url| (url.timeline.clone(), url.point)));
     let reopen = RwSignal::new(0);
     let state = RwSignal::new(ViewState::Opening(0));
@@ -70,7 +66,7 @@ pub(super) fn browser(url: Memo<BrowseUrl>) -> AnyView {
     }
     };
 
-    view! { {point_form(url)} {content} {restore.view()} }.into_any()
+    view! { {content} {restore.view()} }.into_any()
 }
 
 /// Opens a backup, and closes it once it is obsolete.
@@ -110,65 +106,6 @@ async fn hold_view(
     let _ = api::backups::close(&opened).await;
 }
 
-/// Renders the form that selects the point in the backups and the prefix.
-fn point_form(url: Memo<BrowseUrl>) -> AnyView {
-    let [time, revision, prefix] = [(); 3].map(|()| RwSignal::new(String::new()));
-    Effect::new(move || {
-        let url = url.get();
-        let (new_time, new_revision) = match url.point {
-            Point::Latest => Default::default(),
-            Point::Revision(revision) => (String::new(), revision.to_string()),
-            Point::Time(unix_ms) => {
-                let (day, time) = local_time(unix_ms);
-                (format!("{day}T{time}"), String::new())
-            }
-        };
-        time.set(new_time);
-        revision.set(new_revision);
-        prefix.set(String::from_utf8_lossy(&url.prefix).into_owned());
-    });
-
-    let navigate = use_navigate();
-    let submit = move |event: SubmitEvent| {
-        event.prevent_default();
-        let unix_ms = js_sys::Date::parse(&time.get_untracked());
-        let point = match revision.get_untracked().trim().parse() {
-            Ok(revision) => Point::Revision(revision),
-            // The whole second is included.
-            _ if unix_ms.is_finite() => Point::Time(unix_ms as i64 + 999),
-            _ => Point::Latest,
-        };
-        navigate(
-            &url.get_untracked()
-                .folder(point, prefix.get_untracked().as_bytes()),
-            NavigateOptions::default(),
-        );
-    };
-
-    // A time and a revision exclude each other.
-    let replace = |edited: RwSignal<String>, other: RwSignal<String>| {
-        move |event: leptos::ev::Event| {
-            edited.set(event_target_value(&event));
-            other.set(String::new());
-        }
-    };
-    view! {
-        <form class="card backup-point" on:submit=submit>
-            <div class="field">
-                <label for="backup-time">"Time (local)"</label>
-                <input id="backup-time" type="datetime-local" step="1" prop:value=time on:change=replace(time, revision)/>
-            </div>
-            <div class="field">
-                <label for="backup-revision">"Or revision"</label>
-                <input id="backup-revision" type="number" min="1" placeholder="latest" prop:value=revision on:input=replace(revision, time)/>
-            </div>
-            <Field id="backup-prefix" label="Prefix" value=prefix autocomplete="off" optional=true/>
-            <button type="submit">"Show keys"</button>
-        </form>
-    }
-    .into_any()
-}
-
 /// What the rows of a listing have in common.
 #[derive(Clone, Copy)]
 struct Listed {
@@ -198,7 +135,7 @@ impl Listed {
 fn listing(
     view: String,
     revision: i64,
-    url: Memo<BrowseUrl>,
+    url: Memo<UndeleteUrl>,
     reopen: RwSignal<u32>,
     restore: RestoreDialog,
 ) -> AnyView {
@@ -207,7 +144,7 @@ fn listing(
         revision,
         restore,
     };
-    let page = use_async_value(url, RwSignal::new(0), move |url: BrowseUrl| {
+    let page = use_async_value(url, RwSignal::new(0), move |url: UndeleteUrl| {
         // The request is deferred, so a change of the point may have disposed of this listing.
         let view = listed.view.try_get_value();
         async move {
@@ -248,7 +185,7 @@ fn listing(
 
     view! {
         <section class="card table-card">
-            <header><h2>{format!("Keys at revision {}", format::signed(revision))}</h2>{restore_all}</header>
+            <header><h2>{format!("Keys at revision {}, from the backups", format::signed(revision))}</h2>{restore_all}</header>
             <Breadcrumbs links/>
             {body}
         </section>
@@ -256,7 +193,7 @@ fn listing(
     .into_any()
 }
 
-fn table(listing: BackupListing, url: &BrowseUrl, listed: Listed) -> AnyView {
+fn table(listing: BackupListing, url: &UndeleteUrl, listed: Listed) -> AnyView {
     let deleted = listing.before_deletion.map(|revision| {
         view! {
             <p class="inline-notice">
@@ -270,7 +207,7 @@ fn table(listing: BackupListing, url: &BrowseUrl, listed: Listed) -> AnyView {
     }
 
     let next = listing.next_cursor.map(|cursor| {
-        let href = BrowseUrl {
+        let href = UndeleteUrl {
             cursor,
             ..url.clone()
         }
@@ -298,7 +235,7 @@ fn table(listing: BackupListing, url: &BrowseUrl, listed: Listed) -> AnyView {
     .into_any()
 }
 
-fn row(entry: &BackupEntry, url: &BrowseUrl, listed: Listed) -> AnyView {
+fn row(entry: &BackupEntry, url: &UndeleteUrl, listed: Listed) -> AnyView {
     let key = entry.key.bytes();
     let folder = url
         .prefix

@@ -4,7 +4,7 @@ use kvorum_admin_api::PublicCertificateStatus;
 use kvorum_admin_api::format;
 use leptos::prelude::*;
 
-use super::certificates::ExpiryTime;
+use super::issued::ExpiryTime;
 use crate::components::sentence;
 use crate::live_context::use_live;
 

@@ -1,6 +1,6 @@
 //! Storage usage by prefix. Folders can be drilled into, and each row links to the Keys page.
 
-use kvorum_admin_api::{PrefixUsage, base64, format};
+use kvorum_admin_api::{PrefixUsage, StorageUsage, base64, format};
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
@@ -13,7 +13,7 @@ use crate::query::use_query;
 use crate::text::bytes;
 
 #[component]
-pub(super) fn Prefixes() -> impl IntoView {
+pub(super) fn Prefixes(refresh: RwSignal<u32>) -> impl IntoView {
     let query = use_query();
     let location = use_location();
     let path = location.pathname;
@@ -30,7 +30,6 @@ pub(super) fn Prefixes() -> impl IntoView {
         crumbs
     });
 
-    let refresh = RwSignal::new(0);
     let usage = use_async_value(prefix, refresh, |prefix| async move {
         let usage = api::prefix_usage(&prefix).await?;
         Ok((prefix, usage))
@@ -50,7 +49,7 @@ pub(super) fn Prefixes() -> impl IntoView {
         <section class="browser usage" aria-labelledby="usage">
             <header class="head">
                 <h2 id="usage">"Storage by prefix"</h2>
-                <span class="muted small">"Sampled estimate, including retained versions"</span>
+                <span class="muted small">"Without the 20 KiB of an empty store"</span>
                 <span class="spacer"></span>
                 <button on:click=on_refresh>"Refresh"</button>
             </header>
@@ -72,29 +71,70 @@ fn with_prefix(path: &str, search: &str, prefix: &[u8]) -> String {
     replace_parameters(path, search, &changes)
 }
 
-fn table(usage: &[PrefixUsage], parent: &[u8], link: &dyn Fn(&[u8]) -> String) -> AnyView {
-    if usage.is_empty() {
+fn table(usage: &StorageUsage, parent: &[u8], link: &dyn Fn(&[u8]) -> String) -> AnyView {
+    if usage.folders.is_empty() {
         return view! { <p class="card muted">"No keys found."</p> }.into_any();
     }
 
-    let total: u64 = usage.iter().map(|used| used.bytes).sum();
+    let total = usage.bytes;
     let row = |used: &PrefixUsage| row(used, parent, total, link);
+    let sum_row = |name: &'static str, bytes: u64| {
+        view! { <tr><th scope="row"><span class="row">{name}</span></th><td class="number">{format::bytes(bytes)}</td></tr> }
+    };
+    let unlisted = total - usage.folders.iter().map(|used| used.bytes).sum::<u64>();
+
     view! {
-        <div class="card listing">
-            <table>
-                <thead>
-                    <tr>
-                        <th scope="col">"Prefix"</th>
-                        <th scope="col" class="number">"Size"</th>
-                        <th scope="col" class="number">"Share"</th>
-                        <th scope="col" class="number wide-only">"Keys"</th>
-                        <th scope="col" class="number wide-only">"Versions"</th>
-                        <th scope="col"><span class="sr-only">"Actions"</span></th>
-                    </tr>
-                </thead>
-                <tbody>{usage.iter().map(row).collect_view()}</tbody>
-            </table>
+        <div class="usage-tables">
+            <div class="card listing">
+                <table aria-label="Prefixes">
+                    <thead>
+                        <tr>
+                            <th scope="col">"Prefix"</th>
+                            <th scope="col" class="number">"Size"</th>
+                            <th scope="col" class="number">"Share"</th>
+                            <th scope="col" class="number wide-only">"Keys"</th>
+                            <th scope="col" class="number wide-only">"Versions"</th>
+                            <th scope="col"><span class="sr-only">"Actions"</span></th>
+                        </tr>
+                    </thead>
+                    <tbody>{usage.folders.iter().map(row).collect_view()}</tbody>
+                    <tfoot>{(unlisted > 0).then(|| sum_row("Smaller prefixes", unlisted))}{sum_row("Total", total)}</tfoot>
+                </table>
+            </div>
+            <div class="card listing">
+                <table aria-label="Largest keys">
+                    <thead><tr><th scope="col">"Largest keys"</th><th scope="col" class="number">"Size"</th></tr></thead>
+                    <tbody>{usage.largest_keys.iter().map(key_row).collect_view()}</tbody>
+                </table>
+            </div>
         </div>
+    }
+    .into_any()
+}
+
+fn key_row(used: &PrefixUsage) -> AnyView {
+    let key = used.prefix.bytes();
+    let folder = key
+        .iter()
+        .rposition(|byte| *byte == b'/')
+        .map_or(0, |end| end + 1);
+    let href = KeysUrl::default().under(&key[..folder]).open(&key).href();
+    let note = match (used.keys, used.versions) {
+        (0, _) => "deleted".to_owned(),
+        (_, 1) => String::new(),
+        (_, versions) => format!("{} versions", format::count(versions)),
+    };
+
+    view! {
+        <tr>
+            <th scope="row">
+                <a href=href class="row" title=bytes::escaped(&key)>
+                    <span class="key">{bytes::escaped(&key)}</span>
+                    <span class="muted small">{note}</span>
+                </a>
+            </th>
+            <td class="number">{format::bytes(used.bytes)}</td>
+        </tr>
     }
     .into_any()
 }
@@ -106,7 +146,12 @@ fn row(
     link: &dyn Fn(&[u8]) -> String,
 ) -> impl IntoView + use<> {
     let prefix = used.prefix.bytes();
-    let keys = KeysUrl::default().under(&prefix).href();
+    // Bulk actions would also affect the subfolders, which a row of direct keys does not count.
+    let keys = KeysUrl {
+        bulk_actions: !used.is_direct,
+        ..KeysUrl::default().under(&prefix)
+    }
+    .href();
     let (name, href, icon) = if used.is_direct {
         (describe_direct_keys(&prefix), keys.clone(), None)
     } else {
@@ -117,10 +162,10 @@ fn row(
         )
     };
 
-    let label = format!("Open {} on the Keys page", bytes::escaped(&prefix));
+    let label = format!("Manage {}", bytes::escaped(&prefix));
     let share = used.bytes as f64 / total.max(1) as f64;
     view! {
-        <tr class:folder=!used.is_direct>
+        <tr class:folder=!used.is_direct style=("--share", format!("{:.1}%", share * 100.0))>
             <th scope="row">
                 <a href=href class="row" data-noscroll="" title=bytes::escaped(&prefix)>
                     {icon}
@@ -132,7 +177,7 @@ fn row(
             <td class="number wide-only">{format::count(used.keys)}</td>
             <td class="number wide-only">{format::count(used.versions)}</td>
             <td class="number">
-                <a href=keys class="to-keys" title=label.clone() aria-label=label><Icon shape=IconName::Key/></a>
+                <a href=keys class="to-keys" title=label.clone() aria-label=label>"Manage"</a>
             </td>
         </tr>
     }
@@ -154,11 +199,11 @@ mod tests {
     fn prefix_link_preserves_span() {
         let search = "span=1h&prefix=app/";
         for (prefix, url) in [
-            (&b""[..], "/disk?span=1h"),
-            (b"app/config/", "/disk?span=1h&prefix=app/config/"),
-            (b"\xff", "/disk?span=1h&prefix64=_w"),
+            (&b""[..], "/storage?span=1h"),
+            (b"app/config/", "/storage?span=1h&prefix=app/config/"),
+            (b"\xff", "/storage?span=1h&prefix64=_w"),
         ] {
-            assert_eq!(with_prefix("/disk", search, prefix), url);
+            assert_eq!(with_prefix("/storage", search, prefix), url);
         }
     }
 }

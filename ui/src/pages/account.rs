@@ -1,4 +1,4 @@
-//! Account card: the signed-in user, session expiry and password change.
+//! Account page: the signed-in user, session expiry and password change.
 
 use kvorum_admin_api::SessionState;
 use kvorum_admin_api::format;
@@ -6,12 +6,15 @@ use leptos::prelude::*;
 
 use crate::api;
 use crate::auth::{AuthContext, AuthStatus, use_auth};
-use crate::components::{Form, FormField, FormOutcome, FormValues};
+use crate::components::{
+    ConfirmContext, ConfirmDialog, EmptyView, Form, FormField, FormOutcome, FormValues, PageHeader,
+    PrimaryLink,
+};
 use crate::live_context::use_live;
 use crate::pages::setup::password_mismatch;
 
 /// Returns `true` if the signed-in user has a password.
-pub(super) fn has_password(auth: AuthContext) -> bool {
+fn has_password(auth: AuthContext) -> bool {
     auth.status.with(|status| {
         matches!(
             status,
@@ -24,7 +27,41 @@ pub(super) fn has_password(auth: AuthContext) -> bool {
 }
 
 #[component]
-pub(super) fn AccountCard() -> impl IntoView {
+pub(crate) fn AccountPage() -> impl IntoView {
+    let auth = use_auth();
+    let has_password = Memo::new(move |_| has_password(auth));
+    let confirm = ConfirmContext::provide();
+    confirm.open_on_query("password", move || {
+        has_password.get().then(|| password_form(auth).into())
+    });
+
+    let body = if auth.current_user().get_untracked().is_some() {
+        view! { <AccountCard/> }.into_any()
+    } else {
+        view! {
+            <EmptyView
+                title="Login is disabled"
+                text="Anyone who can reach the console port can read all keys. Enable login in the member's settings."
+                command="kvorum --console-login required"
+            />
+        }
+        .into_any()
+    };
+
+    view! {
+        <div class="page security">
+            <PageHeader title="Account" help="A session ends after 30 minutes of inactivity, or after 12 hours.">
+                {move || has_password.get().then(|| view! { <PrimaryLink label="Change password" href="/account?password=1"/> })}
+            </PageHeader>
+            {body}
+            <ConfirmDialog confirm refresh=RwSignal::new(0)/>
+        </div>
+    }
+    .into_any()
+}
+
+#[component]
+fn AccountCard() -> impl IntoView {
     let auth = use_auth();
     let session = Memo::new(move |_| match auth.status.get() {
         AuthStatus::Known(SessionState::SignedIn {
@@ -55,7 +92,7 @@ pub(super) fn AccountCard() -> impl IntoView {
     };
     view! {
         <section class="card">
-            <h2>"Account"</h2>
+            <h2>"Session"</h2>
             <dl class="facts">
                 <div><dt>"Signed in as"</dt><dd>{name}</dd></div>
                 <div><dt>"Authentication"</dt><dd>{method}</dd></div>
@@ -66,7 +103,7 @@ pub(super) fn AccountCard() -> impl IntoView {
 }
 
 /// Returns the form that changes the signed-in user's password.
-pub(super) fn password_form(auth: AuthContext) -> Form {
+fn password_form(auth: AuthContext) -> Form {
     let fields = vec![
         FormField::password("current", "Current password").autocomplete("current-password"),
         FormField::password("new", "New password").hint("At least 12 characters."),

@@ -1,0 +1,183 @@
+//! The timeline of events. It is not stored: it merges the leader changes, the alerts and the audit log.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use kvorum_admin_api::events::{ClusterEvent, EventKind};
+use kvorum_admin_api::notifications::{AlertChange, Notification};
+use kvorum_admin_api::{
+    AuditEvent, ByteString, LeaderChange, LeaderChangeCause, MemberReport, PrefixDeletion, explain,
+};
+use kvorum_core::console::ConsoleStore;
+use kvorum_proto::AuditOperation;
+
+use crate::audit::api_event;
+use crate::context::Admin;
+use crate::queries::MemberQuery;
+
+/// Returns all events, newest first. Needs no quorum.
+pub async fn timeline(admin: &Admin) -> Vec<ClusterEvent> {
+    let mut events: Vec<_> = leader_changes(admin)
+        .await
+        .iter()
+        .map(leader_event)
+        .collect();
+
+    let console = admin.member.console();
+    let mut deletions = deletions(&console);
+    events.extend(
+        console
+            .events(u64::MAX)
+            .map(|event| audit_event(api_event(event), deletions.remove(&event.number))),
+    );
+
+    let notifier = admin.process.notifications.notifier();
+    events.extend(notifier.view().notifications().rev().flat_map(alert_events));
+    drop(notifier);
+
+    events.sort_by_key(|event| Reverse(event.unix_ms));
+    events
+}
+
+/// Returns the leader changes recorded by any member, newest first.
+pub async fn leader_changes(admin: &Admin) -> Vec<LeaderChange> {
+    let reports: Vec<MemberReport<Vec<LeaderChange>>> =
+        admin.queries.query_all(MemberQuery::Leaders).await;
+    let mut by_term: BTreeMap<u64, LeaderChange> = BTreeMap::new();
+    for change in reports.iter().filter_map(MemberReport::report).flatten() {
+        let found = by_term.entry(change.term).or_default();
+        if found.cause == LeaderChangeCause::Unknown {
+            found.clone_from(change);
+        }
+    }
+
+    // A recovery happens offline, so the member itself sees an ordinary start.
+    let console = admin.member.console();
+    for recovery in console
+        .events(u64::MAX)
+        .filter(|event| event.operation == AuditOperation::ClusterRecovered.as_str())
+    {
+        let next = by_term
+            .values_mut()
+            .find(|change| change.unix_ms >= recovery.unix_ms.unsigned_abs());
+        if let Some(next) = next.filter(|next| next.cause == LeaderChangeCause::Started) {
+            next.cause = LeaderChangeCause::Recovered;
+        }
+    }
+
+    by_term.into_values().rev().collect()
+}
+
+/// Returns the large deletions that have not been undone, by the number of their audit event.
+#[must_use]
+pub fn deletions(console: &ConsoleStore) -> BTreeMap<u64, PrefixDeletion> {
+    let mut restored = BTreeSet::new();
+    let mut deletions = BTreeMap::new();
+    for event in console.events(u64::MAX) {
+        let Some(change) = &event.prefix_change else {
+            continue;
+        };
+
+        let keys = (&change.prefix, change.revision);
+        if change.is_restored {
+            restored.insert(keys);
+        } else if !restored.contains(&keys) {
+            let deletion = PrefixDeletion {
+                prefix: ByteString::new(&change.prefix),
+                revision: change.revision,
+                unix_ms: event.unix_ms.unsigned_abs(),
+                user: event.actor.clone(),
+            };
+            deletions.insert(event.number, deletion);
+        }
+    }
+
+    deletions
+}
+
+/// Converts a leader change.
+#[must_use]
+pub fn leader_event(change: &LeaderChange) -> ClusterEvent {
+    ClusterEvent {
+        id: format!("term-{}", change.term),
+        unix_ms: change.unix_ms,
+        kind: EventKind::Leader,
+        title: "leader changed".to_owned(),
+        detail: explain::explain_leader_change(change),
+        ..ClusterEvent::default()
+    }
+}
+
+fn audit_event(event: AuditEvent, deletion: Option<PrefixDeletion>) -> ClusterEvent {
+    let user = if event.actor.is_empty() {
+        ""
+    } else {
+        event.user_label()
+    };
+    ClusterEvent {
+        id: format!("audit-{}", event.number),
+        unix_ms: event.unix_ms.unsigned_abs(),
+        kind: AuditOperation::from_name(&event.operation).map_or(EventKind::Audit, kind_of),
+        user: user.to_owned(),
+        title: event.operation,
+        detail: event.detail,
+        source: event.source,
+        error: Some(event.result).filter(|result| result != "ok"),
+        deletion,
+    }
+}
+
+const fn kind_of(operation: AuditOperation) -> EventKind {
+    use AuditOperation as Op;
+
+    match operation {
+        Op::LeadershipTransferred => EventKind::Leader,
+        Op::AlarmRaised | Op::AlarmCleared => EventKind::Alert,
+        Op::MemberAdded
+        | Op::MemberJoined
+        | Op::HostAdmitted
+        | Op::MemberPromoted
+        | Op::MemberRemovalRequested
+        | Op::MemberRemoved
+        | Op::MemberReplaced
+        | Op::MemberUpdated
+        | Op::MembersRelocated
+        | Op::LockoutStarted
+        | Op::LockoutFinished => EventKind::Membership,
+        Op::MemberRestartRequested | Op::UpgradeFinalized => EventKind::Upgrade,
+        Op::ClusterRecovered
+        | Op::RecoveryFinished
+        | Op::PrefixRestored
+        | Op::KeysRestoredFromBackup => EventKind::Recovery,
+        Op::SettingChanged | Op::SettingUnset => EventKind::Setting,
+        Op::KeysDeleted | Op::PrefixDeleted | Op::HistoryCompacted => EventKind::Deletion,
+        _ => EventKind::Audit,
+    }
+}
+
+/// Returns one event for each check of a notification, with the results of its deliveries.
+fn alert_events(notification: &Notification) -> Vec<ClusterEvent> {
+    let mut states = String::new();
+    let mut errors = Vec::new();
+    for delivery in &notification.deliveries {
+        states += &format!(
+            " Channel {}: {}.",
+            delivery.channel,
+            delivery.state.label().to_lowercase()
+        );
+        if !delivery.error.is_empty() {
+            errors.push(format!("{}: {}", delivery.channel, delivery.error));
+        }
+    }
+
+    let event = |(index, change): (usize, &AlertChange)| ClusterEvent {
+        id: format!("alert-{}-{index}", notification.id),
+        unix_ms: notification.unix_ms,
+        kind: EventKind::Alert,
+        title: format!("{}: {}", change.label(), change.headline()),
+        detail: format!("{}{states}", change.detail).trim().to_owned(),
+        error: (!errors.is_empty()).then(|| errors.join("; ")),
+        ..ClusterEvent::default()
+    };
+    notification.changes.iter().enumerate().map(event).collect()
+}

@@ -1,0 +1,94 @@
+//! Unused tokens, and the token with which an administrator obtains a certificate.
+
+use kvorum_admin_api::{CreateJoinTokenRequest, JoinTokenRole, JoinTokenSummary, TokenState};
+use leptos::prelude::*;
+
+use super::confirm::CaAction;
+use super::issued::format_expiry;
+use crate::api::{self, ApiError};
+use crate::components::{
+    Cell, CommandLine, DataTable, Form, FormField, FormOutcome, FormValues, TableRow, TablesFuture,
+};
+use crate::text::bytes::shell_word;
+
+pub(super) fn fetch_for_users(_: String) -> TablesFuture {
+    Box::pin(fetch("Pending certificates", true))
+}
+
+pub(crate) fn fetch_for_members(_: String) -> TablesFuture {
+    Box::pin(fetch("Unused join tokens", false))
+}
+
+/// Returns a table of the tokens that can still be used, if there are any.
+async fn fetch(title: &str, is_for_users: bool) -> Result<Vec<DataTable>, ApiError> {
+    let ca = api::ca_status().await?.cluster_ca.unwrap_or_default();
+    let active = ca.tokens.iter().filter(|token| {
+        token.state == TokenState::Active && token.role.is_user_role() == is_for_users
+    });
+    let table = DataTable {
+        title: title.to_owned(),
+        columns: &["Token", "Type", "Name", "Expires", "Issued by"],
+        rows: active.map(row).collect(),
+        ..DataTable::default()
+    };
+    Ok(Vec::from_iter((!table.rows.is_empty()).then_some(table)))
+}
+
+fn row(token: &JoinTokenSummary) -> TableRow {
+    let role = match token.role {
+        JoinTokenRole::Voter => "voter",
+        JoinTokenRole::Learner => "learner",
+        JoinTokenRole::Arbiter => "arbiter",
+        JoinTokenRole::Client => "application",
+        JoinTokenRole::Rejoin => "rejoin",
+        JoinTokenRole::Admin => "administrator",
+    };
+    let unix_ms = token.expires_unix_s.saturating_mul(1000);
+    let left_ms = unix_ms.unsigned_abs().saturating_sub(api::now_ms());
+
+    TableRow {
+        id: format!("token {}", token.id),
+        cells: vec![
+            Cell::Code(token.id.clone()),
+            Cell::text(role),
+            Cell::text(if token.name.is_empty() {
+                "any"
+            } else {
+                &token.name
+            }),
+            Cell::text(format_expiry(unix_ms, left_ms)),
+            Cell::text(token.created_by.clone()),
+        ],
+        actions: vec![("Revoke", CaAction::RevokeToken(token.id.clone()).into())],
+    }
+}
+
+pub(super) fn admin_form() -> Form {
+    let name = FormField::text("name", "Username")
+        .hint("An administrator has full access to the cluster.");
+    Form::new(
+        "New administrator certificate",
+        "Create",
+        vec![name],
+        create,
+    )
+    .command(|values| {
+        let name = shell_word(values.get("name").trim().as_bytes());
+        format!("kvorum token create --role admin --name {name}")
+    })
+}
+
+async fn create(values: FormValues) -> Result<FormOutcome, ApiError> {
+    let request = CreateJoinTokenRequest {
+        role: JoinTokenRole::Admin,
+        name: values.get("name").trim().to_owned(),
+        ..CreateJoinTokenRequest::default()
+    };
+    let created = api::create_token(&request).await?;
+
+    let command = format!("{} {}", request.role.join_command(), created.token.0);
+    let text = "Run this on the administrator's host within 10 minutes. It writes the key and the certificate to the \
+                current directory, and works only once.";
+    let result = move || view! { <p>{text}</p><CommandLine text=command.clone()/> }.into_any();
+    Ok(FormOutcome::view("Obtain the certificate", result))
+}

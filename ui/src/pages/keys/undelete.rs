@@ -1,0 +1,320 @@
+//! Undelete page. Keys come from the history if it still has them, and from the backups otherwise.
+
+mod browse;
+mod restore;
+
+use kvorum_admin_api::backups::RestorableRange;
+use kvorum_admin_api::{ErrorCode, KeyOutline, Overview, PrefixDeletion, format};
+use leptos::ev::SubmitEvent;
+use leptos::prelude::*;
+use leptos_router::NavigateOptions;
+use leptos_router::hooks::use_navigate;
+
+use super::bulk::{Bulk, BulkView, describe_keys};
+use super::{prefix_panel, requests};
+use crate::api::{self, ApiError};
+use crate::async_value::use_async_value;
+use crate::auth::use_auth;
+use crate::components::{
+    Cell, ConfirmContext, ConfirmDialog, DataTable, DataTables, EmptyView, ErrorView, Field,
+    PageHeader, Skeleton, TableRow, TablesFuture,
+};
+use crate::keys_url::KeysUrl;
+use crate::query::use_query;
+use crate::time_zone;
+use crate::undelete_url::{Point, UndeleteUrl};
+
+const REFRESH_MS: u32 = 3000;
+
+/// The revisions from which keys can be restored.
+pub(crate) struct UndeleteSources {
+    compact_revision: i64,
+    /// `None` if the user may not read the backups, or their contents are unknown.
+    backups: Option<Vec<RestorableRange>>,
+}
+
+impl UndeleteSources {
+    pub(crate) async fn fetch(with_backups: bool) -> Result<Self, ApiError> {
+        let overview: Overview = api::get("/admin/v1/overview").await?;
+        let backups = if with_backups {
+            api::backups::overview().await.ok()
+        } else {
+            None
+        };
+        let backups = backups.and_then(|backups| match backups.state {
+            Some(state) => Some(state.inventory?.ranges),
+            None => backups
+                .setting(kvorum_settings::BACKUP_TARGET)
+                .is_none()
+                .then(Vec::new),
+        });
+        Ok(Self {
+            compact_revision: overview.now.store.compact_revision,
+            backups,
+        })
+    }
+
+    /// Returns the name of the source that has a revision, or the reason why none has.
+    fn find(&self, revision: i64) -> Result<&'static str, &'static str> {
+        let has_revision =
+            |range: &RestorableRange| (range.from_revision..=range.to_revision).contains(&revision);
+        match &self.backups {
+            _ if revision >= self.compact_revision => Ok("from the history"),
+            Some(ranges) if ranges.iter().any(has_revision) => Ok("from the backups"),
+            Some(_) => Err("Compacted, and in no backup"),
+            None => Err("Compacted; an administrator may find the keys in a backup"),
+        }
+    }
+
+    /// Returns the label and URL of the link that undoes a deletion, if that is possible.
+    pub(crate) fn link(&self, deletion: &PrefixDeletion) -> Option<(String, String)> {
+        self.find(deletion.revision).ok()?;
+        let href = UndeleteUrl::default()
+            .folder(Point::Revision(deletion.revision), &deletion.prefix.bytes());
+        Some(("Undelete".to_owned(), href))
+    }
+}
+
+/// Where the selected keys are read.
+#[derive(Clone, PartialEq)]
+enum Source {
+    History(KeysUrl, KeyOutline),
+    Backups,
+    /// Neither has them, for this reason.
+    Missing(&'static str),
+}
+
+async fn find_source(url: UndeleteUrl, is_root: bool) -> Result<Source, ApiError> {
+    let query = match url.point {
+        // The same revision of another timeline has other keys.
+        _ if url.timeline.is_some() => return Ok(Source::Backups),
+        Point::Latest => None,
+        Point::Revision(revision) => Some(format!("revision={revision}")),
+        Point::Time(unix_ms) => Some(format!("unix_s={}", unix_ms / 1000)),
+    };
+
+    let sources = UndeleteSources::fetch(is_root).await?;
+    let is_compacted =
+        matches!(url.point, Point::Revision(revision) if revision < sources.compact_revision);
+    if let Some(query) = query.filter(|_| !is_compacted) {
+        match requests::revision(&query).await {
+            Ok(found) => {
+                let keys = KeysUrl {
+                    prefix: url.prefix,
+                    revision: Some(found.revision),
+                    flat: true,
+                    ..KeysUrl::default()
+                };
+                let outline = requests::outline(&keys).await?;
+                return Ok(Source::History(keys, outline));
+            }
+            Err(error)
+                if matches!(error.code, Some(ErrorCode::Compacted | ErrorCode::NotFound)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+
+    let has_backups = is_root && sources.backups.is_none_or(|ranges| !ranges.is_empty());
+    Ok(match url.point {
+        _ if has_backups => Source::Backups,
+        Point::Latest => Source::Missing("Enter a time or a revision at which the keys existed."),
+        _ if is_root => {
+            Source::Missing("The history does not have this point, and there are no backups.")
+        }
+        _ => Source::Missing(
+            "The history does not have this point. An administrator may find it in a backup.",
+        ),
+    })
+}
+
+#[component]
+pub(crate) fn UndeletePage() -> impl IntoView {
+    let query = use_query();
+    let url = Memo::new(move |_| query.with(UndeleteUrl::parse).unwrap_or_default());
+    let is_selected = Memo::new(move |_| query.with(UndeleteUrl::parse).is_some());
+    let is_root = use_auth().is_root().get_untracked();
+    let confirm = ConfirmContext::provide();
+    let refresh = RwSignal::new(0);
+
+    let content = move || {
+        if is_selected.get() {
+            return untrack(|| selection(url, is_root));
+        }
+
+        let params = Memo::new(move |_| is_root.to_string());
+        view! { <DataTables params fetch=fetch_deletions refresh_ms=REFRESH_MS refresh confirm/> }
+            .into_any()
+    };
+
+    view! {
+        <div class="page backups">
+            <PageHeader title="Undelete" help="Choose a deletion, or a time at which the keys existed. They come from the history or the backups."/>
+            {point_form(url)}
+            {content}
+            <ConfirmDialog confirm refresh/>
+        </div>
+    }
+    .into_any()
+}
+
+fn fetch_deletions(is_root: String) -> TablesFuture {
+    Box::pin(async move {
+        let deletions = requests::deletions().await?;
+        let is_root = is_root == "true";
+        let sources = UndeleteSources::fetch(is_root).await?;
+        let row = |deletion: &PrefixDeletion| {
+            let keys = describe_keys(&deletion.prefix.bytes());
+            let (Ok(note) | Err(note)) = sources.find(deletion.revision);
+            TableRow {
+                id: format!("{} {keys}", deletion.unix_ms),
+                cells: vec![
+                    Cell::Time(deletion.unix_ms),
+                    Cell::text(keys),
+                    Cell::text(&deletion.user),
+                    Cell::Links(Vec::from_iter(sources.link(deletion)), note.to_owned()),
+                ],
+                actions: Vec::new(),
+            }
+        };
+
+        let title = if is_root {
+            "Large deletions"
+        } else {
+            "Your large deletions"
+        };
+        Ok(vec![DataTable {
+            title: title.to_owned(),
+            columns: &["Time", "Deleted", "By", "Recovery"],
+            rows: deletions.iter().map(row).collect(),
+            empty: "None recorded. For a deletion of fewer than 100 keys, enter a time above."
+                .to_owned(),
+            ..DataTable::default()
+        }])
+    })
+}
+
+/// Shows the selected keys from the source that has them.
+fn selection(url: Memo<UndeleteUrl>, is_root: bool) -> AnyView {
+    let refresh = RwSignal::new(0);
+    let found = use_async_value(url, refresh, move |url| find_source(url, is_root));
+    // A memo, so that a backup stays open while its folders are browsed.
+    let found =
+        Memo::new(move |_| found.with(|found| (found.value.clone(), found.failure.clone())));
+    let content = move || match found.get() {
+        (_, Some(failure)) => view! { <ErrorView failure refresh latest=""/> }.into_any(),
+        (Some(Source::History(keys, outline)), _) => untrack(|| from_history(keys, &outline)),
+        (Some(Source::Backups), _) => untrack(|| browse::browser(url)),
+        (Some(Source::Missing(text)), _) => {
+            view! { <EmptyView title="No keys to restore" text/> }.into_any()
+        }
+        (None, None) => view! { <Skeleton lines=4/> }.into_any(),
+    };
+    content.into_any()
+}
+
+fn from_history(keys: KeysUrl, outline: &KeyOutline) -> AnyView {
+    let confirm: ConfirmContext = expect_context();
+    let bulk = Bulk::new(RwSignal::new(0));
+    let href = keys.href();
+    let revision = outline.revision;
+    let is_empty = outline.lines == 0;
+    let restore = move |_| confirm.open(bulk.confirm_restore(keys.prefix.clone(), revision));
+
+    view! {
+        <section class="card table-card">
+            <header>
+                <h2>{format!("Keys at revision {}, from the history", format::signed(revision))}</h2>
+                <div class="form-buttons">
+                    <a class="button" href=href>"Browse keys"</a>
+                    <button class="primary" disabled=is_empty on:click=restore>"Restore prefix"</button>
+                </div>
+            </header>
+            <div class="form">
+                <p>{prefix_panel::describe(outline)}</p>
+                <BulkView bulk/>
+            </div>
+        </section>
+    }
+    .into_any()
+}
+
+/// Renders the form that selects the point and the prefix.
+fn point_form(url: Memo<UndeleteUrl>) -> AnyView {
+    let [time, revision, prefix] = [(); 3].map(|()| RwSignal::new(String::new()));
+    Effect::new(move || {
+        let url = url.get();
+        let (new_time, new_revision) = match url.point {
+            Point::Latest => Default::default(),
+            Point::Revision(revision) => (String::new(), revision.to_string()),
+            Point::Time(unix_ms) => (time_zone::moment(unix_ms), String::new()),
+        };
+        time.set(new_time);
+        revision.set(new_revision);
+        prefix.set(String::from_utf8_lossy(&url.prefix).into_owned());
+    });
+
+    let navigate = use_navigate();
+    let submit = move |event: SubmitEvent| {
+        event.prevent_default();
+        let unix_ms = time_zone::parse(&time.get_untracked());
+        let point = match revision.get_untracked().trim().parse() {
+            Ok(revision) => Point::Revision(revision),
+            // The whole second is included.
+            Err(_) => unix_ms.map_or(Point::Latest, |unix_ms| {
+                Point::Time(unix_ms.cast_signed() + 999)
+            }),
+        };
+        navigate(
+            &url.get_untracked()
+                .folder(point, prefix.get_untracked().as_bytes()),
+            NavigateOptions::default(),
+        );
+    };
+
+    // A time and a revision exclude each other.
+    let replace = |edited: RwSignal<String>, other: RwSignal<String>| {
+        move |event: leptos::ev::Event| {
+            edited.set(event_target_value(&event));
+            other.set(String::new());
+        }
+    };
+    view! {
+        <form class="card backup-point" on:submit=submit>
+            <div class="field">
+                <label for="backup-time">"Time"</label>
+                <input id="backup-time" type="datetime-local" step="1" prop:value=time on:change=replace(time, revision)/>
+            </div>
+            <div class="field">
+                <label for="backup-revision">"Or revision"</label>
+                <input id="backup-revision" type="number" min="1" placeholder="latest" prop:value=revision on:input=replace(revision, time)/>
+            </div>
+            <Field id="backup-prefix" label="Prefix" value=prefix autocomplete="off" optional=true/>
+            <button type="submit">"Show keys"</button>
+        </form>
+    }
+    .into_any()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offers_only_revisions_that_a_source_has() {
+        let range = RestorableRange {
+            timeline: String::new(),
+            from_revision: 10,
+            from_unix_ms: 0,
+            to_revision: 60,
+            to_unix_ms: 0,
+        };
+        let sources = UndeleteSources {
+            compact_revision: 50,
+            backups: Some(vec![range]),
+        };
+
+        assert_eq!(sources.find(50), Ok("from the history"));
+        assert_eq!(sources.find(49), Ok("from the backups"));
+        assert!(sources.find(9).is_err());
+    }
+}

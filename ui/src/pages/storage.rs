@@ -1,0 +1,120 @@
+//! Storage pages: what uses the space and how to free it, and each member's disk.
+
+mod members;
+mod prefixes;
+mod tables;
+
+use kvorum_admin_api::{StoreStatus, format};
+use leptos::prelude::*;
+
+use super::metrics::{ChartSpec, Source, charts};
+use crate::auth::use_auth;
+use crate::charts::history::HistoryContext;
+use crate::charts::plot::Unit;
+use crate::components::{
+    ConfirmContext, ConfirmDialog, DataTables, EmptyView, HistoryCharts, PageHeader, PrimaryLink,
+    SpanTabs, UsageBar,
+};
+use crate::live_context::use_live;
+use members::{MemberDisks, ratio};
+use prefixes::Prefixes;
+
+const REFRESH_MS: u32 = 5000;
+const COMPACT_HREF: &str = "/storage?compact=1";
+
+#[rustfmt::skip]
+const DISK_CHARTS: [ChartSpec; 4] = [
+    ("WAL fsync latency (p99)", "Every write waits for an fsync", Unit::Millis, Source::Each(|point| Some(point.sync?.p99_ms))),
+    ("Disk write throughput", "Bytes written by the server process", Unit::BytesPerSecond, Source::Each(|point| Some(point.written_bytes_per_s))),
+    ("Database size", "Writes are rejected at the quota", Unit::Bytes, Source::Each(|point| Some(point.db_size as f64))),
+    ("Free space", "File system of the data directory", Unit::Bytes, Source::Each(|point| Some(point.disk_free_bytes as f64))),
+];
+
+#[component]
+pub(crate) fn StoragePage() -> impl IntoView {
+    let auth = use_auth();
+    let is_root = auth.is_root().get_untracked();
+    let confirm = ConfirmContext::provide();
+    confirm.open_on_query("compact", move || {
+        is_root.then(|| tables::compact_form().into())
+    });
+
+    let live = use_live().live;
+    let store = Memo::new(move |_| live.with(|live| Some(live.overview.as_ref()?.now.store)));
+    // The actions are fetched again after a change, and when an alarm is raised or cleared.
+    let changed = RwSignal::new(0);
+    let params = Memo::new(move |_| {
+        let alarms = live.with(|live| {
+            live.overview
+                .as_ref()
+                .map_or(0, |overview| overview.alarms.len())
+        });
+        format!("{alarms} {}", changed.get())
+    });
+    let actions = is_root.then(|| {
+        view! { <DataTables params fetch=tables::fetch refresh_ms=REFRESH_MS refresh=RwSignal::new(0) confirm/> }
+    });
+
+    let usage = if auth.can_read_all() {
+        view! { <Prefixes refresh=changed/> }.into_any()
+    } else {
+        view! { <EmptyView title="Permission denied" text="Usage by prefix reveals key names, so it requires read access to all keys."/> }.into_any()
+    };
+
+    view! {
+        <div class="page storage">
+            <PageHeader title="Storage" help="What uses the quota. Old versions and deleted keys count until they are compacted.">
+                {is_root.then(|| view! { <PrimaryLink label="Compact history" href=COMPACT_HREF/> })}
+            </PageHeader>
+            {move || store.get().map(quota)}
+            {actions}
+            {usage}
+            <ConfirmDialog confirm refresh=changed/>
+        </div>
+    }
+    .into_any()
+}
+
+fn quota(store: StoreStatus) -> AnyView {
+    let used = ratio(store.db_size, store.quota_bytes);
+    let limit = match store.quota_bytes.cast_signed() {
+        0 | i64::MAX => "no quota".to_owned(),
+        _ => format!(
+            "{} of {}",
+            format::percent(used),
+            format::bytes(store.quota_bytes)
+        ),
+    };
+    let revisions = store.revision - store.compact_revision.max(1);
+    let contents = format!(
+        "{} · {} of history",
+        format::plural(store.keys, "key", "keys"),
+        format::plural(revisions.unsigned_abs(), "revision", "revisions")
+    );
+
+    view! {
+        <section class="card quota" aria-label="Database size">
+            <p>
+                <span class="stat">{format::bytes(store.db_size)}</span>
+                <span class="muted">{limit}</span>
+                <span class="spacer"></span>
+                <span class="muted">{contents}</span>
+            </p>
+            <UsageBar label="Quota usage" used allocated=used/>
+        </section>
+    }
+    .into_any()
+}
+
+#[component]
+pub(crate) fn DiskPage() -> impl IntoView {
+    let history = HistoryContext::provide();
+    view! {
+        <div class="page">
+            <PageHeader title="Disk metrics" help="Space, latency and throughput of each member's disk."><SpanTabs/></PageHeader>
+            <MemberDisks/>
+            <HistoryCharts label="Disk metrics">{charts(history, "half", &DISK_CHARTS)}</HistoryCharts>
+        </div>
+    }
+    .into_any()
+}

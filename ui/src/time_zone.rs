@@ -1,0 +1,68 @@
+//! Formats and parses times in the selected time zone. Views that call these functions follow the selection.
+
+use std::cell::Cell;
+
+use kvorum_admin_api::format;
+use leptos::prelude::*;
+
+thread_local! {
+    /// Not a context, because tables are built in futures, which have none.
+    static IS_UTC: Cell<Option<RwSignal<bool>>> = const { Cell::new(None) };
+}
+
+/// Follows this preference from now on. Until then, the zone is UTC.
+pub(crate) fn follow(is_utc: RwSignal<bool>) {
+    IS_UTC.set(Some(is_utc));
+}
+
+pub(crate) fn is_utc() -> bool {
+    let Some(is_utc) = IS_UTC.get() else {
+        return true;
+    };
+
+    // Unlike `get`, this is also correct outside of views.
+    if leptos::reactive::graph::Observer::get().is_some() {
+        is_utc.track();
+    }
+    is_utc.get_untracked()
+}
+
+/// Returns the UTC offset of the selected time zone at the given time.
+pub(crate) fn offset_ms(unix_ms: u64) -> i64 {
+    if is_utc() {
+        0
+    } else {
+        local_offset_ms(unix_ms)
+    }
+}
+
+/// Returns the browser's UTC offset at the given time.
+pub(crate) fn local_offset_ms(unix_ms: u64) -> i64 {
+    let date = js_sys::Date::new(&(unix_ms as f64).into());
+    -(date.get_timezone_offset() as i64) * 60_000
+}
+
+/// Returns the date and the time of day, such as `2026-01-31` and `08:00:00`.
+pub(crate) fn day_and_time(unix_ms: i64) -> (String, String) {
+    let moment = format::moment(unix_ms + offset_ms(unix_ms.unsigned_abs()));
+    let (day, time) = moment.split_once('T').unwrap_or_default();
+    (day.to_owned(), time.replace('Z', ""))
+}
+
+/// Returns the date with the time of day. Inputs of type `datetime-local` accept it.
+pub(crate) fn moment(unix_ms: i64) -> String {
+    let (day, time) = day_and_time(unix_ms);
+    format!("{day} {time}")
+}
+
+/// Returns a date with a time in Unix milliseconds. A trailing `Z` selects UTC.
+pub(crate) fn parse(text: &str) -> Option<u64> {
+    let mut text = text.trim().replacen(' ', "T", 1);
+    if !text.ends_with('Z') && is_utc() {
+        text.push('Z');
+    }
+
+    // Browsers interpret a date without a time as UTC, so a time is required.
+    let unix_ms = js_sys::Date::parse(&text);
+    (unix_ms >= 0.0 && text.contains(':')).then_some(unix_ms as u64)
+}
