@@ -9,6 +9,7 @@ mod certificate_files;
 mod cluster;
 mod history;
 mod https;
+mod incidents;
 mod keys;
 mod leases;
 mod maintenance;

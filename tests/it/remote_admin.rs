@@ -180,7 +180,7 @@ fn every_command_works_from_another_host() {
     manage_notifications(&mut session);
     manage_members(&mut session, &mut cluster);
 
-    let audit = session.ok("audit");
+    let audit = session.ok("events");
     let removal = audit
         .lines()
         .find(|line| line.contains("member removed") && line.contains(" ok"));
@@ -252,6 +252,8 @@ fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
     ));
     assert!(session.ok("backup browse").contains("motd"));
     session.ok("backup restore-keys motd --yes");
+    assert!(session.ok("keys export motd").contains("hello"));
+    session.ok("keys import /dev/null");
     session.ok("config set backup-retention=48h");
     session.ok("config unset backup-target");
 
@@ -262,7 +264,6 @@ fn manage_notifications(session: &mut Session) {
     session.ok("notify add pager --webhook http://127.0.0.1:1/hook");
     assert!(session.ok("notify list").contains("pager"));
     session.rejected("notify test pager", "test failed");
-    session.ok("notify history");
     session.ok("notify remove pager");
 }
 
@@ -296,7 +297,7 @@ fn member_removes_itself() {
     assert!(removed.contains("is removed permanently"), "{removed}");
 
     cluster.wait_exit(0);
-    cluster.wait_output(1, &["audit"], |audit| {
+    cluster.wait_output(1, &["events"], |audit| {
         audit
             .lines()
             .any(|line| line.contains("member removal requested"))
@@ -654,7 +655,7 @@ fn changes_through_etcd_api_are_audited() {
         "member removed",
         "member removal requested",
     ];
-    cluster.wait_output(0, &["audit"], |audit| {
+    cluster.wait_output(0, &["events"], |audit| {
         let is_recorded = |operation: &&str| {
             audit
                 .lines()

@@ -21,6 +21,7 @@ mod init;
 mod join;
 mod join_token;
 mod key_access;
+mod keys;
 mod logs;
 mod member;
 mod notify;
@@ -67,8 +68,8 @@ pub(crate) enum Command {
     Doctor(doctor::DoctorArgs),
     /// Show the recent log lines of all members
     Logs(logs::LogsArgs),
-    /// Show the audit log of sign-ins and administrative changes
-    Audit(logs::AuditArgs),
+    /// Show leader changes, alerts, large deletions and the audit log
+    Events(logs::EventsArgs),
     /// Manage cluster membership
     #[command(subcommand)]
     Member(member::MemberCommand),
@@ -96,6 +97,9 @@ pub(crate) enum Command {
     /// Save, inspect and restore snapshots in etcd's file format
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
+    /// Export and import keys
+    #[command(subcommand)]
+    Keys(keys::KeysCommand),
     /// Set up, list and browse backups, and restore keys from them
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -125,8 +129,8 @@ impl Command {
             Self::Top(args) => exit_code(args.run()),
             Self::Doctor(args) => exit_code(args.run()),
             Self::Logs(args) => exit_code(args.run()),
-            Self::Audit(args) => report(args.run()),
             Self::Member(command) => command.run(),
+            Self::Events(args) => report(args.run()),
             Self::Config(command) => report(command.run()),
             Self::Notify(command) => report(command.run()),
             Self::Upgrade(args) => report(args.run()),
@@ -136,6 +140,7 @@ impl Command {
             Self::Cert(command) => report(command.run()),
             Self::Ca(command) => report(command.run()),
             Self::Snapshot(command) => report(command.run()),
+            Self::Keys(command) => report(command.run()),
             Self::Backup(command) => report(command.run()),
             Self::Restore(args) => report(args.run()),
             Self::Import(args) => report(args.run()),

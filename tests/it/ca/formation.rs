@@ -124,7 +124,7 @@ fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
     assert!(until(|| as_shop(&hosts[1], &["get", "/shop/order"])).contains("kept"));
     assert_eq!(
         hosts[1]
-            .run_ok(&["audit"])
+            .run_ok(&["events"])
             .matches("member replaced")
             .count(),
         1

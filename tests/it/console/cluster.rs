@@ -288,14 +288,9 @@ fn commands_print_logs_and_audit_log() {
         3,
     );
     prints(
-        &["audit", "--since", "1h", "--filter", "link used"],
-        &["root", "setup link used"],
-        1,
+        &["events", "--since", "1h", "--filter", "link used"],
+        &["TIME", "root", "setup link used"],
+        2,
     );
-    prints(
-        &["audit", "--json", "--filter", "link used"],
-        &[r#""operation":"setup link used""#],
-        1,
-    );
-    prints(&["audit", "--failed"], &[], 0);
+    prints(&["events", "--failed"], &["TIME"], 1);
 }

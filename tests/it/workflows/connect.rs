@@ -235,7 +235,7 @@ fn certificates_and_tokens_create_the_application_once() {
     );
     assert_eq!(
         member
-            .run_ok(&["audit"])
+            .run_ok(&["events"])
             .matches("apiserver\", read and write all keys")
             .count(),
         1

@@ -13,17 +13,17 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Get started", &["init", "join", "demo", "serve", "connect"]),
     (
         "Read and write keys",
-        &["get", "put", "del", "watch", "revision-at", "ctl"],
+        &["get", "put", "del", "watch", "keys", "revision-at", "ctl"],
     ),
     (
         "Monitor and diagnose",
-        &["status", "top", "logs", "doctor", "notify"],
+        &["status", "top", "events", "logs", "doctor", "notify"],
     ),
     (
         "Manage the cluster",
         &["member", "token", "config", "upgrade"],
     ),
-    ("Manage security", &["cert", "ca", "admin", "audit"]),
+    ("Manage security", &["cert", "ca", "admin"]),
     (
         "Back up and recover",
         &[

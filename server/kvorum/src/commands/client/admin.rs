@@ -27,6 +27,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The member may have to wait for a remote backup target.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(300);
+/// The response follows the last key of the file.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Failed request. The message includes the recommended action.
 #[derive(Debug, thiserror::Error)]
@@ -129,6 +131,15 @@ impl AdminClient {
     ) -> Result<T, ClientError> {
         let body = serde_json::to_vec(body).map_err(io::Error::from)?;
         self.json(&Method::POST, path, &body.into())
+    }
+
+    /// Sends a POST request with the contents of a file.
+    pub(crate) fn upload<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        file: &Bytes,
+    ) -> Result<T, ClientError> {
+        self.json(&Method::POST, path, file)
     }
 
     /// Sends a GET request, and streams the response to `output`.
@@ -243,6 +254,7 @@ impl AdminClient {
 
         let limit = match *method {
             _ if path.starts_with("/admin/v1/backups") => BACKUP_TIMEOUT,
+            _ if path.starts_with("/admin/v1/keys/import") => IMPORT_TIMEOUT,
             Method::GET => READ_TIMEOUT,
             _ => CHANGE_TIMEOUT,
         };

@@ -1,9 +1,9 @@
-//! `kvorum audit` and `kvorum logs`: the cluster's audit log and the members' recent log lines.
+//! `kvorum events` and `kvorum logs`: the cluster's events and the members' recent log lines.
 
-mod audit;
+mod events;
 mod recent;
 
-pub(super) use audit::AuditArgs;
+pub(super) use events::EventsArgs;
 pub(super) use recent::LogsArgs;
 
 /// Percent-encodes the value of a query parameter.

@@ -1,13 +1,12 @@
-//! `kvorum notify`: notification channels and their history, through the member's admin socket.
+//! `kvorum notify`: notification channels, through the member's admin socket.
 
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use kvorum_admin_api::notifications::{
-    ChannelKind, ChannelRef, ChannelStatus, Delivery, EmailSettings, Notification,
-    NotificationsResponse, SaveChannelRequest, SavedChannel, SmtpSecurity,
+    ChannelKind, ChannelRef, ChannelStatus, Delivery, EmailSettings, NotificationsResponse,
+    SaveChannelRequest, SavedChannel, SmtpSecurity,
 };
 use kvorum_admin_api::{Empty, Secret, format};
 
@@ -26,8 +25,6 @@ pub(crate) enum NotifyCommand {
     Remove(ChannelArgs),
     /// Send a test notification from the local member
     Test(ChannelArgs),
-    /// List recent notifications with their delivery results, newest first
-    History(ListArgs),
 }
 
 #[derive(Debug, Args)]
@@ -133,10 +130,6 @@ impl NotifyCommand {
                     "no channels; add one with `kvorum notify add`",
                 )),
             },
-            Self::History(args) => match args.fetch()?.history {
-                history if args.json => Ok(serde_json::to_string_pretty(&history)? + "\n"),
-                history => Ok(lines(&history, format_notification, "no notifications")),
-            },
         }
     }
 }
@@ -241,26 +234,4 @@ fn format_channel(status: &ChannelStatus) -> String {
             .as_ref()
             .map_or_else(|| "nothing sent yet".to_owned(), format_result),
     )
-}
-
-fn format_notification(notification: &Notification) -> String {
-    let time = format::moment(notification.unix_ms.cast_signed());
-    let mut text = format!("{time} {}\n", escape_for_terminal(&notification.summary()));
-    for change in notification.changes.iter().skip(1) {
-        let _ = writeln!(
-            text,
-            "  {}: {}",
-            change.label(),
-            escape_for_terminal(&change.headline())
-        );
-    }
-    for delivery in &notification.deliveries {
-        let _ = writeln!(
-            text,
-            "  to {}: {}",
-            delivery.channel,
-            format_result(delivery)
-        );
-    }
-    text
 }

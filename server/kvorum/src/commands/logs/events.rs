@@ -1,0 +1,87 @@
+//! `kvorum events`: prints the timeline of events, oldest first.
+
+use anyhow::Result;
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use kvorum_admin_api::events::{ClusterEvent, EventKind, EventList};
+use kvorum_admin_api::format;
+
+use super::encode;
+use crate::commands::client::EndpointArgs;
+use crate::commands::output::escape::escape_for_terminal;
+use crate::commands::output::time;
+use crate::commands::status::columns;
+
+#[derive(Debug, Args)]
+pub(crate) struct EventsArgs {
+    /// Show only events of this type
+    #[arg(long = "type", value_name = "TYPE", value_parser = PossibleValuesParser::new(EventKind::ALL.map(EventKind::as_str)))]
+    kind: Option<String>,
+    /// Show only events that contain all of these words
+    #[arg(long, value_name = "TEXT")]
+    filter: Option<String>,
+    /// Show only failed operations and deliveries
+    #[arg(long)]
+    failed: bool,
+    /// Show only events newer than this, such as 30m or 7d
+    #[arg(long, value_name = "DURATION", value_parser = time::parse_lifetime)]
+    since: Option<i64>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    cluster: EndpointArgs,
+}
+
+impl EventsArgs {
+    pub(crate) fn run(self) -> Result<String> {
+        let text = encode(&self.filter.unwrap_or_default());
+        let mut path = format!("/admin/v1/events?text={text}&failed={}", self.failed);
+        if let Some(kind) = self.kind {
+            path += &format!("&kind={kind}");
+        }
+        if let Some(since_s) = self.since {
+            path += &format!("&from={}", (kvorum_admin::time::unix_s() - since_s).max(0));
+        }
+
+        let mut list: EventList = self.cluster.client()?.get(&path)?;
+        if list.is_restricted {
+            eprintln!("only leader changes are shown; other events require the root role");
+        }
+
+        list.events.reverse();
+        if self.json {
+            return Ok(serde_json::to_string_pretty(&list.events)? + "\n");
+        }
+        let header = ["TIME", "TYPE", "USER", "SOURCE", "RESULT", "EVENT"];
+        let mut rows = vec![header.map(str::to_owned)];
+        rows.extend(list.events.into_iter().map(row));
+        Ok(columns(&rows))
+    }
+}
+
+fn row(event: ClusterEvent) -> [String; 6] {
+    let result = if event.error.is_some() {
+        "failed"
+    } else {
+        "ok"
+    };
+    let mut parts = vec![event.title, event.detail, event.error.unwrap_or_default()];
+    parts.retain(|part| !part.is_empty());
+
+    [
+        format::moment(event.unix_ms.cast_signed()),
+        event.kind.as_str().to_owned(),
+        event.user,
+        event.source,
+        result.to_owned(),
+        parts.join(": "),
+    ]
+    .map(|cell| {
+        if cell.is_empty() {
+            "-".to_owned()
+        } else {
+            escape_for_terminal(&cell)
+        }
+    })
+}

@@ -1,0 +1,169 @@
+//! What the admin API reports about a full store, a large deletion and a forced recovery.
+
+use std::fs;
+use std::net::TcpStream;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::{http, until::until};
+use serde_json::{Value, json};
+
+fn get(member: &Member, path: &str) -> Value {
+    member.admin(&format!("GET /admin/v1/{path}"), None).body
+}
+
+/// Imports `count` keys with values of `size` bytes.
+fn fill(member: &Member, prefix: &str, count: usize, size: usize) {
+    let file = member.dir().path().join("fill.yaml");
+    let lines: Vec<_> = (0..count)
+        .map(|number| format!("'{prefix}{number:04}': '{}'", "x".repeat(size)))
+        .collect();
+    fs::write(&file, lines.join("\n")).expect("the directory is writable");
+    member.run_ok(&["keys", "import", &file.to_string_lossy()]);
+}
+
+/// Waits for `count` events of a type, and returns them, oldest first.
+fn events(member: &Member, kind: &str, count: usize) -> Vec<Value> {
+    until(|| {
+        let output = member.run_ok(&["events", "--json", "--type", kind]);
+        let events: Vec<Value> = serde_json::from_str(&output).expect("a JSON array");
+        (events.len() == count).then_some(events).ok_or(output)
+    })
+}
+
+#[test]
+fn usage_is_exact_with_few_large_values() {
+    const EMPTY_STORE_BYTES: u64 = 20_480;
+    let dir = TestDir::new("incident-usage");
+    let mut member = Member::plain(&dir).started();
+    fill(&member, "/app/rows/", 1500, 5);
+    // Some records are then on disk, and some only in memory.
+    member.restart();
+    fill(&member, "/app/uploads/", 2, 300_000);
+    fill(&member, "/other", 2, 1);
+    member.run_ok(&["del", "/app/uploads/0001"]);
+
+    let usage = get(&member, "disk/prefixes");
+    let folders = usage["folders"].as_array().expect("a list");
+    let sum: u64 = folders
+        .iter()
+        .filter_map(|folder| folder["bytes"].as_u64())
+        .sum();
+    assert_eq!(usage["bytes"], sum);
+    assert_eq!(
+        get(&member, "overview")["now"]["store"]["db_size_in_use"],
+        sum + EMPTY_STORE_BYTES
+    );
+    assert_eq!(folders[0]["prefix"]["text"], "/app/");
+    assert_eq!(folders[0]["keys"], 1501);
+    assert_eq!(
+        usage["largest_keys"][0]["prefix"]["text"],
+        "/app/uploads/0001"
+    );
+    assert_eq!(usage["largest_keys"][0]["keys"], 0);
+}
+
+#[test]
+fn large_deletions_are_events_that_can_be_undone() {
+    let dir = TestDir::new("incident-deletions");
+    let mut member = Member::plain(&dir).started();
+    fill(&member, "at-once/", 100, 1);
+    fill(&member, "in-turn/", 120, 1);
+    let before = member.run_ok(&["keys", "export"]);
+
+    member.run_ok(&["del", "--prefix", "at-once/"]);
+    for numbers in [0..60, 60..120] {
+        let delete = |number| json!({"request_delete_range": {"key": STANDARD.encode(format!("in-turn/{number:04}"))}});
+        let txn = json!({"success": numbers.map(delete).collect::<Vec<_>>()});
+        let stream = TcpStream::connect(member.address()).expect("the member listens");
+        let response = http::request(
+            stream,
+            "POST /v3/kv/txn",
+            &["Content-Type: application/json"],
+            &txn.to_string(),
+        );
+        assert_eq!(response.expect("a response").status, 200);
+    }
+    events(&member, "deletion", 2);
+    member.restart();
+
+    for (event, prefix) in events(&member, "deletion", 2)
+        .iter()
+        .zip(["at-once/", "in-turn/"])
+    {
+        let deletion = &event["deletion"];
+        assert_eq!(deletion["prefix"]["text"], prefix);
+
+        let undo = json!({"prefix": deletion["prefix"], "revision": deletion["revision"]});
+        member.admin("POST /admin/v1/keys/restore", Some(&undo));
+        until(|| {
+            let change = get(&member, "keys/bulk");
+            (change["state"] == "done")
+                .then_some(())
+                .ok_or(change.to_string())
+        });
+    }
+    assert_eq!(member.run_ok(&["keys", "export"]), before);
+    assert_eq!(get(&member, "keys/deletions"), json!([]));
+}
+
+#[test]
+fn edited_export_overwrites_only_on_request() {
+    let dir = TestDir::new("incident-import");
+    let member = Member::plain(&dir).started();
+    member.run_ok(&["put", "app/limit", "10"]);
+    let original = member.run_ok(&["keys", "export", "--json"]);
+    let edited = member
+        .run_ok(&["keys", "export", "app/"])
+        .replace("10", "20");
+
+    let file = dir.path().join("app.yaml").display().to_string();
+    for (contents, value) in [(edited, 20), (original, 10)] {
+        fs::write(&file, contents).expect("the directory is writable");
+        assert!(!member.run_cli(&["keys", "import", &file]).status.success());
+        assert!(
+            member
+                .run_ok(&["keys", "import", &file, "--dry-run"])
+                .contains("would change: app/limit")
+        );
+
+        member.run_ok(&["keys", "import", &file, "--overwrite"]);
+        assert_eq!(
+            member.run_ok(&["keys", "export"]),
+            format!("'app/limit': '{value}'\n")
+        );
+    }
+}
+
+#[test]
+fn forced_recovery_warns_until_dismissed() {
+    let dir = TestDir::new("incident-recovery");
+    let mut member = Member::plain(&dir).started();
+    member.run_ok(&[
+        "ctl",
+        "member",
+        "add",
+        "lost",
+        "--peer-urls=http://127.0.0.1:1",
+    ]);
+    member.kill();
+    member.run_ok(&["recover", "--force-single", "--sole-survivor"]);
+    member.start();
+
+    let warns = || {
+        get(&member, "status")
+            .to_string()
+            .contains("1 of its former 2 voters")
+    };
+    until(|| warns().then_some(()).ok_or("no warning".to_owned()));
+    assert_eq!(
+        events(&member, "recovery", 1)[0]["title"],
+        "cluster recovered"
+    );
+    assert_eq!(get(&member, "leader-changes")[0]["cause"], "recovered");
+
+    let dismissal = json!({"name": "forced-recovery", "is_dismissed": true});
+    member.admin("POST /admin/v1/health/dismiss", Some(&dismissal));
+    until(|| (!warns()).then_some(()).ok_or("still a warning".to_owned()));
+}
