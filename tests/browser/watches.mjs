@@ -133,7 +133,7 @@ export async function checkWatches(browser, base, capture) {
   });
 
   await check("flags a client with high churn and cancels its watch", async () => {
-    for (let opened = 0; opened < LOOP; opened++) (await client.watch("app/", "app0")).close();
+    for (let opened = 0; opened < LOOP; opened++) (await client.watch("churn/", "churn0")).close();
     const watch = await client.watch("app/", "app0");
     await page.getByText(/^\d+ opened in the last minute$/).waitFor();
     await page.getByRole("link", { name: /node/ }).click();
