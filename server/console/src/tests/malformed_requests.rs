@@ -26,7 +26,9 @@ async fn rejects_malformed_host() {
         "evil.example#localhost",
     ] {
         let response = fetch(&console, "/admin/v1/overview", &[("host", host)]).await;
-        let message = format!("host {host:?} is not allowed; add it to the console's host names");
+        let message = format!(
+            "host {host:?} is not allowed; set advertise-console-url to the URL in the browser"
+        );
         let status = StatusCode::MISDIRECTED_REQUEST;
         assert_error(&response, status, ErrorCode::HostNotAllowed, &message);
     }
@@ -58,7 +60,7 @@ async fn rejects_foreign_origin() {
         if allowed {
             assert_eq!(response.status, StatusCode::OK, "{origin}");
         } else {
-            let message = "cross-site requests are not allowed";
+            let message = "cross-site requests are not allowed; behind a proxy, set advertise-console-url to the URL in the browser";
             let status = StatusCode::MISDIRECTED_REQUEST;
             assert_error(&response, status, ErrorCode::HostNotAllowed, message);
         }
