@@ -111,6 +111,7 @@ impl Executable {
     ) -> Result<(), String> {
         let version = match self.state(handle).await {
             BinaryState::Replaced { version } => version,
+            BinaryState::Restarting => return Ok(()),
             BinaryState::Unusable { reason } => return Err(reason),
             _ => return Err("the member already runs the installed binary".to_owned()),
         };
@@ -142,6 +143,11 @@ impl Executable {
     }
 
     fn inspect(&self, level: FeatureLevel) -> BinaryState {
+        // A probe that is still running at the exec would remain as a zombie.
+        if self.is_restarting.load(Ordering::SeqCst) {
+            return BinaryState::Restarting;
+        }
+
         let Some(path) = &self.path else {
             return BinaryState::Current;
         };
