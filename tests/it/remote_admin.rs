@@ -283,6 +283,7 @@ fn manage_members(session: &mut Session, cluster: &mut Cluster) {
 
     session.eventually("member remove m3");
     cluster.wait_exit(2);
+    session.eventually("member admit m3");
 }
 
 /// The member that serves the request stops as its result.
