@@ -7,7 +7,7 @@ mod status_text;
 use std::fs::{self, DirBuilder};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kvorum_backup::RESTORING;
 use kvorum_console::socket;
@@ -33,8 +33,6 @@ use crate::startup::own_address;
 /// The pause between rounds doubles from the first to the second while nothing changes.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Time after which systemd continues the boot, which the other hosts or the network may depend on.
-const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns `true` if `members` is set, and the data directory has no trace of a member. What cannot be read counts as a
 /// trace, so that an ordinary start reports it.
@@ -203,12 +201,9 @@ fn data_dir_error(settings: &Config, error: &dyn std::fmt::Display) -> ProcessEx
 }
 
 async fn report_to_systemd(status: watch::Receiver<String>) {
-    let start = Instant::now();
     loop {
         let text = status.borrow().replace('\n', " ");
-        let mut states = vec![NotifyState::Status(&text), NotifyState::Watchdog];
-        states.extend((start.elapsed() >= READY_TIMEOUT).then_some(NotifyState::Ready));
-        systemd::notify(&states);
+        systemd::notify(&[NotifyState::Status(&text), NotifyState::Watchdog]);
         tokio::time::sleep(PAUSE_MAX).await;
     }
 }
