@@ -108,7 +108,8 @@ impl Applicant {
         self.own.consent = 0;
     }
 
-    /// Records an administrator's request to disregard the evidence of an earlier cluster, on all hosts.
+    /// Records an administrator's request to disregard the evidence of an earlier cluster, on all hosts. It ends when a
+    /// member responds.
     pub const fn start_empty(&mut self) {
         self.own.start_empty = true;
     }
@@ -127,6 +128,10 @@ impl Applicant {
                 if !mutants::on(Mutant::ConsentKeptWhileJoining) {
                     self.withdraw();
                 }
+                // The request was not about the data of this cluster.
+                self.own.start_empty &= !states
+                    .iter()
+                    .any(|state| matches!(state, HostState::Member(_)));
                 return step;
             }
         };
@@ -268,5 +273,9 @@ mod tests {
             assert_eq!(creator.clone().decide(&states), Step::Wait(reason));
         }
         assert_eq!(creator.decide(&round(1)), Step::Create);
+
+        creator.start_empty();
+        creator.decide(&[member(1), empty("c", list, 1)]);
+        assert!(!creator.state().start_empty);
     }
 }

@@ -97,7 +97,7 @@ async fn form(settings: &Config, read: ReadSettings<'_>) -> Result<(), ProcessEx
 
     let (status, shown) =
         watch::channel("this host has no data, and is contacting the other hosts".to_owned());
-    let (request, start_empty) = watch::channel(false);
+    let (request, mut start_empty) = watch::channel(false);
     let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
     let serving =
         created.and_then(|()| socket::serve(dir, socket::waiting_router(shown.clone(), request)));
@@ -119,7 +119,7 @@ async fn form(settings: &Config, read: ReadSettings<'_>) -> Result<(), ProcessEx
             _ if is_outdated => return Ok(()),
             None => status_text::unlisted(settings),
             Some(host) => {
-                if *start_empty.borrow() {
+                if start_empty.borrow_and_update().has_changed() {
                     host.start_empty();
                 }
                 let round = host
