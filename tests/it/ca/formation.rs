@@ -207,9 +207,14 @@ fn site_that_lost_all_data_waits_for_a_restore_or_a_request() {
     }
     hosts.iter_mut().for_each(Member::spawn);
     wait_status(&hosts[1], &["has backups of this site", "kvorum restore"]);
+    hosts[0].kill();
     let mut restore =
         hosts[1].cli_with_settings(&["restore", &keys.recovery_flag(), "--original-is-gone"]);
     succeeded(&output(&mut restore)).expect("the waiting host is empty");
+
+    // Alone, it must not serve: the other host may have been restored too.
+    wait_status(&hosts[1], &["Cluster is forming"]);
+    hosts[0].spawn();
     for host in &hosts {
         assert!(until(|| as_shop(host, &["get", "/order"])).contains("kept"));
     }

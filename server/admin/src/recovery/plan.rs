@@ -176,6 +176,14 @@ fn warnings(situation: &Situation) -> Vec<String> {
         names(situation.missing())
     )];
 
+    if situation.has_listed_hosts {
+        warnings.push(
+            "A host that has lost its data counts as unreachable, and cannot join without a quorum. If `kvorum status` on \
+             the missing hosts says that they have no data, waiting does not help."
+                .to_owned(),
+        );
+    }
+
     let unreported = names(situation.missing().filter(|member| member.is_reachable()));
     if !unreported.is_empty() {
         warnings.push(format!(

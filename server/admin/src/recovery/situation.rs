@@ -12,6 +12,8 @@ pub(super) struct Situation {
     pub(super) now_ms: u64,
     /// Members join with tokens of the cluster CA.
     pub(super) has_ca: bool,
+    /// Empty hosts join by themselves, with the bootstrap secret.
+    pub(super) has_listed_hosts: bool,
     pub(super) backup_target: Option<String>,
     pub(super) members: Vec<Participant>,
 }

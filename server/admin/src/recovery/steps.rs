@@ -159,7 +159,24 @@ fn start_and_grow(situation: &Situation, first: Survivor<'_>) -> Vec<RecoverySte
         "get health --keys-only --data-dir {}",
         shell.data_dir()
     ));
-    commands.push(format!("until {health}; do sleep 1; done"));
+    let wait = format!("until {health}; do sleep 1; done");
+
+    // A restored cluster of listed hosts serves no client until they have joined.
+    if situation.has_listed_hosts {
+        let others = situation
+            .members
+            .iter()
+            .filter(|other| !other.is(first.member));
+        let join = "If the host has old data, move its data directory aside. Start the member, with the kvorum package by \
+                    `sudo systemctl enable --now kvorum`. It joins by itself.";
+        return vec![
+            first.step(text, commands),
+            manual_step(names(others), join),
+            first.step("Wait until the cluster serves clients.", vec![wait]),
+        ];
+    }
+
+    commands.push(wait);
     let mut steps = vec![first.step(
         format!("{text} The last command waits until it serves clients."),
         commands,

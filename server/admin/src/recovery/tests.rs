@@ -68,6 +68,7 @@ fn plan_for(members: Vec<Participant>) -> RecoveryPlan {
         cluster_id: "c1".into(),
         now_ms: HOUR_MS,
         has_ca: true,
+        has_listed_hosts: false,
         backup_target: None,
         members,
     })
@@ -131,4 +132,19 @@ fn recovers_from_highest_term_and_avoids_arbiter() {
     ] {
         assert!(ahead.contains(part), "{part}\n{ahead}");
     }
+}
+
+#[test]
+fn listed_hosts_rejoin_without_tokens() {
+    let situation = Situation {
+        has_ca: true,
+        has_listed_hosts: true,
+        members: vec![alive("a", 2, 50), lost("b", 0), lost("c", 0)],
+        ..Situation::default()
+    };
+    let text = plan(&situation).to_text();
+    assert!(
+        text.contains("joins by itself") && !text.contains("token"),
+        "{text}"
+    );
 }

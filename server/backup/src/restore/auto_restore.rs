@@ -121,6 +121,7 @@ pub fn restore(
         site: Some(SiteOptions {
             recovery_key: None,
             is_drill: false,
+            founders: 1,
         }),
         ..options
     };

@@ -13,6 +13,7 @@ use bytes::BytesMut;
 use kvorum_core::alarm::AlarmStore;
 use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::{FlushMetadata, MetadataWrite, Record};
+use kvorum_core::membership::ClusterMembership;
 use kvorum_core::mvcc::encoding::decode_meta;
 use kvorum_core::mvcc::flush::encode_meta_i64;
 use kvorum_core::mvcc::store::{META_FINISHED_COMPACT, META_SCHEDULED_COMPACT};
@@ -285,6 +286,13 @@ impl RestoreJob {
         let own = members.own(&options.name, &options.peer_urls)?;
         let member_id = MemberId(own.id);
         let mut writes = initial_metadata(&members.list, &[]);
+        if let Some(site) = options.site.as_ref().filter(|site| site.founders > 1) {
+            writes.extend(
+                ClusterMembership::default()
+                    .with_founders(site.founders)
+                    .to_metadata_writes(),
+            );
+        }
         let revived_access = access.as_ref().map(|access| access.apply(&mut job.auth));
         let rows = access
             .as_ref()

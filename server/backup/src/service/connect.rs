@@ -59,6 +59,11 @@ impl BackupTask {
             return debug!(%error, "backups are waiting for quorum");
         }
 
+        // If the site was restored twice, only the cluster that serves clients may continue its backups.
+        if self.handle.cluster().awaited_founders().is_some() {
+            return debug!("backups are waiting for the listed hosts");
+        }
+
         let started = Instant::now();
         let writer = match self.open_writer().await {
             Ok(writer) => writer,

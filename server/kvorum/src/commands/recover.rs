@@ -222,7 +222,7 @@ fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -
          2. verify the data with your clients, and save a snapshot\n\
          3. for each other host, run here: kvorum token create --data-dir {dir}\n   \
             then move that host's data directory aside and run the printed command there; in a cluster without \
-            certificates, use etcdctl member add instead\n",
+            certificates, use etcdctl member add instead; hosts in the members setting need no token\n",
         recovered.member_id.0,
         recovered.cluster_id.0,
         recovered.old_cluster_id.0,

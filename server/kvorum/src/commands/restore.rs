@@ -10,6 +10,7 @@ use kvorum_backup::{
     PreparedRestore, RestoreOptions, RestorePoint, RestoredMember, SiteOptions, TimelineId,
     check_empty, parse_time, restore_snapshot_file,
 };
+use kvorum_core::formation::HostList;
 use kvorum_settings::{BACKUP_TARGET, CLUSTER_NAME};
 
 use super::backup::setup::read_recovery_key;
@@ -127,9 +128,16 @@ impl RestoreArgs {
                 SiteOptions {
                     recovery_key,
                     is_drill,
+                    founders: settings.listed_hosts().map_or(1, HostList::majority),
                 },
             )?;
             let mut text = describe_result(&restored, &settings.data_dir);
+            if settings
+                .listed_hosts()
+                .is_some_and(|hosts| hosts.majority() > 1)
+            {
+                text += "note: the cluster serves clients once a majority of the listed hosts have joined it\n";
+            }
             if !has_target {
                 text += "note: the old hosts had backup-target in their own configuration, which backups do not contain; \
                          set it again\n";

@@ -177,6 +177,12 @@ impl CaHandle<'_> {
         Ok(())
     }
 
+    /// Returns `true` if `members` is set, so that empty hosts join by themselves.
+    #[must_use]
+    pub fn has_listed_hosts(self) -> bool {
+        self.handle.shared.peers.formation().is_some()
+    }
+
     /// Returns `true` if this member has a bootstrap secret that a lockout has disabled.
     #[must_use]
     pub fn has_disabled_secret(self) -> bool {
