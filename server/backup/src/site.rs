@@ -149,13 +149,18 @@ impl Site {
     }
 }
 
-/// Returns a folder of `target` with a backup that `key` has signed; without a key, with any backup.
+/// Returns a folder of `target` with a backup that `key` has signed; without a key, with any backup. Skips the folder
+/// named `except`.
 pub async fn find_backups(
     target: &BackupTarget,
     key: Option<&BackupKey>,
+    except: Option<&str>,
 ) -> Result<Option<BackupTarget>, TargetError> {
     let names = target.folders().await?;
-    for name in names.iter().filter(|name| name.starts_with(SITE_PREFIX)) {
+    for name in names
+        .iter()
+        .filter(|name| name.starts_with(SITE_PREFIX) && Some(name.as_str()) != except)
+    {
         let folder = target.folder(name);
         let is_own = |(file, _): &(String, u64)| match BackupFile::parse(file) {
             Some(BackupFile::Entry(entry)) => {

@@ -10,6 +10,7 @@ use kvorum_admin_api::SettingReport;
 use kvorum_member::SettingsHandle;
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::peer::PeerTls;
+use kvorum_pki::recovery_key::BackupKey;
 use kvorum_pki::{CertificateChain, ReloadableTls, Validity};
 use kvorum_settings::{self as catalog, LOG_LEVEL};
 use kvorum_v3rpc::ListenerTls;
@@ -134,6 +135,26 @@ impl<'a> LiveSettings<'a> {
             info!("certificate file changed");
             self.reload(cluster);
         }
+        self.check_backup_key_file(cluster);
+    }
+
+    /// Empty hosts recognize their site's backups only by this file, even if the cluster has replaced its key.
+    fn check_backup_key_file(&self, cluster: &SettingsHandle) {
+        let (Some(_), Some(path)) = (&self.current.formation, &self.current.backup.key_file) else {
+            return;
+        };
+        let Some(active) = cluster.get(catalog::BACKUP_KEY) else {
+            return;
+        };
+
+        let in_file = std::fs::read_to_string(path).unwrap_or_default();
+        let is_outdated = in_file.parse::<BackupKey>().ok() != active.parse().ok();
+        let problem = "it is outdated, so empty hosts would overlook the backups; replace it on all hosts with the file from \
+                       `kvorum backup setup --recovery-key FILE --backup-key-file NEW`";
+        cluster.report_failure(
+            catalog::BACKUP_KEY_FILE,
+            is_outdated.then(|| problem.to_owned()),
+        );
     }
 
     /// Reloads the settings. If any of them is invalid, nothing changes.

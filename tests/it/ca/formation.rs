@@ -221,9 +221,9 @@ fn site_that_lost_all_data_waits_for_a_restore_or_a_request() {
 
     // Now the only evidence is on the host that does not create clusters.
     hosts.iter_mut().for_each(wipe);
-    for lost in [target, path(&hosts[0], "shop")] {
-        fs::remove_dir_all(lost).expect("the directory exists");
-    }
+    let unmounted = dir.path().join("unmounted");
+    fs::rename(&target, &unmounted).expect("the directory exists");
+    fs::remove_dir_all(path(&hosts[0], "shop")).expect("the directory exists");
     hosts.iter_mut().for_each(Member::spawn);
     wait_status(
         &hosts[0],
@@ -235,4 +235,14 @@ fn site_that_lost_all_data_waits_for_a_restore_or_a_request() {
     );
     hosts[1].run_ok(&["init", "--start-empty"]);
     assert_eq!(until(|| as_shop(&hosts[1], &["get", "/order"])), "");
+
+    fs::rename(unmounted, target).expect("no member has created the target");
+    wait_status(&hosts[0], &["has backups of an earlier one"]);
+
+    let new_key = format!(
+        "--recovery-key={}",
+        path(&hosts[0], "recovery.key").display()
+    );
+    hosts[0].run_ok(&["backup", "setup", &new_key]);
+    wait_status(&hosts[0], &["backup-key-file: it is outdated"]);
 }

@@ -389,7 +389,7 @@ impl MemberChecks {
         }
 
         let detail = format!(
-            "{} keeps its previous value, because it failed to apply {}.",
+            "On {}, check {}.",
             self.handle.identity().name,
             failures.join("; ")
         );

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kvorum_admin_api::backups::BackupInventory;
 use kvorum_member::{MemberHandle, SITE_RECORD};
 use kvorum_pki::PkiError;
+use kvorum_settings::MEMBERS;
 use tracing::{debug, info, warn};
 
 use super::error::BackupError;
@@ -17,6 +18,7 @@ use super::{
 use crate::format::TimelineId;
 use crate::keys::{KEY_RECORD, MemberKeys};
 use crate::restore::auto_restore;
+use crate::site::find_backups;
 use crate::target::{BackupTarget, SITE_PREFIX, STALL_TIMEOUT, TargetConfig, TargetError};
 
 /// Task record with the last known inventory, for members that cannot read the target.
@@ -189,8 +191,42 @@ impl BackupTask {
         Ok(folder)
     }
 
+    /// Warns if the listed hosts have created this cluster while the backups of an earlier one were unreadable.
+    ///
+    /// Many sites may share the target, so it is searched only before the first backup, and while the warning lasts.
+    async fn report_earlier_cluster(&mut self) -> Result<(), BackupError> {
+        let settings = self.handle.settings();
+        let is_new = self
+            .timeline
+            .as_ref()
+            .is_some_and(|open| open.writer.site.catalog.entries().next().is_none());
+        let is_reported = settings
+            .failures()
+            .iter()
+            .any(|failure| failure.name == MEMBERS);
+        if !(self.handle.ca().has_listed_hosts() && (is_new || is_reported)) {
+            return Ok(());
+        }
+
+        let target = open_target(self.config.target_config(), Ok).await?;
+        let own = site_name(&self.handle);
+        let found = find_backups(&target, Some(&self.key), own.as_deref()).await?;
+        let problem = found.map(|folder| {
+            format!(
+                "this cluster started empty, but {folder} has backups of an earlier one; restore from that folder, or move \
+                 it out of the target"
+            )
+        });
+        settings.report_failure(MEMBERS, problem);
+        Ok(())
+    }
+
     /// Reports the files of the site here, to the other members, and to an automatic restore.
     pub(super) async fn publish_files(&mut self) {
+        if let Err(error) = self.report_earlier_cluster().await {
+            warn!(%error, "failed to search the backup target for an earlier cluster");
+        }
+
         let Some(timeline) = &mut self.timeline else {
             return;
         };

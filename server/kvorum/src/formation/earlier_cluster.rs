@@ -54,5 +54,5 @@ async fn backups(settings: &Config, target: String) -> Result<Option<BackupTarge
         key_file.and_then(|path| fs::read_to_string(path).ok()?.parse().ok());
 
     let target = tokio::task::spawn_blocking(move || BackupTarget::open(&target)).await??;
-    Ok(find_backups(&target, key.as_ref()).await?)
+    Ok(find_backups(&target, key.as_ref(), None).await?)
 }

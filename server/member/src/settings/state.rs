@@ -122,11 +122,7 @@ impl SettingsState {
         };
 
         if failures.get(name) != Some(&error) {
-            tracing::warn!(
-                setting = name,
-                error,
-                "failed to apply cluster setting; keeping the previous value"
-            );
+            tracing::warn!(setting = name, error, "failed to apply a setting");
             failures.insert(name.to_owned(), error);
         }
     }
