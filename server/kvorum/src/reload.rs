@@ -44,6 +44,8 @@ pub(crate) struct LiveSettings<'a> {
     files: Vec<FileVersion>,
     /// Validity of the loaded certificate file, if clients cannot connect without it.
     validity: Option<Validity>,
+    /// Why parts of the configuration are not in effect. Contains no values, which may be secret.
+    problems: Vec<String>,
 }
 
 impl<'a> LiveSettings<'a> {
@@ -64,6 +66,7 @@ impl<'a> LiveSettings<'a> {
             reports: watch::Sender::new(settings.effective().into()),
             files: certificate_files(settings),
             validity: required_certificate(settings),
+            problems: settings.channel_errors.clone(),
         }
     }
 
@@ -101,6 +104,9 @@ impl<'a> LiveSettings<'a> {
     pub(crate) fn merge_cluster_settings(&mut self, cluster: &SettingsHandle) {
         cluster.set_local(self.current.local_settings());
         let view = cluster.view();
+
+        let problems = Some(self.problems.join("; ")).filter(|text| !text.is_empty());
+        cluster.report_failure("config", problems);
 
         let level = view
             .inherited(LOG_LEVEL)
@@ -171,6 +177,8 @@ impl<'a> LiveSettings<'a> {
                 for problem in problems {
                     error!(%problem, "failed to reload the configuration; keeping the previous one");
                 }
+                self.problems = vec!["the last reload failed, so the previous files and secrets are in use; see the log".to_owned()];
+                self.merge_cluster_settings(cluster);
             }
         }
 
@@ -199,6 +207,7 @@ impl<'a> LiveSettings<'a> {
         }
         self.applications.send_replace(new.applications.clone());
 
+        self.problems.clone_from(&new.channel_errors);
         self.current.apply_reloaded(&new);
         self.merge_cluster_settings(cluster);
 

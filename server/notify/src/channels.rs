@@ -190,6 +190,18 @@ impl Channels {
     /// # Errors
     /// Returns an error if the request is invalid. The channels are then unchanged.
     pub fn save(&mut self, request: SaveChannelRequest) -> Result<(), ChannelError> {
+        self.save_with(request, false)
+    }
+
+    /// Like [`save`](Self::save). With `is_url_secret`, even a webhook URL without a query is never shown.
+    ///
+    /// # Errors
+    /// Returns an error if the request is invalid. The channels are then unchanged.
+    pub fn save_with(
+        &mut self,
+        request: SaveChannelRequest,
+        is_url_secret: bool,
+    ) -> Result<(), ChannelError> {
         let old = match (self.find(&request.name), request.replace) {
             (Ok(_), false) if self.contains(&request) => return Ok(()),
             (Ok(_), false) => return Err(ChannelError::Exists(request.name)),
@@ -219,7 +231,8 @@ impl Channels {
             }
 
             // Anyone who knows a Slack or ntfy URL can post to it, and a query usually holds a key.
-            channel.is_url_sealed = channel.kind != ChannelKind::Webhook || uri.query().is_some();
+            channel.is_url_sealed =
+                is_url_secret || channel.kind != ChannelKind::Webhook || uri.query().is_some();
             channel.url = if channel.is_url_sealed {
                 origin(&uri)
             } else {

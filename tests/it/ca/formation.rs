@@ -83,7 +83,12 @@ fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
     let dir = TestDir::new("formation");
     let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
     let (url, notifications) = receiver();
-    let more = &format!("arbiters = ['a']\n[notifications.ops]\ntype = 'webhook'\nurl = {url:?}");
+    let url_file = dir.path().join("url");
+    write_private(&url_file, format!("{url}/hidden").as_bytes());
+    let more = &format!(
+        "arbiters = ['a']\n[notifications.ops]\ntype = 'webhook'\nurl-file = {url_file:?}\n\
+         [notifications.lost]\ntype = 'ntfy'\nurl-file = '/nonexistent'"
+    );
     hosts
         .iter()
         .for_each(|host| configure(host, &hosts, "/shop/", more));
@@ -115,6 +120,8 @@ fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
     );
     let edited = text(&hosts[2].run_cli(&["notify", "remove", "ops"]));
     assert!(edited.contains("declared in file"), "{edited}");
+    assert!(!hosts[2].run_ok(&["notify", "list"]).contains("hidden"));
+    wait_status(&hosts[2], &["notifications.lost is disabled"]);
 
     // The creator of the cluster must not create another.
     wipe(&mut hosts[1]);

@@ -90,19 +90,31 @@ pub(super) fn applications(
     applications
 }
 
-/// Returns the valid channels, with the credentials from their files.
-pub(super) fn channels(parser: &mut ConfigParser) -> Channels {
+/// Returns the valid channels, with the credentials from their files, and the errors of files that cannot be read.
+///
+/// Such a file disables only its channel. All hosts have the same files, so it would otherwise stop the whole site.
+pub(super) fn channels(parser: &mut ConfigParser) -> (Channels, Vec<String>) {
     let read = |path: Option<PathBuf>| {
         path.map(|path| read_secret(&path).map(|text| Secret(text.to_string())))
             .transpose()
     };
 
     let mut channels = Channels::default();
+    let mut unreadable = Vec::new();
     for_each_table(parser, NOTIFICATIONS, |name, _, table: ChannelTable| {
         if table.url.is_some() && table.url_file.is_some() {
             return Err("set either url or url-file".into());
         }
 
+        let (secret_url, secret) = match (read(table.url_file), read(table.token_file)) {
+            (Ok(url), Ok(token)) => (url, token),
+            (Err(error), _) | (_, Err(error)) => {
+                unreadable.push(format!("{NOTIFICATIONS}.{name} is disabled: {error}"));
+                return Ok(());
+            }
+        };
+
+        let is_url_secret = secret_url.is_some();
         let email = table.smtp_host.map(|host| EmailSettings {
             host,
             port: table
@@ -117,13 +129,16 @@ pub(super) fn channels(parser: &mut ConfigParser) -> Channels {
             name,
             kind: table.r#type,
             replace: false,
-            url: read(table.url_file)?.or(table.url.map(Secret)),
-            secret: read(table.token_file)?,
+            url: secret_url.or(table.url.map(Secret)),
+            secret,
             email,
         };
-        channels.save(request).map_err(InvalidValue::new)
+        channels
+            .save_with(request, is_url_secret)
+            .map_err(InvalidValue::new)
     });
-    channels
+    parser.warnings.extend_from_slice(&unreadable);
+    (channels, unreadable)
 }
 
 /// Calls `add` with the name, source and content of each `[key.NAME]`, and collects the errors.

@@ -13,7 +13,7 @@ use kvorum_settings::{self as catalog, ARBITERS, BOOTSTRAP_SECRET_FILE, MEMBERS}
 use zeroize::Zeroizing;
 
 use super::advertise::{PEER_PORT, parse_host};
-use super::error::InvalidValue;
+use super::error::{ConfigError, InvalidValue};
 use super::parser::{ConfigParser, split};
 use super::sources::{ConfigSource, MergedConfig, RawValue};
 use crate::host::network::HostNetwork;
@@ -86,6 +86,15 @@ fn is_local(host: &ListedHost) -> bool {
 
 /// Parses the settings. Returns `None` if they are unset or invalid.
 pub(super) fn read(parser: &mut ConfigParser) -> Option<Arc<FormationOptions>> {
+    // First, because every other error repeats the value.
+    let path = parser.merged().get(BOOTSTRAP_SECRET_FILE);
+    if path.is_some_and(|path| BootstrapSecret::parse(&path.value).is_ok()) {
+        let problem =
+            format!("{BOOTSTRAP_SECRET_FILE}: expected the path of a file, not the secret itself");
+        parser.problems.push(ConfigError::new(problem));
+        return None;
+    }
+
     for (key, required) in [
         (ARBITERS, MEMBERS),
         (BOOTSTRAP_SECRET_FILE, MEMBERS),

@@ -49,6 +49,8 @@ pub(crate) struct Config {
     pub(crate) applications: Vec<DeclaredApplication>,
     /// Notification channels of the configuration file.
     pub(super) channels: Channels,
+    /// Why declared channels are disabled.
+    pub(crate) channel_errors: Vec<String>,
     /// True if the member starts as an arbiter. Not a setting: see [`Config::make_arbiter`].
     pub(crate) is_arbiter: bool,
     /// Address of the member, if it is defined by `advertise` alone.
@@ -181,7 +183,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
     let cluster = cluster::read(parser);
     let formation = formation::read(parser);
     let applications = declared::applications(parser, data_dir.as_deref());
-    let channels = declared::channels(parser);
+    let (channels, channel_errors) = declared::channels(parser);
     let advertised = AdvertiseAddress::read(parser, saved_address::is_translated(parser));
     let advertise = advertised
         .as_ref()
@@ -247,6 +249,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         formation,
         applications,
         channels,
+        channel_errors,
         is_arbiter: false,
         advertise,
         listen,
