@@ -78,7 +78,7 @@ impl UndeleteSources {
 /// Where the selected keys are read.
 #[derive(Clone, PartialEq)]
 enum Source {
-    History(KeysUrl, KeyOutline),
+    History(Box<KeysUrl>, KeyOutline),
     Backups,
     /// Neither has them, for this reason.
     Missing(&'static str),
@@ -106,7 +106,7 @@ async fn find_source(url: UndeleteUrl, is_root: bool) -> Result<Source, ApiError
                     ..KeysUrl::default()
                 };
                 let outline = requests::outline(&keys).await?;
-                return Ok(Source::History(keys, outline));
+                return Ok(Source::History(Box::new(keys), outline));
             }
             Err(error)
                 if matches!(error.code, Some(ErrorCode::Compacted | ErrorCode::NotFound)) => {}
@@ -202,7 +202,7 @@ fn selection(url: Memo<UndeleteUrl>, is_root: bool) -> AnyView {
         Memo::new(move |_| found.with(|found| (found.value.clone(), found.failure.clone())));
     let content = move || match found.get() {
         (_, Some(failure)) => view! { <ErrorView failure refresh latest=""/> }.into_any(),
-        (Some(Source::History(keys, outline)), _) => untrack(|| from_history(keys, &outline)),
+        (Some(Source::History(keys, outline)), _) => untrack(|| from_history(*keys, &outline)),
         (Some(Source::Backups), _) => untrack(|| browse::browser(url)),
         (Some(Source::Missing(text)), _) => {
             view! { <EmptyView title="No keys to restore" text/> }.into_any()
