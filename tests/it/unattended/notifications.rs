@@ -43,10 +43,10 @@ fn notify(cluster: &Cluster, member: usize, args: &[&str]) -> Result<String, Str
     succeeded(&cluster.members[member].run_cli(&[&["notify"], args].concat()))
 }
 
-/// Waits until a member's output of `kvorum notify COMMAND` contains `text` this many times.
-fn wait_for_output(cluster: &Cluster, member: usize, command: &str, text: &str, count: usize) {
+/// Waits until a member's output of a command contains `text` this many times.
+fn wait_for_output(cluster: &Cluster, member: usize, args: &[&str], text: &str, count: usize) {
     until(|| {
-        let output = notify(cluster, member, &[command])?;
+        let output = succeeded(&cluster.members[member].run_cli(args))?;
         (output.matches(text).count() == count)
             .then_some(())
             .ok_or(output)
@@ -63,7 +63,7 @@ fn loss_of_quorum_is_reported_once_and_resolved_once() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let silent_url = format!("http://{}/", silent.local_addr().expect("an address"));
     until(|| notify(&cluster, 0, &["add", "hanging", "--webhook", &silent_url]));
-    wait_for_output(&cluster, 2, "list", "webhook", 2);
+    wait_for_output(&cluster, 2, &["notify", "list"], "webhook", 2);
 
     cluster.kill(0);
     cluster.kill(1);
@@ -91,7 +91,7 @@ fn loss_of_quorum_is_reported_once_and_resolved_once() {
     assert_eq!(resolved["checks"][0]["name"], "quorum", "{resolved}");
 
     for member in 0..3 {
-        wait_for_output(&cluster, member, "history", "to hook: delivered", 2);
+        wait_for_output(&cluster, member, &["events"], "Channel hook: delivered", 2);
     }
     assert_eq!(bodies.try_recv().ok(), None);
     until(|| (!file.exists()).then_some(()).ok_or("the file remains"));
@@ -129,6 +129,6 @@ fn heartbeat_reports_health_and_hides_its_url() {
     assert!(!(settings + &member.log()).contains("t0ken"));
 
     cluster.kill(1);
-    let plan = text(&cluster.members[0].run_cli(&["recover", "--plan"]));
+    let plan = text(&cluster.members[0].run_cli(&["recover", "plan"]));
     assert!(!plan.contains("t0ken"), "{plan}");
 }
