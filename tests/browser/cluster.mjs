@@ -81,7 +81,7 @@ export class Cluster {
   /** Returns a client with a certificate for this user, issued by the first member. */
   async client(user) {
     const [{ dir }] = this.#members.values();
-    await run(this.binary, ["cert", "client", user, "--all-keys", "--data-dir", dir, "--out-dir", this.dir]);
+    await run(this.binary, ["app", "add", user, "--all-keys", "--data-dir", dir, "--out-dir", this.dir]);
     const endpoints = [...this.#members.values()].map(({ address }) => `https://${address}:2379`);
     const flags = {
       endpoints,

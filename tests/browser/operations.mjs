@@ -313,7 +313,7 @@ await browser.expectingErrors(async () => {
     await open("Overview", "/");
     await attention.getByRole("link", { name: /recovery/i }).click();
     await page.getByRole("group", { name: "Options" }).getByRole("button", { name: /^Recover/ }).click();
-    await page.getByText(/recover --force-single/).waitFor();
+    await page.getByText(/recover force-single/).waitFor();
 
     // Notifications about the full store may still arrive.
     const sent = notifications.slice(before).filter((sent) => sent.checks.some(({ name }) => !["alarm", "quota"].includes(name)));
@@ -322,7 +322,7 @@ await browser.expectingErrors(async () => {
   });
 
   await step("warns after a forced recovery", "recovered", async () => {
-    const command = await page.getByText(/recover --force-single/).innerText();
+    const command = await page.getByText(/recover force-single/).innerText();
     await cluster.stop("c");
     await run("sh", ["-ec", `PATH="$0:$PATH"; ${command}`, cluster.dir]);
     await cluster.start("c");

@@ -49,9 +49,9 @@ export async function checkStorage(browser, base, capture) {
 
   await check("restore guide covers each member and fits a phone", async () => {
     const { members } = await read("overview");
-    for (const { name } of members) {
-      await page.getByText(new RegExp(`kvorum snapshot restore .* --name ${name} `)).waitFor();
-    }
+    await page.getByText(/kvorum restore --from .*-revision-/).waitFor();
+    const stops = await page.getByText(/systemctl stop kvorum && sudo mv/).count();
+    expect(stops === members.length, `${stops} commands for ${members.length} members`);
     await page.setViewportSize({ width: 390, height: 844 });
     const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
     const auditResult = await capture("snapshot-phone");

@@ -83,10 +83,7 @@ async fn joins_by_token_and_is_recovered_as_data_member() {
     a.kill();
     c.kill();
 
-    let recovered = run_cli(
-        &c.data_dir,
-        &["recover", "--force-single", "--sole-survivor"],
-    );
+    let recovered = run_cli(&c.data_dir, &["recover", "force-single", "--sole-survivor"]);
     assert!(recovered.status.success(), "{}", text(&recovered));
     c.start();
     wait_listed(&c, "c", &format!("{} false voter", c.url()));

@@ -45,7 +45,7 @@ fn get(member: &Member, key: &str) -> String {
     value.trim().to_owned()
 }
 
-const SALVAGE: [&str; 3] = ["recover", "--force-single", "--sole-survivor"];
+const SALVAGE: [&str; 3] = ["recover", "force-single", "--sole-survivor"];
 
 #[test]
 fn reverted_first_member_is_fenced() {
@@ -182,7 +182,7 @@ fn lost_log_tail_is_reported_and_can_be_accepted() {
         }
     }
 
-    assert!(!member.run_cli(&["verify"]).status.success());
+    assert!(!member.run_cli(&["member", "verify"]).status.success());
     let (_, log) = member.start_failing();
     assert!(
         log.contains("are lost") && log.contains(&SALVAGE.join(" ")),
@@ -244,7 +244,7 @@ fn members_that_wait_for_replacement_are_shown_and_can_be_salvaged() {
     cluster.wait_output(0, &["status"], |status| {
         status.contains("waits for its replacement")
     });
-    cluster.wait_output(2, &["recover", "--plan"], |plan| {
+    cluster.wait_output(2, &["recover", "plan"], |plan| {
         plan.contains("Quorum lost")
             && !plan.contains("Wait for")
             && plan.matches("waiting for replacement").count() == 2

@@ -50,11 +50,7 @@ fn assert_rejected(dir: &TestDir, args: &str) {
     let status = process.wait_exit();
     let output = process.log();
     assert!(!status.success(), "{args}: {output}");
-    for expected in [
-        "by a development build",
-        "snapshot save",
-        "snapshot restore",
-    ] {
+    for expected in ["by a development build", "snapshot save", "restore --from"] {
         assert!(output.contains(expected), "{args}: {output}");
     }
     assert!(tree(dir.path()) == before, "{args} changed files");
@@ -75,10 +71,10 @@ fn rejects_data_dir_without_changes() {
     for args in [
         "serve --data-dir data",
         &etcd_args("data"),
-        "verify --data-dir data",
+        "member verify --data-dir data",
         "recover inspect --data-dir data",
-        "convert-to-etcd --data-dir data",
-        "snapshot restore snapshot.db --data-dir data",
+        "migrate convert-to-etcd --data-dir data",
+        "restore --from snapshot.db --data-dir data",
     ] {
         assert_rejected(&dir, args);
     }
@@ -152,12 +148,15 @@ async fn restores_snapshots_without_their_ca() {
 
         if has_ca {
             let pki_dir = dir.path().join("data").display().to_string();
-            let keep_ca = ["snapshot", "restore", &file, "--pki-dir", &pki_dir];
+            let keep_ca = ["restore", "--from", &file, "--pki-dir", &pki_dir];
             let output = text(&run_cli(&member.data_dir, &keep_ca));
             assert!(output.contains("omit this option"), "{output}");
         }
 
-        let restored = run_cli(&member.data_dir, &["snapshot", "restore", &file]);
+        let restored = run_cli(
+            &member.data_dir,
+            &["restore", "--from", &file, "--bump-revision=0"],
+        );
         let output = text(&restored);
         assert!(restored.status.success(), "{output}");
         assert_eq!(output.contains("CA was not restored"), has_ca, "{output}");

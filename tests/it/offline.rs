@@ -9,20 +9,41 @@ mod users;
 mod verify;
 
 use std::path::Path;
-use std::process::Command;
 
-use kvorum_tests::process::kvorum_bin;
+use kvorum_tests::cli::{Host, etcdutl, output, text};
 
 /// Exit code of a failed command.
 const FAILED: i32 = 7;
 
 /// Runs a `kvorum` command and returns its exit code and its stdout followed by stderr.
 fn run_cli(args: &[&str]) -> (i32, String) {
-    let output = Command::new(kvorum_bin()).args(args).output();
-    let output = output.expect("the binary starts");
-    let printed = [output.stdout, output.stderr].concat();
+    let output = output(&mut Host::LOCAL.kvorum(args));
     let code = output.status.code().expect("the process exits normally");
-    (code, String::from_utf8_lossy(&printed).into_owned())
+    (code, text(&output))
+}
+
+/// Runs the binary as `etcdutl`, expects this exit code, and returns the output.
+fn run_etcdutl(code: i32, args: &[&str]) -> String {
+    let output = etcdutl(args);
+    assert_eq!(
+        output.status.code(),
+        Some(code),
+        "etcdutl {args:?}: {}",
+        text(&output)
+    );
+    text(&output)
+}
+
+/// Returns the arguments that restore a snapshot with its revision and history.
+fn restore_args<'a>(file: &'a Path, data_dir: &'a Path) -> [&'a str; 6] {
+    [
+        "restore",
+        "--from",
+        path(file),
+        "--bump-revision=0",
+        "--data-dir",
+        path(data_dir),
+    ]
 }
 
 /// Runs a command that must succeed.

@@ -16,8 +16,8 @@ use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
 /// Commands that work on the files of their own host, or that belong to etcdctl and so use etcd's API.
-const NOT_ADMINISTRATIVE: &str = "serve, etcd, etcdutl, etcdctl, init, join, rejoin, demo, doctor, verify, restore, import, convert-to-etcd, \
-    snapshot, ca create, recover inspect, ctl, get, put, del, watch, shadow, completions, man, version, help";
+const NOT_ADMINISTRATIVE: &str = "serve, etcd, init, join, member rejoin, member verify, demo, doctor, restore, migrate, \
+    snapshot, ca create, recover inspect, recover force-single, ctl";
 
 /// A host that has only a certificate and `client.toml`.
 struct Workstation {
@@ -73,7 +73,28 @@ impl Session {
     #[track_caller]
     fn ok(&mut self, line: &str) -> String {
         let output = succeeded(&self.run(line));
-        output.unwrap_or_else(|error| panic!("{line}: {error}"))
+        let output = output.unwrap_or_else(|error| panic!("{line}: {error}"));
+        self.check_report(line, &output);
+        output
+    }
+
+    /// Checks that a list has a header, and that `--json` prints JSON where the help offers it.
+    #[track_caller]
+    fn check_report(&self, line: &str, output: &str) {
+        let is_header = |row: &str| row.contains("  ") && row == row.to_uppercase();
+        assert!(
+            !line.ends_with(" list") || output.lines().any(is_header),
+            "{line}: {output}"
+        );
+
+        if text(&self.administrator.run(&format!("{line} --help"))).contains("--json") {
+            let json = until(|| succeeded(&self.administrator.run(&format!("{line} --json"))));
+            let values = serde_json::Deserializer::from_str(&json).into_iter::<Value>();
+            let count = values
+                .collect::<Result<Vec<_>, _>>()
+                .map(|values| values.len());
+            assert!(count.is_ok_and(|count| count > 0), "{line}: {json}");
+        }
     }
 
     /// Runs a command that the cluster rejects for a reason of its own, which shows that it has been admitted.
@@ -166,8 +187,8 @@ fn every_command_works_from_another_host() {
         "top -n 1",
         "top -n 1 --clients",
         "logs",
-        "recover --plan",
-        "upgrade --finalize",
+        "recover plan",
+        "upgrade finalize",
         "ca crl",
     ] {
         session.ok(line);
@@ -216,17 +237,22 @@ fn manage_access(session: &mut Session) {
     let id = first_word(&session.ok("token list"), "spare");
     session.ok(&format!("token revoke {id}"));
 
-    session.ok("cert client till --out-dir till");
-    // Otherwise the application would fail on its missing key, before it asks the cluster.
-    let key = |workstation: &Workstation| workstation.dir.path().join("till/till.key");
-    fs::create_dir(session.application.dir.path().join("till")).expect("created");
-    fs::copy(key(&session.administrator), key(&session.application)).expect("copied");
-    session.ok("cert renew till --out-dir till --ttl 1h");
+    session.ok("app add till --prefix /till/");
+    session.ok("admin add ada");
+    for (command, name) in [("app", "till"), ("admin", "ada")] {
+        // Otherwise the application would fail on its missing key, before it asks the cluster.
+        let dir = |workstation: &Workstation| workstation.dir.path().join(name);
+        let [from, to] = [&session.administrator, &session.application].map(dir);
+        let key = format!("{name}.key");
+        fs::create_dir(&to).expect("created");
+        fs::copy(from.join(&key), to.join(&key)).expect("copied");
+        session.ok(&format!("{command} renew {name} --ttl 1h"));
+    }
     session.ok("cert revoke --user till");
     session.ok("cert unrevoke --user till");
 
-    session.ok("connect orders --prefix /orders/");
-    assert!(session.ok("connect --list").contains("/orders/"));
+    assert!(session.ok("app list").contains("/till/"));
+    session.ok("app remove till");
 
     session.rejected("admin login-link", "console login is not enabled");
     session.rejected("admin reset", "console login is not enabled");
@@ -251,13 +277,16 @@ fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
         snapshot.expect(&list)
     ));
     assert!(session.ok("backup browse").contains("motd"));
-    session.ok("backup restore-keys motd --yes");
+    session.ok("keys restore motd --yes");
     assert!(session.ok("keys export motd").contains("hello"));
     session.ok("keys import /dev/null");
     session.ok("config set backup-retention=48h");
     session.ok("config unset backup-target");
 
-    session.rejected("revision-at 2100-01-01T00:00Z", "no revision is recorded");
+    session.rejected(
+        "keys revision-at 2100-01-01T00:00Z",
+        "no revision is recorded",
+    );
 }
 
 fn manage_notifications(session: &mut Session) {

@@ -1,6 +1,6 @@
 //! kvorum as a drop-in replacement for etcd: its flags, configuration files, data directory and runbooks.
 //!
-//! This file has the helpers and the tests of `kvorum import` and `kvorum shadow`. Start with `takeover`.
+//! This file has the helpers and the tests of `kvorum migrate import` and `kvorum migrate shadow`. Start with `takeover`.
 
 mod config_files;
 mod data_dir;
@@ -208,7 +208,7 @@ async fn cut_over_under_load(source: &Member, target: &Member, direction: &str) 
     let writers: Vec<_> = (0..3)
         .map(|writer| tokio::spawn(write_until_rejected(source.url(), writer)))
         .collect();
-    let args = ["shadow", direction, &other, "--endpoints", &own].map(str::to_owned);
+    let args = ["migrate", "shadow", direction, &other, "--endpoints", &own].map(str::to_owned);
     let cut_over = tokio::task::spawn_blocking(move || cut_over_after_other_shadow(&args));
     let printed = cut_over.await.expect("the cut-over succeeds");
     assert!(printed.contains("moved at revision"), "{printed}");
@@ -247,7 +247,13 @@ async fn cut_over_and_rollback_lose_no_writes() {
     write_mixed(&old.rpc().await).await;
 
     let path = |dir: &TestDir, name: &str| dir.path().join(name).display().to_string();
-    run(&["import", &old.url(), "--data-dir", &path(&second, "etcd")]);
+    run(&[
+        "migrate",
+        "import",
+        &old.url(),
+        "--data-dir",
+        &path(&second, "etcd"),
+    ]);
     let new = Member::etcd(&program, &second).started();
     cut_over_under_load(&old, &new, "--from").await;
 
@@ -294,6 +300,7 @@ async fn shadow_reports_differing_key() {
     }
 
     let args = [
+        "migrate",
         "shadow",
         "--from",
         &source.url(),
@@ -335,7 +342,15 @@ async fn failed_cut_over_preserves_alarms() {
         let from = source.url();
         let to = target.url();
         let output = Command::new(kvorum_bin())
-            .args(["shadow", "--from", &from, "--endpoints", &to, "--cut-over"])
+            .args([
+                "migrate",
+                "shadow",
+                "--from",
+                &from,
+                "--endpoints",
+                &to,
+                "--cut-over",
+            ])
             .args(["--", "false"])
             .output()
             .expect("the binary starts");
@@ -365,7 +380,15 @@ async fn rejects_cut_over_with_shorter_lease() {
     let from = source.url();
     let to = target.url();
     let output = Command::new(kvorum_bin())
-        .args(["shadow", "--from", &from, "--endpoints", &to, "--cut-over"])
+        .args([
+            "migrate",
+            "shadow",
+            "--from",
+            &from,
+            "--endpoints",
+            &to,
+            "--cut-over",
+        ])
         .args(["--", "true"])
         .output()
         .expect("the binary starts");
@@ -386,7 +409,7 @@ fn rejects_data_dir_of_killed_import() {
     let unresponsive = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}", unresponsive.local_addr().expect("an address"));
     let mut import = Command::new(kvorum_bin())
-        .args(["import", &url, "--data-dir"])
+        .args(["migrate", "import", &url, "--data-dir"])
         .arg(&data)
         .stderr(Stdio::null())
         .spawn()

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::net::Ipv4Addr;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -57,6 +58,11 @@ pub fn run_cli(data_dir: &Path, args: &[&str]) -> Output {
     output(Host::LOCAL.kvorum(args).arg("--data-dir").arg(data_dir))
 }
 
+/// Runs the binary under the name `etcdutl`.
+pub fn etcdutl(args: &[&str]) -> Output {
+    output(Host::LOCAL.kvorum(args).arg0("etcdutl"))
+}
+
 /// Returns the standard output of a command, followed by its standard error.
 pub fn text(output: &Output) -> String {
     let parts = [&output.stdout, &output.stderr];
@@ -72,9 +78,9 @@ pub fn succeeded(output: &Output) -> Result<String, String> {
     }
 }
 
-/// Extracts the token from the command that `token create` prints.
+/// Extracts the token from the command that `token create` or `--remote` prints.
 pub fn token_of(line: &str) -> &str {
-    let arguments = line.trim().strip_prefix("kvorum join ");
+    let arguments = line.trim().strip_prefix("kvorum ");
     let token = arguments.and_then(|arguments| arguments.split(' ').next_back());
     token.unwrap_or_else(|| panic!("not a join command: {line:?}"))
 }

@@ -427,10 +427,22 @@ impl Member {
         }
     }
 
-    /// Issues a client certificate into `dir` with `kvorum cert client`.
+    /// Issues a certificate into `dir` with `kvorum app add`, or with `kvorum admin add` if `flags` has `--admin`. Without
+    /// a flag for its access, the user gets no role.
     pub fn issue(&self, dir: &Path, user: &str, flags: &[&str]) -> Files {
+        let has_flag = |name: &str| flags.iter().any(|flag| flag.starts_with(name));
+        let command: &[&str] = if has_flag("--admin") {
+            &["admin", "add"]
+        } else if has_flag("--prefix") || has_flag("--all-keys") {
+            &["app", "add"]
+        } else {
+            &["app", "add", "--certificate-only"]
+        };
+
         let out_dir = format!("--out-dir={}", dir.display());
-        self.run_ok(&[&["cert", "client", user, &out_dir], flags].concat());
+        let mut args = [command, &[user, &out_dir], flags].concat();
+        args.retain(|arg| *arg != "--admin");
+        self.run_ok(&args);
         Files::in_dir(dir, user)
     }
 

@@ -44,7 +44,7 @@ pub struct Files {
 }
 
 impl Files {
-    /// Files created by `kvorum cert client USER --out-dir DIR`.
+    /// Files created by `kvorum app add USER --out-dir DIR`.
     pub fn in_dir(dir: &Path, user: &str) -> Self {
         Self {
             cert: dir.join(format!("{user}.crt")),

@@ -188,14 +188,15 @@ pub enum JoinTokenRole {
 }
 
 impl JoinTokenRole {
-    /// Returns the command that redeems a token of this role on the new host. For users, it writes the certificate
-    /// files to the current directory.
+    /// Returns the command that redeems a token of this role on the new host, without its last argument, the token.
+    /// `user` must be quoted for a shell, and is used only by the roles for users.
     #[must_use]
-    pub const fn join_command(self) -> &'static str {
+    pub fn join_command(self, user: &str) -> String {
         match self {
-            Self::Voter | Self::Learner | Self::Arbiter => "kvorum join",
-            Self::Rejoin => "kvorum rejoin",
-            Self::Client | Self::Admin => "kvorum join --out-dir .",
+            Self::Voter | Self::Learner | Self::Arbiter => "kvorum join".to_owned(),
+            Self::Rejoin => "kvorum member rejoin".to_owned(),
+            Self::Client => format!("kvorum app add {user} --token"),
+            Self::Admin => format!("kvorum admin add {user} --token"),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Top-level command line. The subcommands other than `serve` are defined in [`crate::commands`].
 
+#[cfg(test)]
+mod conventions;
 mod help;
 
 use std::ffi::OsString;
@@ -32,7 +34,7 @@ A panic aborts the process with SIGABRT.";
 
 /// A key-value store with etcd's v3 API in a single static binary
 #[derive(Debug, Parser)]
-#[command(name = "kvorum", version, args_conflicts_with_subcommands = true, after_help = AFTER_HELP)]
+#[command(name = "kvorum", version, args_conflicts_with_subcommands = true)]
 struct Cli {
     #[command(flatten)]
     settings: SettingFlags,
@@ -42,7 +44,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CliCommand {
-    /// Run a member (default command)
+    /// Run a member; the default command
     #[command(after_help = AFTER_HELP)]
     Serve(ServeArgs),
     #[command(flatten)]
@@ -83,6 +85,10 @@ fn try_parse(args: impl Iterator<Item = OsString>) -> Result<CliCommand, clap::E
     if let Some(arg) = args.iter_mut().find(|arg| **arg == *help_all) {
         *arg = "--help".into();
         command = show_all(command);
+        // Without a command, the settings are those of `serve`.
+        if args.len() == 2 {
+            args.insert(1, "serve".into());
+        }
     }
 
     let cli = Cli::from_arg_matches(&command.try_get_matches_from(args)?)?;
@@ -141,7 +147,11 @@ fn command() -> clap::Command {
 
     // List them after kvorum's own commands.
     let others = commands::ctl::commands().into_iter().chain([etcd]);
-    Cli::command().subcommands(others.map(|command| command.display_order(100)))
+    Cli::command()
+        .subcommands(others.map(|command| command.display_order(100)))
+        .mut_subcommand("migrate", |migrate| {
+            migrate.subcommands(commands::ctl::shadow_command())
+        })
 }
 
 #[cfg(test)]
@@ -162,23 +172,6 @@ mod tests {
     #[test]
     fn command_definition_is_valid() {
         command().debug_assert();
-    }
-
-    #[test]
-    fn help_lists_every_command_once() {
-        let help = parse_args(&["kvorum", "--help"])
-            .expect_err("help")
-            .to_string();
-        assert!(help.contains("Get started:\n  init "), "{help}");
-
-        for subcommand in command()
-            .get_subcommands()
-            .filter(|found| !found.is_hide_set())
-        {
-            let start = format!("\n  {}  ", subcommand.get_name());
-            let count = help.matches(&start).count();
-            assert_eq!(count, 1, "add {start:?} to one group in cli/help.rs");
-        }
     }
 
     #[test]
@@ -238,11 +231,8 @@ mod tests {
             panic!("expected join, got {command:?}");
         };
 
-        assert_eq!(join.member.token, "kv1.x");
-        assert_eq!(
-            join.member.settings.flags,
-            [("auto-promote", "true".to_owned())]
-        );
+        assert_eq!(join.token, "kv1.x");
+        assert_eq!(join.settings.flags, [("auto-promote", "true".to_owned())]);
     }
 
     #[test]

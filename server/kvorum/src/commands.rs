@@ -4,38 +4,35 @@
 //! for standard output.
 
 mod admin;
+mod app;
 mod backup;
 mod ca;
 mod cert;
 mod client;
 mod cluster_config;
-mod connect;
-mod convert;
+mod credentials;
 pub(crate) mod ctl;
 mod demo;
 mod doctor;
 pub(crate) mod etcd;
 pub(crate) mod etcdutl;
-mod import;
 mod init;
 mod join;
 mod join_token;
-mod key_access;
 mod keys;
 mod logs;
 mod member;
+mod migrate;
 mod notify;
 pub(crate) mod output;
 mod recover;
 mod restore;
-mod revision_at;
 mod service;
 mod snapshot;
 mod status;
 mod token;
 mod top;
 mod upgrade;
-mod verify;
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
@@ -54,6 +51,7 @@ pub(crate) enum Command {
     /// Create a cluster and start the installed service as its first member
     Init(init::InitArgs),
     /// Join this host to a cluster with a token from `kvorum token create`
+    #[command(after_help = join::JOIN_HELP)]
     Join(join::JoinArgs),
     /// Run a temporary three-member cluster with sample data on this host
     Demo(demo::DemoArgs),
@@ -70,7 +68,7 @@ pub(crate) enum Command {
     Logs(logs::LogsArgs),
     /// Show leader changes, alerts, large deletions and the audit log
     Events(logs::EventsArgs),
-    /// Manage cluster membership
+    /// Manage, check and repair members
     #[command(subcommand)]
     Member(member::MemberCommand),
     /// Show and change the settings that all members share
@@ -81,41 +79,35 @@ pub(crate) enum Command {
     Notify(notify::NotifyCommand),
     /// Restart the members into a newly installed version
     Upgrade(upgrade::UpgradeArgs),
-    /// Print the revision that the store had at a time, for use with `get --rev`
-    RevisionAt(revision_at::RevisionAtArgs),
-    /// Recover console access
+    /// Issue administrator certificates, and recover console access
     #[command(subcommand)]
     Admin(admin::AdminCommand),
-    /// Create an application's user, role and credentials
-    Connect(connect::ConnectArgs),
-    /// Manage client and member certificates
+    /// Manage applications and their credentials
+    #[command(subcommand)]
+    App(app::AppCommand),
+    /// List and revoke certificates
     #[command(subcommand)]
     Cert(cert::CertCommand),
     /// Manage the cluster CA
     #[command(subcommand)]
     Ca(ca::CaCommand),
-    /// Save, inspect and restore snapshots in etcd's file format
+    /// Save and inspect snapshots in etcd's file format
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
-    /// Export and import keys
+    /// Export, import and restore keys
     #[command(subcommand)]
     Keys(keys::KeysCommand),
-    /// Set up, list and browse backups, and restore keys from them
+    /// Set up, list and browse backups
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Restore a cluster from backups or a snapshot, optionally to a point in time
     Restore(restore::RestoreArgs),
-    /// Import data from etcd, preserving revisions
-    Import(import::ImportArgs),
-    /// Convert the data directory of a stopped member for etcd 3.5 or later
-    ConvertToEtcd(convert::ConvertArgs),
+    /// Move data from or to etcd
+    #[command(subcommand)]
+    Migrate(migrate::MigrateCommand),
     /// Recover from permanent loss of quorum
-    Recover(recover::RecoverArgs),
-    /// Obtain a new certificate for the local member if its key is missing, lost or revoked
-    #[command(after_help = join::REJOIN_HELP)]
-    Rejoin(join::MemberArgs),
-    /// Check the files of a stopped member for corruption (read-only)
-    Verify(verify::VerifyArgs),
+    #[command(subcommand)]
+    Recover(recover::RecoverCommand),
 }
 
 impl Command {
@@ -134,20 +126,16 @@ impl Command {
             Self::Config(command) => report(command.run()),
             Self::Notify(command) => report(command.run()),
             Self::Upgrade(args) => report(args.run()),
-            Self::RevisionAt(args) => report(args.run()),
             Self::Admin(command) => report(command.run()),
-            Self::Connect(args) => report(args.run()),
+            Self::App(command) => report(command.run()),
             Self::Cert(command) => report(command.run()),
             Self::Ca(command) => report(command.run()),
             Self::Snapshot(command) => report(command.run()),
             Self::Keys(command) => report(command.run()),
             Self::Backup(command) => report(command.run()),
             Self::Restore(args) => report(args.run()),
-            Self::Import(args) => report(args.run()),
-            Self::ConvertToEtcd(args) => report(args.run()),
-            Self::Recover(args) => report(args.run()),
-            Self::Rejoin(args) => report(args.rejoin()),
-            Self::Verify(args) => args.run(),
+            Self::Migrate(command) => report(command.run()),
+            Self::Recover(command) => report(command.run()),
         }
     }
 }

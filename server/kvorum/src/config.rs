@@ -42,7 +42,6 @@ pub(crate) use kvorum_settings::{ADVERTISE, DATA_DIR, DATA_DIR_DEFAULT, NAME};
 pub(crate) use saved_address::{
     SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, SingleAddress, saved_interface,
 };
-pub(crate) use saved_name::default_name;
 pub(crate) use settings::{Config, EtcdSettings};
 pub(crate) use sources::CLIENT_VARIABLES;
 use sources::{ConfigSource, MergedConfig, RawValue};

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use tracing::error;
 
-/// Exit status. The codes are documented in `kvorum --help`.
+/// Exit status. The codes are documented in `kvorum serve --help`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProcessExit {
     /// A command succeeded, or the member shut down on request.

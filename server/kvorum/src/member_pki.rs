@@ -46,7 +46,7 @@ pub(crate) fn check_new(data_dir: &Path) -> Result<()> {
     let path = data_dir.display();
     if data_dir.join(MEMBER).exists() {
         bail!(
-            "{path} already contains a member. To get a new certificate for it, use `kvorum rejoin`. If it was \
+            "{path} already contains a member. To get a new certificate for it, use `kvorum member rejoin`. If it was \
              removed from the cluster, delete {path} first. To join as an additional member, specify another --data-dir"
         );
     }
@@ -164,7 +164,7 @@ fn check_can_create_ca(settings: &Config, planned: &PlannedIdentity, dir: &Path)
     if !planned.is_alone {
         bail!(
             "this member has peers but no certificates. If the cluster has a CA, run `kvorum token create --role \
-             rejoin` on another member and `kvorum rejoin` here. If not, create one with `kvorum ca create`, or \
+             rejoin` on another member and `kvorum member rejoin` here. If not, create one with `kvorum ca create`, or \
              provide certificates (--cert-file, --peer-cert-file and the related settings). To continue without TLS, \
              set --client-allow-plaintext, --peer-allow-plaintext and --listen-console-url none, and use http:// in \
              --listen-client-urls, --advertise-client-urls, --listen-peer-urls and --initial-advertise-peer-urls"
@@ -175,7 +175,7 @@ fn check_can_create_ca(settings: &Config, planned: &PlannedIdentity, dir: &Path)
         check_no_existing_ca(settings)?;
         warn!(
             advice = "https:// clients need ca.pem, admin.crt and admin.key from the pki directory, or a certificate \
-                      from `kvorum cert client NAME`. For TLS between peers, change the peer URL with `etcdctl member \
+                      from `kvorum app add NAME`. For TLS between peers, change the peer URL with `etcdctl member \
                       update`. To continue without TLS, use --client-allow-plaintext with http:// in \
                       --listen-client-urls, and --listen-console-url none",
             "creating a cluster CA for a member that previously ran without one"
@@ -199,7 +199,9 @@ fn check_no_leftovers(dir: &Path) -> Result<()> {
         // An interrupted first start leaves this file along with the others.
         None | Some(PENDING_CA) => return Ok(()),
         Some(JOINING_KEY) => {
-            bail!("`kvorum rejoin` was interrupted; repeat it with the same token or a new one")
+            bail!(
+                "`kvorum member rejoin` was interrupted; repeat it with the same token or a new one"
+            )
         }
         Some(name) => name,
     };
@@ -218,9 +220,9 @@ fn check_no_existing_ca(settings: &Config) -> Result<()> {
     if kvorum_backup::has_cluster_ca(&settings.data_dir)? {
         bail!(
             "this cluster has a CA, but {}/{PKI} with its keys is missing; restore it from a backup. If there are \
-             other members, run `kvorum token create --role rejoin` on one of them and `kvorum rejoin` here. \
+             other members, run `kvorum token create --role rejoin` on one of them and `kvorum member rejoin` here. \
              Otherwise the CA is lost: start this member with --client-allow-plaintext, http:// in \
-             --listen-client-urls and --listen-console-url none, run `kvorum snapshot save`, and use `kvorum snapshot restore` to create a \
+             --listen-client-urls and --listen-console-url none, run `kvorum snapshot save`, and use `kvorum restore --from FILE` to create a \
              member with the same data and a new CA",
             settings.data_dir.display()
         );

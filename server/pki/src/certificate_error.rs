@@ -12,7 +12,7 @@ use crate::{Serial, TrustDomain, validity};
 pub enum CertificateError {
     /// The peer presented no certificate.
     #[error(
-        "no certificate presented: pass a client certificate with --cert and --key (`kvorum cert client USER` issues one)"
+        "no certificate presented: pass a client certificate with --cert and --key (`kvorum app add NAME` issues one)"
     )]
     NoCertificate,
     /// The certificate cannot be parsed.
@@ -32,18 +32,18 @@ pub enum CertificateError {
     /// The certificate was not signed by a trusted root.
     #[error(
         "the certificate was signed by a CA that this cluster does not trust, or no longer trusts: issue a new one \
-         with `kvorum cert client USER`, or for a member with `kvorum rejoin TOKEN`"
+         with `kvorum app add NAME`, or for a member with `kvorum member rejoin TOKEN`"
     )]
     UnknownAuthority,
     /// The certificate was signed under a retired root, and the cluster did not record it.
     #[error(
         "the certificate was signed under a retired root CA, and this cluster has no record of it: issue a new one \
-         with `kvorum cert client USER`, or for a member with `kvorum rejoin TOKEN`"
+         with `kvorum app add NAME`, or for a member with `kvorum member rejoin TOKEN`"
     )]
     NotOnRecord,
     /// The certificate has expired.
     #[error(
-        "the certificate expired at {} (current time {}): renew it, with `kvorum cert renew` if this cluster issued it; \
+        "the certificate expired at {} (current time {}): renew it, with `kvorum app renew` if this cluster issued it; \
          if the current time is wrong, correct the clock",
         date(not_after),
         date(time)
@@ -74,7 +74,7 @@ pub enum CertificateError {
     /// A member issued the certificate with this serial number for itself and was then removed from the cluster.
     #[error(
         "the certificate {0} was issued by a member that has been removed from the cluster: use pki/admin.* of \
-             a current member, or a certificate created by `kvorum cert client`"
+             a current member, or a certificate created by `kvorum app add`"
     )]
     IssuerRemoved(Serial),
     /// All certificates of this user were revoked.
@@ -97,7 +97,7 @@ pub enum CertificateError {
     },
     /// The certificate was signed by the cluster CA but contains no valid identity.
     #[error(
-        "the certificate contains no identity: {0}; issue a new one with `kvorum cert client USER`"
+        "the certificate contains no identity: {0}; issue a new one with `kvorum app add NAME`"
     )]
     NoIdentity(&'static str),
     /// The chain is invalid.

@@ -1,4 +1,4 @@
-//! `kvorum shadow`: keeps a target cluster identical to a source cluster, revision by revision, until cutover.
+//! `kvorum migrate shadow`: keeps a target cluster identical to a source cluster, revision by revision, until cutover.
 //!
 //! Either cluster may be etcd or kvorum. Only etcd's API is used, so migrating back works the same way.
 //!

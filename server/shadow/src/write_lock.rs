@@ -33,13 +33,13 @@ impl WriteLock {
 
             let waiting_since = *waiting_since.get_or_insert_with(|| {
                 eprintln!(
-                    "Another `kvorum shadow` is writing to the target, or did so recently: waiting for its lock to expire"
+                    "Another `kvorum migrate shadow` is writing to the target, or did so recently: waiting for its lock to expire"
                 );
                 Instant::now()
             });
             if waiting_since.elapsed() > ACQUIRE_TIMEOUT {
                 return Err(Failure::error(
-                    "another `kvorum shadow` is writing to the target: stop it first, or each change would be applied twice",
+                    "another `kvorum migrate shadow` is writing to the target: stop it first, or each change would be applied twice",
                 )
                 .into());
             }

@@ -390,7 +390,7 @@ fn reject_unknown_files(path: &Path) -> Result<(), DataDirError> {
         return Err(DataDirError::UnknownFiles {
             path: path.to_path_buf(),
             found: "the data of an etcd member (member/snap)".to_owned(),
-            action: "kvorum does not modify it: use another --data-dir, and import the data with `kvorum import`",
+            action: "kvorum does not modify it: use another --data-dir, and import the data with `kvorum migrate import`",
         });
     }
 

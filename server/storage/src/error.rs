@@ -47,7 +47,7 @@ pub enum StorageError {
         "{} was written by a development build of kvorum, and this version cannot read it; nothing was changed\n\
          To keep the data, start the member with that build and run its `kvorum snapshot save FILE --data-dir DIR`. \
          Then stop all members, move their data directories away, and create a new cluster with this version: \
-         `kvorum snapshot restore FILE --data-dir DIR`",
+         `kvorum restore --from FILE --data-dir DIR`",
         .0.display()
     )]
     DevelopmentBuild(PathBuf),

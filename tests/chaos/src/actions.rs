@@ -500,7 +500,7 @@ fn lock_out(site: &mut Site, host: HostId) -> Outcome {
     operator::settle(site)
 }
 
-/// Loses all other hosts, and follows `kvorum recover --plan`.
+/// Loses all other hosts, and follows `kvorum recover plan`.
 fn recover(site: &mut Site, survivor: HostId) -> Outcome {
     operator::settle(site)?;
     checks::check_history(site)?;
@@ -521,7 +521,7 @@ fn recover(site: &mut Site, survivor: HostId) -> Outcome {
     let lost = site.model.hosts(|voter| voter.host != survivor);
     lost.iter().for_each(|host| site.kill(*host));
     let plan = site.wait(Invariant::TruthfulStatus, |site| {
-        let plan = site.shell(survivor, "kvorum recover --plan")?;
+        let plan = site.shell(survivor, "kvorum recover plan")?;
         let has_noticed = plan.starts_with("Quorum lost: 1 of");
         if has_noticed { Ok(plan) } else { Err(plan) }
     })?;
@@ -534,7 +534,7 @@ fn recover(site: &mut Site, survivor: HostId) -> Outcome {
         line.map(str::trim)
             .ok_or_else(|| Invariant::TruthfulStatus.violated(format!("no `{part}` in {plan}")))
     };
-    operator::recover_on(site, survivor, command("recover --force-single")?)?;
+    operator::recover_on(site, survivor, command("recover force-single")?)?;
     operator::settle(site)?;
     operator::join(site, survivor, lost[0], command("token create")?)?;
     operator::settle(site)?;

@@ -28,7 +28,7 @@ pub(crate) fn create_cluster(site: &mut Site, roles: &[Role], has_auth: bool) ->
         site.start_with(1, &[]);
     }
 
-    run(site, 1, "kvorum cert client root --admin --out-dir client")?;
+    run(site, 1, "kvorum admin add root --out-dir client")?;
     if has_auth {
         run(site, 1, "kvorum user add root --no-password")?;
         run(site, 1, "kvorum auth enable")?;

@@ -126,14 +126,7 @@ fn go_client_accepts_apiserver_files() {
     let dir = TestDir::new("apiserver");
     let member = Member::with_ca(&dir, "a").started();
     let out = dir.path().to_string_lossy().into_owned();
-    let output = member.run_ok(&[
-        "cert",
-        "client",
-        "apiserver",
-        "--all-keys",
-        "--out-dir",
-        &out,
-    ]);
+    let output = member.run_ok(&["app", "add", "apiserver", "--all-keys", "--out-dir", &out]);
 
     // The command prints the flags for kube-apiserver.
     let flag = |name: &str| {

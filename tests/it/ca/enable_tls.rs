@@ -187,12 +187,12 @@ async fn migrates_plaintext_cluster_to_tls_online() {
         let line = first.run_ok(&["token", "create", "--role", "rejoin", "--member", &id]);
         let token = line
             .trim()
-            .strip_prefix("kvorum rejoin ")
+            .strip_prefix("kvorum member rejoin ")
             .expect("a rejoin command");
         members[index].stop();
 
         set_mode(&mut members[index], tls_ports[index], TransportMode::Both);
-        run_with_settings(&members[index], &["rejoin", token]);
+        run_with_settings(&members[index], &["member", "rejoin", token]);
         members[index].start();
         update_peer_urls(&members, index, tls_ports[index], TransportMode::Both);
         writer.wait_for_write().await;

@@ -13,19 +13,12 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::tls::Files;
 
-/// Creates a client token and extracts it from the printed command.
+/// Creates a token for an `app` or an `admin`, and extracts it from the printed command.
 fn client_token(member: &Member, role: &str, user: &str) -> String {
-    let access: &[&str] = if role == "client" {
-        &["--all-keys"]
-    } else {
-        &[]
-    };
-    let line =
-        member.run_ok(&[&["token", "create", "--role", role, "--name", user], access].concat());
-    assert_eq!(line.lines().count(), 1, "{line}");
-    let token = line.trim().strip_prefix("kvorum join --out-dir . ");
-    let token = token.unwrap_or_else(|| panic!("not a join command: {line:?}"));
-    assert!(token.starts_with("kv1."), "{token}");
+    let access: &[&str] = if role == "app" { &["--all-keys"] } else { &[] };
+    let line = member.run_ok(&[&[role, "add", user, "--remote"], access].concat());
+    let token = token_of(&line);
+    assert_eq!(line, format!("kvorum {role} add {user} --token {token}\n"));
     token.to_owned()
 }
 
@@ -38,7 +31,19 @@ fn kvorum(args: &[&str]) -> Output {
 }
 
 fn enroll(token: &str, out: &Path) -> Output {
-    kvorum(&["join", token, "--out-dir", &out.to_string_lossy()])
+    enroll_as("app", "app", token, out)
+}
+
+fn enroll_as(role: &str, user: &str, token: &str, out: &Path) -> Output {
+    kvorum(&[
+        role,
+        "add",
+        user,
+        "--token",
+        token,
+        "--out-dir",
+        &out.to_string_lossy(),
+    ])
 }
 
 fn assert_success(output: &Output) -> String {
@@ -67,10 +72,10 @@ async fn put(at: SocketAddr, files: &Files) {
 }
 
 #[tokio::test]
-async fn join_writes_all_client_files() {
+async fn token_writes_all_client_files() {
     let dir = TestDir::new("enrol");
     let member = Member::with_ca(&dir, "a").started();
-    let token = client_token(&member, "client", "app");
+    let token = client_token(&member, "app", "app");
     let out = dir.path().join("out");
     let output = assert_success(&enroll(&token, &out));
 
@@ -121,21 +126,24 @@ async fn join_writes_all_client_files() {
 }
 
 #[test]
-fn interrupted_join_resumes_with_same_key() {
+fn interrupted_enrollment_resumes_with_same_key() {
     let dir = TestDir::new("enrol-again");
     let member = Member::with_ca(&dir, "a").started();
-    let token = client_token(&member, "client", "app");
+    let token = client_token(&member, "app", "app");
     let out = dir.path().join("out");
     fs::create_dir(&out).expect("the test directory is writable");
     fs::write(out.join("app.key"), "existing key").expect("the test directory is writable");
-
-    // This consumes the token, but the result cannot be saved.
     assert_fails(&enroll(&token, &out), "already exists");
     let kept = fs::read(out.join("app.key")).expect("the path exists");
     assert_eq!(kept, b"existing key");
+    fs::remove_file(out.join("app.key")).expect("the test directory is writable");
+
+    // This consumes the token, but the result cannot be saved.
+    fs::create_dir(out.join("ca.crt")).expect("the test directory is writable");
+    assert_fails(&enroll(&token, &out), "ca.crt");
 
     assert_fails(&enroll(&token, &dir.path().join("other")), "used token");
-    fs::remove_file(out.join("app.key")).expect("the test directory is writable");
+    fs::remove_dir(out.join("ca.crt")).expect("the test directory is writable");
     assert_success(&enroll(&token, &out));
     let key = fs::read_to_string(out.join("app.key")).expect("the path exists");
     assert!(key.contains("PRIVATE KEY"));
@@ -148,11 +156,11 @@ fn interrupted_join_resumes_with_same_key() {
 fn token_is_limited_to_its_role() {
     let dir = TestDir::new("enrol-roles");
     let member = Member::with_ca(&dir, "a").started();
-    let token = client_token(&member, "client", "app");
+    let token = client_token(&member, "app", "app");
     let b = Member::with_ca(&dir, "b");
     assert_fails(
         &b.join(&token),
-        "not for a member: use it with `kvorum join TOKEN --out-dir DIR`",
+        "not for a member: use it with `kvorum app add NAME --token TOKEN`",
     );
 
     let line = member.run_ok(&["token", "create"]);
@@ -164,18 +172,7 @@ fn token_is_limited_to_its_role() {
     );
 
     // The token's holder cannot choose the user.
-    let out_text = out.to_string_lossy();
-    let as_user = |user| {
-        kvorum(&[
-            "cert",
-            "client",
-            user,
-            "--token",
-            &token,
-            "--out-dir",
-            &out_text,
-        ])
-    };
+    let as_user = |user| enroll_as("app", user, &token, &out);
     assert_fails(
         &as_user("root"),
         "is for the user \"app\", not for \"root\"",
@@ -187,20 +184,18 @@ fn token_is_limited_to_its_role() {
     member.run_ok(&["cert", "revoke", "--user", "app"]);
     assert_fails(&as_user("app"), "already exists");
     assert_success(&b.join(member_token));
-    let nameless = member.run_cli(&["token", "create", "--role", "client"]);
-    assert!(text(&nameless).contains("--name"), "{}", text(&nameless));
 }
 
 #[test]
 fn enrolls_through_endpoints_if_token_addresses_are_unreachable() {
     let dir = TestDir::new("enrol-tunnel");
     let member = Member::with_ca(&dir, "a").started();
-    let mut token = JoinToken::parse(&client_token(&member, "client", "app")).expect("a token");
+    let mut token = JoinToken::parse(&client_token(&member, "app", "app")).expect("a token");
     token.addresses = vec!["127.0.0.1:1".to_owned()];
 
     assert_success(&kvorum(&[
-        "cert",
-        "client",
+        "app",
+        "add",
         "app",
         &format!("--token={}", *token.to_text()),
         &format!("--endpoints={}", member.url()),
@@ -214,7 +209,7 @@ fn admin_token_grants_admin_access() {
     let member = Member::with_ca(&dir, "a").started();
     let token = client_token(&member, "admin", "boss");
     let out = dir.path().join("out");
-    assert_success(&enroll(&token, &out));
+    assert_success(&enroll_as("admin", "boss", &token, &out));
 
     let files = ["ca.crt", "boss.crt", "boss.key"].map(|name| out.join(name));
     let [ca, cert, key] = files.each_ref().map(|path| path.to_string_lossy());
@@ -223,18 +218,18 @@ fn admin_token_grants_admin_access() {
         let endpoints = ["--endpoints", &member.url()];
         assert_success(&kvorum(&[args, &endpoints[..], &access[..]].concat()))
     };
-    let list = with(&["token", "list"]);
-    assert!(list.contains(", admin, boss, used "), "{list}");
+    let list = crate::support::single_spaced(&with(&["token", "list"]));
+    assert!(list.contains(" admin boss used "), "{list}");
 
     let list = crate::support::single_spaced(&with(&["cert", "list"]));
     assert!(list.contains(" admin boss valid "), "{list}");
 
     // A client must not be able to escalate by creating an admin token.
-    let app = client_token(&member, "client", "app");
+    let app = client_token(&member, "app", "app");
     assert_success(&enroll(&app, &out));
     let [cert, key] = ["app.crt", "app.key"].map(|name| out.join(name));
     let [cert, key] = [&cert, &key].map(|path| path.to_string_lossy());
-    let args = ["token", "create", "--role", "admin", "--name", "app"];
+    let args = ["admin", "add", "app", "--remote"];
     let access = ["--cacert", &*ca, "--cert", &cert, "--key", &key];
     let endpoints = ["--endpoints", &member.url()];
     let output = kvorum(&[&args[..], &endpoints[..], &access[..]].concat());

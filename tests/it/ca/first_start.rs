@@ -60,7 +60,7 @@ fn issues_and_renews_client_certificate() {
     let member = Member::with_ca(&dir, "a").started();
     let out = dir.path().join("out");
     let out_dir = out.to_string_lossy().into_owned();
-    let output = member.run_ok(&["cert", "client", "app", "--all-keys", "--out-dir", &out_dir]);
+    let output = member.run_ok(&["app", "add", "app", "--all-keys", "--out-dir", &out_dir]);
 
     for part in [
         format!("--endpoints={}", member.url()),
@@ -85,7 +85,7 @@ fn issues_and_renews_client_certificate() {
         assert!(put.status.success(), "{}", text(&put));
     }
 
-    let again = member.run_cli(&["cert", "client", "app", "--out-dir", &out_dir]);
+    let again = member.run_cli(&["app", "add", "app", "--out-dir", &out_dir]);
     assert!(text(&again).contains("nothing changed"), "{}", text(&again));
 
     // Renewal keeps the key unless `--new-key` is given, so a concurrent reader always sees a matching pair.
@@ -93,7 +93,7 @@ fn issues_and_renews_client_certificate() {
     for (args, is_kept) in [(&[][..], true), (&["--new-key"], false)] {
         let old_key = read(&key);
         let old_cert = read(&cert);
-        let renew = ["cert", "renew", "app", "--out-dir", &out_dir];
+        let renew = ["app", "renew", "app", "--out-dir", &out_dir];
         member.run_ok(&[&renew, args].concat());
         assert_eq!(read(&key) == old_key, is_kept);
         assert_ne!(read(&cert), old_cert);

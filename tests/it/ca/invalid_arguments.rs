@@ -37,19 +37,27 @@ fn does_not_issue_for_revoked_user() {
     let member = Member::with_ca(&dir, "a").started();
     let out = dir.path().join("clients");
     let out = out.to_string_lossy();
-    member.run_ok(&["cert", "client", "app", "--out-dir", &out]);
+    member.run_ok(&["app", "add", "app", "--all-keys", "--out-dir", &out]);
 
-    let line = member.run_ok(&["token", "create", "--role", "client", "--name", "app"]);
+    let line = member.run_ok(&["app", "add", "app", "--remote"]);
     let token = line.split_whitespace().last().expect("a token");
     member.run_ok(&["cert", "revoke", "--user", "app"]);
     let elsewhere = dir.path().join("elsewhere");
     let elsewhere = elsewhere.to_string_lossy();
 
     for args in [
-        &["cert", "renew", "app", "--out-dir", &out][..],
-        &["cert", "client", "app", "--out-dir", &elsewhere],
-        &["token", "create", "--role", "client", "--name", "app"],
-        &["join", token, "--out-dir", &elsewhere],
+        &["app", "renew", "app", "--out-dir", &out][..],
+        &["app", "add", "app", "--out-dir", &elsewhere],
+        &["app", "add", "app", "--remote"],
+        &[
+            "app",
+            "add",
+            "app",
+            "--token",
+            token,
+            "--out-dir",
+            &elsewhere,
+        ],
     ] {
         let output = run_failing(&member, args);
         assert!(
@@ -59,7 +67,7 @@ fn does_not_issue_for_revoked_user() {
     }
 
     member.run_ok(&["cert", "unrevoke", "--user", "app"]);
-    member.run_ok(&["cert", "renew", "app", "--out-dir", &out]);
+    member.run_ok(&["app", "renew", "app", "--out-dir", &out]);
 }
 
 #[test]
@@ -67,11 +75,11 @@ fn rejects_invalid_token_name_and_ttl() {
     let dir = TestDir::new("steering-names");
     let member = Member::with_ca(&dir, "a").started();
     for args in [
-        &["--role", "client", "--name", "a\nb"][..],
-        &["--role", "client", "--name", "a\u{1b}[2Jb"],
-        &["--name", "mem\nber"],
+        &["app", "add", "--certificate-only", "--remote", "a\nb"][..],
+        &["admin", "add", "--remote", "a\u{1b}[2Jb"],
+        &["token", "create", "--name", "mem\nber"],
     ] {
-        let output = run_failing(&member, &[&["token", "create"][..], args].concat());
+        let output = run_failing(&member, args);
         assert!(output.contains("control character"), "{output}");
     }
 
@@ -80,7 +88,7 @@ fn rejects_invalid_token_name_and_ttl() {
         output.contains("ttl: ") && output.contains("24h"),
         "{output}"
     );
-    assert_eq!(member.run_ok(&["token", "list"]), "");
+    assert_eq!(member.run_ok(&["token", "list", "--json"]), "[]\n");
 }
 
 #[test]

@@ -23,9 +23,9 @@ fn reports_missing_or_truncated_file_with_advice() {
     initialize(&mut member);
     let backup = dir.path().join("kept");
     for (name, advice) in [
-        ("member.key", "`kvorum rejoin TOKEN`"),
+        ("member.key", "`kvorum member rejoin TOKEN`"),
         ("ca.pem", "copy it from another one (mode 600)"),
-        ("node.pem", "`kvorum rejoin TOKEN`"),
+        ("node.pem", "`kvorum member rejoin TOKEN`"),
     ] {
         let path = member.pki(name);
         fs::copy(&path, &backup).expect("the test directory is writable");
@@ -235,7 +235,7 @@ fn join_requires_empty_data_dir() {
     assert_eq!(rejected.status.code(), Some(7), "{}", text(&rejected));
     for part in [
         "already contains a member",
-        "`kvorum rejoin`",
+        "`kvorum member rejoin`",
         "another --data-dir",
     ] {
         assert!(
@@ -282,6 +282,6 @@ fn join_requires_empty_data_dir() {
         "{output}"
     );
 
-    let nowhere = run_cli(&nonempty.data_dir, &["rejoin", &token]);
+    let nowhere = run_cli(&nonempty.data_dir, &["member", "rejoin", &token]);
     assert!(!nowhere.status.success(), "{}", text(&nowhere));
 }

@@ -1,7 +1,7 @@
 //! Certificates with a lifetime of seconds, under load: no client may notice the renewals.
 //!
 //! `KVORUM_TEST_RENEWAL_SECONDS` sets the duration, `KVORUM_TEST_RENEWAL_TTL` the lifetime of each certificate in
-//! seconds. The client's own certificate is renewed by `kvorum cert renew`, as a timer would do it.
+//! seconds. The client's own certificate is renewed by `kvorum app renew`, as a timer would do it.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -47,7 +47,7 @@ async fn renewal_under_load_fails_no_request() {
     let renewing = async {
         loop {
             tokio::time::sleep(pause).await;
-            cluster.members[0].run_ok(&["cert", "renew", "app", "--out-dir", &out_text]);
+            cluster.members[0].run_ok(&["app", "renew", "app", "--out-dir", &out_text]);
             renewals += 1;
         }
     };

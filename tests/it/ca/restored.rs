@@ -19,18 +19,11 @@ async fn is_served(member: &Member, files: &Files) -> bool {
 }
 
 fn restore(from: &Path, member: &Member, pki: Option<&Path>) -> String {
-    let url = member.peer_url();
-    let mut args = vec!["snapshot", "restore", from.to_str().expect("UTF-8")];
-    args.extend([
-        "--name",
-        member.name(),
-        "--initial-advertise-peer-urls",
-        &url,
-    ]);
+    let mut args = vec!["restore", "--from", from.to_str().expect("UTF-8")];
     if let Some(pki) = pki {
         args.extend(["--pki-dir", pki.to_str().expect("UTF-8")]);
     }
-    let output = member.run_cli(&args);
+    let output = kvorum_tests::cli::output(&mut member.cli_with_settings(&args));
     assert!(output.status.success(), "{}", text(&output));
     text(&output)
 }
@@ -61,7 +54,10 @@ async fn client_certificates_survive_restore() {
 
     let mut member = Member::with_ca(&dir, "again");
     let output = restore(&file, &member, Some(&old.data_dir.join("pki")));
-    assert!(!output.contains("note:"), "{output}");
+    assert!(
+        !output.contains("CA and the stored secrets were not"),
+        "{output}"
+    );
 
     member.start();
     let rpc = app

@@ -91,5 +91,5 @@ fn retired_root_vouches_only_for_recorded_certificates() {
     assert!(is_served(member.address(), &app, "/version"));
 
     let out_dir = format!("--out-dir={}", app_dir.display());
-    succeeded(&run_cli(dir.path(), &["cert", "renew", "app", &out_dir])).expect("on record");
+    succeeded(&run_cli(dir.path(), &["app", "renew", "app", &out_dir])).expect("on record");
 }

@@ -356,7 +356,7 @@ fn revocation_names_its_certificates_and_spares_a_renewal_unless_confirmed() {
     };
     let renew = |data_dir: &std::path::Path| {
         let out_dir = format!("--out-dir={}", out.display());
-        let output = run_cli(data_dir, &["cert", "renew", "app", &out_dir]);
+        let output = run_cli(data_dir, &["app", "renew", "app", &out_dir]);
         assert!(output.status.success(), "{}", text(&output));
         serial()
     };

@@ -117,7 +117,7 @@ impl RotationTest {
 
             if now == 4 && !renewed {
                 // This stage waits for clients whose only certificate is from the old root.
-                let renew = ["cert", "renew", "app", "--out-dir", &self.out];
+                let renew = ["app", "renew", "app", "--out-dir", &self.out];
                 renewed = self.cluster.members[0].run_cli(&renew).status.success();
             }
 

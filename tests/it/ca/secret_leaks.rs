@@ -220,9 +220,9 @@ fn use_tools(
     let out = dir.path().join("client");
     let out_text = out.to_string_lossy().into_owned();
     for args in [
-        &["cert", "client", "app", "--out-dir", &out_text][..],
-        &["cert", "client", "app", "--out-dir", &out_text],
-        &["cert", "renew", "app", "--out-dir", &out_text],
+        &["app", "add", "app", "--all-keys", "--out-dir", &out_text][..],
+        &["app", "add", "app", "--all-keys", "--out-dir", &out_text],
+        &["app", "renew", "app", "--out-dir", &out_text],
         &["cert", "list"],
         &["cert", "revoke", "--user", "app"],
         &["token", "list"],

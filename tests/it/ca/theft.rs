@@ -179,7 +179,10 @@ fn attack(
     fs::create_dir(scratch).expect("creates");
     let path = |name: &str| scratch.join(name).display().to_string();
     let enrolled = output(Command::new(kvorum_bin()).args([
-        "join",
+        "admin",
+        "add",
+        "mallory",
+        "--token",
         &loot.token,
         "--out-dir",
         &path("enrolled"),
@@ -190,8 +193,8 @@ fn attack(
     let restored = run_cli(
         &scratch.join("restored"),
         &[
-            "snapshot",
             "restore",
+            "--from",
             &path("later.db"),
             "--pki-dir",
             &stolen_pki,
@@ -292,10 +295,7 @@ fn stolen_disk_opens_nothing_after_a_lockout() {
     cluster.stop(2);
     let thief = Thief::new(&cluster.members[2].data_dir);
     let first = &cluster.members[0];
-    let new_token = || {
-        token_of(&first.run_ok(&["token", "create", "--role", "admin", "--name", "mallory"]))
-            .to_owned()
-    };
+    let new_token = || token_of(&first.run_ok(&["admin", "add", "mallory", "--remote"])).to_owned();
     let mut loot = Loot {
         managed,
         planted: first.issue(&dir.path().join("planted"), "mallory", &["--admin"]),
@@ -307,7 +307,7 @@ fn stolen_disk_opens_nothing_after_a_lockout() {
         "{removal}"
     );
 
-    let renew = ["cert", "renew", "till", "--out-dir"];
+    let renew = ["app", "renew", "till", "--out-dir"];
     let renewed = output(
         Command::new(kvorum_bin())
             .args(renew)
@@ -390,8 +390,9 @@ fn lockout_removes_a_running_leader_and_reaches_a_member_that_was_offline() {
     let fresh = until(|| {
         let out_dir = dir.path().join("fresh");
         let issued = returned.run_cli(&[
-            "cert",
-            "client",
+            "app",
+            "add",
+            "--certificate-only",
             "app",
             "--out-dir",
             &out_dir.display().to_string(),

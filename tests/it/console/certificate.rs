@@ -270,7 +270,7 @@ fn console_tokens_enroll_clients() {
         let token = created.body["token"].as_str().expect("a token");
         let out = dir.path().join(user);
         let joined = Command::new(kvorum_bin())
-            .args(["join", token, "--out-dir"])
+            .args(["app", "add", user, "--token", token, "--out-dir"])
             .arg(&out)
             .output()
             .expect("the binary starts");

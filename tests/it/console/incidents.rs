@@ -148,7 +148,7 @@ fn forced_recovery_warns_until_dismissed() {
         "--peer-urls=http://127.0.0.1:1",
     ]);
     member.kill();
-    member.run_ok(&["recover", "--force-single", "--sole-survivor"]);
+    member.run_ok(&["recover", "force-single", "--sole-survivor"]);
     member.start();
 
     let warns = || {

@@ -94,10 +94,7 @@ fn settings_reach_new_members_and_survive_recovery() {
         "other values are readable"
     );
 
-    let recovered = run_cli(
-        &a.data_dir,
-        &["recover", "--force-single", "--sole-survivor"],
-    );
+    let recovered = run_cli(&a.data_dir, &["recover", "force-single", "--sole-survivor"]);
     assert!(recovered.status.success(), "{}", text(&recovered));
     a.start();
     assert_eq!(quota(&a), Some(128 << 20));

@@ -35,20 +35,23 @@ async fn restore_three_members(dir: &TestDir) -> Vec<PathBuf> {
     let restore = |(name, port): (&str, &str)| {
         let data = dir.path().join(name);
         let url = format!("http://127.0.0.1:{port}");
-        run_ok(&[
-            "snapshot",
-            "restore",
-            path(&file),
-            "--data-dir",
-            path(&data),
-            "--name",
-            name,
-            "--initial-cluster",
-            CLUSTER,
-            "--initial-advertise-peer-urls",
-            &url,
-        ]);
-        data
+        super::run_etcdutl(
+            0,
+            &[
+                "snapshot",
+                "restore",
+                path(&file),
+                "--data-dir",
+                path(&data),
+                "--name",
+                name,
+                "--initial-cluster",
+                CLUSTER,
+                "--initial-advertise-peer-urls",
+                &url,
+            ],
+        );
+        data.join("member/kvorum")
     };
     names.map(restore).into()
 }
@@ -99,7 +102,7 @@ fn append(data: &Path, last: u64, commit: u64) {
 
 /// Arguments of the command that continues with a single member.
 fn force_single_args<'a>(data: &'a Path, extra_args: &[&'a str]) -> Vec<&'a str> {
-    let args = ["recover", "--force-single", "--data-dir", path(data)];
+    let args = ["recover", "force-single", "--data-dir", path(data)];
     args.iter().chain(extra_args).copied().collect()
 }
 

@@ -10,7 +10,7 @@ use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
 use tonic::Code;
 
-use super::{path, run_failing, run_ok};
+use super::{path, restore_args, run_etcdutl, run_failing, run_ok};
 use crate::snapshot::content::{hash_kv, leases, range_all, write_many, write_mixed};
 use crate::support::compare::{assert_rejected, get, put};
 
@@ -36,14 +36,8 @@ async fn assert_round_trip(dir: &TestDir, server: &Member) {
     ]);
     assert!(printed.contains("Snapshot saved at"), "{printed}");
 
-    let printed = run_ok(&[
-        "snapshot",
-        "restore",
-        path(&file),
-        "--data-dir",
-        path(&data),
-    ]);
-    assert!(printed.contains("to the new cluster"), "{printed}");
+    let printed = run_ok(&restore_args(&file, &data));
+    assert!(printed.contains("in the new cluster"), "{printed}");
 
     let mut member = Member::plain(dir).in_dir(&data).started();
     let restored = member.rpc().await;
@@ -119,25 +113,29 @@ async fn saved(dir: &TestDir) -> PathBuf {
 async fn snapshot_status_matches_etcdutl() {
     let dir = TestDir::new("snapshot-status");
     let file = saved(&dir).await;
-    let ours = run_ok(&["snapshot", "status", path(&file)]);
+    let ours = run_etcdutl(0, &["snapshot", "status", path(&file)]);
     let ours: Vec<&str> = ours.trim().split(", ").collect();
     assert_eq!(ours.len(), 5, "{ours:?}");
 
     // `write_mixed` leaves 170 of its 256 keys, plus `leased`, `large` and 99 keys from a transaction.
     assert_eq!((ours[2], ours[4]), ("271", "3.6.0"));
-    let table = run_ok(&["snapshot", "status", path(&file), "-w", "table"]);
+    let table = run_etcdutl(0, &["snapshot", "status", path(&file), "-w", "table"]);
     assert!(
         table.contains("TOTAL KEYS") && table.contains(ours[0]),
         "{table}"
     );
 
-    let json = run_ok(&["snapshot", "status", path(&file), "--write-out=json"]);
+    let json = run_etcdutl(0, &["snapshot", "status", path(&file), "--write-out=json"]);
     let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     assert_eq!(json["totalKey"], 271);
     assert_eq!(
         format!("{:x}", json["hash"].as_u64().expect("a number")),
         ours[0]
     );
+
+    let own = run_ok(&["snapshot", "status", path(&file), "--json"]);
+    let own: serde_json::Value = serde_json::from_str(&own).expect("JSON");
+    assert!(own["keys"] == 271 && own["hash"] == ours[0], "{own}");
 
     let Some(etcdutl) = reference::etcdutl() else {
         return;
@@ -165,7 +163,7 @@ async fn rejects_corrupt_snapshot_without_side_effects() {
         let mut bytes = intact.clone();
         bytes[offset] ^= 4;
         fs::write(&bad, &bytes).expect("a file");
-        let output = run_failing(&["snapshot", "restore", path(&bad), "--data-dir", path(&data)]);
+        let output = run_failing(&restore_args(&bad, &data));
         assert!(
             output.contains("expected sha256") && output.contains("bad.db"),
             "{offset}: {output}"
@@ -176,20 +174,23 @@ async fn rejects_corrupt_snapshot_without_side_effects() {
 
     for length in [0, 31, 512, intact.len() - 32, intact.len() - 4096] {
         fs::write(&bad, &intact[..length]).expect("a file");
-        run_failing(&["snapshot", "restore", path(&bad), "--data-dir", path(&data)]);
+        run_failing(&restore_args(&bad, &data));
         assert!(!data.exists(), "truncated to {length}");
     }
 
     // Without the digest, it is a plain database file, which `--skip-hash-check` accepts.
     fs::write(&bad, &intact[..intact.len() - 32]).expect("a file");
-    run_ok(&[
-        "snapshot",
-        "restore",
-        path(&bad),
-        "--skip-hash-check",
-        "--data-dir",
-        path(&data),
-    ]);
+    run_etcdutl(
+        0,
+        &[
+            "snapshot",
+            "restore",
+            path(&bad),
+            "--skip-hash-check",
+            "--data-dir",
+            path(&data),
+        ],
+    );
 }
 
 #[tokio::test]
@@ -197,9 +198,7 @@ async fn rejects_nonempty_data_dir() {
     let dir = TestDir::new("restore-full");
     let file = saved(&dir).await;
     let data = dir.path().join("restored");
-    let file = path(&file);
-    let directory = path(&data);
-    let restore = ["snapshot", "restore", file, "--data-dir", directory];
+    let restore = restore_args(&file, &data);
     run_ok(&restore);
 
     let identity = data.join("member.json");
@@ -220,14 +219,17 @@ async fn bump_revision_compacts_old_revisions() {
     let dir = TestDir::new("restore-bump");
     let file = saved(&dir).await;
     let data = dir.path().join("restored");
-    let output = run_with_usage_error(&[
-        "snapshot",
-        "restore",
-        path(&file),
-        "--data-dir",
-        path(&data),
-        "--bump-revision=5",
-    ]);
+    let output = run_etcdutl(
+        2,
+        &[
+            "snapshot",
+            "restore",
+            path(&file),
+            "--data-dir",
+            path(&data),
+            "--bump-revision=5",
+        ],
+    );
     assert!(output.contains("mark-compacted"), "{output}");
 
     let bump = ["--bump-revision=1000000", "--mark-compacted"];
@@ -240,9 +242,9 @@ async fn bump_revision_compacts_old_revisions() {
         bump[0],
         bump[1],
     ];
-    run_ok(&args);
+    run_etcdutl(0, &args);
 
-    let ours = run_ok(&["snapshot", "status", path(&file)]);
+    let ours = run_etcdutl(0, &["snapshot", "status", path(&file)]);
     let saved: i64 = ours
         .split(", ")
         .nth(1)
@@ -268,13 +270,6 @@ async fn bump_revision_compacts_old_revisions() {
     assert_eq!(header.expect("header").revision, saved + 1_000_001);
 }
 
-/// Runs a command that must fail with clap's exit code for usage errors.
-fn run_with_usage_error(args: &[&str]) -> String {
-    let (code, printed) = super::run_cli(args);
-    assert_eq!(code, 2, "{printed}");
-    printed
-}
-
 #[tokio::test]
 async fn restored_members_agree_on_ids() {
     let dir = TestDir::new("restore-three");
@@ -287,19 +282,22 @@ async fn restored_members_agree_on_ids() {
         ("c", "http://127.0.0.1:3"),
     ] {
         let data = dir.path().join(name);
-        run_ok(&[
-            "snapshot",
-            "restore",
-            path(&file),
-            "--data-dir",
-            path(&data),
-            "--name",
-            name,
-            "--initial-cluster",
-            cluster,
-            "--initial-advertise-peer-urls",
-            url,
-        ]);
+        run_etcdutl(
+            0,
+            &[
+                "snapshot",
+                "restore",
+                path(&file),
+                "--data-dir",
+                path(&data),
+                "--name",
+                name,
+                "--initial-cluster",
+                cluster,
+                "--initial-advertise-peer-urls",
+                url,
+            ],
+        );
 
         let line = run_ok(&["recover", "inspect", "--data-dir", path(&data)]);
         assert!(line.contains("last=1.1 commit=1 applied=1"), "{line}");
@@ -321,32 +319,38 @@ async fn restored_members_agree_on_ids() {
     assert_eq!(members, voters);
 
     let data = dir.path().join("d");
-    let output = run_failing(&[
-        "snapshot",
-        "restore",
-        path(&file),
-        "--data-dir",
-        path(&data),
-        "--name",
-        "d",
-        "--initial-cluster",
-        cluster,
-    ]);
+    let output = run_etcdutl(
+        1,
+        &[
+            "snapshot",
+            "restore",
+            path(&file),
+            "--data-dir",
+            path(&data),
+            "--name",
+            "d",
+            "--initial-cluster",
+            cluster,
+        ],
+    );
     assert!(output.contains("no member named \"d\""), "{output}");
 
-    let output = run_failing(&[
-        "snapshot",
-        "restore",
-        path(&file),
-        "--data-dir",
-        path(&data),
-        "--name",
-        "a",
-        "--initial-cluster",
-        cluster,
-        "--initial-advertise-peer-urls",
-        "http://127.0.0.1:9",
-    ]);
+    let output = run_etcdutl(
+        1,
+        &[
+            "snapshot",
+            "restore",
+            path(&file),
+            "--data-dir",
+            path(&data),
+            "--name",
+            "a",
+            "--initial-cluster",
+            cluster,
+            "--initial-advertise-peer-urls",
+            "http://127.0.0.1:9",
+        ],
+    );
     assert!(output.contains("must match"), "{output}");
     assert!(!data.exists());
 }

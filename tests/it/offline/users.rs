@@ -34,13 +34,7 @@ async fn save(rpc: &Rpc, metadata: MetadataMap, file: &Path) {
 
 async fn start_restored(dir: &TestDir, file: &Path) -> Member {
     let data_dir = dir.path().join("restored");
-    run_ok(&[
-        "snapshot",
-        "restore",
-        path(file),
-        "--data-dir",
-        path(&data_dir),
-    ]);
+    run_ok(&super::restore_args(file, &data_dir));
 
     Member::plain(dir).in_dir(data_dir).started()
 }

@@ -1,4 +1,4 @@
-//! `kvorum verify` must detect corruption, never write, and fail if the member is running.
+//! `kvorum member verify` must detect corruption, never write, and fail if the member is running.
 
 use std::fs;
 use std::path::Path;
@@ -31,7 +31,7 @@ async fn detects_corruption_without_writing() {
     write_mixed(&rpc).await;
     write_many(&rpc, 2000, 100).await;
 
-    let (code, output) = run_cli(&["verify", "--data-dir", path(&member.data_dir)]);
+    let (code, output) = run_cli(&["member", "verify", "--data-dir", path(&member.data_dir)]);
     assert_eq!(code, BAD_DATA_DIR, "{output}");
     assert!(
         output.contains(&member.process().pid().to_string()),
@@ -39,7 +39,7 @@ async fn detects_corruption_without_writing() {
     );
     member.stop();
 
-    let output = run_ok(&["verify", "--data-dir", path(&member.data_dir)]);
+    let output = run_ok(&["member", "verify", "--data-dir", path(&member.data_dir)]);
     assert!(output.contains("no corruption found"), "{output}");
     let state = largest(&member.data_dir, ".redb");
     let intact = fs::read(&state).expect("the state");
@@ -50,7 +50,7 @@ async fn detects_corruption_without_writing() {
     bytes[at.expect("the keys are in the file") + 2] ^= 1;
     fs::write(&state, &bytes).expect("the state");
 
-    let output = run_failing(&["verify", "--data-dir", path(&member.data_dir)]);
+    let output = run_failing(&["member", "verify", "--data-dir", path(&member.data_dir)]);
     assert!(
         output.contains("CORRUPT") && output.contains("state.redb"),
         "{output}"
@@ -61,8 +61,13 @@ async fn detects_corruption_without_writing() {
     );
 
     fs::write(&state, &intact).expect("the state");
-    run_ok(&["verify", "--data-dir", path(&member.data_dir)]);
+    run_ok(&["member", "verify", "--data-dir", path(&member.data_dir)]);
 
-    let (code, output) = run_cli(&["verify", "--data-dir", path(&dir.path().join("nowhere"))]);
+    let (code, output) = run_cli(&[
+        "member",
+        "verify",
+        "--data-dir",
+        path(&dir.path().join("nowhere")),
+    ]);
     assert_eq!(code, BAD_DATA_DIR, "{output}");
 }

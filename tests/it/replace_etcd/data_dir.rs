@@ -72,7 +72,12 @@ async fn etcd_rejects_data_dir_until_converted() {
     let current = content(&Member::etcd(&kvorum, &dir).started()).await;
 
     for _ in 0..2 {
-        run(&["convert-to-etcd", "--data-dir", &data.to_string_lossy()]);
+        run(&[
+            "migrate",
+            "convert-to-etcd",
+            "--data-dir",
+            &data.to_string_lossy(),
+        ]);
     }
     assert_eq!(content(&Member::etcd(&etcd, &dir).started()).await, current);
 
@@ -219,6 +224,6 @@ async fn migrates_native_layout_after_etcd_started_in_it() {
 
     run_tool(
         &kvorum_tests::process::kvorum_bin(),
-        &["verify", "--data-dir", &data.to_string_lossy()],
+        &["member", "verify", "--data-dir", &data.to_string_lossy()],
     );
 }

@@ -1,4 +1,4 @@
-//! `kvorum shadow` and restores with multi-member clusters.
+//! `kvorum migrate shadow` and restores with multi-member clusters.
 
 use std::path::Path;
 use std::process::Command;
@@ -60,6 +60,7 @@ async fn shadow_copies_to_all_etcd_members() {
     let from = source.url();
     let to = members[0].url();
     run(&[
+        "migrate",
         "shadow",
         "--to",
         &to,
@@ -99,7 +100,7 @@ async fn start_with_snapshot(dir: &TestDir, values: [&str; 2]) -> (Member, Strin
 /// Attempts a cut-over that must fail, and returns its stderr.
 fn failing_cut_over(source: &str, target: &str, command: &str) -> String {
     let output = Command::new(kvorum_bin())
-        .args(["shadow", "--from", source, "--endpoints", target])
+        .args(["migrate", "shadow", "--from", source, "--endpoints", target])
         .args(["--cut-over", "--", "sh", "-c", command])
         .output()
         .expect("the binary starts");

@@ -34,7 +34,7 @@ fn spawn_as(member: &mut Member, program: &Path) {
 }
 
 fn convert_to_etcd(member: &Member) {
-    member.run_ok(&["convert-to-etcd"]);
+    member.run_ok(&["migrate", "convert-to-etcd"]);
 }
 
 /// Starts the two members that were killed first. They must form a quorum with every acknowledged write, and the

@@ -99,7 +99,7 @@ fn imported_member_remembers_its_address() {
     site.eventually(1, &["snapshot", "save", &snapshot]);
 
     site.member(2)
-        .run_ok(&["import", &snapshot, "--advertise", &address(2)]);
+        .run_ok(&["migrate", "import", &snapshot, "--advertise", &address(2)]);
     site.start(&[2]);
 
     let line = site.eventually(2, &["token", "create"]);

@@ -26,21 +26,17 @@ fn renews_expired_certificates_unless_revoked() {
     // Only the client port is reachable.
     site.network
         .configure(CLIENT, "rule add dport 2380 prohibit");
-    let line = site.member(1).run_ok(&[
-        "token",
-        "create",
-        "--role=client",
-        "--name=remote",
-        "--all-keys",
-    ]);
+    let line = site
+        .member(1)
+        .run_ok(&["app", "add", "remote", "--remote", "--all-keys"]);
     let token = line
         .split_whitespace()
         .find(|word| word.starts_with("kv1."))
         .expect("a token");
     let out_dir = |site: &Site, user| format!("--out-dir={}", site.path(user).display());
     site.member(CLIENT).run_ok(&[
-        "cert",
-        "client",
+        "app",
+        "add",
         "remote",
         "--token",
         token,
@@ -51,7 +47,7 @@ fn renews_expired_certificates_unless_revoked() {
         succeeded(
             &site
                 .member(CLIENT)
-                .run_cli(&["cert", "renew", &out_dir(site, user)]),
+                .run_cli(&["app", "renew", &out_dir(site, user)]),
         )
     };
     assert!(
@@ -97,11 +93,11 @@ fn revocation_covers_replaced_certificate() {
     }
 
     site.member(1)
-        .run_ok(&["cert", "renew", "own", &out_dir("own")]);
+        .run_ok(&["app", "renew", "own", &out_dir("own")]);
     let endpoints = format!("--endpoints=https://{}:2379", address(1));
     let renewal = site
         .member(CLIENT)
-        .run_cli(&["cert", "renew", &out_dir("copy"), &endpoints]);
+        .run_cli(&["app", "renew", &out_dir("copy"), &endpoints]);
     assert!(succeeded(&renewal).is_err_and(|error| error.contains("replaced")));
 
     site.put("copy", &address(1))

@@ -171,7 +171,7 @@ impl Site {
         let out_dir = format!("--out-dir={}", self.path(user).display());
         self.eventually(
             1,
-            &[&["cert", "client", user, "--all-keys", &out_dir], flags].concat(),
+            &[&["app", "add", user, "--all-keys", &out_dir], flags].concat(),
         );
     }
 

@@ -1,7 +1,7 @@
 //! Guided tasks whose printed commands must work as printed: the demo, connecting an application, recovering from
 //! quorum loss, upgrading, and collecting a support bundle.
 
-mod connect;
+mod applications;
 mod demo;
 mod recovery;
 mod rolling_upgrade;

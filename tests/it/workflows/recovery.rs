@@ -1,4 +1,4 @@
-//! Kills two of three members and runs the commands that `kvorum recover --plan` prints.
+//! Kills two of three members and runs the commands that `kvorum recover plan` prints.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -24,7 +24,7 @@ impl Drop for Background {
 /// Waits for a plan that contains `part`.
 fn plan_with(member: &Member, part: &str) -> String {
     until(|| {
-        let plan = member.run_ok(&["recover", "--plan"]);
+        let plan = member.run_ok(&["recover", "plan"]);
         if plan.contains(part) {
             Ok(plan)
         } else {

@@ -204,7 +204,7 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
         wait_for_status(&cluster, status);
     }
 
-    let finalize = ["upgrade", "--finalize"];
+    let finalize = ["upgrade", "finalize"];
 
     // One member's limit cancels the waiting period, and holds the level against requests on any member.
     cluster.stop(1);

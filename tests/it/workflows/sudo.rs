@@ -59,7 +59,7 @@ fn renewal_runs_as_the_owner_and_follows_no_link_to_another_key() {
     member.issue(&other, "app", &[]);
     let no_member = user_dir(&dir, "empty");
     let renew = |out_dir: &Path| {
-        let args = ["cert", "renew", "app", "--out-dir", utf8(out_dir)];
+        let args = ["app", "renew", "app", "--out-dir", utf8(out_dir)];
         succeeded(&run_cli(&no_member, &args))
     };
 
@@ -96,8 +96,8 @@ fn links_of_another_user_lead_only_to_files_of_that_user() {
     plant_link(&home.join("own"), &user_dir(&dir, "own"));
 
     for (index, command) in [
-        "connect one --prefix=/one/ --out-dir",
-        "cert client two --out-dir",
+        "app add one --prefix=/one/ --out-dir",
+        "admin add two --out-dir",
         "ca crl --out",
         "snapshot save",
     ]
@@ -145,7 +145,7 @@ fn links_in_a_data_directory_expose_nothing() {
 }
 
 #[test]
-fn member_does_not_choose_the_files_of_connect() {
+fn member_does_not_choose_the_files_of_an_application() {
     let dir = TestDir::new("connect-false-member");
     let socket = UnixListener::bind(dir.path().join("admin.sock")).expect("binds");
     let out_dir = dir.path().join("app");
@@ -154,26 +154,38 @@ fn member_does_not_choose_the_files_of_connect() {
         let body = json!({
             "name": "app", "files": files, "snippets": [], "warnings": [], "renewal": "", "archive": ""
         });
-        let body = body.to_string();
+        let list = json!({ "applications": [], "uses_certificates": false });
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                let (mut stream, _) = socket.accept().expect("accepts");
-                assert!(stream.read(&mut [0; 4096]).expect("a request") > 0);
-                let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}", body.len());
-                write!(stream, "{head}\r\n\r\n{body}").expect("responds");
-                let _ = stream.read_to_end(&mut Vec::new());
+                for body in [list.to_string(), body.to_string()] {
+                    let (mut stream, _) = socket.accept().expect("accepts");
+                    assert!(stream.read(&mut [0; 4096]).expect("a request") > 0);
+                    let head = format!(
+                        "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}",
+                        body.len()
+                    );
+                    write!(stream, "{head}\r\n\r\n{body}").expect("responds");
+                    let _ = stream.read_to_end(&mut Vec::new());
+                }
             });
-            let args = ["connect", "app", "--prefix=/", "--out-dir", utf8(&out_dir)];
+            let args = [
+                "app",
+                "add",
+                "app",
+                "--prefix=/",
+                "--out-dir",
+                utf8(&out_dir),
+            ];
             succeeded(&run_cli(dir.path(), &args))
         })
     };
 
-    for file in ["./../job", ".profile", "other.key"] {
+    for file in ["./../job", ".profile", "other.password"] {
         let error = connect(file).expect_err(file);
         assert!(error.contains("unexpected file"), "{error}");
     }
 
-    connect("app.key").expect("an expected file");
-    let key = out_dir.join("app.key").metadata().expect("exists");
+    connect("app.password").expect("an expected file");
+    let key = out_dir.join("app.password").metadata().expect("exists");
     assert_eq!(key.mode() & 0o777, 0o600);
 }

@@ -187,7 +187,7 @@ fn revert_and_recovery_start_new_timelines() {
     member.start();
     member.run_ok(&["member", "add", "lost", "--peer-urls=http://127.0.0.1:1"]);
     member.stop();
-    member.run_ok(&["recover", "--force-single", "--sole-survivor"]);
+    member.run_ok(&["recover", "force-single", "--sole-survivor"]);
     member.spawn_with([&flag]);
     member.wait_log(|line| line.contains(SAVED));
     let list = member.run_ok(&["backup", "list"]);

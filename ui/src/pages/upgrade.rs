@@ -315,7 +315,7 @@ fn feature_level_card(progress: Progress, confirm: ConfirmContext) -> AnyView {
             "This raises the feature level now. Afterward, members cannot be downgraded."
                 .to_owned(),
             "Finalize",
-            "sudo kvorum upgrade --finalize".to_owned(),
+            "sudo kvorum upgrade finalize".to_owned(),
             || async { api::upgrade::finalize().await.map(drop) },
         ));
     };

@@ -112,7 +112,7 @@ impl Image {
                 "User": format!("{USER}:{USER}"),
                 "Entrypoint": ["/usr/bin/kvorum"],
                 "Env": [PATH],
-                // Commands such as `cert client` write to the current directory.
+                // Commands such as `app add` write to the current directory.
                 "WorkingDir": "/var/lib/kvorum-clients",
                 "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}, "2381/tcp": {}, "2382/tcp": {}},
                 "Volumes": {"/var/lib/kvorum": {}, "/var/lib/kvorum-backups": {}},

@@ -61,7 +61,7 @@ on c "$(on a 'kvorum token create')"
 echo 'machines: restored the lost cluster from its backups, and joined it again'
 
 cut_power c
-on a 'until kvorum recover --plan >/root/plan && grep -q force-single /root/plan; do sleep 0.2; done'
+on a 'until kvorum recover plan >/root/plan && grep -q force-single /root/plan; do sleep 0.2; done'
 on a "$(on a 'sed -n "/^== Recover/,/^== Restore/s/^      //p" /root/plan')"
 on a "systemctl is-active kvorum; $request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
 echo 'machines: recovered from a lost quorum with the printed commands'

@@ -4,9 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{KeyPermission, KeyRange, Secret};
 
-/// Default lifetime of an application's certificate, in seconds. Longer than that of other client certificates, because
-/// downloaded files are not renewed automatically.
-pub const CERTIFICATE_TTL_S: i64 = 365 * 24 * 3600;
+/// Longest lifetime of a client certificate, in seconds.
+pub const CERTIFICATE_TTL_MAX_S: i64 = 3650 * 24 * 3600;
 
 /// Response of `GET /admin/v1/applications`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,13 +79,19 @@ impl KeyScope {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct GrantAccessRequest {
-    /// Name of the application and of its user. All certificates with this name gain the access.
+    /// Name of the application and of its user.
     pub name: String,
     /// Keys that it may access.
     pub keys: KeyScope,
     /// True to deny writes.
     #[serde(default)]
     pub read_only: bool,
+    /// True to give the access to the certificates and tokens that this name already has. Otherwise they are an error.
+    #[serde(default)]
+    pub include_existing_credentials: bool,
+    /// True to also turn on authentication.
+    #[serde(default)]
+    pub enable_auth: bool,
 }
 
 /// Request body of `POST /admin/v1/applications`.
@@ -101,7 +106,7 @@ pub struct CreateApplicationRequest {
     /// True to deny writes.
     #[serde(default)]
     pub read_only: bool,
-    /// Certificate lifetime in seconds, up to ten years; one year by default.
+    /// Certificate lifetime in seconds, up to ten years; the setting `client-cert-ttl` by default.
     pub ttl_s: Option<i64>,
     /// True to also turn on authentication.
     #[serde(default)]
@@ -115,7 +120,7 @@ pub struct CreateApplicationRequest {
 pub struct ReissueCredentialsRequest {
     /// Name of the application.
     pub name: String,
-    /// Certificate lifetime in seconds, up to ten years; one year by default.
+    /// Certificate lifetime in seconds, up to ten years; the setting `client-cert-ttl` by default.
     pub ttl_s: Option<i64>,
 }
 

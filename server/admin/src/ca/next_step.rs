@@ -3,7 +3,7 @@
 use kvorum_admin_api::{RotationStage, format};
 use kvorum_core::ca::self_issuer;
 use kvorum_pki::{Serial, shell_quote};
-use kvorum_proto::kvorumpb::CertificateEntry;
+use kvorum_proto::kvorumpb::{CertificateEntry, CertificateKind};
 
 /// Returns the advice for a certificate of the old root. `until_unix_s` is the time until which the rotation waits for a
 /// replaced certificate, and 0 for one that was not replaced.
@@ -24,7 +24,10 @@ pub(super) fn next_step(
     let update = match (is_member_issued, is_replaced) {
         (true, _) => format!("redistribute pki/admin.* from {issuer}"),
         (false, true) => "restart the client with its new certificate".to_owned(),
-        (false, false) => format!("run `kvorum cert renew {separator}{user}` on the client's host"),
+        (false, false) if entry.kind() == CertificateKind::Admin => {
+            format!("run `kvorum admin renew {separator}{user}` on the administrator's host")
+        }
+        (false, false) => format!("run `kvorum app renew {separator}{user}` on the client's host"),
     };
 
     if stage == RotationStage::RemoveOldRoot {
@@ -67,14 +70,7 @@ mod tests {
         use RotationStage::{ClientGracePeriod as Grace, RemoveOldRoot as Removal};
 
         for (issued_by, seen_unix_s, until_unix_s, stage, part, revokes) in [
-            (
-                "root",
-                0,
-                0,
-                Grace,
-                "`kvorum cert renew -- '-a b'` on",
-                true,
-            ),
+            ("root", 0, 0, Grace, "`kvorum app renew -- '-a b'` on", true),
             ("root", 0, 60, Grace, "no action is needed", false),
             ("root", 30, 60, Grace, "restart the client", false),
             ("root", 0, 0, Removal, "will be rejected once", false),

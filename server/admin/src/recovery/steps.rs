@@ -77,7 +77,7 @@ pub(super) fn recover(situation: &Situation, best: Survivor<'_>) -> Vec<Recovery
     }
     let shell = best.shell();
     let command = shell.kvorum(&format!(
-        "recover --force-single --data-dir {} {comparison}",
+        "recover force-single --data-dir {} {comparison}",
         shell.data_dir()
     ));
 

@@ -116,7 +116,7 @@ fn recovers_from_highest_term_and_avoids_arbiter() {
         "Recover from a (recommended)",
         "Loses: No acknowledged write",
         "sudo systemctl stop kvorum.service",
-        "sudo -u kvorum kvorum recover --force-single --data-dir '/my data' --other-survivors 40.2\n",
+        "sudo -u kvorum kvorum recover force-single --data-dir '/my data' --other-survivors 40.2\n",
         "token create --role arbiter",
         "sudo mv -T '/my data' '/my data.old-c1'",
         "sudo -u kvorum kvorum join TOKEN --name=z\n",

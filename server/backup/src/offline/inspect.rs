@@ -79,7 +79,7 @@ impl OfflineMember {
             None => Ok(files),
             Some(loss) => Err(rejected(format!(
                 "the log is corrupt, and entries up to {} are lost; use another member, or accept the loss with \
-                 `kvorum recover --force-single`",
+                 `kvorum recover force-single`",
                 loss.synced_index
             ))),
         }

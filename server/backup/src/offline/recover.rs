@@ -37,7 +37,7 @@ use super::replay::Replay;
 use super::{OfflineError, random, rejected};
 
 /// Reason of the fence that keeps a half-salvaged member from starting.
-const INTERRUPTED: &str = "`kvorum recover --force-single` was interrupted: run it again";
+const INTERRUPTED: &str = "`kvorum recover force-single` was interrupted: run it again";
 
 /// Options for [`force_new_cluster`].
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ use super::{OfflineError, rejected};
 
 /// Content of the files that stand in for etcd's database and WAL in the directory of a kvorum member.
 pub const PLACEHOLDER: &str = "This is a kvorum placeholder, not etcd data. The data is in the directory member/kvorum.\n\
-    To back it up, run `etcdctl snapshot save`. To go back to etcd, run `kvorum convert-to-etcd --data-dir DIR`.\n";
+    To back it up, run `etcdctl snapshot save`. To go back to etcd, run `kvorum migrate convert-to-etcd --data-dir DIR`.\n";
 /// Length of the placeholder's first sentence, which must never change.
 const PLACEHOLDER_MARK_BYTES: usize = 44;
 

@@ -17,7 +17,7 @@ use crate::offline::{OfflineError, rejected};
 
 const CA_NOT_RESTORED: &str = "the cluster CA and the stored secrets were not restored: the new cluster creates its own \
                                CA, and rejects certificates of the old one. To keep them, use `kvorum restore \
-                               --recovery-key`, or `snapshot restore --pki-dir` with the pki directory of an old member";
+                               --recovery-key`, or --pki-dir with the pki directory of an old member";
 
 /// Writes the member's `pki/`, and returns the rows of the CA and the settings. Adds to `notes` what is not restored.
 pub(super) fn restore_site(

@@ -55,7 +55,7 @@ pub enum TargetError {
     #[error(
         "{0} was written by a development build of kvorum, and this version cannot read it; nothing was changed. \
          To keep the data, restore it with that build, start the member, and run that build's `kvorum snapshot save \
-         FILE --data-dir DIR`. Then create a new cluster with this version: `kvorum snapshot restore FILE --data-dir \
+         FILE --data-dir DIR`. Then create a new cluster with this version: `kvorum restore --from FILE --data-dir \
          NEW_DIR`. Move the folder away before a cluster of this version saves backups there"
     )]
     DevelopmentBuild(String),

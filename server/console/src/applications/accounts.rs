@@ -181,11 +181,11 @@ impl Accounts<'_> {
     pub(super) fn check_no_user(&self, name: &str) -> Result<(), ApiError> {
         let store = self.member.auth().store();
         let problem = if store.role(&role_name(name)).is_some() {
-            format!("application {name} already exists: reissue its credentials, delete it")
+            format!("application {name} already exists: remove it to change its access")
         } else if store.user(name).is_some() {
             format!("user {name} already exists: manage it on the Users page")
         } else if self.member.ca().state().is_user_revoked(name) {
-            format!("user {name} is revoked: undo the revocation")
+            format!("user {name} is revoked: run `kvorum cert unrevoke --user={name}`")
         } else {
             return Ok(());
         };
@@ -211,7 +211,7 @@ impl Accounts<'_> {
 
         let text = format!(
             "a certificate or token for {name} exists, and its holder would gain access: revoke it, choose another \
-             name, or grant it the access with `kvorum connect --no-credentials`"
+             name, or grant it the access with `kvorum app add --no-credentials`"
         );
         Err(ApiError::new(ErrorCode::Conflict, text))
     }

@@ -72,9 +72,9 @@ pub(super) async fn issue_certificate(
             file(format!("{name}.crt"), to_pem(&issued.chain_der), false),
         ],
         renewal: format!(
-            "The certificate expires {} and is not renewed automatically. Before then, or when the root CA is rotated, \
-             reissue the credentials in the console or with `kvorum connect {name} --reissue`. If kvorum is installed on \
-             the application's host, run `kvorum cert renew` daily in the directory of the files instead.",
+            "The certificate expires {}. To renew it automatically, run `kvorum app renew` daily in the directory of the \
+             files; the package has a timer for that. Without kvorum on that host, reissue the credentials before they \
+             expire, and when the root CA is rotated.",
             format::moment(issued.not_after_unix_s.saturating_mul(1000))
         ),
     })
@@ -95,7 +95,7 @@ pub(super) async fn generate_password(
         files: vec![file(format!("{name}.password"), password, true)],
         renewal: format!(
             "The application uses a password, which does not expire and is accepted only while authentication is on. To \
-             replace it, reissue the credentials in the console or with `kvorum connect {name} --reissue`."
+             replace it, reissue the credentials in the console or with `kvorum app renew {name}`."
         ),
     };
     Ok((issued, hash))
@@ -116,7 +116,7 @@ impl Issued {
             files.push(file("ca.crt", roots, false));
         }
 
-        // `kvorum cert renew` reads this file.
+        // `kvorum app renew` reads this file.
         files.push(file("endpoints", endpoints.urls.join("\n") + "\n", false));
         let snippets = snippets::all(connection);
         files.push(file(

@@ -7,7 +7,7 @@ use axum::response::Response;
 use kvorum_admin::audit::AuditRecord;
 use kvorum_admin::text::quote;
 use kvorum_admin_api::applications::{
-    ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_S, CreateApplicationRequest,
+    ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_MAX_S, CreateApplicationRequest,
     DeleteApplicationRequest, GrantAccessRequest, KeyScope, ReissueCredentialsRequest,
     SetupProgress,
 };
@@ -29,7 +29,6 @@ use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::web::json_body::JsonBody;
 use crate::web::response::json_response;
 
-const TTL_MAX_S: i64 = 3650 * 24 * 3600;
 /// Smallest number of voters that tolerates a failure.
 const FAULT_TOLERANT_VOTERS: usize = 3;
 
@@ -91,13 +90,8 @@ pub(crate) async fn create(
         let mut credentials = created?;
 
         // The credentials are returned even if this fails, because they cannot be retrieved later.
-        if request.enable_auth && !console.member.auth().is_enabled() {
-            let enabled = accounts(&console, &caller).enable_auth().await;
-            let attempt = AuditRecord {
-                operation: AuditOperation::AuthenticationEnabled,
-                detail: String::new(),
-            };
-            record(&console.gate, &caller, &peer, attempt, &enabled).await?;
+        if request.enable_auth {
+            let enabled = enable_auth(&console, &caller, &peer).await;
             let failure = enabled
                 .err()
                 .map(|error| format!("Failed to turn on authentication: {error}."));
@@ -121,9 +115,32 @@ pub(crate) async fn grant(
             let attempt = creation_record(&request.name, &request.keys, request.read_only);
             record(&console.gate, &caller, &peer, attempt, &is_new).await?;
         }
-        is_new.map(|_| json_response(&Empty {}))
+        is_new?;
+
+        if request.enable_auth {
+            enable_auth(&console, &caller, &peer).await?;
+        }
+        Ok(json_response(&Empty {}))
     })
     .await
+}
+
+async fn enable_auth(
+    console: &ConsoleState,
+    caller: &Caller,
+    peer: &ConnectionInfo,
+) -> Result<(), ApiError> {
+    if console.member.auth().is_enabled() {
+        return Ok(());
+    }
+
+    let enabled = accounts(console, caller).enable_auth().await;
+    let attempt = AuditRecord {
+        operation: AuditOperation::AuthenticationEnabled,
+        detail: String::new(),
+    };
+    record(&console.gate, caller, peer, attempt, &enabled).await?;
+    enabled
 }
 
 fn creation_record(name: &str, keys: &KeyScope, is_read_only: bool) -> AuditRecord {
@@ -226,9 +243,11 @@ async fn endpoints(console: &ConsoleState) -> Result<Endpoints, ApiError> {
     Ok(endpoints)
 }
 
+/// Returns the lifetime to request from the CA, where 0 selects `client-cert-ttl`.
 fn lifetime_s(requested: Option<i64>) -> Result<i64, ApiError> {
-    match requested.unwrap_or(CERTIFICATE_TTL_S) {
-        ttl_s @ 1..=TTL_MAX_S => Ok(ttl_s),
+    match requested {
+        None => Ok(0),
+        Some(ttl_s @ 1..=CERTIFICATE_TTL_MAX_S) => Ok(ttl_s),
         _ => Err(ApiError::unprocessable(
             "the certificate lifetime is out of range: use 1s to 3650d",
         )),
@@ -252,6 +271,10 @@ async fn grant_access(
     }
 
     accounts.check_no_user(name)?;
+    if !request.include_existing_credentials {
+        accounts.check_no_credentials(name)?;
+    }
+
     accounts
         .create(name, permission, None, async { Ok(true) })
         .await
@@ -311,7 +334,7 @@ async fn reissue_credentials(
         application.has_user && (application.has_password || endpoints.accept_certificates());
     let Some(permission) = application.permissions.first().filter(|_| is_usable) else {
         let text = format!(
-            "application {name} has no usable user or permission: delete it and connect it again"
+            "application {name} has no usable user or permission: remove it and add it again"
         );
         return Err(ApiError::new(ErrorCode::Conflict, text));
     };

@@ -91,7 +91,7 @@ pub enum Unsupported {
     /// The upgrade to this build skipped a required version.
     #[error(
         "the cluster is at feature level {level}, but this version of kvorum requires level {min} or higher: upgrade \
-         to an earlier version first, and run `kvorum upgrade --finalize` there"
+         to an earlier version first, and run `kvorum upgrade finalize` there"
     )]
     LevelTooLow {
         /// Level of the cluster.

@@ -88,7 +88,7 @@ fn describe(error: &Error, ca: Option<&Path>) -> String {
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
         ) => format!("{error}: the client's or the member's clock is wrong; set it with NTP"),
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
-            "the member requires a certificate: specify --cert and --key (`kvorum cert client USER` creates them)".into()
+            "the member requires a certificate: specify --cert and --key (`kvorum app add NAME` creates them)".into()
         }
         Error::AlertReceived(AlertDescription::CertificateUnknown | AlertDescription::UnknownCA) => {
             "the member rejected the client certificate: it may be revoked, or another cluster's".into()

@@ -1,40 +1,34 @@
-//! Top-level help, which lists the commands by task. clap itself supports only one list.
+//! Top-level help, which lists the commands by task on one screen. clap itself supports only one list.
 
 use clap::Command;
 
-use crate::commands::ctl::UNLISTED_SHORTCUTS;
+/// Omits the options, which are the server's: `kvorum serve --help` lists them.
+const TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}";
 
-const TEMPLATE: &str =
-    "{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}{all-args}{after-help}";
-const USAGE: &str = "kvorum [OPTIONS]\n       kvorum <COMMAND>";
+const FOOTER: &str = "\
+Also: version, completions, man. Most commands of ctl work without it: kvorum get KEY
+Run `kvorum COMMAND --help` for its options, and `kvorum serve --help` for the settings.";
 
 /// Headings and the names of their commands. The descriptions come from the command definitions.
-const GROUPS: [(&str, &[&str]); 8] = [
-    ("Get started", &["init", "join", "demo", "serve", "connect"]),
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("Get started", &["init", "join", "demo", "serve"]),
+    ("Use", &["app", "keys", "ctl"]),
     (
-        "Read and write keys",
-        &["get", "put", "del", "watch", "keys", "revision-at", "ctl"],
-    ),
-    (
-        "Monitor and diagnose",
+        "Monitor",
         &["status", "top", "events", "logs", "doctor", "notify"],
     ),
     (
-        "Manage the cluster",
-        &["member", "token", "config", "upgrade"],
-    ),
-    ("Manage security", &["cert", "ca", "admin"]),
-    (
-        "Back up and recover",
+        "Manage",
         &[
-            "backup", "snapshot", "restore", "recover", "rejoin", "verify",
+            "member", "token", "config", "upgrade", "admin", "cert", "ca",
         ],
     ),
     (
-        "Migrate from or to etcd",
-        &["etcd", "import", "shadow", "convert-to-etcd"],
+        "Back up, recover and migrate",
+        &[
+            "backup", "snapshot", "restore", "recover", "migrate", "etcd",
+        ],
     ),
-    ("Other", &["version", "completions", "man"]),
 ];
 
 /// Replaces clap's list of commands with the grouped one. The result is unsuitable for completions and man pages,
@@ -43,7 +37,7 @@ pub(super) fn group_commands(command: Command) -> Command {
     let list = list_commands(&command);
     command
         .mut_subcommands(|subcommand| subcommand.hide(true))
-        .override_usage(USAGE)
+        .override_usage("kvorum <COMMAND>")
         .before_help(list)
         .help_template(TEMPLATE)
 }
@@ -66,9 +60,5 @@ fn list_commands(command: &Command) -> String {
         text.push('\n');
     }
 
-    format!(
-        "{text}These commands of `kvorum ctl` also work without `ctl`:\n  {}\n\n\
-         Run `kvorum COMMAND --help` for the options of a command.",
-        UNLISTED_SHORTCUTS.join(", ")
-    )
+    text + FOOTER
 }

@@ -1,14 +1,20 @@
-//! `kvorum admin`: recovers console access.
+//! `kvorum admin`: administrator certificates, and access to the console.
 
 use anyhow::Result;
 use clap::Subcommand;
-use kvorum_admin_api::{CreateSetupLinkRequest, SetupLink};
+use kvorum_admin_api::{CreateSetupLinkRequest, JoinTokenRole, SetupLink};
 
 use super::client::{AdminClient, ClientError, EndpointArgs, rename_user_flag};
+use super::credentials::{Holder, IssueArgs, RENEW_HELP, RenewArgs};
 use crate::commands::output::time;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdminCommand {
+    /// Issue an administrator certificate, which allows every kvorum command from any host
+    Add(IssueArgs),
+    /// Renew the administrator certificates in a directory
+    #[command(after_help = RENEW_HELP)]
+    Renew(RenewArgs),
     /// Print a single-use console login link, valid for 15 minutes
     #[command(mut_arg("login", rename_user_flag))]
     LoginLink {
@@ -25,6 +31,8 @@ pub(crate) enum AdminCommand {
 impl AdminCommand {
     pub(super) fn run(self) -> Result<String> {
         let (cluster, user, end_sessions) = match self {
+            Self::Add(args) => return args.run(&Administrator),
+            Self::Renew(args) => return args.run(JoinTokenRole::Admin),
             Self::LoginLink { user, cluster } => (cluster, user, false),
             Self::Reset(cluster) => (cluster, None, true),
         };
@@ -35,6 +43,25 @@ impl AdminCommand {
 
         let expiry = time::format_utc(link.expires_unix_ms / 1000);
         Ok(format!("{}\nsingle use, expires {expiry}\n", link.url.0))
+    }
+}
+
+/// An administrator needs no user or role: the certificate itself carries the rights.
+struct Administrator;
+
+impl Holder for Administrator {
+    const ROLE: JoinTokenRole = JoinTokenRole::Admin;
+
+    fn grant(&self, _: &AdminClient, _: &str) -> Result<()> {
+        Ok(())
+    }
+
+    fn check(&self, _: &AdminClient, _: &str) -> Result<()> {
+        Ok(())
+    }
+
+    fn suits_kubernetes(&self) -> bool {
+        false
     }
 }
 

@@ -13,11 +13,12 @@ use kvorum_admin_api::{
 use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::CA_PEM;
 
-use super::cert::write_public;
 use super::client::{AdminClient, EndpointArgs, ca_status};
+use super::credentials::write_public;
 use super::read_settings;
 use crate::cli_flags::SettingFlags;
 use crate::commands::output::escape::escape_for_terminal;
+use crate::commands::output::report::JsonFlag;
 use crate::commands::output::time;
 use crate::config::Config;
 use crate::data_dir::files::PKI;
@@ -41,7 +42,12 @@ an https:// and an http:// URL in --listen-peer-urls. See the security chapter o
 #[derive(Debug, Subcommand)]
 pub(crate) enum CaCommand {
     /// Show the CA, member certificates and rotation progress
-    Status(EndpointArgs),
+    Status {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
     /// Rotate the root CA without downtime
     #[command(after_help = ROTATE_HELP)]
     Rotate(RotateArgs),
@@ -67,7 +73,7 @@ pub(crate) struct RotateArgs {
     /// certificate depends on it]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = time::parse_lifetime)]
     grace: Option<i64>,
-    /// Continue a rotation without unreachable members; they need `kvorum rejoin` afterward
+    /// Continue a rotation without unreachable members; they need `kvorum member rejoin` afterward
     #[arg(long)]
     skip_unreachable: bool,
     /// End the grace period (step 4) now; clients with a certificate from the old root are rejected
@@ -93,7 +99,12 @@ pub(crate) struct CrlArgs {
 impl CaCommand {
     pub(super) fn run(self) -> Result<String> {
         match self {
-            Self::Status(cluster) => show(&cluster.client()?),
+            Self::Status { json, cluster } => {
+                json.render(&ca_status(&cluster.client()?)?, |status| {
+                    format_status(status)
+                        + &rotation_status::format_status(status.rotation.as_ref())
+                })
+            }
             Self::Rotate(args) => rotate(&args),
             Self::Export {
                 browser: true,
@@ -152,11 +163,6 @@ fn revocation_list(args: &CrlArgs) -> Result<String> {
     }
 }
 
-fn show(client: &AdminClient) -> Result<String> {
-    let status = ca_status(client)?;
-    Ok(format_status(&status) + &rotation_status::format_status(status.rotation.as_ref()))
-}
-
 fn rotate(args: &RotateArgs) -> Result<String> {
     let client = args.cluster.client()?;
     let request = RotateCaRequest {
@@ -198,7 +204,7 @@ fn format_status(status: &ClusterCaStatus) -> String {
             // No rotation will deliver the missing root, and the member cannot connect to request it.
             (true, None) => format!(
                 ", does not trust all roots: if this persists for a minute, run `kvorum token create --role rejoin \
-                 --member {id}` and use the token with `kvorum rejoin` on that member"
+                 --member {id}` and use the token with `kvorum member rejoin` on that member"
             ),
             (true, Some(_)) => ", does not trust all roots yet".to_owned(),
         };

@@ -12,9 +12,9 @@ use crate::error_chain::error_chain;
 
 /// When invoked under this name, the binary behaves as etcdctl.
 const ETCDCTL: &str = "etcdctl";
-/// Commands that are also available without the `ctl` prefix.
-const SHORTCUTS: [&str; 5] = ["get", "put", "del", "watch", "shadow"];
-/// Like [`SHORTCUTS`], but without their own line in the help, completions or man pages.
+/// Commands that are also available without the `ctl` prefix, and have their own completions and man pages.
+const SHORTCUTS: [&str; 4] = ["get", "put", "del", "watch"];
+/// Like [`SHORTCUTS`], but without those.
 pub(crate) const UNLISTED_SHORTCUTS: [&str; 15] = [
     "alarm",
     "auth",
@@ -32,6 +32,8 @@ pub(crate) const UNLISTED_SHORTCUTS: [&str; 15] = [
     "txn",
     "user",
 ];
+/// Subcommand of `kvorum migrate` that uses etcdctl's connection flags.
+const SHADOW: &str = "shadow";
 /// Abbreviation of `compaction` that etcd's documentation uses. etcdctl's parser accepts it as a prefix.
 const COMPACT: &str = "compact";
 
@@ -40,6 +42,12 @@ pub(crate) fn commands() -> Vec<Command> {
     let all = kvorum_ctl::command::<ShadowCommand>();
     let shortcuts = SHORTCUTS.map(|name| all.find_subcommand(name).cloned());
     shortcuts.into_iter().flatten().chain([all]).collect()
+}
+
+/// Returns the definition of `kvorum migrate shadow`, for help and completions.
+pub(crate) fn shadow_command() -> Option<Command> {
+    let all = kvorum_ctl::command::<ShadowCommand>();
+    all.find_subcommand(SHADOW).cloned()
 }
 
 /// Runs the command if it is one of etcdctl's. These have their own parser, to match etcdctl's errors and exit codes.
@@ -63,6 +71,8 @@ fn ctl_args(mut args: Vec<OsString>) -> Option<Vec<OsString>> {
     let command = args.get(1)?.to_str()?;
     if command == "ctl" {
         args.splice(..2, ["kvorum ctl".into()]);
+    } else if command == "migrate" && args.get(2)? == SHADOW {
+        args.splice(..2, ["kvorum migrate".into()]);
     } else if SHORTCUTS.contains(&command)
         || UNLISTED_SHORTCUTS.contains(&command)
         || command == COMPACT
@@ -87,6 +97,8 @@ mod tests {
             ("kvorum get a", Some("kvorum|get|a")),
             ("kvorum user list", Some("kvorum|user|list")),
             ("kvorum compact 5", Some("kvorum|compact|5")),
+            ("kvorum migrate shadow", Some("kvorum migrate|shadow")),
+            ("kvorum migrate import", None),
             ("kvorum member list", None),
             ("kvorum", None),
         ] {

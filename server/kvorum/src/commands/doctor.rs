@@ -15,9 +15,11 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use kvorum_settings::CONFIG;
+use serde_json::{Value, json};
 
 use super::{print, read_settings, service};
 use crate::cli_flags::SettingFlags;
+use crate::commands::output::report::JsonFlag;
 use crate::commands::output::time;
 use crate::data_dir::files::MEMBER;
 use crate::exit::ProcessExit;
@@ -51,7 +53,7 @@ pub(crate) struct DoctorArgs {
     #[arg(long)]
     certificates: bool,
     /// Also write a support archive (.tar.gz) without keys, values or secrets to this new file
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "json")]
     bundle: Option<PathBuf>,
     /// Kubernetes CA certificates (PEM)
     #[arg(
@@ -60,6 +62,8 @@ pub(crate) struct DoctorArgs {
         default_value = "/etc/kubernetes/pki/ca.crt"
     )]
     kubernetes_ca: PathBuf,
+    #[command(flatten)]
+    json: JsonFlag,
     #[command(flatten)]
     settings: SettingFlags,
 }
@@ -116,7 +120,8 @@ impl DoctorArgs {
             host.chain(files.iter().cloned()).collect()
         };
         let lines = format_lines(Finding::to_string);
-        print(&report(&lines));
+        let findings: Vec<_> = lines.iter().map(finding_json).collect();
+        print(&self.json.render(&findings, |_| report(&lines))?);
 
         if let Some(path) = &self.bundle {
             let missing = bundle::write(
@@ -139,6 +144,11 @@ impl DoctorArgs {
             Ok(ProcessExit::Success)
         }
     }
+}
+
+fn finding_json((line, outcome): &(String, Outcome)) -> Value {
+    let text = line.strip_prefix(outcome.label()).unwrap_or(line);
+    json!({ "result": outcome.label().to_lowercase(), "text": text.trim_start() })
 }
 
 /// Formats the report from pairs of a line and the outcome of its check.

@@ -6,16 +6,20 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::{Args, CommandFactory as _, Parser, Subcommand, value_parser};
 use clap_complete::Shell;
-use kvorum_backup::{StoreHash, file_hash};
+use kvorum_backup::{RestoreOptions, StoreHash, file_hash, parse_initial_cluster, snapshot_status};
 use kvorum_v3rpc::SERVER_VERSION;
 
-use super::snapshot::{RestoreFlags, SaveArgs, StatusArgs};
+use super::snapshot::SaveArgs;
 use super::{print, report};
-use crate::commands::output::snapshot_format::{Field, OutputFormat, show_fields};
+use crate::commands::output::snapshot_format::{Field, OutputFormat, show, show_fields};
 use crate::data_dir::etcd::EtcdDir;
 use crate::exit::ProcessExit;
 
 const NAME: &str = "etcdutl";
+
+const RESTORE_HELP: &str = "\
+Run once per member with the same file, --initial-cluster and --initial-cluster-token, then start
+each member. The new cluster has new IDs, so members of the old cluster cannot join it.";
 
 /// Offline utility for etcd snapshots and database files
 #[derive(Debug, Parser)]
@@ -67,7 +71,10 @@ enum SnapshotCommand {
     /// Save a snapshot of a running kvorum or etcd member
     Save(SaveArgs),
     /// Verify a snapshot file and print its summary
-    Status(StatusArgs),
+    Status {
+        /// Snapshot file
+        file: PathBuf,
+    },
     /// Restore a snapshot into a new data directory
     Restore(RestoreArgs),
 }
@@ -90,6 +97,62 @@ struct RestoreArgs {
     _initial_memory_map_size: Option<String>,
 }
 
+#[derive(Debug, Args)]
+#[command(after_help = RESTORE_HELP)]
+struct RestoreFlags {
+    /// Snapshot file
+    file: PathBuf,
+    /// Names and peer URLs of all members [default: only this member]
+    #[arg(long, value_name = "NAME=URL,…")]
+    initial_cluster: Option<String>,
+    /// Peer URLs of this member
+    #[arg(long, value_name = "URLS", default_value = "http://localhost:2380")]
+    initial_advertise_peer_urls: String,
+    /// Token from which unique cluster and member IDs are derived
+    #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
+    initial_cluster_token: String,
+    /// Amount to add to the revision, so that clients never see a revision twice
+    #[arg(long, value_name = "N", requires = "mark_compacted", value_parser = value_parser!(i64).range(0..=i64::MAX))]
+    bump_revision: Option<i64>,
+    /// Mark all history before the bumped revision as compacted, so that clients restart their watches
+    #[arg(
+        id = "mark_compacted",
+        long = "mark-compacted",
+        requires = "bump_revision"
+    )]
+    _mark_compacted: bool,
+    /// Skip the SHA-256 integrity check (required for a db file copied from a data directory)
+    #[arg(long)]
+    skip_hash_check: bool,
+}
+
+impl RestoreFlags {
+    fn into_options(self, name: String, data_dir: PathBuf) -> Result<RestoreOptions> {
+        let peer_urls: Vec<String> = self
+            .initial_advertise_peer_urls
+            .split(',')
+            .map(|url| url.trim().to_owned())
+            .collect();
+        let initial_cluster = match &self.initial_cluster {
+            Some(text) => parse_initial_cluster(text)?,
+            None => [(name.clone(), peer_urls.clone())].into(),
+        };
+
+        Ok(RestoreOptions {
+            file: self.file,
+            data_dir,
+            name,
+            initial_cluster,
+            peer_urls,
+            token: self.initial_cluster_token,
+            skip_hash_check: self.skip_hash_check,
+            bump_revision: self.bump_revision.unwrap_or(0),
+            pki_dir: None,
+            site: None,
+        })
+    }
+}
+
 /// Runs the command if the binary was invoked as `etcdutl`.
 pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ProcessExit> {
     let mut args = args.peekable();
@@ -104,7 +167,7 @@ pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ProcessExit> {
     let exit = match cli.command {
         Command::Snapshot(command) => report(match *command {
             SnapshotCommand::Save(args) => args.run(),
-            SnapshotCommand::Status(args) => args.run(),
+            SnapshotCommand::Status { file } => status(&file, cli.write_out),
             SnapshotCommand::Restore(args) => restore(args),
         }),
         Command::Completion { shell } => print(&completion(shell)),
@@ -146,6 +209,10 @@ fn restore(args: RestoreArgs) -> Result<String> {
         restored.cluster_id.0
     );
     Ok(String::new())
+}
+
+fn status(file: &Path, format: OutputFormat) -> Result<String> {
+    Ok(show(&snapshot_status(file)?, format))
 }
 
 fn completion(shell: Shell) -> String {

@@ -1,8 +1,7 @@
-//! `kvorum join` and `kvorum rejoin`: use a join token to add this host to a cluster or to replace its member's
-//! certificate.
+//! `kvorum join` and `kvorum member rejoin`: use a join token to add this host to a cluster or to replace its
+//! member's certificate.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
@@ -12,7 +11,6 @@ use kvorum_member::ca::{self, JoinError, JoinOptions, JoinedMember};
 use kvorum_member::fence;
 use kvorum_pki::{JoinToken, RootPin, certificates_from_pem, safe_path, secret_files, shell_quote};
 
-use super::cert::enroll;
 use super::client::AdminClient;
 use super::join_token::{JOIN_TIMEOUT, read_token};
 use super::{init, read_settings, service};
@@ -24,17 +22,14 @@ use crate::host::{network, sudo};
 use crate::member_pki;
 use crate::startup::own_address;
 
-const JOIN_HELP: &str = "\
+pub(super) const JOIN_HELP: &str = "\
 As root on a host with the kvorum package, this reads /etc/kvorum/kvorum.toml, starts the service
 and waits until the member becomes a voter. Use --advertise if peers reach this host at an address
 other than the one it connects from.
 
 Otherwise, or with --data-dir, pass the member's settings and then start it with the same settings.
 
-A token is single-use, but the same command can be retried if the response was lost.
-
-With a client token, specify only --out-dir. The host receives a client certificate and does not
-become a member.";
+A token is single-use, but the same command can be retried if the response was lost.";
 
 pub(super) const REJOIN_HELP: &str = "\
 Create the token with `kvorum token create --role rejoin --member ID`. The member's other files are
@@ -42,17 +37,7 @@ not modified. This is also how a member that ran without certificates gets its f
 `kvorum ca create` on another member.";
 
 #[derive(Debug, Args)]
-#[command(after_help = JOIN_HELP)]
 pub(crate) struct JoinArgs {
-    /// Output directory for USER.key, USER.crt and ca.crt (client tokens only)
-    #[arg(long, value_name = "DIR")]
-    out_dir: Option<PathBuf>,
-    #[command(flatten)]
-    pub(crate) member: MemberArgs,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct MemberArgs {
     /// Join token (kv1.…), or - to read it from standard input
     pub(crate) token: String,
     #[command(flatten)]
@@ -61,20 +46,16 @@ pub(crate) struct MemberArgs {
 
 impl JoinArgs {
     pub(super) fn run(self) -> Result<String> {
-        let token = read_token(&self.member.token)?;
-        let flags = self.member.settings.flags;
+        let token = read_token(&self.token)?;
+        let flags = self.settings.flags;
 
-        if let Some(out_dir) = &self.out_dir {
-            enroll(&token, out_dir, "", &[])
-        } else if service::can_manage() && service::is_targeted_by(&flags) {
+        if service::can_manage() && service::is_targeted_by(&flags) {
             join_service(flags, &token)
         } else {
             join(flags, &token)
         }
     }
-}
 
-impl MemberArgs {
     pub(super) fn rejoin(self) -> Result<String> {
         let token = read_token(&self.token)?;
         let settings = read_settings(&self.settings.flags)?;
@@ -235,7 +216,7 @@ fn local_address(token: &JoinToken) -> Result<IpAddr> {
     found.next().with_context(|| {
         format!(
             "no route to {}; check the network, or use --advertise to specify the address at which peers reach this \
-             host. To obtain only a client certificate, add --out-dir",
+             host",
             addresses.join(", ")
         )
     })
@@ -276,8 +257,7 @@ mod tests {
         let matches = JoinArgs::augment_args(clap::Command::new("join")).get_matches_from(args);
         let join: JoinArgs =
             clap::FromArgMatches::from_arg_matches(&matches).expect("valid arguments");
-        let line =
-            |is_address_saved| start_command(join.member.settings.flags.clone(), is_address_saved);
+        let line = |is_address_saved| start_command(join.settings.flags.clone(), is_address_saved);
         assert_eq!(line(true), "kvorum --data-dir '/var/lib/my kvorum'");
 
         assert_eq!(

@@ -1,4 +1,4 @@
-//! The join token argument of `join`, `rejoin` and `cert`.
+//! Single-use tokens on the command line: creating one, and reading one without exposing it.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -6,14 +6,24 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
-use kvorum_pki::JoinToken;
+use kvorum_admin_api::{CreateJoinTokenRequest, CreateJoinTokenResponse};
+use kvorum_pki::{JoinToken, shell_quote};
 use zeroize::Zeroizing;
+
+use super::client::AdminClient;
 
 /// Token argument that means "read from standard input".
 const STDIN: &str = "-";
 const TOKEN_BYTES_MAX: u64 = 4096;
 /// Long enough to outlast an election or another membership change.
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Creates a token, and returns the command that redeems it on the other host.
+pub(super) fn create(client: &AdminClient, request: &CreateJoinTokenRequest) -> Result<String> {
+    let created: CreateJoinTokenResponse = client.post("/admin/v1/ca/tokens", request)?;
+    let command = request.role.join_command(&shell_quote(&request.name));
+    Ok(format!("{command} {}\n", created.token.0))
+}
 
 /// Reads the token from standard input.
 ///

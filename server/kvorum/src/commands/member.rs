@@ -2,6 +2,7 @@
 
 mod can_restart;
 mod lockout;
+mod verify;
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
@@ -19,11 +20,12 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::client::{AdminClient, EndpointArgs, split_list, warn_if_stale};
-use super::output::escape::escape_for_terminal;
-use super::status::columns;
+use super::join::{JoinArgs, REJOIN_HELP};
+use super::output::report::{JsonFlag, table};
 use crate::exit::ProcessExit;
 use can_restart::CanRestartArgs;
 use lockout::LockoutArgs;
+use verify::VerifyArgs;
 
 const REPLACE_HELP: &str = "\
 The old member's ID is never reused. The new member starts as a learner and is promoted
@@ -40,15 +42,19 @@ pub(crate) enum MemberCommand {
     Membership(Box<MembershipCommand>),
     /// Check whether a member can be restarted now without risking the quorum
     CanRestart(Box<CanRestartArgs>),
+    /// Obtain a new certificate for the local member if its key is missing, lost or revoked
+    #[command(after_help = REJOIN_HELP)]
+    Rejoin(JoinArgs),
+    /// Check the files of a stopped member for corruption (read-only)
+    Verify(VerifyArgs),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MembershipCommand {
     /// List members
     List {
-        /// Print the members as JSON
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: JsonFlag,
         #[command(flatten)]
         cluster: EndpointArgs,
     },
@@ -171,6 +177,8 @@ impl MemberCommand {
         match self {
             Self::Membership(command) => super::report(command.run()),
             Self::CanRestart(args) => super::exit_code(args.run()),
+            Self::Rejoin(args) => super::report(args.rejoin()),
+            Self::Verify(args) => args.run(),
         }
     }
 }
@@ -182,7 +190,7 @@ impl MembershipCommand {
                 let Membership { members, is_stale } =
                     cluster.client()?.get("/admin/v1/members")?;
                 warn_if_stale(is_stale);
-                Ok(if json {
+                Ok(if json.is_set {
                     format_json(&members)
                 } else {
                     format_table(&members)
@@ -313,7 +321,6 @@ fn replace(args: &ReplaceArgs) -> Result<String> {
 }
 
 fn format_table(members: &[MemberStatus]) -> String {
-    let cell = |text: &str| escape_for_terminal(if text.is_empty() { "-" } else { text });
     let row = |member: &MemberStatus| {
         let is_learner = member.role == MemberRole::Learner;
         let status = if member.name.is_empty() {
@@ -329,10 +336,10 @@ fn format_table(members: &[MemberStatus]) -> String {
         };
         [
             member.id.clone(),
-            cell(&member.name),
+            member.name.clone(),
             status.to_owned(),
-            cell(&member.peer_urls.join(",")),
-            cell(&member.client_urls.join(",")),
+            member.peer_urls.join(","),
+            member.client_urls.join(","),
             is_learner.to_string(),
             role.to_owned(),
         ]
@@ -348,9 +355,7 @@ fn format_table(members: &[MemberStatus]) -> String {
         "IS LEARNER",
         "ROLE",
     ];
-    let mut rows = vec![header.map(str::to_owned)];
-    rows.extend(members.iter().map(row));
-    columns(&rows)
+    table(header, members.iter().map(row))
 }
 
 fn format_json(members: &[MemberStatus]) -> String {

@@ -2,46 +2,60 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand, value_parser};
 use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_backup::{
-    ForceNewClusterOptions, ForcedCluster, LogPosition, force_new_cluster, inspect,
+    ForceNewClusterOptions, ForcedCluster, LogPosition, MemberFilesSummary, force_new_cluster,
+    inspect,
 };
+use serde_json::{Value, json};
 
 use super::client::{ClientError, EndpointArgs};
 use super::output::escape::escape_for_terminal;
+use super::output::report::JsonFlag;
 use super::{member_dir_parser, service};
 use crate::config::DATA_DIR_DEFAULT;
 use crate::data_dir::owner;
 
 const AFTER_HELP: &str = "\
-While a member is still running, `kvorum recover --plan` on its host compares the reachable members
+While a member is still running, `kvorum recover plan` on its host compares the reachable members
 and the backups, and prints the commands for each option.
 
 Otherwise, run `kvorum recover inspect` on every member whose disk is still readable. Then run
-`kvorum recover --force-single` on the member with the most recent log (highest term, then highest
+`kvorum recover force-single` on the member with the most recent log (highest term, then highest
 index), passing the output of the others with --other-survivors.
 
-`--force-single` also salvages a damaged data directory, or the files that a member has moved to its
+`force-single` also salvages a damaged data directory, or the files that a member has moved to its
 subdirectory `corrupt`: it keeps what is readable, and prints what is missing.";
 
-#[derive(Debug, Args)]
-#[command(after_help = AFTER_HELP, subcommand_negates_reqs = true, args_conflicts_with_subcommands = true)]
-pub(crate) struct RecoverArgs {
-    #[command(subcommand)]
-    command: Option<RecoverCommand>,
+#[derive(Debug, Subcommand)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) enum RecoverCommand {
     /// Ask a running member what to do, without changing anything
-    #[arg(long, conflicts_with_all = ["_force_single", "other_survivors", "sole_survivor", "bump_revision"])]
-    plan: bool,
-    /// Form a new single-member cluster from the data of the stopped member in --data-dir
-    #[arg(
-        long = "force-single",
-        required_unless_present = "plan",
-        requires = "data_dir"
-    )]
-    #[arg(conflicts_with_all = ["endpoints", "cacert", "cert", "key", "login"])]
-    _force_single: bool,
+    Plan {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+    /// Verify a member's files and print its last log position
+    Inspect {
+        /// Data directory of the stopped member
+        #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
+        data_dir: PathBuf,
+        #[command(flatten)]
+        json: JsonFlag,
+    },
+    /// Form a new single-member cluster from the data of a stopped member
+    ForceSingle(ForceSingleArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ForceSingleArgs {
+    /// Data directory of the stopped member
+    #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
+    data_dir: PathBuf,
     /// Last log position of another survivor: INDEX.TERM, the output of `inspect`, or its data directory
     #[arg(long, value_name = "INDEX.TERM", num_args = 1..)]
     other_survivors: Vec<String>,
@@ -52,31 +66,42 @@ pub(crate) struct RecoverArgs {
     #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
     #[arg(value_parser = value_parser!(i64).range(0..=i64::MAX))]
     bump_revision: i64,
-    #[command(flatten)]
-    cluster: EndpointArgs,
 }
 
-#[derive(Debug, Subcommand)]
-enum RecoverCommand {
-    /// Verify a member's files and print its last log position
-    Inspect {
-        /// Data directory of the stopped member
-        #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
-        data_dir: PathBuf,
-    },
-}
-
-impl RecoverArgs {
+impl RecoverCommand {
     pub(super) fn run(self) -> Result<String> {
-        if let Some(RecoverCommand::Inspect { data_dir }) = &self.command {
-            return owner::read_as_owner(data_dir, || Ok(format!("{}\n", inspect(data_dir)?)));
+        match self {
+            Self::Plan { json, cluster } => plan(&cluster, json),
+            Self::Inspect { data_dir, json } => {
+                let files = owner::read_as_owner(&data_dir, || Ok(inspect(&data_dir)?))?;
+                json.render(&summary_json(&files), |_| format!("{files}\n"))
+            }
+            Self::ForceSingle(args) => args.run(),
         }
+    }
+}
 
-        if self.plan {
-            return plan(&self.cluster);
-        }
+fn summary_json(files: &MemberFilesSummary) -> Value {
+    let voters: Vec<_> = files
+        .voters
+        .iter()
+        .map(|id| format!("{:x}", id.0))
+        .collect();
+    json!({
+        "member": format!("{:x}", files.member_id.0),
+        "name": files.name,
+        "cluster": format!("{:x}", files.cluster_id.0),
+        "last": files.last.to_string(),
+        "commit": files.commit,
+        "applied": files.applied,
+        "revision": files.revision,
+        "voters": voters,
+    })
+}
 
-        let data_dir = self.cluster.data_dir.context("--data-dir is required")?;
+impl ForceSingleArgs {
+    fn run(self) -> Result<String> {
+        let data_dir = self.data_dir;
         let known: Vec<SurvivorLog> = self
             .other_survivors
             .iter()
@@ -90,26 +115,25 @@ impl RecoverArgs {
             sole_survivor: self.sole_survivor,
             bump_revision: self.bump_revision,
         };
-        owner::check(&options.data_dir, "recover --force-single ...")?;
+        owner::check(&options.data_dir, "recover force-single ...")?;
         let recovered = force_new_cluster(&options)?;
         Ok(describe(&recovered, &options.data_dir, &known))
     }
 }
 
-fn plan(cluster: &EndpointArgs) -> Result<String> {
+fn plan(cluster: &EndpointArgs, json: JsonFlag) -> Result<String> {
     match cluster.client()?.get::<RecoveryPlan>("/admin/v1/recovery") {
         Err(error @ ClientError::NotRunning { .. }) => {
             bail!(
                 "{error}\nIf no member can run, see `kvorum recover --help` and `kvorum restore --help`"
             )
         }
-        plan => {
-            let text = plan?.to_text();
-            Ok(text
-                .lines()
+        plan => json.render(&plan?, |plan| {
+            let text = plan.to_text();
+            text.lines()
                 .map(|line| escape_for_terminal(line) + "\n")
-                .collect())
-        }
+                .collect()
+        }),
     }
 }
 

@@ -4,7 +4,7 @@
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, value_parser};
 use kvorum_backup::{
     PreparedRestore, RestoreOptions, RestorePoint, RestoredMember, SiteOptions, TimelineId,
@@ -26,9 +26,11 @@ const JOIN_INSTRUCTIONS: &str = "  kvorum token create     on this host\n  kvoru
                                  with an empty data directory\n";
 
 const AFTER_HELP: &str = "\
-Run this command on one host. As root on a host with
-the kvorum package, it also starts the service; otherwise, pass the settings that the member will
-use. To add more members, run `kvorum token create` on this host and `kvorum join` on the others.
+Creates a new cluster; to restore keys into a running one, use `kvorum keys restore`.
+
+Run this command on one host. As root on a host with the kvorum package, it also starts the
+service; otherwise, pass the settings that the member will use. To add more members, run
+`kvorum token create` on this host and `kvorum join` on the others.
 
 Keys, leases, users and roles are restored as of the restore point. The CA, revocations and settings
 are the latest in the backups. For S3, set AWS_ACCESS_KEY_ID and the related variables.";
@@ -51,9 +53,12 @@ pub(crate) struct RestoreArgs {
     /// Restore from this timeline [default: the newest one that has the time or revision]
     #[arg(long, value_name = "ID")]
     timeline: Option<TimelineId>,
-    /// File with the recovery key; a snapshot file can be restored without it, but gets a new CA
+    /// File with the recovery key; without it or --pki-dir, a snapshot file gets a new CA
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
+    /// pki directory of an old member, which keeps the CA of a snapshot file if there is no recovery key
+    #[arg(long, value_name = "DIR", conflicts_with = "recovery_key")]
+    pki_dir: Option<PathBuf>,
     /// Confirm that the original cluster never runs again, so that backups, retention and notifications resume
     #[arg(long)]
     original_is_gone: bool,
@@ -93,6 +98,14 @@ impl RestoreArgs {
                 self.point() == RestorePoint::Latest && self.timeline.is_none(),
                 "a snapshot file has only one point in time"
             );
+            if let Some(dir) = self.pki_dir.as_ref().filter(|dir| !dir.is_dir()) {
+                bail!(
+                    "--pki-dir {}: no such directory; specify the pki directory of a member of the snapshot's cluster, \
+                     or omit the flag to create a new CA",
+                    dir.display()
+                );
+            }
+
             print(&format!(
                 "Snapshot:  {from}\nLost:      all changes and revocations after it was saved\n"
             ));
@@ -171,6 +184,7 @@ impl RestoreArgs {
             token: format!("restored at {:?}", std::time::SystemTime::now()),
             bump_revision: self.bump_revision,
             site: Some(site),
+            pki_dir: self.pki_dir.clone(),
             ..first_member(settings)
         };
         let restored = match prepared {

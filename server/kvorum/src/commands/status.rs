@@ -16,6 +16,7 @@ use kvorum_proto::etcdserverpb::StatusRequest;
 use super::client::{AdminClient, ClientError, EndpointArgs};
 use super::{print, service};
 use crate::commands::output::escape::escape_for_terminal;
+use crate::commands::output::report::{JsonFlag, columns};
 use crate::exit::ProcessExit;
 
 #[derive(Debug, Args)]
@@ -27,9 +28,8 @@ use crate::exit::ProcessExit;
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     cluster: EndpointArgs,
-    /// Print the full status as JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 impl StatusArgs {
@@ -58,11 +58,7 @@ impl StatusArgs {
         };
         let split = self.find_split()?;
 
-        if self.json {
-            print(&(serde_json::to_string_pretty(&report)? + "\n"));
-        } else {
-            print(&describe(&report));
-        }
+        print(&self.json.render(&report, describe)?);
 
         if let Some(split) = split {
             eprintln!("kvorum: {}", escape_for_terminal(&split));
@@ -110,7 +106,8 @@ impl StatusArgs {
         if statuses.is_empty() {
             bail!(denial);
         }
-        kvorum_ctl::print_status(&statuses, self.json).map_err(|failure| anyhow!(failure.text))?;
+        kvorum_ctl::print_status(&statuses, self.json.is_set)
+            .map_err(|failure| anyhow!(failure.text))?;
 
         // The cluster CA issues administrator certificates, so a monitor with another one is misconfigured.
         let cert = self
@@ -230,22 +227,6 @@ pub(super) fn describe_check(check: &HealthCheck, now_ms: u64) -> String {
     escape_for_terminal(&line)
 }
 
-/// Formats rows with columns of equal width.
-pub(super) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
-    let widths: [usize; N] = std::array::from_fn(|column| {
-        let widths = rows.iter().map(|row| row[column].chars().count());
-        widths.max().unwrap_or_default()
-    });
-    let line = |row: &[String; N]| {
-        let cells = row
-            .iter()
-            .zip(&widths)
-            .map(|(cell, width)| format!("{cell:width$}"));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(line).collect()
-}
-
 fn describe_size(store: &StoreStatus) -> String {
     let size = format::bytes(store.db_size);
     let in_use = format::bytes(store.db_size_in_use);
@@ -277,7 +258,7 @@ fn describe_feature_level(overview: &Overview) -> String {
     let level = status.level;
     if let (Some(next), Some(remaining_ms)) = (status.next_level, status.remaining_ms) {
         return format!(
-            "Feature level {level}; will be raised to {next} in {}, or by `kvorum upgrade --finalize`. Rollback \
+            "Feature level {level}; will be raised to {next} in {}, or by `kvorum upgrade finalize`. Rollback \
              is possible until then.",
             format::duration(remaining_ms)
         );

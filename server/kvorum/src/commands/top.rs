@@ -11,9 +11,11 @@ use kvorum_admin_api::health::member_label;
 use kvorum_admin_api::{
     HistoryPoint, HistoryResponse, MemberStatus, Overview, RequestRates, format,
 };
+use serde::Serialize;
 
 use super::client::{AdminClient, ClientError, EndpointArgs};
-use super::status::{columns, role};
+use super::output::report::{JsonFlag, columns};
+use super::status::role;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::exit::ProcessExit;
 
@@ -54,12 +56,14 @@ pub(crate) struct TopArgs {
     /// Exit after N updates
     #[arg(short = 'n', long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 impl TopArgs {
     pub(super) fn run(self) -> Result<ProcessExit> {
         let client = self.cluster.client()?;
-        let clear = if io::stdout().is_terminal() {
+        let clear = if io::stdout().is_terminal() && !self.json.is_set {
             CLEAR
         } else {
             ""
@@ -70,8 +74,7 @@ impl TopArgs {
                 std::thread::sleep(INTERVAL);
             }
 
-            let render = if self.clients { clients::tables } else { table };
-            let output = format!("{clear}{}", render(&client)?);
+            let output = format!("{clear}{}", self.update(&client)?);
             // Stop when the reader closes the pipe.
             if io::stdout().write_all(output.as_bytes()).is_err() {
                 break;
@@ -80,26 +83,48 @@ impl TopArgs {
 
         Ok(ProcessExit::Success)
     }
+
+    fn update(&self, client: &AdminClient) -> Result<String> {
+        if self.clients {
+            let report = client.get("/admin/v1/traffic?span_s=60")?;
+            self.json.render(&report, clients::tables)
+        } else {
+            self.json.render(&samples(client)?[..], table)
+        }
+    }
 }
 
-fn table(client: &AdminClient) -> Result<String, ClientError> {
+/// A member and its latest metrics, if it has reported any.
+#[derive(Serialize)]
+struct Sample {
+    member: MemberStatus,
+    metrics: Option<HistoryPoint>,
+}
+
+fn samples(client: &AdminClient) -> Result<Vec<Sample>, ClientError> {
     let Overview { members, .. } = client.get("/admin/v1/overview")?;
     // Three seconds are sure to contain a point of every member.
     let history: HistoryResponse = client.get("/admin/v1/metrics/history?span_s=3")?;
+
+    let sample = |member: MemberStatus| {
+        let is_same = |id: &str| id.trim_start_matches('0') == member.id.trim_start_matches('0');
+        let mut reports = history.members.iter();
+        let report = reports.find(|report| is_same(&report.member_id));
+        let metrics = report.and_then(|report| report.report()?.last()).cloned();
+        Sample { member, metrics }
+    };
+    Ok(members.into_iter().map(sample).collect())
+}
+
+fn table(samples: &[Sample]) -> String {
     let mut rows = vec![HEADER.map(str::to_owned)];
     let mut errors = String::new();
-    for member in &members {
-        let is_same = |id: &str| id.trim_start_matches('0') == member.id.trim_start_matches('0');
-        let report = history
-            .members
-            .iter()
-            .find(|report| is_same(&report.member_id));
-        let point = report.and_then(|report| report.report()?.last());
-        rows.push(row(member, point));
-        errors.extend(point.and_then(|point| error_line(member, point)));
+    for Sample { member, metrics } in samples {
+        rows.push(row(member, metrics.as_ref()));
+        errors.extend(metrics.as_ref().and_then(|point| error_line(member, point)));
     }
 
-    Ok(columns(&rows) + &errors)
+    columns(&rows) + &errors
 }
 
 /// Returns a member's table row, with dashes for unavailable metrics.

@@ -36,7 +36,7 @@ pub(super) fn add(merged: &mut MergedConfig, is_etcd: bool) {
 }
 
 /// Returns the default name of a new member: the host name, unless `initial_cluster` lists etcd's default in its place.
-pub(crate) fn default_name(initial_cluster: Option<&str>) -> String {
+fn default_name(initial_cluster: Option<&str>) -> String {
     let is_listed = |name: &str| {
         let mut entries = split(initial_cluster.unwrap_or_default());
         entries.any(|entry| {

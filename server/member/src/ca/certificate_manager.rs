@@ -298,7 +298,7 @@ impl CertificateManager {
             }
             return Err(MemberCertError::corrupt_state(
                 "it contains no certificate authority, and pki/pending-ca is missing; if these files were copied next \
-                 to a restored snapshot, use `kvorum snapshot restore --pki-dir` to keep the certificate authority",
+                 to a restored snapshot, use `kvorum restore --pki-dir` to keep the certificate authority",
             )
             .into());
         };

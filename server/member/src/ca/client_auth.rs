@@ -66,7 +66,7 @@ pub enum ClientCertError {
     Invalid(#[from] CertificateError),
     /// A member's certificate was presented as a client certificate.
     #[error(
-        "{0} is for connections between members: use a client certificate, created by `kvorum cert client NAME`"
+        "{0} is for connections between members: use a client certificate, created by `kvorum app add NAME`"
     )]
     MemberCertificate(String),
 }

@@ -96,7 +96,7 @@ impl CaHandle<'_> {
 impl From<RenewalError> for CaRequestError {
     fn from(error: RenewalError) -> Self {
         Self::Precondition(format!(
-            "{error}: get a new one with `kvorum token create --role client --name NAME`"
+            "{error}: get a new one with `kvorum app add NAME --remote`"
         ))
     }
 }

@@ -361,16 +361,16 @@ fn check_role(
             format!("the user {name:?}, not for {requested:?}")
         }
         TokenRole::Client | TokenRole::Admin => format!(
-            "a certificate of the client {name:?}, not for a member: use it with `kvorum join TOKEN --out-dir DIR`, or \
+            "a certificate of the client {name:?}, not for a member: use it with `kvorum app add NAME --token TOKEN`, or \
              create one with `kvorum token create --role member`"
         ),
         TokenRole::Voter | TokenRole::Learner | TokenRole::Arbiter if for_client || is_rejoin => {
             "a member, not for a client or a rejoin: use it with `kvorum join TOKEN` and the member's settings; create \
-             other tokens with `kvorum token create --role client --name USER` or `--role rejoin --member ID`"
+             other tokens with `kvorum app add NAME --remote` or `kvorum token create --role rejoin --member ID`"
                 .into()
         }
         TokenRole::Rejoin if !is_rejoin => {
-            "an existing member: use it with `kvorum rejoin TOKEN` on its host, or create one with `kvorum token \
+            "an existing member: use it with `kvorum member rejoin TOKEN` on its host, or create one with `kvorum token \
              create` for a new host"
                 .into()
         }

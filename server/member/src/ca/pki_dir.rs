@@ -25,7 +25,7 @@ pub(crate) struct PkiDir(PathBuf);
 fn recovery_hint(name: &str) -> &'static str {
     match name {
         on_disk::MEMBER_PEM | on_disk::MEMBER_KEY => {
-            "to get a new one, run `kvorum token create --role rejoin --member ID` on another member and `kvorum rejoin \
+            "to get a new one, run `kvorum token create --role rejoin --member ID` on another member and `kvorum member rejoin \
              TOKEN` here; a single member must be restored from a backup"
         }
         on_disk::CONSOLE_PEM | on_disk::ADMIN_PEM => "remove it, and the member creates a new one",

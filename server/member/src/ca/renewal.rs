@@ -235,7 +235,8 @@ impl MemberCerts {
             .ca_state
             .is_serial_revoked(self.node().chain.serial.as_bytes());
         if is_revoked && !self.is_revoked {
-            let reason = "its certificate was revoked; run `kvorum rejoin TOKEN` to get a new one";
+            let reason =
+                "its certificate was revoked; run `kvorum member rejoin TOKEN` to get a new one";
             tracing::warn!(reason, "this member does not renew its certificates");
         }
 

@@ -25,7 +25,7 @@ const WARNING_S: i64 = 14 * DAY_S;
 const RELOAD_S: i64 = 60;
 /// Maximum number of users in the warning.
 const NAMED_MAX: usize = 5;
-const REMEDY: &str = "Run `kvorum cert renew` or reissue the application's credentials, and reload the client. Revoke \
+const REMEDY: &str = "Run `kvorum app renew` or reissue the application's credentials, and reload the client. Revoke \
                       a certificate that is no longer needed.";
 
 /// Last use of a certificate, in Unix seconds.

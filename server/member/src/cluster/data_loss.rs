@@ -60,7 +60,7 @@ fn save(data_dir: &Path, report: &str) {
 pub(crate) fn accept_command(data_dir: &Path) -> String {
     let dir = data_dir.display().to_string();
     format!(
-        "kvorum recover --force-single --sole-survivor --data-dir {}",
+        "kvorum recover force-single --sole-survivor --data-dir {}",
         shell_quote(&dir)
     )
 }

@@ -24,7 +24,7 @@ pub(crate) fn set(id: u64, options: &MemberOptions, reason: &str) -> String {
         "{reason}. This member is fenced: it must not continue under the same ID. Keep this directory: it may hold \
          the only copy of some writes. If it is a copy, and the original is running or can be put back, use only the original. Otherwise check \
          that the other members have your data, {rejoin}. To keep this member's data as a separate cluster \
-         instead, run `kvorum recover --force-single --sole-survivor --data-dir {}`",
+         instead, run `kvorum recover force-single --sole-survivor --data-dir {}`",
         shell_quote(&dir.display().to_string())
     );
 

@@ -357,7 +357,7 @@ pub(super) fn describe_dial_error(error: &std::io::Error) -> String {
     };
 
     format!(
-        "{reason} run `kvorum token create --role rejoin --member ID` on another member, and `kvorum rejoin TOKEN` here; \
+        "{reason} run `kvorum token create --role rejoin --member ID` on another member, and `kvorum member rejoin TOKEN` here; \
          if you provide your own certificates, check them"
     )
 }

@@ -238,7 +238,7 @@ async fn rejected_clients_cause_messages_on_both_sides() {
     let expired = ours.issue(&user("alice"), Validity::from_now(now() - DAY, DAY / 2));
     let (server, client) = rejected(ours.trust_store(), &expired).await;
     assert!(
-        server.contains("expired at") && server.contains("kvorum cert renew"),
+        server.contains("expired at") && server.contains("kvorum app renew"),
         "{server}"
     );
     assert!(client.contains("expired"), "{client}");

@@ -143,7 +143,7 @@ fn rejects_foreign_directory_without_changing_it() {
     fs::create_dir_all(etcd.path().join("member/snap")).expect("mkdir");
     let error = open_error(etcd.path());
     assert!(
-        error.contains("etcd member") && error.contains("kvorum import"),
+        error.contains("etcd member") && error.contains("kvorum migrate import"),
         "{error}"
     );
 }

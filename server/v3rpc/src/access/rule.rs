@@ -10,7 +10,7 @@ use crate::error::{Code, Status};
 use crate::message_codec::decode;
 
 const CERTIFICATE_ADVICE: &str = "pass --cert and --key with a member's pki/admin.crt and pki/admin.key, or with a \
-    certificate from `kvorum cert client NAME --admin`";
+    certificate from `kvorum admin add NAME`";
 
 /// Permission that a call requires.
 ///

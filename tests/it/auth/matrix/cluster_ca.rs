@@ -46,7 +46,7 @@ const CALLERS: [Caller; 8] = [
 ];
 
 impl Caller {
-    /// Returns the arguments of `kvorum cert client`.
+    /// Returns the user and the flags for `Member::issue`.
     const fn certificate(self) -> Option<(&'static str, &'static [&'static str])> {
         match self {
             Self::RevokedUser | Self::Anonymous => None,

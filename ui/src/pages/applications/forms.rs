@@ -13,15 +13,15 @@ use crate::text::bytes::shell_word;
 
 /// Certificate lifetimes in days. The first is the default.
 const LIFETIMES: [(&str, &str); 4] = [
+    ("", "Cluster default"),
     ("365", "1 year"),
-    ("90", "90 days"),
     ("1095", "3 years"),
     ("3650", "10 years"),
 ];
 
 fn lifetime_field() -> FormField {
     FormField::select("days", "Certificate lifetime", &LIFETIMES)
-        .hint("Downloaded files are not renewed automatically. You can reissue them at any time.")
+        .hint("The default is 90 days, unless client-cert-ttl is set. Choose more only if the host cannot renew it.")
 }
 
 fn ttl_s(values: &FormValues) -> Option<i64> {
@@ -32,7 +32,6 @@ fn ttl_s(values: &FormValues) -> Option<i64> {
 fn ttl_flag(values: &FormValues) -> String {
     match values.get("days") {
         "" => String::new(),
-        days if days == LIFETIMES[0].0 => String::new(),
         days => format!(" --ttl {days}d"),
     }
 }
@@ -100,7 +99,7 @@ fn create_command(values: &FormValues) -> String {
         KeyScope::All => "--all-keys".to_owned(),
     };
     format!(
-        "kvorum connect {} {keys}{}{}{}",
+        "kvorum app add {} {keys}{}{}{}",
         word(&request.name, "NAME"),
         if request.read_only {
             " --read-only"
@@ -129,7 +128,11 @@ pub(super) fn reissue(application: &Application) -> Form {
     };
 
     let name = application.name.clone();
-    let command = format!("kvorum connect {name} --reissue");
+    let command = if application.has_password {
+        format!("kvorum app renew {name}")
+    } else {
+        format!("kvorum app add {name}")
+    };
     Form::new(
         &format!("Reissue credentials of {name}"),
         "Reissue",
@@ -157,7 +160,7 @@ pub(super) fn delete(name: &str) -> Confirmation {
         "Its certificates are revoked, and its user and role are deleted. Its keys are kept."
             .to_owned(),
         "Delete",
-        format!("kvorum connect {name} --delete"),
+        format!("kvorum app remove {name}"),
         move || {
             let name = name.clone();
             async move { api::delete_application(name).await.map(drop) }

@@ -74,7 +74,7 @@ pub(super) fn admin_form() -> Form {
     )
     .command(|values| {
         let name = shell_word(values.get("name").trim().as_bytes());
-        format!("kvorum token create --role admin --name {name}")
+        format!("kvorum admin add {name} --remote")
     })
 }
 
@@ -86,9 +86,10 @@ async fn create(values: FormValues) -> Result<FormOutcome, ApiError> {
     };
     let created = api::create_token(&request).await?;
 
-    let command = format!("{} {}", request.role.join_command(), created.token.0);
-    let text = "Run this on the administrator's host within 10 minutes. It writes the key and the certificate to the \
-                current directory, and works only once.";
+    let name = shell_word(request.name.as_bytes());
+    let command = format!("{} {}", request.role.join_command(&name), created.token.0);
+    let text = "Run this on the administrator's host within 10 minutes. It writes the key and the certificate to a \
+                new directory, and works only once.";
     let result = move || view! { <p>{text}</p><CommandLine text=command.clone()/> }.into_any();
     Ok(FormOutcome::view("Obtain the certificate", result))
 }

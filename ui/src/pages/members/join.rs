@@ -131,7 +131,7 @@ fn JoinCommand(is_arbiter: RwSignal<bool>) -> impl IntoView {
 
     let instructions = move || {
         created.get().map(|token| {
-            let command = format!("{} {}", JoinTokenRole::Voter.join_command(), token.token.0);
+            let command = format!("{} {}", JoinTokenRole::Voter.join_command(""), token.token.0);
             let unix_ms = u64::try_from(token.expires_unix_s).unwrap_or_default() * 1000;
             view! {
                 <div class="created" role="status">

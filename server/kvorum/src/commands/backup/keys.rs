@@ -1,4 +1,4 @@
-//! `kvorum backup browse` and `kvorum backup restore-keys`.
+//! `kvorum backup browse` and `kvorum keys restore`.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -16,6 +16,7 @@ use kvorum_backup::parse_time;
 use super::POLL_INTERVAL;
 use crate::commands::client::{AdminClient, EndpointArgs};
 use crate::commands::output::escape::escape_for_terminal;
+use crate::commands::output::report::{JsonFlag, columns};
 use crate::commands::print;
 
 const RESTORE_HELP: &str = "\
@@ -99,6 +100,8 @@ pub(crate) struct BrowseArgs {
     /// Prefix of the keys [default: all]
     prefix: Option<OsString>,
     #[command(flatten)]
+    json: JsonFlag,
+    #[command(flatten)]
     point: PointArgs,
 }
 
@@ -106,29 +109,37 @@ impl BrowseArgs {
     pub(super) fn run(self) -> Result<String> {
         let view = self.point.open()?;
         let prefix = base64::encode_url(self.prefix.unwrap_or_default().as_bytes());
-        print(&format!("Backup at revision {}:\n", view.revision));
 
         let mut cursor = Some(String::new());
         let mut before_deletion = None;
+        let mut entries = Vec::new();
         while let Some(from) = cursor {
             let url = format!(
                 "/admin/v1/backups/keys?view={}&prefix64={prefix}&cursor={from}",
                 view.id
             );
             let page: BackupListing = view.client.get(&url)?;
-            print(&page.entries.iter().map(describe_entry).collect::<String>());
-
+            entries.extend(page.entries);
             before_deletion = before_deletion.or(page.before_deletion);
             cursor = page.next_cursor;
         }
 
-        Ok(before_deletion.map_or_else(String::new, |revision| {
-            format!("To see the deleted keys, use --at-revision {revision}\n")
-        }))
+        self.json.render(&entries, |entries| {
+            let header = ["KEY", "VALUE"].map(str::to_owned);
+            let rows: Vec<_> = [header]
+                .into_iter()
+                .chain(entries.iter().map(row))
+                .collect();
+            let mut text = format!("Backup at revision {}:\n{}", view.revision, columns(&rows));
+            if let Some(revision) = before_deletion {
+                text += &format!("To see the deleted keys, use --at-revision {revision}\n");
+            }
+            text
+        })
     }
 }
 
-fn describe_entry(entry: &BackupEntry) -> String {
+fn row(entry: &BackupEntry) -> [String; 2] {
     let keys = format::plural(entry.keys, "key", "keys");
     let content = match &entry.value {
         _ if entry.is_folder && entry.deleted_keys > 0 => {
@@ -139,7 +150,7 @@ fn describe_entry(entry: &BackupEntry) -> String {
         Some(value) => escape_for_terminal(value),
         None => "(masked)".to_owned(),
     };
-    format!("{}\t{content}\n", printable(&entry.key))
+    [printable(&entry.key), content]
 }
 
 #[derive(Debug, Args)]
@@ -161,7 +172,7 @@ pub(crate) struct RestoreKeysArgs {
 }
 
 impl RestoreKeysArgs {
-    pub(super) fn run(self) -> Result<String> {
+    pub(crate) fn run(self) -> Result<String> {
         let view = self.point.open()?;
         let mut request = RestoreKeysRequest {
             view: view.id.clone(),

@@ -17,6 +17,8 @@ use kvorum_settings::BACKUP_TARGET;
 
 use super::client::{AdminClient, EndpointArgs};
 use super::output::escape::escape_for_terminal;
+use super::output::report::{JsonFlag, table};
+pub(super) use keys::RestoreKeysArgs;
 
 /// Interval between requests for the progress of an operation.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -26,7 +28,12 @@ pub(crate) enum BackupCommand {
     /// Set up backups and their recovery key, or replace that key
     Setup(setup::SetupArgs),
     /// Show the restorable time ranges and the snapshots
-    List(EndpointArgs),
+    List {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
     /// Take a snapshot now, and wait until it is verified
     Now(EndpointArgs),
     /// Write, read and delete a file in the backup target on every member that may take backups
@@ -42,15 +49,13 @@ pub(crate) enum BackupCommand {
     },
     /// List the folders and keys at any time or revision in the backups
     Browse(keys::BrowseArgs),
-    /// Restore a key or a prefix from the backups into the running cluster
-    RestoreKeys(keys::RestoreKeysArgs),
 }
 
 impl BackupCommand {
     pub(super) fn run(self) -> Result<String> {
         match self {
             Self::Setup(args) => args.run(),
-            Self::List(cluster) => list(&cluster.client()?),
+            Self::List { json, cluster } => list(&cluster.client()?, json),
             Self::Now(cluster) => back_up(&cluster.client()?),
             Self::Test(cluster) => test(&cluster.client()?),
             Self::Download {
@@ -59,7 +64,6 @@ impl BackupCommand {
                 cluster,
             } => download(&cluster.client()?, &snapshot, &file),
             Self::Browse(args) => args.run(),
-            Self::RestoreKeys(args) => args.run(),
         }
     }
 }
@@ -78,13 +82,17 @@ fn state(client: &AdminClient) -> Result<(String, BackupState)> {
     }
 }
 
-fn list(client: &AdminClient) -> Result<String> {
+fn list(client: &AdminClient, json: JsonFlag) -> Result<String> {
     let (member, state) = state(client)?;
     let problem = state.report.last_error.as_deref().map(escape_for_terminal);
     let Some(inventory) = &state.inventory else {
         let problem = problem.as_deref().unwrap_or("not connected yet; try again");
         bail!("failed to read the backup target: {problem}");
     };
+
+    if json.is_set {
+        return Ok(serde_json::to_string_pretty(inventory)? + "\n");
+    }
 
     let mut text = format!(
         "Target:     {}\nMember:     {}\n",
@@ -114,20 +122,17 @@ fn list(client: &AdminClient) -> Result<String> {
         )?;
     }
 
-    writeln!(
-        text,
-        "\n{:<20}  {:>12}  {:>9}  {:<8}  NAME",
-        "TIME", "REVISION", "SIZE", "TIMELINE"
-    )?;
-    for snapshot in &inventory.snapshots {
-        let time = format_time(snapshot.unix_ms);
-        let size = format::bytes(snapshot.bytes);
-        writeln!(
-            text,
-            "{time:<20}  {:>12}  {size:>9}  {:<8}  {}",
-            snapshot.revision, snapshot.timeline, snapshot.name
-        )?;
-    }
+    let rows = inventory.snapshots.iter().map(|snapshot| {
+        [
+            format_time(snapshot.unix_ms),
+            snapshot.revision.to_string(),
+            format::bytes(snapshot.bytes),
+            snapshot.timeline.clone(),
+            snapshot.name.clone(),
+        ]
+    });
+    text.push('\n');
+    text += &table(["TIME", "REVISION", "SIZE", "TIMELINE", "NAME"], rows);
 
     let older = inventory
         .snapshot_count

@@ -52,7 +52,7 @@ pub(crate) enum ClientError {
     Fenced(String),
     #[error(
         "the member on this host has corrupt files, and waits for its replacement: {0}\nThat needs a quorum of the other \
-         members. If they have none, run `kvorum recover --plan` on one of them"
+         members. If they have none, run `kvorum recover plan` on one of them"
     )]
     AwaitingReplacement(String),
     /// The request was not sent.

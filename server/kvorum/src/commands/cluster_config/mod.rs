@@ -14,7 +14,7 @@ use kvorum_member::settings::SettingsError;
 
 use super::client::{AdminClient, EndpointArgs};
 use super::output::escape::escape_for_terminal;
-use super::status::columns;
+use super::output::report::{JsonFlag, columns};
 
 const PATH: &str = "/admin/v1/config";
 /// Longer values are shortened in the list.
@@ -24,9 +24,8 @@ const LISTED_CHARS_MAX: usize = 48;
 pub(crate) enum ConfigCommand {
     /// List the cluster settings, and the members that override them
     List {
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: JsonFlag,
         #[command(flatten)]
         cluster: EndpointArgs,
     },
@@ -34,6 +33,8 @@ pub(crate) enum ConfigCommand {
     Get {
         /// Name of the setting
         name: String,
+        #[command(flatten)]
+        json: JsonFlag,
         #[command(flatten)]
         cluster: EndpointArgs,
     },
@@ -64,15 +65,17 @@ pub(crate) enum ConfigCommand {
 impl ConfigCommand {
     pub(super) fn run(self) -> Result<String> {
         match self {
-            Self::List { json, cluster } => {
+            Self::List { json, cluster } => json.render(&cluster.client()?.get(PATH)?, list),
+            Self::Get {
+                name,
+                json,
+                cluster,
+            } => {
                 let config: ClusterConfig = cluster.client()?.get(PATH)?;
-                Ok(if json {
-                    serde_json::to_string_pretty(&config)? + "\n"
-                } else {
-                    list(&config)
-                })
+                let text = get(&config, &name)?;
+                let setting = config.settings.iter().find(|setting| setting.name == name);
+                json.render(&setting, |_| text)
             }
-            Self::Get { name, cluster } => get(&cluster.client()?.get(PATH)?, &name),
             Self::Set {
                 assignments,
                 from_file,

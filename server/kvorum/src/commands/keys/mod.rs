@@ -1,9 +1,12 @@
 //! `kvorum keys`: operations on many keys.
 
+mod revision_at;
 mod transfer;
 
 use anyhow::Result;
 use clap::Subcommand;
+
+use super::backup::RestoreKeysArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeysCommand {
@@ -11,6 +14,10 @@ pub(crate) enum KeysCommand {
     Export(transfer::ExportArgs),
     /// Write the keys of an exported file
     Import(transfer::ImportArgs),
+    /// Restore a key or a prefix from the backups into the running cluster
+    Restore(RestoreKeysArgs),
+    /// Print the revision that the store had at a time, for use with `get --rev`
+    RevisionAt(revision_at::RevisionAtArgs),
 }
 
 impl KeysCommand {
@@ -18,6 +25,8 @@ impl KeysCommand {
         match self {
             Self::Export(args) => args.run(),
             Self::Import(args) => args.run(),
+            Self::Restore(args) => args.run(),
+            Self::RevisionAt(args) => args.run(),
         }
     }
 }

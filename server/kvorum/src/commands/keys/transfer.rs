@@ -12,6 +12,7 @@ use rustix::fs::OFlags;
 
 use crate::commands::client::{AdminClient, EndpointArgs};
 use crate::commands::output::escape::escape_for_terminal;
+use crate::commands::output::report::JsonFlag;
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
@@ -50,9 +51,8 @@ pub(crate) struct ImportArgs {
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: JsonFlag,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -76,10 +76,7 @@ impl ImportArgs {
             change = send(&client, &query, &file).context("the import may be incomplete")?;
         }
 
-        if self.json {
-            return Ok(serde_json::to_string_pretty(&change)? + "\n");
-        }
-        Ok(self.describe(&change))
+        self.json.render(&change, |change| self.describe(change))
     }
 
     fn read(&self) -> Result<Bytes> {

@@ -8,9 +8,8 @@ use kvorum_admin_api::format;
 
 use super::encode;
 use crate::commands::client::EndpointArgs;
-use crate::commands::output::escape::escape_for_terminal;
+use crate::commands::output::report::{JsonFlag, table};
 use crate::commands::output::time;
-use crate::commands::status::columns;
 
 #[derive(Debug, Args)]
 pub(crate) struct EventsArgs {
@@ -26,9 +25,8 @@ pub(crate) struct EventsArgs {
     /// Show only events newer than this, such as 30m or 7d
     #[arg(long, value_name = "DURATION", value_parser = time::parse_lifetime)]
     since: Option<i64>,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: JsonFlag,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -50,13 +48,10 @@ impl EventsArgs {
         }
 
         list.events.reverse();
-        if self.json {
-            return Ok(serde_json::to_string_pretty(&list.events)? + "\n");
-        }
-        let header = ["TIME", "TYPE", "USER", "SOURCE", "RESULT", "EVENT"];
-        let mut rows = vec![header.map(str::to_owned)];
-        rows.extend(list.events.into_iter().map(row));
-        Ok(columns(&rows))
+        self.json.render(&list.events, |events| {
+            let header = ["TIME", "TYPE", "USER", "SOURCE", "RESULT", "EVENT"];
+            table(header, events.iter().cloned().map(row))
+        })
     }
 }
 
@@ -77,11 +72,4 @@ fn row(event: ClusterEvent) -> [String; 6] {
         result.to_owned(),
         parts.join(": "),
     ]
-    .map(|cell| {
-        if cell.is_empty() {
-            "-".to_owned()
-        } else {
-            escape_for_terminal(&cell)
-        }
-    })
 }

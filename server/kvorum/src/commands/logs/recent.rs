@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use kvorum_admin_api::{LogPage, MemberReport, MemberResponse};
+use serde_json::json;
 
 use super::encode;
 use crate::commands::client::EndpointArgs;
@@ -31,6 +32,9 @@ pub(crate) struct LogsArgs {
     /// Keep printing new lines
     #[arg(long, short)]
     follow: bool,
+    /// Print JSON, one object per line
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -43,7 +47,10 @@ impl LogsArgs {
             self.level,
             encode(&self.filter)
         );
-        let mut reader = Reader::default();
+        let mut reader = Reader {
+            is_json: self.json,
+            ..Reader::default()
+        };
         loop {
             let reports = client.get(&format!("{path}&after={}", reader.after()))?;
 
@@ -64,6 +71,7 @@ struct Reader {
     positions: BTreeMap<String, u64>,
     /// IDs of the members whose failure to respond has been reported.
     missing: BTreeSet<String>,
+    is_json: bool,
 }
 
 impl Reader {
@@ -100,19 +108,20 @@ impl Reader {
                 );
             }
             lines.extend(page.lines.into_iter().map(|line| {
-                let text = format!(
-                    "{:<5} {name} {}: {}",
-                    line.level.name(),
-                    line.component,
-                    line.text
-                );
+                let (time, level) = (&line.time, line.level.name());
+                let text = if self.is_json {
+                    let (component, text) = (&line.component, &line.text);
+                    let member = &report.member_name;
+                    json!({ "time": time, "level": level, "member": member, "component": component, "text": text }).to_string()
+                } else {
+                    escape_for_terminal(&format!("{time} {level:<5} {name} {}: {}", line.component, line.text))
+                };
                 (line.time, text)
             }));
         }
 
         // The sort is stable, so lines with equal timestamps keep their order.
         lines.sort_by(|a, b| a.0.cmp(&b.0));
-        let format = |(time, text)| escape_for_terminal(&format!("{time} {text}")) + "\n";
-        lines.into_iter().map(format).collect()
+        lines.into_iter().map(|(_, text)| text + "\n").collect()
     }
 }

@@ -4,9 +4,11 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use kvorum_admin_api::Overview;
 use kvorum_admin_api::upgrade::UpgradePlan;
+use serde_json::json;
 
 use crate::commands::client::{AdminClient, EndpointArgs};
 use crate::commands::output::escape::escape_for_terminal;
+use crate::commands::output::report::JsonFlag;
 use crate::commands::print;
 use crate::exit::ProcessExit;
 
@@ -25,6 +27,8 @@ pub(crate) struct CanRestartArgs {
     #[arg(long)]
     allow_downtime: bool,
     #[command(flatten)]
+    json: JsonFlag,
+    #[command(flatten)]
     cluster: EndpointArgs,
 }
 
@@ -37,14 +41,20 @@ impl CanRestartArgs {
             format!("unknown member {id}\n`kvorum member list` shows the names and IDs")
         })?;
 
-        let (verdict, exit) = match plan.restart_blocker(member, self.allow_downtime) {
+        let blocker = plan.restart_blocker(member, self.allow_downtime);
+        let (verdict, exit) = match &blocker {
             None => ("can be restarted now".to_owned(), ProcessExit::Success),
             Some(reason) => (
                 format!("must not be restarted now: {reason}"),
                 ProcessExit::CheckFailed,
             ),
         };
-        print(&(escape_for_terminal(&format!("{} {verdict}", member.name)) + "\n"));
+
+        let reason = blocker.as_ref().map(ToString::to_string);
+        let report =
+            json!({ "member": member.name, "can_restart": blocker.is_none(), "reason": reason });
+        let line = escape_for_terminal(&format!("{} {verdict}", member.name)) + "\n";
+        print(&self.json.render(&report, |_| line)?);
         Ok(exit)
     }
 

@@ -11,7 +11,7 @@ use kvorum_admin_api::notifications::{
 use kvorum_admin_api::{Empty, Secret, format};
 
 use super::client::EndpointArgs;
-use crate::commands::output::escape::escape_for_terminal;
+use super::output::report::{JsonFlag, table};
 
 const API: &str = "/admin/v1/notifications";
 
@@ -19,7 +19,7 @@ const API: &str = "/admin/v1/notifications";
 pub(crate) enum NotifyCommand {
     /// Add a channel, or replace one
     Add(Box<AddArgs>),
-    /// List channels (name, type, destination, status)
+    /// List channels
     List(ListArgs),
     /// Remove a channel and its credentials
     Remove(ChannelArgs),
@@ -37,9 +37,8 @@ pub(crate) struct ChannelArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: JsonFlag,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -122,14 +121,13 @@ impl NotifyCommand {
             Self::Test(args) => args
                 .post("test")
                 .map(|name| format!("test notification sent to {name}\n")),
-            Self::List(args) => match args.fetch()?.channels {
-                channels if args.json => Ok(serde_json::to_string_pretty(&channels)? + "\n"),
-                channels => Ok(lines(
-                    &channels,
-                    format_channel,
-                    "no channels; add one with `kvorum notify add`",
-                )),
-            },
+            Self::List(args) => {
+                let NotificationsResponse { channels, .. } = args.cluster.client()?.get(API)?;
+                args.json.render(&channels, |channels| {
+                    let header = ["NAME", "TYPE", "DESTINATION", "QUEUED", "LAST DELIVERY"];
+                    table(header, channels.iter().map(row))
+                })
+            }
         }
     }
 }
@@ -141,20 +139,6 @@ impl ChannelArgs {
         let Empty {} = self.cluster.client()?.post(&path, &channel)?;
         Ok(channel.name)
     }
-}
-
-impl ListArgs {
-    fn fetch(&self) -> Result<NotificationsResponse> {
-        Ok(self.cluster.client()?.get(API)?)
-    }
-}
-
-/// Formats a list. `empty` goes to standard error if it has no items.
-fn lines<T>(items: &[T], format: fn(&T) -> String, empty: &str) -> String {
-    if items.is_empty() {
-        eprintln!("{empty}");
-    }
-    items.iter().map(format).collect()
 }
 
 impl AddArgs {
@@ -214,24 +198,17 @@ fn format_result(delivery: &Delivery) -> String {
     let time = format::moment(delivery.unix_ms.cast_signed());
     match delivery.error.as_str() {
         "" => format!("{state} {time}"),
-        error => format!("{state} {time}: {}", escape_for_terminal(error)),
+        error => format!("{state} {time}: {error}"),
     }
 }
 
-fn format_channel(status: &ChannelStatus) -> String {
+fn row(status: &ChannelStatus) -> [String; 5] {
     let channel = &status.channel;
-    let queued = match status.queued {
-        0 => String::new(),
-        count => format!("{count} queued, "),
-    };
-    format!(
-        "{}, {}, {}, {queued}{}\n",
-        channel.name,
+    [
+        channel.name.clone(),
         channel.kind.label().to_lowercase(),
-        escape_for_terminal(&channel.destination()),
-        status
-            .last
-            .as_ref()
-            .map_or_else(|| "nothing sent yet".to_owned(), format_result),
-    )
+        channel.destination(),
+        status.queued.to_string(),
+        status.last.as_ref().map(format_result).unwrap_or_default(),
+    ]
 }

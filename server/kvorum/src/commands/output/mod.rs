@@ -2,5 +2,6 @@
 
 pub(crate) mod escape;
 pub(crate) mod progress;
+pub(crate) mod report;
 pub(crate) mod snapshot_format;
 pub(crate) mod time;

@@ -2,18 +2,15 @@
 
 use kvorum_admin_api::{TrafficEntry, TrafficReport, format};
 
-use crate::commands::client::{AdminClient, ClientError};
 use crate::commands::output::escape::escape_for_terminal;
-use crate::commands::status::columns;
+use crate::commands::output::report::columns;
 
 /// Number of rows of each table, so that both fit on a screen.
 const ROWS: usize = 10;
 /// Longer prefixes are cut, because binary keys would make the table wider than a screen.
 const PREFIX_CHARS_MAX: usize = 40;
 
-pub(super) fn tables(admin: &AdminClient) -> Result<String, ClientError> {
-    let report: TrafficReport = admin.get("/admin/v1/traffic?span_s=60")?;
-
+pub(super) fn tables(report: &TrafficReport) -> String {
     let mut output = table(["CLIENT", "PREFIX"], &report.clients, [client, prefix]);
     output.push('\n');
     output.push_str(&table(
@@ -26,7 +23,7 @@ pub(super) fn tables(admin: &AdminClient) -> Result<String, ClientError> {
         let names = escape_for_terminal(&report.unreachable_members.join(", "));
         output.push_str(&format!("\nNo response from {names}.\n"));
     }
-    Ok(output)
+    output
 }
 
 /// The first label names the subject of a row, the second describes its largest call.

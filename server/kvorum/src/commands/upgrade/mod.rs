@@ -5,7 +5,7 @@ mod rolling;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use clap::Args;
+use clap::{Args, Subcommand};
 use kvorum_admin::BuildInfo;
 use kvorum_admin_api::Empty;
 use kvorum_admin_api::upgrade::{FinalizedUpgrade, RollingUpgrade};
@@ -15,13 +15,13 @@ use super::client::{AdminClient, EndpointArgs};
 
 #[derive(Debug, Args)]
 #[command(
+    args_conflicts_with_subcommands = true,
     after_help = "Install the new package on every host first; nothing is downloaded. Then run this once. \
 It restarts one member at a time, the leader last. Run it again to resume."
 )]
 pub(crate) struct UpgradeArgs {
-    /// Raise the feature level now instead of 24 hours after the upgrade. Afterward, members cannot be downgraded
-    #[arg(long, conflicts_with_all = ["allow_downtime", "skip_backup", "timeout"])]
-    finalize: bool,
+    #[command(subcommand)]
+    command: Option<UpgradeCommand>,
     /// Accept that a cluster of one or two voters is unavailable during each restart
     #[arg(long)]
     allow_downtime: bool,
@@ -38,15 +38,20 @@ pub(crate) struct UpgradeArgs {
     cluster: EndpointArgs,
 }
 
+#[derive(Debug, Subcommand)]
+enum UpgradeCommand {
+    /// Raise the feature level now instead of 24 hours after the upgrade. Afterward, members cannot be downgraded
+    Finalize(EndpointArgs),
+}
+
 impl UpgradeArgs {
     pub(super) fn run(self) -> Result<String> {
         if self.describe_binary {
             return Ok(serde_json::to_string(&BuildInfo::this_build())? + "\n");
         }
 
-        let client = self.cluster.client()?;
-        if self.finalize {
-            return finalize(&client);
+        if let Some(UpgradeCommand::Finalize(cluster)) = &self.command {
+            return finalize(&cluster.client()?);
         }
 
         let upgrade = RollingUpgrade {
@@ -54,7 +59,7 @@ impl UpgradeArgs {
             back_up: !self.skip_backup,
             timeout: Duration::from_secs(self.timeout),
         };
-        block_on(rolling::run(&client, upgrade))
+        block_on(rolling::run(&self.cluster.client()?, upgrade))
     }
 }
 

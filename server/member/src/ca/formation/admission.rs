@@ -154,7 +154,7 @@ fn explain(handle: &MemberHandle, host: &ListedHost, error: Error) -> CaRequestE
             host.host
         ),
         Error::NoLeader | Error::Timeout => {
-            "its cluster has no quorum; start the other members, or if they are lost, run `kvorum recover --plan` there".to_owned()
+            "its cluster has no quorum; start the other members, or if they are lost, run `kvorum recover plan` there".to_owned()
         }
         _ => return error.into(),
     };

@@ -1,4 +1,4 @@
-//! `kvorum import`: creates a cluster from etcd's data.
+//! `kvorum migrate import`: creates a cluster from etcd's data.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -10,11 +10,11 @@ use kvorum_backup::{
 };
 use kvorum_ctl::{Endpoint, save_snapshot};
 
-use super::block_on;
-use super::restore::create_first_member;
 use crate::backup::first_member;
 use crate::cli_flags::SettingFlags;
+use crate::commands::block_on;
 use crate::commands::output::progress::Progress;
+use crate::commands::restore::create_first_member;
 use crate::config::Config;
 use crate::data_dir::etcd::EtcdDir;
 use crate::data_dir::owner;
@@ -64,7 +64,7 @@ impl ImportArgs {
 }
 
 fn import(args: &ImportArgs, settings: &Config) -> Result<String> {
-    owner::check(&settings.data_dir, "import ...")?;
+    owner::check(&settings.data_dir, "migrate import ...")?;
     // Fail before downloading a large snapshot.
     check_empty(&settings.data_dir)?;
 

@@ -8,29 +8,27 @@ use kvorum_pki::secret_files::SECRET_MODE;
 use kvorum_pki::{JoinToken, KeyPair, safe_path};
 
 use super::output_files::{self, OutputFiles};
-use super::{certificates, renew, usage_hint};
+use super::{Holder, certificates, renew, usage_hint};
 use crate::commands::join_token::JOIN_TIMEOUT;
 
-/// Obtains and saves the certificate. If `user` is not empty, the token must have been issued for that user.
+/// Obtains and saves the certificate. The token must have been issued for `user`.
 ///
 /// Returns a usage hint with `endpoints`, or with the voters' client URLs if that is empty.
-pub(in crate::commands) fn enroll(
+pub(super) fn enroll(
     token: &JoinToken,
     out_dir: &Path,
     user: &str,
     endpoints: &[String],
+    holder: &impl Holder,
 ) -> Result<String> {
-    safe_path::create_dir_all(out_dir)
-        .with_context(|| format!("failed to create {}", out_dir.display()))?;
+    let output = OutputFiles::new(out_dir, user)?;
 
     // The token becomes bound to this key, so a retry needs it. Keep it on disk until the certificate is saved.
     let pending = out_dir.join(format!(".join-{}.key", token.id));
     let key = if pending.exists() {
         output_files::read_key(&pending)?
     } else {
-        if !user.is_empty() {
-            check_no_overwrite(&OutputFiles::new(out_dir, user)?, user, None)?;
-        }
+        check_no_overwrite(&output, None)?;
         let key = KeyPair::generate()?;
         output_files::replace(&pending, key.to_pem().as_bytes(), SECRET_MODE)?;
         key
@@ -38,12 +36,11 @@ pub(in crate::commands) fn enroll(
 
     let (bundle, granted) = ca::enroll(token, key, user, JOIN_TIMEOUT)?;
     ensure!(
-        user.is_empty() || user == granted.name,
+        user == granted.name,
         "the member issued a certificate for {:?} instead of {user:?}",
         granted.name
     );
-    let output = OutputFiles::new(out_dir, &granted.name)?;
-    check_no_overwrite(&output, &granted.name, Some(&bundle.key))?;
+    check_no_overwrite(&output, Some(&bundle.key))?;
     output.write(&bundle, &certificates(granted.bundle_der))?;
     safe_path::remove_file(&pending)
         .with_context(|| format!("failed to remove {}", pending.display()))?;
@@ -56,11 +53,11 @@ pub(in crate::commands) fn enroll(
     output.write_endpoints(&addresses)?;
 
     let renewal = renew::enable_timer(&output.dir);
-    Ok(usage_hint::usage_hint(&output, &granted.name, &bundle, &addresses) + &renewal)
+    Ok(usage_hint::usage_hint(&output, &bundle, &addresses, holder.suits_kubernetes()) + &renewal)
 }
 
 /// Fails if another certificate's key would be overwritten.
-fn check_no_overwrite(output: &OutputFiles, user: &str, own_key: Option<&KeyPair>) -> Result<()> {
+fn check_no_overwrite(output: &OutputFiles, own_key: Option<&KeyPair>) -> Result<()> {
     let existing = output_files::read_key(&output.key).ok();
     let is_own = existing
         .is_some_and(|existing| own_key.is_some_and(|own_key| existing.pkcs8() == own_key.pkcs8()));
@@ -69,8 +66,7 @@ fn check_no_overwrite(output: &OutputFiles, user: &str, own_key: Option<&KeyPair
     }
 
     bail!(
-        "{} already exists; move it and retry, or run `kvorum cert renew {}` with an admin certificate",
-        output.key.display(),
-        usage_hint::operand(user)
+        "{} already exists; move it and retry, or specify another --out-dir",
+        output.key.display()
     )
 }

@@ -1,4 +1,4 @@
-//! Directory that receives an application's credentials.
+//! Directory that receives an application's password and examples.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::{self, PUBLIC_MODE, SECRET_MODE};
 use rustix::fs::Access;
 
-use crate::commands::cert::absolute;
+use crate::commands::credentials::absolute;
 use crate::host::sudo;
 
 /// Output directory. If it was created for this command and stays empty, it is removed on drop.
@@ -23,13 +23,14 @@ pub(super) struct OutputDir {
 }
 
 impl OutputDir {
-    /// Creates the directory and checks it, before the cluster is changed. It must be empty, unless `may_replace` is set
-    /// and it holds the earlier credentials of `name`.
-    pub(super) fn prepare(dir: PathBuf, name: &str, may_replace: bool) -> Result<Self> {
+    /// Creates the directory and checks it, before the cluster is changed. It must be empty, or hold the
+    /// earlier password of `name`.
+    pub(super) fn prepare(dir: PathBuf, name: &str) -> Result<Self> {
         let context = || format!("failed to write to {}", dir.display());
         let is_new = !dir.exists();
+        let has_password = password_file(&dir, name).exists();
         // Replaced files keep their owner.
-        let owner = sudo::owner_of(&dir).filter(|_| is_new || !may_replace);
+        let owner = sudo::owner_of(&dir).filter(|_| !has_password);
         if is_new {
             safe_path::create_dir(&dir).with_context(context)?;
         }
@@ -42,11 +43,8 @@ impl OutputDir {
         rustix::fs::access(&dir, Access::WRITE_OK).with_context(context)?;
 
         let is_empty = fs::read_dir(&dir).with_context(context)?.next().is_none();
-        if !(is_empty || may_replace && has_credentials(&dir, name)) {
-            bail!(
-                "{} is not empty; specify another --out-dir, or use --reissue to replace an application's credentials",
-                dir.display()
-            );
+        if !(is_empty || has_password) {
+            bail!("{} is not empty; specify another --out-dir", dir.display());
         }
 
         Ok(output)
@@ -61,7 +59,7 @@ impl OutputDir {
             let content = [(file.name.as_str(), file.content.0.as_bytes())];
             secret_files::write_files(&self.path, &content, mode).with_context(|| {
                 format!(
-                    "failed to save the credentials (get new ones with `kvorum connect {} --reissue`)",
+                    "failed to save the credentials (get new ones with `kvorum app renew {}`)",
                     self.user
                 )
             })?;
@@ -81,18 +79,16 @@ impl OutputDir {
     }
 }
 
-pub(super) fn has_credentials(dir: &Path, name: &str) -> bool {
-    ["key", "password"]
-        .iter()
-        .any(|kind| dir.join(format!("{name}.{kind}")).exists())
+pub(super) fn password_file(dir: &Path, name: &str) -> PathBuf {
+    dir.join(format!("{name}.password"))
 }
 
 /// Returns the mode of one of an application's files. The member may have fewer privileges than this command, so it
 /// chooses neither names nor modes.
 fn mode_of(file: &str, user: &str) -> Result<u32> {
     match (file, file.strip_prefix(user)) {
-        (_, Some(".key" | ".password")) => Ok(SECRET_MODE),
-        (_, Some(".crt")) | ("ca.crt" | "endpoints" | "README.md", _) => Ok(PUBLIC_MODE),
+        (_, Some(".password")) => Ok(SECRET_MODE),
+        ("ca.crt" | "endpoints" | "README.md", _) => Ok(PUBLIC_MODE),
         _ => bail!("the member sent the unexpected file {file:?}; nothing was written"),
     }
 }

@@ -28,10 +28,10 @@ pub(super) struct OutputFiles {
 }
 
 /// Checks that a user name can be used as a file name.
-pub(in crate::commands) fn check_file_name(user: &str) -> Result<()> {
-    if user.is_empty() || user.starts_with('.') || user.contains(['/', '\0']) {
+pub(super) fn check_file_name(user: &str) -> Result<()> {
+    if user.is_empty() || user.starts_with(['.', '-']) || user.contains(['/', '\0']) {
         bail!(
-            "{user:?} is not a valid file name: it must not be empty, start with a dot or contain a slash"
+            "{user:?} is not a valid file name: it must not be empty, start with a dot or hyphen, or contain a slash"
         );
     }
     if user == CA_FILE_STEM {

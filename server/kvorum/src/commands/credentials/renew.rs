@@ -12,7 +12,7 @@ use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, csr, safe_path, shell_
 use rustix::process::geteuid;
 
 use super::output_files::{self, OutputFiles};
-use super::{IssueArgs, RenewArgs, certificates, operand, usage_hint};
+use super::{RenewArgs, certificates, usage_hint};
 use crate::commands::output::time;
 use crate::commands::service;
 use crate::data_dir::files::PKI;
@@ -22,32 +22,47 @@ use crate::host::file_owner::{as_user_of, with_own_group};
 /// Maximum number of saved endpoints that no member advertises.
 const EXTRA_ENDPOINTS_MAX: usize = 3;
 
+/// How to renew a certificate.
+pub(super) struct Renewal {
+    /// Client URLs to use instead of the saved ones; empty for those.
+    pub(super) endpoints: Vec<String>,
+    /// True to renew a certificate that is not due.
+    pub(super) is_forced: bool,
+    pub(super) new_key: bool,
+}
+
 /// Returns `true` if administrator credentials are available or required for renewing the certificate of `user`.
-pub(super) fn is_by_administrator(args: &IssueArgs, user: &str) -> Result<bool> {
-    let own_cert = args.out_dir.join(format!("{user}.crt")).canonicalize().ok();
+pub(super) fn is_by_administrator(args: &RenewArgs, user: &str) -> Result<bool> {
+    let own_cert = args
+        .out_dir()
+        .join(format!("{user}.crt"))
+        .canonicalize()
+        .ok();
     let has_other_identity = match args.cluster.options()?.cert {
         Some(cert) => cert.canonicalize().ok() != own_cert,
         None => args.cluster.data_dir().join(PKI).join(ADMIN_KEY).exists(),
     };
-    Ok(has_other_identity || args.admin || args.ttl.is_some())
+    Ok(has_other_identity || args.ttl.is_some())
 }
 
 /// Renews the named certificate, or all certificates in the directory that are due. Continues after a failure.
 pub(super) fn run(args: &RenewArgs) -> Result<String> {
-    let dir = &args.issue.out_dir;
+    let dir = &args.out_dir();
     let users = match &args.name {
         Some(user) => vec![user.clone()],
-        None if args.issue.admin || args.issue.ttl.is_some() => {
-            bail!("--admin and --ttl require a certificate name")
-        }
         None => users_in(dir)?,
+    };
+    let renewal = Renewal {
+        endpoints: args.cluster.explicit_urls(),
+        is_forced: args.name.is_some(),
+        new_key: args.new_key,
     };
 
     let mut lines = Vec::new();
     let mut has_failed = false;
     for user in users {
         let result = OutputFiles::new(dir, &user)
-            .and_then(|output| renew_unprivileged(args, &output))
+            .and_then(|output| renew_unprivileged(&renewal, &output))
             .with_context(|| format!("failed to renew the certificate of {user}"));
         has_failed |= result.is_err();
         lines.push(result.unwrap_or_else(|error| error_chain(&error)));
@@ -80,14 +95,13 @@ fn users_in(dir: &Path) -> Result<Vec<String>> {
 
 /// Returns the key for the next certificate. The old one is kept by default, so that a client that reads both files
 /// between two writes still gets a matching pair.
-pub(super) fn next_key(args: &RenewArgs, output: &OutputFiles) -> Result<KeyPair> {
+pub(super) fn next_key(output: &OutputFiles, is_new: bool) -> Result<KeyPair> {
     if !output.key_exists() {
         let file = output.key.display();
-        let user = operand(&output.user);
-        bail!("{file} does not exist; create it with `kvorum cert client {user}`");
+        bail!("{file} does not exist; specify its directory with --out-dir");
     }
 
-    if args.new_key {
+    if is_new {
         Ok(KeyPair::generate()?)
     } else {
         output_files::read_key(&output.key)
@@ -96,24 +110,24 @@ pub(super) fn next_key(args: &RenewArgs, output: &OutputFiles) -> Result<KeyPair
 
 /// Renews as the user who owns both the key and its directory, if there is one: that user chooses the endpoints and the
 /// roots. Only root can renew a key that belongs to another user than its directory.
-pub(super) fn renew_unprivileged(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
+pub(super) fn renew_unprivileged(renewal: &Renewal, output: &OutputFiles) -> Result<String> {
     let dir_owner = safe_path::metadata(&output.dir)?.uid();
     match output.key.symlink_metadata() {
         Ok(key) if geteuid().is_root() && dir_owner != 0 && key.uid() == dir_owner => {
             as_user_of(&output.dir, with_own_group(dir_owner), || {
-                renew(args, output)
+                renew(renewal, output)
             })
             .context("failed to switch to the owner of the key")?
         }
-        _ => renew(args, output),
+        _ => renew(renewal, output),
     }
 }
 
-fn renew(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
-    let key = next_key(args, output)?;
+fn renew(renewal: &Renewal, output: &OutputFiles) -> Result<String> {
+    let key = next_key(output, renewal.new_key)?;
     let (old, old_roots) = output.read()?;
 
-    let known = match args.issue.cluster.explicit_urls() {
+    let known = match renewal.endpoints.clone() {
         urls if urls.is_empty() => output.endpoints(),
         urls => urls,
     };
@@ -123,8 +137,7 @@ fn renew(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
     }
 
     let csr_der = csr::create(&key)?;
-    let is_forced = args.name.is_some();
-    let granted = ca::renew(&old, &old_roots, &addresses, csr_der, is_forced)
+    let granted = ca::renew(&old, &old_roots, &addresses, csr_der, renewal.is_forced)
         .map_err(|error| anyhow!(error))?;
 
     // This host may reach the members at addresses they do not advertise, so keep the known ones as a fallback.
@@ -150,10 +163,15 @@ fn renew(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
     let chain = CertificateChain::new(certificates(granted.chain_der))?;
     let renewed = KeyPairChain::new(key, chain)?;
     output.write(&renewed, &roots)?;
-    Ok(format!(
-        "renewed {cert}; valid until {}",
+    Ok(describe_renewal(output, &renewed))
+}
+
+pub(super) fn describe_renewal(output: &OutputFiles, renewed: &KeyPairChain) -> String {
+    format!(
+        "renewed {}; valid until {}",
+        output.cert.display(),
         time::format_utc(renewed.chain.validity.not_after_unix)
-    ))
+    )
 }
 
 /// Returns the host and port of a client URL.
@@ -179,7 +197,8 @@ fn timer_name(dir: &Path) -> String {
 /// Returns instructions for enabling automatic renewal of the certificates in `dir`.
 pub(super) fn timer_hint(dir: &Path) -> String {
     format!(
-        "\nTo enable automatic renewal (requires the kvorum package):\n  systemctl enable --now {}\n",
+        "\nTo renew it automatically, run `kvorum app renew` daily in its directory. With the kvorum package:\n  \
+         systemctl enable --now {}\n",
         shell_quote(&timer_name(dir))
     )
 }

@@ -1,11 +1,13 @@
-//! `kvorum verify`: checks the files of a stopped member for corruption.
+//! `kvorum member verify`: checks the files of a stopped member for corruption.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use kvorum_backup::verify;
+use serde_json::json;
 
-use super::{member_dir_parser, print};
+use crate::commands::output::report::JsonFlag;
+use crate::commands::{member_dir_parser, print};
 use crate::data_dir::owner::read_as_owner;
 use crate::error_chain::error_chain;
 use crate::exit::ProcessExit;
@@ -20,13 +22,24 @@ pub(crate) struct VerifyArgs {
     /// Data directory of the member
     #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
     data_dir: PathBuf,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 impl VerifyArgs {
     pub(super) fn run(self) -> ProcessExit {
         match read_as_owner(&self.data_dir, || Ok(verify(&self.data_dir)?)) {
             Ok(report) => {
-                print(&report.to_string());
+                let findings: Vec<_> = report.findings.iter().map(ToString::to_string).collect();
+                print(&if self.json.is_set {
+                    format!(
+                        "{:#}\n",
+                        json!({ "is_intact": report.is_clean(), "findings": findings })
+                    )
+                } else {
+                    report.to_string()
+                });
+
                 if report.is_clean() {
                     ProcessExit::Success
                 } else {

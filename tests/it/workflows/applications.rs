@@ -1,4 +1,4 @@
-//! `kvorum connect`, and the example that it prints.
+//! `kvorum app`: applications with certificates and with passwords.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
@@ -10,22 +10,26 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::reference;
 use kvorum_tests::skip::skip;
+use kvorum_tests::tls::Files;
 use kvorum_tests::until::until;
 
-/// Runs `kvorum connect` with `dir` as the output directory.
-fn connect(member: &Member, dir: &Path, args: &str) -> Output {
-    let mut all = vec!["connect", "--out-dir", dir.to_str().expect("UTF-8")];
+use crate::support::single_spaced;
+
+/// Runs `kvorum app` with `dir` as the output directory.
+fn app(member: &Member, dir: &Path, args: &str) -> Output {
+    let mut all = vec!["app"];
     all.extend(args.split(' '));
+    all.extend(["--out-dir", dir.to_str().expect("UTF-8")]);
     member.run_cli(&all)
 }
 
-/// Runs the example in the output of `kvorum connect`, followed by `more`. Returns `None` without etcdctl.
+/// Runs the etcdctl example in the output of `kvorum app`, followed by `more`. Returns `None` without etcdctl.
 fn run_example(printed: &Output, more: &str) -> Option<Output> {
     assert!(printed.status.success(), "{}", text(printed));
     let printed = String::from_utf8_lossy(&printed.stdout);
     let example: Vec<&str> = printed
         .lines()
-        .filter(|line| line.starts_with("  "))
+        .filter(|line| line.starts_with("  ") && !line.contains("systemctl"))
         .collect();
 
     let mut shell = Command::new("sh");
@@ -43,60 +47,85 @@ fn assert_prints(output: &Output, parts: &[&str]) {
 }
 
 #[test]
-fn example_works_and_is_limited_to_prefix() {
-    // Without client certificate authentication, applications get a password.
-    for (flags, secret_file, option) in [
-        (&[][..], "shop.key", ""),
-        (
-            &["--client-cert-auth=false"],
-            "shop.password",
-            " --enable-auth",
-        ),
-    ] {
-        let dir = TestDir::new("connect");
-        let member = Member::with_ca(&dir, "a").flags(flags).started();
-        member.wait_for_ca();
-        let files = dir.path().join("shop");
+fn certificate_is_limited_to_prefix_until_removal() {
+    let dir = TestDir::new("app-certificate");
+    let member = Member::with_ca(&dir, "a").started();
+    member.wait_for_ca();
+    let out = dir.path().join("shop");
 
-        let shop = connect(&member, &files, &format!("shop --prefix /it's/{option}"));
-        let Some(output) = run_example(&shop, "etcdctl endpoint health; etcdctl put /other x")
-        else {
-            return;
-        };
-        assert_prints(
-            &output,
-            &["/it's/greeting\nhello", "is healthy", "permission denied"],
-        );
+    let added = app(&member, &out, "add shop --prefix /it's/");
+    let Some(output) = run_example(&added, "") else {
+        return;
+    };
+    assert_prints(&output, &["is healthy"]);
 
-        let reader = connect(
-            &member,
-            &dir.path().join("reader"),
-            "reader --prefix /it's/ --read-only",
-        );
-        let output = run_example(&reader, "etcdctl del \"/it's/greeting\"").expect("etcdctl");
-        assert_prints(&output, &["hello", "permission denied"]);
+    let shop = Files::in_dir(&out, "shop");
+    let reader = member.issue(
+        &dir.path().join("reader"),
+        "reader",
+        &["--prefix=/it's/", "--read-only"],
+    );
+    let etcdctl = |files, args: &[&str]| member.etcdctl(files, args).expect("etcdctl");
+    assert_prints(&etcdctl(&shop, &["put", "/it's/a", "hello"]), &["OK"]);
+    assert_prints(
+        &etcdctl(&shop, &["put", "/other", "x"]),
+        &["permission denied"],
+    );
+    assert_prints(&etcdctl(&reader, &["get", "/it's/a"]), &["hello"]);
+    assert_prints(
+        &etcdctl(&reader, &["del", "/it's/a"]),
+        &["permission denied"],
+    );
 
-        let read_secret = || fs::read_to_string(files.join(secret_file)).expect("the file exists");
-        let old_secret = read_secret();
-        let reissued = connect(&member, &files, "shop --reissue");
-        assert_prints(&run_example(&reissued, "").expect("etcdctl"), &["hello"]);
-        assert_ne!(read_secret(), old_secret);
+    member.run_ok(&["app", "remove", "shop"]);
+    let rejected = shop.request(member.address(), "GET /version", &[], "");
+    rejected.expect_err("the certificate is revoked");
+}
 
-        let repeat = || connect(&member, &files, &format!("shop --prefix /it's/{option}"));
-        assert_prints(&repeat(), &["nothing changed"]);
-        let new_secret = read_secret();
-        fs::write(files.join(secret_file), &old_secret).expect("the file is writable");
-        assert_prints(&repeat(), &["already has credentials"]);
-        fs::write(files.join(secret_file), new_secret).expect("the file is writable");
+#[test]
+fn password_is_limited_to_prefix_until_removal() {
+    let dir = TestDir::new("app-password");
+    let member = Member::with_ca(&dir, "a")
+        .flag("--client-cert-auth=false")
+        .started();
+    member.wait_for_ca();
+    let files = dir.path().join("shop");
+    let add = || app(&member, &files, "add shop --prefix /it's/ --enable-auth");
 
-        let secret_line = old_secret.lines().find(|line| !line.starts_with('-'));
-        assert!(!member.log().contains(secret_line.expect("a secret")));
+    let Some(output) = run_example(&add(), "etcdctl endpoint health; etcdctl put /other x") else {
+        return;
+    };
+    assert_prints(
+        &output,
+        &["/it's/greeting\nhello", "is healthy", "permission denied"],
+    );
 
-        // The local CLI still works with authentication on.
-        member.run_ok(&["connect", "shop", "--delete"]);
-        let output = run_example(&reissued, "").expect("etcdctl");
-        assert!(!output.status.success(), "{}", text(&output));
-    }
+    let reader = app(
+        &member,
+        &dir.path().join("reader"),
+        "add reader --prefix /it's/ --read-only",
+    );
+    let output = run_example(&reader, "etcdctl del \"/it's/greeting\"").expect("etcdctl");
+    assert_prints(&output, &["hello", "permission denied"]);
+
+    let file = files.join("shop.password");
+    let read_password = || fs::read_to_string(&file).expect("the file exists");
+    let old_password = read_password();
+    let renewed = app(&member, &files, "renew shop");
+    assert_prints(&run_example(&renewed, "").expect("etcdctl"), &["hello"]);
+    let new_password = read_password();
+    assert_ne!(new_password, old_password);
+
+    assert_prints(&add(), &["nothing changed"]);
+    fs::write(&file, &old_password).expect("the file is writable");
+    assert_prints(&add(), &["already has credentials"]);
+    fs::write(&file, new_password).expect("the file is writable");
+    assert!(!member.log().contains(&old_password));
+
+    // The local CLI still works with authentication on.
+    member.run_ok(&["app", "remove", "shop"]);
+    let output = run_example(&renewed, "").expect("etcdctl");
+    assert!(!output.status.success(), "{}", text(&output));
 }
 
 #[test]
@@ -107,7 +136,7 @@ fn sudo_user_owns_keys_only_in_own_directory() {
         return;
     }
 
-    let dir = TestDir::new("connect-sudo");
+    let dir = TestDir::new("app-sudo");
     let member = Member::with_ca(&dir, "a").started();
     member.wait_for_ca();
 
@@ -116,7 +145,7 @@ fn sudo_user_owns_keys_only_in_own_directory() {
         fs::create_dir(&parent).expect("the test directory is writable");
         chown(&parent, Some(owner), None).expect("root can change the owner");
 
-        for command in [&["connect", "--prefix=/app/"], &["cert", "client"]] {
+        for command in [&["app", "add", "--prefix=/app/"][..], &["admin", "add"]] {
             let name = format!("{}-{owner}", command[0]);
             let files = parent.join(&name);
             let mut sudo = Command::new(kvorum_bin());
@@ -134,18 +163,16 @@ fn sudo_user_owns_keys_only_in_own_directory() {
 
 #[test]
 fn rejected_request_changes_nothing() {
-    let dir = TestDir::new("connect-rejected");
+    let dir = TestDir::new("app-rejected");
     let member = Member::with_ca(&dir, "a").started();
     member.wait_for_ca();
     member.run_ok(&["ctl", "user", "add", "ada", "--no-password"]);
-    member.run_ok(&[
-        "cert",
-        "client",
-        "legacy",
-        "--out-dir",
-        dir.path().to_str().expect("UTF-8"),
-    ]);
-    let created = connect(&member, &dir.path().join("shop"), "shop --prefix /shop/");
+    member.issue(dir.path(), "legacy", &[]);
+    let created = app(
+        &member,
+        &dir.path().join("shop"),
+        "add shop --prefix /shop/",
+    );
     assert_prints(&created, &["Wrote"]);
     assert!(
         !text(&created).contains("not enforced"),
@@ -155,7 +182,7 @@ fn rejected_request_changes_nothing() {
 
     let state = || {
         let lists: [&[&str]; 3] = [
-            &["connect", "--list"],
+            &["app", "list"],
             &["ctl", "user", "list"],
             &["ctl", "role", "list"],
         ];
@@ -165,15 +192,16 @@ fn rejected_request_changes_nothing() {
     let files = dir.path().join("rejected");
     for (args, error) in [
         ("Root --prefix /", "is reserved"),
-        ("a/b --prefix /", "invalid name"),
+        ("a/b --prefix /", "not a valid file name"),
+        ("a:b --prefix /", "invalid name"),
         ("shop --prefix /", "application shop already exists"),
         ("ada --prefix /", "user ada already exists"),
         ("legacy --prefix /", "its holder would gain access"),
         ("new --prefix=", "invalid prefix"),
         ("new --prefix / --ttl 4000d", "out of range"),
-        ("ada --reissue", "does not exist"),
+        ("ada", "does not exist"),
     ] {
-        let output = connect(&member, &files, args);
+        let output = app(&member, &files, &format!("add {args}"));
         assert!(!output.status.success(), "{args}");
         assert_prints(&output, &[error]);
         assert!(!files.exists(), "{args}");
@@ -183,56 +211,48 @@ fn rejected_request_changes_nothing() {
 
 #[test]
 fn certificates_and_tokens_create_the_application_once() {
-    let dir = TestDir::new("connect-grant");
+    let dir = TestDir::new("app-grant");
     let member = Member::with_ca(&dir, "a").started();
     member.wait_for_ca();
     let run = |line: &str| member.run_cli(&line.split(' ').collect::<Vec<_>>());
     let issue = |host: &str, args: &str| {
         let out_dir = dir.path().join(host);
-        run(&format!(
-            "cert client {args} --out-dir {}",
-            out_dir.display()
-        ))
+        run(&format!("app add {args} --out-dir {}", out_dir.display()))
     };
 
     for host in ["node1", "node2"] {
         assert_prints(&issue(host, "apiserver --all-keys"), &["Wrote certificate"]);
     }
     assert_prints(
-        &run("token create --role client --name web --prefix /web/ --read-only"),
+        &run("app add web --remote --prefix /web/ --read-only"),
         &["kv1."],
     );
+    assert_prints(&issue("node3", "apiserver"), &["Wrote certificate"]);
     assert_prints(
-        &issue("late", "late"),
-        &["has no role yet", "--no-credentials"],
+        &issue("late", "late --certificate-only"),
+        &["Wrote certificate"],
     );
     assert_prints(
-        &run("connect late --prefix /late/ --no-credentials"),
+        &run("app add late --prefix /late/ --no-credentials"),
         &["has the access"],
     );
 
     for (output, error) in [
         (issue("node3", "web --all-keys"), "already exists"),
         (issue("node3", "new --read-only"), "--all-keys"),
-        (
-            issue("node3", "new --admin --prefix /new/"),
-            "cannot be used with",
-        ),
-        (run("token create --all-keys"), "require --role client"),
     ] {
         assert!(!output.status.success(), "{error}");
         assert_prints(&output, &[error]);
     }
 
-    let list = run("connect --list");
-    assert_prints(
-        &list,
-        &[
-            "apiserver, readwrite, all keys, certificate",
-            "late, readwrite, /late/, certificate",
-            "web, read, /web/, no certificate",
-        ],
-    );
+    let list = single_spaced(&member.run_ok(&["app", "list"]));
+    for row in [
+        "apiserver readwrite all keys certificate",
+        "late readwrite /late/ certificate",
+        "web read /web/ no certificate",
+    ] {
+        assert!(list.contains(row), "{list}");
+    }
     assert_eq!(
         member
             .run_ok(&["events"])
@@ -244,7 +264,7 @@ fn certificates_and_tokens_create_the_application_once() {
 
 #[test]
 fn health_check_reports_unenforced_prefix() {
-    let dir = TestDir::new("connect-unenforced");
+    let dir = TestDir::new("app-unenforced");
     let enforcing = Member::with_ca(&dir, "a").started();
     let open = Member::with_ca(&dir, "b")
         .flag("--client-cert-auth=false")
@@ -266,14 +286,14 @@ fn health_check_reports_unenforced_prefix() {
 
     for member in [&enforcing, &open] {
         member.wait_for_ca();
-        member.run_ok(&["connect", "shop", "--prefix=/shop/", "--no-credentials"]);
+        member.run_ok(&["app", "add", "shop", "--prefix=/shop/", "--no-credentials"]);
     }
     wait_for(&open, Some("\"warning\""));
     wait_for(&enforcing, None);
 
     let files = dir.path().join("till");
     assert_prints(
-        &connect(&open, &files, "till --all-keys --enable-auth"),
+        &app(&open, &files, "add till --all-keys --enable-auth"),
         &["Wrote"],
     );
     wait_for(&open, None);
@@ -302,22 +322,16 @@ fn second_run_succeeds_only_if_nothing_differs() {
 
     let cases: [(&str, &[&str]); 5] = [
         (
-            "connect shop --prefix /shop/",
+            "app add shop --prefix /shop/",
             &["x", " --read-only", " --ttl 1d", " --enable-auth"],
         ),
-        ("connect late --no-credentials --prefix /late/", &["x"]),
+        ("app add late --no-credentials --prefix /late/", &["x"]),
         (
-            "cert client web --ttl 2d",
-            &[
-                " --admin",
-                " --managed",
-                " --no-renewal",
-                " --all-keys",
-                " --owner 4242",
-            ],
+            "admin add web --ttl 2d",
+            &[" --managed", " --no-renewal", " --owner 4242"],
         ),
         (
-            "cert client api --managed --out-dir api --all-keys",
+            "app add api --managed --out-dir api --all-keys",
             &[" --read-only", " --ttl 1d"],
         ),
         (
@@ -333,6 +347,7 @@ fn second_run_succeeds_only_if_nothing_differs() {
         assert!(run(command, 0).contains("nothing changed"), "{command}");
     }
 
+    assert!(run("app add web", 7).contains("differs in its type"));
     run("cert revoke --user web", 0);
-    assert!(run("cert client web", 7).contains("is revoked"));
+    assert!(run("admin add web", 7).contains("is revoked"));
 }

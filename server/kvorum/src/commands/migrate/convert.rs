@@ -1,4 +1,4 @@
-//! `kvorum convert-to-etcd`: converts a stopped member's data directory to etcd's format.
+//! `kvorum migrate convert-to-etcd`: converts a stopped member's data directory to etcd's format.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;

@@ -9,24 +9,31 @@ use super::OutputFiles;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
 
-/// Returns the flags for etcdctl and kube-apiserver.
+/// Returns the flags for etcdctl, and optionally for kube-apiserver.
 pub(super) fn usage_hint(
     output: &OutputFiles,
-    user: &str,
     bundle: &KeyPairChain,
     addresses: &[String],
+    suits_kubernetes: bool,
 ) -> String {
     let [key, cert, ca] = [&output.key, &output.cert, &output.ca].map(|path| quoted(path));
     let urls: Vec<String> = addresses.iter().map(|address| url(address)).collect();
     let urls = shell_quote(&urls.join(","));
-    let user = escape_for_terminal(user);
+    let user = escape_for_terminal(&output.user);
     let expiry = time::format_utc(bundle.chain.validity.not_after_unix);
-    format!(
+
+    let mut text = format!(
         "Wrote certificate {cert} and key {key} for user {user}, valid until {expiry}. Trusted roots: {ca}\n\n\
-         etcdctl:\n  ETCDCTL_API=3 etcdctl --endpoints={urls} --cacert={ca} --cert={cert} --key={key} endpoint \
-         health\n\n\
-         kube-apiserver:\n  --etcd-servers={urls} --etcd-cafile={ca} --etcd-certfile={cert} --etcd-keyfile={key}\n"
-    )
+         etcdctl (the manual's Clients page has examples for Go, Python and Java):\n  \
+         etcdctl --endpoints={urls} --cacert={ca} --cert={cert} --key={key} endpoint health\n"
+    );
+    if suits_kubernetes {
+        text += &format!(
+            "\nkube-apiserver, which needs access to all keys:\n  \
+             --etcd-servers={urls} --etcd-cafile={ca} --etcd-certfile={cert} --etcd-keyfile={key}\n"
+        );
+    }
+    text
 }
 
 /// Narrows the URLs to those that remote clients can use (TLS, not loopback), unless that would leave none.

@@ -1,0 +1,99 @@
+//! Flags that give an application access to keys.
+
+use anyhow::{Result, ensure};
+use clap::{ArgGroup, Args};
+use kvorum_admin_api::applications::{GrantAccessRequest, KeyScope};
+use kvorum_admin_api::{Empty, GrantedAccess, JoinTokenRole, UsersResponse};
+
+use super::{APPLICATIONS, find, warn_if_unenforced};
+use crate::commands::client::AdminClient;
+use crate::commands::credentials::Holder;
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("keys").args(["prefix", "all_keys"]).conflicts_with("token")))]
+pub(super) struct AccessArgs {
+    /// Grant access to the keys that start with this prefix
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Grant access to all keys, including compaction, as kube-apiserver needs it
+    #[arg(long)]
+    all_keys: bool,
+    /// Deny writes
+    #[arg(long, requires = "keys")]
+    pub(super) read_only: bool,
+    /// Issue only a certificate: for a user whose roles you manage, or to read metrics
+    #[arg(long, conflicts_with = "keys")]
+    pub(super) certificate_only: bool,
+    /// Only grant the access, also to the certificates that this name already has
+    #[arg(long, requires = "keys")]
+    #[arg(conflicts_with_all = ["out_dir", "managed", "remote", "ttl", "no_renewal", "owner"])]
+    pub(super) no_credentials: bool,
+    /// Also turn on authentication, which an application with a password needs
+    #[arg(long, requires = "keys")]
+    pub(super) enable_auth: bool,
+}
+
+impl AccessArgs {
+    pub(super) fn keys(&self) -> Option<KeyScope> {
+        let prefix = self.prefix.clone().map(KeyScope::Prefix);
+        prefix.or(self.all_keys.then_some(KeyScope::All))
+    }
+}
+
+impl Holder for AccessArgs {
+    const ROLE: JoinTokenRole = JoinTokenRole::Client;
+
+    fn grant(&self, client: &AdminClient, name: &str) -> Result<()> {
+        let Some(keys) = self.keys() else {
+            ensure!(
+                self.certificate_only || find(client, name)?.is_some(),
+                "application {name:?} does not exist\nSpecify its access with --prefix PREFIX or --all-keys. For a user \
+                 whose roles you manage yourself, use --certificate-only"
+            );
+            return Ok(());
+        };
+
+        let request = GrantAccessRequest {
+            name: name.to_owned(),
+            keys,
+            read_only: self.read_only,
+            include_existing_credentials: self.no_credentials,
+            enable_auth: self.enable_auth,
+        };
+        let Empty {} = client.post(&format!("{APPLICATIONS}/grant"), &request)?;
+        warn_if_unenforced(&client.get(APPLICATIONS)?);
+        Ok(())
+    }
+
+    fn check(&self, client: &AdminClient, name: &str) -> Result<()> {
+        let Some(keys) = self.keys() else {
+            return Ok(());
+        };
+        let access = if self.read_only {
+            GrantedAccess::Read
+        } else {
+            GrantedAccess::ReadWrite
+        };
+
+        let found = find(client, name)?.filter(|application| application.has_user);
+        let granted = found.iter().flat_map(|found| &found.permissions);
+        let granted = granted.map(|permission| (KeyScope::of(&permission.keys), permission.access));
+        ensure!(
+            granted.eq([(keys, access)]),
+            "the application is missing or has different access; see `kvorum app list`"
+        );
+
+        if self.enable_auth {
+            let UsersResponse { auth_enabled, .. } = client.get("/admin/v1/users")?;
+            ensure!(
+                auth_enabled,
+                "authentication is off (`kvorum auth enable` turns it on)"
+            );
+        }
+        Ok(())
+    }
+
+    fn suits_kubernetes(&self) -> bool {
+        self.prefix.is_none() && !self.read_only
+    }
+}

@@ -1,0 +1,165 @@
+//! `kvorum app`: applications, each a user with its role and credentials.
+//!
+//! Certificates are the normal case, and are handled in [`super::credentials`]. [`password`] is the fallback.
+
+mod access;
+mod password;
+mod password_files;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use kvorum_admin_api::applications::{
+    Application, ApplicationsResponse, DeleteApplicationRequest, KeyScope,
+};
+use kvorum_admin_api::{Empty, GrantedAccess, JoinTokenRole};
+
+use super::client::{AdminClient, EndpointArgs};
+use super::credentials::{Holder as _, IssueArgs, RENEW_HELP, RenewArgs};
+use super::output::escape::escape_for_terminal;
+use super::output::report::{JsonFlag, table};
+use super::output::time;
+use access::AccessArgs;
+
+const APPLICATIONS: &str = "/admin/v1/applications";
+
+const ADD_HELP: &str = "\
+Creates the user NAME and the role app:NAME, and issues a certificate. For more certificates of the
+same application, repeat the command with another --out-dir, or with --remote.
+
+Examples:
+  kvorum app add shop --prefix /shop/ --managed    for this host; the member renews it
+  kvorum app add shop --prefix /shop/ --remote     for another host; a timer there renews it
+  kvorum app add shop --prefix /shop/              files to copy; you arrange the renewal
+
+Without the cluster CA, the application gets a password instead, and its prefix is enforced only
+while authentication is on. Turning that on locks out all clients without a user and a role.";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AppCommand {
+    /// Create an application and its credentials
+    #[command(after_help = ADD_HELP)]
+    Add(AddArgs),
+    /// List applications
+    List {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+    /// Renew the certificates in a directory, or replace a password
+    #[command(after_help = RENEW_HELP)]
+    Renew(RenewArgs),
+    /// Revoke an application's credentials, and delete its user and role; its keys are kept
+    Remove {
+        /// Name of the application
+        name: String,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AddArgs {
+    #[command(flatten)]
+    access: AccessArgs,
+    #[command(flatten)]
+    issue: IssueArgs,
+}
+
+impl AppCommand {
+    pub(super) fn run(self) -> Result<String> {
+        match self {
+            Self::Add(args) => add(args),
+            Self::List { json, cluster } => {
+                let response = cluster.client()?.get(APPLICATIONS)?;
+                warn_if_unenforced(&response);
+                json.render(&response.applications, |applications| {
+                    let header = ["NAME", "ACCESS", "KEYS", "CREDENTIALS"];
+                    table(header, applications.iter().map(row))
+                })
+            }
+            Self::Renew(args) => renew(args),
+            Self::Remove { name, cluster } => {
+                let request = DeleteApplicationRequest { name };
+                let path = format!("{APPLICATIONS}/delete");
+                let Empty {} = cluster.client()?.post(&path, &request)?;
+                Ok(format!("application {} is removed\n", request.name))
+            }
+        }
+    }
+}
+
+fn add(args: AddArgs) -> Result<String> {
+    if args.issue.token.is_some() || args.access.certificate_only {
+        return args.issue.run(&args.access);
+    }
+
+    let client = args.issue.cluster.client()?;
+    let name = &args.issue.name;
+    if args.access.no_credentials {
+        let change = match args.access.check(&client, name) {
+            Ok(()) => "; nothing changed",
+            Err(_) => "",
+        };
+        args.access.grant(&client, name)?;
+        return Ok(format!("application {name} has the access{change}\n"));
+    }
+
+    let response: ApplicationsResponse = client.get(APPLICATIONS)?;
+    if response.uses_certificates {
+        args.issue.run(&args.access)
+    } else {
+        password::add(&args, &client)
+    }
+}
+
+fn renew(args: RenewArgs) -> Result<String> {
+    // The holder of a key renews without an administrator's rights, so the cluster is not asked about it.
+    if let Some(name) = &args.name
+        && !args.out_dir().join(format!("{name}.key")).exists()
+        && let Ok(client) = args.cluster.client()
+        && let Ok(Some(application)) = find(&client, name)
+        && application.has_password
+    {
+        return password::renew(&client, name, args.new_out_dir(name));
+    }
+
+    args.run(JoinTokenRole::Client)
+}
+
+fn find(client: &AdminClient, name: &str) -> Result<Option<Application>> {
+    let ApplicationsResponse { applications, .. } = client.get(APPLICATIONS)?;
+    let mut applications = applications.into_iter();
+    Ok(applications.find(|application| application.name == name))
+}
+
+fn warn_if_unenforced(response: &ApplicationsResponse) {
+    if let Some(warning) = &response.auth_warning {
+        eprintln!("warning: {}", escape_for_terminal(warning));
+    }
+}
+
+fn row(application: &Application) -> [String; 4] {
+    let permissions = application.permissions.iter().map(|permission| {
+        let access = match permission.access {
+            GrantedAccess::Read => "read",
+            GrantedAccess::Write => "write",
+            GrantedAccess::ReadWrite => "readwrite",
+        };
+        (access, KeyScope::of(&permission.keys).label().to_owned())
+    });
+    let (access, keys): (Vec<_>, Vec<_>) = permissions.unzip();
+
+    let credentials = match application.expires_unix_s {
+        _ if !application.has_user => "incomplete".to_owned(),
+        _ if application.has_password => "password".to_owned(),
+        Some(unix_s) => format!("certificate {}", time::format_expiry(unix_s)),
+        None => "no certificate".to_owned(),
+    };
+    [
+        application.name.clone(),
+        access.join(","),
+        keys.join(","),
+        credentials,
+    ]
+}

@@ -1,0 +1,321 @@
+//! Client certificates on this host, for `kvorum app` and `kvorum admin`. Private keys are generated here and never sent.
+//!
+//! Start reading at [`IssueArgs::run`]. A certificate is issued with an administrator's rights, or with a token
+//! ([`enroll`]); after that, it authorizes its own renewal ([`renew`]).
+
+mod enroll;
+mod existing;
+mod output_files;
+mod ownership;
+mod renew;
+mod usage_hint;
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use clap::Args;
+use kvorum_admin_api::applications::CERTIFICATE_TTL_MAX_S;
+use kvorum_admin_api::members::Membership;
+use kvorum_admin_api::{
+    CreateJoinTokenRequest, IssueCertificateRequest, IssuedCertificate, JoinTokenRole, MemberRole,
+    base64,
+};
+use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, certificates_from_pem, csr};
+use rustls::pki_types::CertificateDer;
+
+use super::client::{AdminClient, EndpointArgs};
+use super::join_token::{self, read_token};
+use super::output::time;
+use crate::error_chain::error_chain;
+use crate::host::sudo;
+
+use output_files::{CreatedDirs, OutputFiles, check_file_name};
+pub(super) use output_files::{absolute, write_public};
+use usage_hint::{operand, usage_hint};
+
+pub(super) const RENEW_HELP: &str = "\
+A certificate authorizes its own renewal, up to 30 days after it expires. Only --ttl requires an
+administrator. Files are replaced atomically, so clients that reload them need no restart.";
+
+/// What the holder of a certificate may do.
+pub(super) trait Holder {
+    /// Type of the token with which the holder enrolls.
+    const ROLE: JoinTokenRole;
+
+    /// Gives the holder its access, before a certificate or token is issued.
+    fn grant(&self, client: &AdminClient, name: &str) -> Result<()>;
+
+    /// Fails with the first difference between the requested access and the one that the holder has.
+    fn check(&self, client: &AdminClient, name: &str) -> Result<()>;
+
+    /// Returns `false` if the access is known to be too narrow for kube-apiserver.
+    fn suits_kubernetes(&self) -> bool;
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct IssueArgs {
+    /// Name, which is also the user name
+    pub(super) name: String,
+    /// Output directory [default: NAME]
+    #[arg(long, value_name = "DIR")]
+    out_dir: Option<PathBuf>,
+    /// Have the member on this host renew the certificate
+    #[arg(long, conflicts_with = "no_renewal")]
+    managed: bool,
+    /// Print a single-use command that generates the key on another host, and renews it there
+    #[arg(long, conflicts_with_all = ["out_dir", "ttl", "managed", "no_renewal", "owner"])]
+    remote: bool,
+    /// Time within which that command must be run, up to 24h [default: 30m, or 10m for an administrator]
+    #[arg(long, value_name = "DURATION", requires = "remote", value_parser = time::parse_lifetime)]
+    token_ttl: Option<i64>,
+    /// Token from --remote, instead of an administrator's rights; - reads it from standard input
+    #[arg(long, conflicts_with_all = ["remote", "ttl", "managed", "no_renewal", "owner"])]
+    pub(super) token: Option<String>,
+    /// Certificate lifetime [default: the setting client-cert-ttl]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = time::parse_lifetime)]
+    ttl: Option<i64>,
+    /// Forbid renewal, so that access ends when the certificate expires
+    #[arg(long)]
+    no_renewal: bool,
+    /// Owner of the files, by name or ID [default: current user; with sudo, you if --out-dir is yours]
+    #[arg(long, value_name = "USER[:GROUP]")]
+    owner: Option<String>,
+    #[command(flatten)]
+    pub(super) cluster: EndpointArgs,
+}
+
+impl IssueArgs {
+    pub(super) fn out_dir(&self) -> PathBuf {
+        self.out_dir.clone().unwrap_or_else(|| (&self.name).into())
+    }
+
+    /// Returns `true` if a flag is set that applies only to certificates.
+    pub(super) const fn has_certificate_flags(&self) -> bool {
+        self.managed || self.remote || self.no_renewal || self.ttl.is_some() || self.owner.is_some()
+    }
+
+    pub(super) fn run<H: Holder>(self, holder: &H) -> Result<String> {
+        check_file_name(&self.name)?;
+        // The member checks this too, but only after the access has been granted.
+        ensure!(
+            self.ttl.is_none_or(|ttl_s| ttl_s <= CERTIFICATE_TTL_MAX_S),
+            "--ttl is out of range: use up to 3650d"
+        );
+
+        match &self.token {
+            Some(token) => self.redeem(token, holder),
+            None if self.remote => self.create_token(holder),
+            None => self.create(holder),
+        }
+    }
+
+    fn create_token<H: Holder>(&self, holder: &H) -> Result<String> {
+        let client = self.cluster.client()?;
+        holder.grant(&client, &self.name)?;
+
+        let request = CreateJoinTokenRequest {
+            role: H::ROLE,
+            name: self.name.clone(),
+            ttl_s: self.token_ttl.unwrap_or_default(),
+            member_id: None,
+        };
+        join_token::create(&client, &request)
+    }
+
+    fn redeem(&self, token: &str, holder: &impl Holder) -> Result<String> {
+        let mut token = read_token(token)?;
+
+        // This host may reach the members only through a tunnel. The token still pins their CA.
+        let endpoints = self.cluster.explicit_urls();
+        let addresses = endpoints.iter().map(|url| renew::address(url));
+        token.addresses.splice(..0, addresses);
+
+        let dir = self.out_dir();
+        match existing::enrolled(&token, &dir, &self.name) {
+            Some(output) => existing::confirm_enrolled(&self.cluster, &output),
+            None => enroll::enroll(&token, &dir, &self.name, &endpoints, holder),
+        }
+    }
+
+    /// Generates a key and obtains its first certificate.
+    fn create<H: Holder>(&self, holder: &H) -> Result<String> {
+        let dir = self.out_dir();
+        let owner = self.owner.as_deref().map(ownership::parse).transpose()?;
+        let sudo_user = sudo::owner_of(&dir).filter(|_| !self.managed);
+        let owner = owner.or(sudo_user.map(|(uid, gid)| (uid, Some(gid))));
+        let is_new_dir = !dir.exists();
+
+        let _cleanup = CreatedDirs::before(&dir);
+        let output = OutputFiles::new(&dir, &self.name)?;
+        let client = self.cluster.client()?;
+        if output.key_exists() {
+            existing::check(self, holder, &client, &output).map_err(|difference| {
+                anyhow!(
+                    "{} already exists: {}\nMove it to issue a new certificate, or specify another --out-dir",
+                    output.key.display(),
+                    error_chain(&difference)
+                )
+            })?;
+            return Ok(format!(
+                "{} is valid and as requested; nothing changed\n",
+                output.cert.display()
+            ));
+        }
+
+        let mut request = IssueCertificateRequest {
+            no_renewal: self.no_renewal,
+            ttl_s: self.ttl.unwrap_or_default(),
+            is_admin: H::ROLE == JoinTokenRole::Admin,
+            ..IssueCertificateRequest::default()
+        };
+        if self.managed {
+            ownership::share_with_member(&output.dir, &self.cluster.data_dir())?;
+            let dir = output.dir.to_str();
+            let dir = dir.context("--out-dir: the path is not valid UTF-8")?;
+            request.managed_dir = Some(dir.to_owned());
+        }
+
+        holder.grant(&client, &self.name)?;
+        let bundle = issue(&client, &output, KeyPair::generate()?, request)?;
+
+        let addresses = addresses(&client, &self.cluster)?;
+        let renewal = if self.managed {
+            "\nThe local member renews the certificate until it is revoked or its key is deleted.\n"
+                .to_owned()
+        } else if self.no_renewal {
+            String::new()
+        } else {
+            output.write_endpoints(&addresses)?;
+            renew::timer_hint(&output.dir)
+        };
+
+        if let Some(owner) = owner {
+            ownership::set(&[&output.key, &output.cert], owner)?;
+            // The owner must be able to enter the directory, and to replace the files at a renewal.
+            if is_new_dir && !self.managed {
+                ownership::set(&[&output.dir], owner)?;
+            }
+        }
+        Ok(usage_hint(&output, &bundle, &addresses, holder.suits_kubernetes()) + &renewal)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RenewArgs {
+    /// Renew only this name, and also if it is not due [default: all certificates in --out-dir that are due]
+    pub(super) name: Option<String>,
+    /// Directory of the files [default: NAME if that exists, or else the current directory]
+    #[arg(long, value_name = "DIR")]
+    out_dir: Option<PathBuf>,
+    /// Also generate a new private key; key and certificate briefly mismatch while they are replaced
+    #[arg(long)]
+    new_key: bool,
+    /// Certificate lifetime [default: that of the replaced certificate]
+    #[arg(long, value_name = "DURATION", requires = "name", allow_hyphen_values = true, value_parser = time::parse_lifetime)]
+    ttl: Option<i64>,
+    #[command(flatten)]
+    pub(super) cluster: EndpointArgs,
+}
+
+impl RenewArgs {
+    pub(super) fn out_dir(&self) -> PathBuf {
+        let named = self.name.as_ref().map(PathBuf::from);
+        let default = named.filter(|dir| dir.is_dir());
+        self.out_dir.clone().or(default).unwrap_or(".".into())
+    }
+
+    /// Returns the directory for credentials that replace lost ones, and so need no earlier files.
+    pub(super) fn new_out_dir(&self, name: &str) -> PathBuf {
+        let dir = self.out_dir();
+        let has_files = dir.join(format!("{name}.password")).exists();
+        if has_files || self.out_dir.is_some() {
+            dir
+        } else {
+            name.into()
+        }
+    }
+
+    /// `role` is the caller's statement. It is never inferred from the files, which a client may be able to write.
+    pub(super) fn run(self, role: JoinTokenRole) -> Result<String> {
+        match &self.name {
+            Some(user) if renew::is_by_administrator(&self, user)? => self.replace(user, role),
+            _ => renew::run(&self),
+        }
+    }
+
+    /// Replaces a certificate using administrator credentials.
+    fn replace(&self, user: &str, role: JoinTokenRole) -> Result<String> {
+        let dir = self.out_dir();
+        let _cleanup = CreatedDirs::before(&dir);
+        let output = OutputFiles::new(&dir, user)?;
+        let key = renew::next_key(&output, self.new_key)?;
+
+        let request = IssueCertificateRequest {
+            replaces: output.serial().map(|serial| serial.to_string()),
+            ttl_s: self.ttl.unwrap_or_default(),
+            is_admin: role == JoinTokenRole::Admin,
+            ..IssueCertificateRequest::default()
+        };
+        let client = self.cluster.client()?;
+        let bundle = issue(&client, &output, key, request).map_err(|error| {
+            let command = if role == JoinTokenRole::Admin { "admin" } else { "app" };
+            anyhow!(
+                "{}\nIf `kvorum cert list` does not show the certificate, move the files and run `kvorum {command} add {}`",
+                error_chain(&error),
+                operand(user)
+            )
+        })?;
+
+        Ok(renew::describe_renewal(&output, &bundle) + "\n")
+    }
+}
+
+/// Completes the request with the user and the key, sends it and writes the files.
+fn issue(
+    client: &AdminClient,
+    output: &OutputFiles,
+    key: KeyPair,
+    mut request: IssueCertificateRequest,
+) -> Result<KeyPairChain> {
+    request.csr = base64::encode(&csr::create(&key)?);
+    request.user.clone_from(&output.user);
+
+    let issued: IssuedCertificate = client.post("/admin/v1/ca/certificates", &request)?;
+    let chain = CertificateChain::from_pem(issued.chain_pem.as_bytes())?;
+    let bundle = KeyPairChain::new(key, chain)?;
+    output.write(
+        &bundle,
+        &certificates_from_pem(issued.roots_pem.as_bytes())?,
+    )?;
+    Ok(bundle)
+}
+
+/// Returns the client URLs to print: those that the user has specified, or else those of all voters.
+fn addresses(client: &AdminClient, cluster: &EndpointArgs) -> Result<Vec<String>> {
+    let specified = cluster.options()?.endpoints;
+    if !specified.is_empty() {
+        return Ok(specified);
+    }
+
+    // The certificate has already been issued, so this lookup must not fail the command.
+    let Membership { members, .. } = client.get("/admin/v1/members").unwrap_or_default();
+    let voters = members
+        .into_iter()
+        .filter(|member| member.role != MemberRole::Learner);
+    let mut urls: Vec<_> = voters.flat_map(|member| member.client_urls).collect();
+    if urls.is_empty() {
+        urls.extend(
+            cluster
+                .resolve()?
+                .into_iter()
+                .map(|endpoint| endpoint.address),
+        );
+    }
+    Ok(usage_hint::prefer_remote(urls))
+}
+
+fn certificates(der: Vec<impl Into<Vec<u8>>>) -> Vec<CertificateDer<'static>> {
+    der.into_iter()
+        .map(|der| CertificateDer::from(der.into()))
+        .collect()
+}
