@@ -13,6 +13,7 @@ use kvorum_tests::tls::Files;
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
 
 use super::theft::lock_out;
+use crate::support::single_spaced;
 use crate::unattended::notifications::receiver;
 
 /// Returns the path of a file of one host.
@@ -54,7 +55,7 @@ fn configure(host: &Member, listed: &[Member], prefix: &str, more: &str) {
 #[track_caller]
 fn wait_status(host: &Member, parts: &[&str]) {
     until(|| {
-        let status = text(&host.run_cli(&["status"]));
+        let status = single_spaced(&text(&host.run_cli(&["status"])));
         parts
             .iter()
             .all(|part| status.contains(part))
@@ -110,7 +111,9 @@ fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
         .for_each(|host| wait_status(host, &["waits for c ("]));
 
     hosts[2].spawn();
-    wait_status(&hosts[2], &["3 of 3 voters online", "arbiter"]);
+    // The warning about the channel `lost` takes the place of the line that counts the voters.
+    let voters = ["arbiter running", "leader running", "follower running"];
+    wait_status(&hosts[2], &voters);
     until(|| as_shop(&hosts[1], &["put", "/shop/order", "kept"]));
     let denied = as_shop(&hosts[1], &["put", "/other", ""]).expect_err("outside of the prefix");
     assert!(denied.contains("permission denied"), "{denied}");
@@ -127,7 +130,7 @@ fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
     wipe(&mut hosts[1]);
     fs::remove_dir_all(path(&hosts[1], "shop")).expect("the directory exists");
     hosts[1].spawn();
-    wait_status(&hosts[1], &["3 of 3 voters online", "Member replaced"]);
+    wait_status(&hosts[1], &[&voters[..], &["Member replaced"]].concat());
     assert!(until(|| as_shop(&hosts[1], &["get", "/shop/order"])).contains("kept"));
     assert_eq!(
         hosts[1]
