@@ -181,8 +181,9 @@ mod tests {
         for name in ctl.get_subcommands().map(clap::Command::get_name) {
             let is_own = command.find_subcommand(name).is_some();
             let is_shortcut = commands::ctl::UNLISTED_SHORTCUTS.contains(&name);
-            // `completion` is for the name etcdctl; kvorum has `completions`.
-            assert!(is_own != is_shortcut || name == "completion", "{name}");
+            // kvorum has `completions` and `migrate shadow`.
+            let is_renamed = ["completion", "shadow"].contains(&name);
+            assert!(is_own != is_shortcut || is_renamed, "{name}");
         }
     }
 

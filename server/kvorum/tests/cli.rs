@@ -203,7 +203,7 @@ fn prints_version_and_completions() {
             concat!("kvorum ", env!("CARGO_PKG_VERSION")),
         ),
         (vec!["completions", "bash"], "--data-dir"),
-        (vec!["--help"], "Exit codes:"),
+        (vec!["serve", "--help"], "Exit codes:"),
     ] {
         let output = kvorum(&arguments).output().expect("the binary starts");
         let text = String::from_utf8_lossy(&output.stdout).into_owned();

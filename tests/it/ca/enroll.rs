@@ -140,7 +140,7 @@ fn interrupted_enrollment_resumes_with_same_key() {
 
     // This consumes the token, but the result cannot be saved.
     fs::create_dir(out.join("ca.crt")).expect("the test directory is writable");
-    assert_fails(&enroll(&token, &out), "ca.crt");
+    assert_fails(&enroll(&token, &out), "Is a directory");
 
     assert_fails(&enroll(&token, &dir.path().join("other")), "used token");
     fs::remove_dir(out.join("ca.crt")).expect("the test directory is writable");

@@ -159,8 +159,8 @@ fn creates_lists_and_revokes_tokens() {
 
     let token = token_of(&line);
     let id = token.split('.').nth(1).expect("kv1.ID.…");
-    let list = member.run_ok(&["token", "list"]);
-    assert!(list.contains(&format!("{id}, member, b, open, ")), "{list}");
+    let list = crate::support::single_spaced(&member.run_ok(&["token", "list"]));
+    assert!(list.contains(&format!("{id} member b open ")), "{list}");
 
     member.run_ok(&["token", "revoke", id]);
     let other = Member::with_ca(&dir, "b");

@@ -315,7 +315,7 @@ fn expired(setup: &JoinAttackSetup) -> String {
     let token = setup.token(&["--ttl", "5s"]);
     until(|| {
         let list = setup.member.run_ok(&["token", "list"]);
-        list.contains(", expired, ").then_some(()).ok_or(list)
+        list.contains(" expired ").then_some(()).ok_or(list)
     });
     token
 }

@@ -114,7 +114,10 @@ fn restores_deleted_prefix_after_compaction() {
     cli_ok(member, &["backup", "now"]);
 
     let listed = cli_ok(member, &["backup", "browse", "app/"]);
-    assert!(listed.contains("app/c\t(deleted)"), "{listed}");
+    assert!(
+        crate::support::single_spaced(&listed).contains("app/c (deleted)"),
+        "{listed}"
+    );
 
     let request = json!({"revision": written});
     let view = post_ok(&mut browser, "backups/view", &request)["view"].clone();

@@ -61,8 +61,6 @@ pub(super) fn next_step(
 
 #[cfg(test)]
 mod tests {
-    use kvorum_proto::kvorumpb::CertificateKind;
-
     use super::*;
 
     #[test]
@@ -70,7 +68,14 @@ mod tests {
         use RotationStage::{ClientGracePeriod as Grace, RemoveOldRoot as Removal};
 
         for (issued_by, seen_unix_s, until_unix_s, stage, part, revokes) in [
-            ("root", 0, 0, Grace, "`kvorum app renew -- '-a b'` on", true),
+            (
+                "root",
+                0,
+                0,
+                Grace,
+                "`kvorum admin renew -- '-a b'` on",
+                true,
+            ),
             ("root", 0, 60, Grace, "no action is needed", false),
             ("root", 30, 60, Grace, "restart the client", false),
             ("root", 0, 0, Removal, "will be rejected once", false),

@@ -26,10 +26,12 @@ const ADD_HELP: &str = "\
 Creates the user NAME and the role app:NAME, and issues a certificate. For more certificates of the
 same application, repeat the command with another --out-dir, or with --remote.
 
-Examples:
-  kvorum app add shop --prefix /shop/ --managed    for this host; the member renews it
-  kvorum app add shop --prefix /shop/ --remote     for another host; a timer there renews it
-  kvorum app add shop --prefix /shop/              files to copy; you arrange the renewal
+For this host, renewed by the member:
+  kvorum app add shop --prefix /shop/ --managed --owner shop --out-dir /etc/kvorum/clients/shop
+For another host, renewed there by a timer:
+  kvorum app add shop --prefix /shop/ --remote
+As files to copy, which `kvorum app renew` renews:
+  kvorum app add shop --prefix /shop/
 
 Without the cluster CA, the application gets a password instead, and its prefix is enforced only
 while authentication is on. Turning that on locks out all clients without a user and a role.";
