@@ -186,8 +186,11 @@ await check("manual is linked and accessible in both themes", async () => {
     await page.getByRole("link", { name: "Manual" }).click();
     await heading("kvorum manual").waitFor();
     notes.push(await audit(page));
-    await page.getByRole("navigation", { name: "Manual" }).getByRole("link", { name: "Settings" }).click();
+    const sidebar = page.getByRole("navigation", { name: "Manual" });
+    await sidebar.getByText("Reference", { exact: true }).click();
+    await sidebar.getByRole("link", { name: "Settings" }).click();
     await heading("Settings").waitFor();
+    await sidebar.getByRole("link", { name: "Metrics" }).waitFor();
     notes.push(await audit(page));
     await page.screenshot({ path: join(out, `manual-${theme}.png`) });
   }

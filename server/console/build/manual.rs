@@ -14,6 +14,8 @@ const COLUMNS_MAX: usize = 4;
 struct Page {
     name: String,
     title: String,
+    /// Heading under which the index lists the page; empty for the index itself.
+    group: String,
     body: String,
     /// ID and text of the second-level headings.
     sections: Vec<(String, String)>,
@@ -53,15 +55,7 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
         }
     }
 
-    // The index defines the reading order: it comes first, and the other pages follow as it links to them.
-    let contents = fs::read_to_string(sources.join("index.md"))?;
-    let position = |page: &Page| match page.name.as_str() {
-        "index" => 0,
-        name => contents
-            .find(&format!("]({name}.md)"))
-            .unwrap_or(usize::MAX),
-    };
-    pages.sort_by(|a, b| (position(a), &a.name).cmp(&(position(b), &b.name)));
+    sort_into_groups(&mut pages, &fs::read_to_string(sources.join("index.md"))?);
 
     // Images that no page references are only used by the README.
     files.retain(|(name, _)| {
@@ -87,6 +81,18 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     files.push(("search.tsv".to_owned(), search_index(&pages).into_bytes()));
     files.sort();
     Ok(files)
+}
+
+/// Orders and groups the pages as the index lists them, after the index itself.
+fn sort_into_groups(pages: &mut [Page], index: &str) {
+    let position = |page: &Page| index.find(&format!("]({}.md)", page.name));
+    pages.sort_by_key(|page| (page.name != "index", position(page), page.name.clone()));
+
+    for page in pages {
+        let mut above = index[..position(page).unwrap_or(0)].lines().rev();
+        let heading = above.find_map(|line| line.strip_prefix("## "));
+        page.group = escape(heading.unwrap_or_default());
+    }
 }
 
 /// Returns the index for `search.js`: one line per passage with its URL, page, heading and text, separated by tabs.
@@ -134,38 +140,53 @@ fn file_names(dir: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
+/// Returns a link to `page`, as shown on the page `current`.
+fn page_link(page: &Page, current: &Page) -> String {
+    let state = if page.name == current.name {
+        " aria-current=\"page\""
+    } else {
+        ""
+    };
+    let text = if page.name == "index" {
+        "Contents"
+    } else {
+        &page.title
+    };
+    format!("<a href=\"{}\"{state}>{text}</a>", page_url(&page.name))
+}
+
+/// Renders the list of pages. Only the group of the page `current` is expanded.
+fn sidebar(pages: &[Page], current: &Page) -> String {
+    let group = |pages: &[Page]| {
+        let item = |page| format!("<li>{}</li>\n", page_link(page, current));
+        let items: String = pages.iter().map(item).collect();
+
+        let name = &pages[0].group;
+        if name.is_empty() {
+            return items;
+        }
+
+        let open = if *name == current.group { " open" } else { "" };
+        format!("<li><details{open}><summary>{name}</summary><ul>\n{items}</ul></details></li>\n")
+    };
+    pages
+        .chunk_by(|a, b| a.group == b.group)
+        .map(group)
+        .collect()
+}
+
 /// Renders the page at `index` into the shared template.
 fn fill(template: &str, pages: &[Page], index: usize, notice: &str) -> Vec<u8> {
     let page = &pages[index];
-    let link = |other: &Page| {
-        let current = if other.name == page.name {
-            " aria-current=\"page\""
-        } else {
-            ""
-        };
-        let text = if other.name == "index" {
-            "Contents"
-        } else {
-            &other.title
-        };
-        format!("<a href=\"{}\"{current}>{text}</a>", page_url(&other.name))
-    };
-
-    let item = |link: String| format!("<li>{link}</li>\n");
-    let section = |(id, text): &(String, String)| item(format!("<a href=\"#{id}\">{text}</a>"));
+    let section =
+        |(id, text): &(String, String)| format!("<li><a href=\"#{id}\">{text}</a></li>\n");
     let next = pages
         .get(index + 1)
-        .map(|next| format!("<p class=\"next\">Next: {}</p>", link(next)));
+        .map(|next| format!("<p class=\"next\">Next: {}</p>", page_link(next, page)));
 
     template
         .replace("{title}", &page.title)
-        .replace(
-            "{pages}",
-            &pages
-                .iter()
-                .map(|other| item(link(other)))
-                .collect::<String>(),
-        )
+        .replace("{pages}", &sidebar(pages, page))
         .replace(
             "{sections}",
             &page.sections.iter().map(section).collect::<String>(),
@@ -194,6 +215,7 @@ fn render(name: &str, markdown: &str) -> Page {
         } else {
             renderer.title
         },
+        group: String::new(),
         body,
         sections: renderer.sections,
         passages: renderer.passages,
