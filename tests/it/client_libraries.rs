@@ -4,7 +4,7 @@
 //! well.
 
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Command, Output},
 };
 
@@ -48,22 +48,29 @@ fn go_with_jwts() {
 
 /// Builds the script for the official Go client. Returns `None` after reporting a skip.
 pub(crate) fn go_client() -> Option<PathBuf> {
+    let program = repo_path("target/tools/go-client/go-client");
+    build_go(Path::new("."), &program)?;
+    Some(program)
+}
+
+/// Builds a package or a file with the modules of the Go client's script. Returns `None` after reporting a skip.
+pub(crate) fn build_go(source: &Path, program: &Path) -> Option<()> {
     // Go is recent enough for the client if it has built etcd.
     reference::etcd()?;
     let mut go = Command::new(program_or_skip("go")?);
 
-    let (dir, _lock) = lock_tool_dir("go-client");
-    let program = dir.join("go-client");
+    // Concurrent builds would each compile the same packages.
+    let _lock = lock_tool_dir("go-client");
 
     // As in the build of etcd, so that Go reuses the packages that both need.
     go.env("CGO_ENABLED", "0");
     go.current_dir(clients("go"))
         .args(["build", "-buildvcs=false", "-o"])
-        .arg(&program);
+        .args([program, source]);
 
     let (success, printed) = output(&mut go);
     assert!(success, "go build: {printed}");
-    Some(program)
+    Some(())
 }
 
 /// The manual's fencing example is tested by being part of the Go client's script.
@@ -151,6 +158,29 @@ pub(crate) fn rust_client() -> Option<PathBuf> {
     let (success, printed) = output(&mut cargo);
     assert!(success, "cargo build of the Rust client: {printed}");
     Some(dir.join("debug/rust-client"))
+}
+
+/// Returns a class path with the Java client library. Returns `None` after reporting a skip.
+pub(crate) fn java_class_path() -> Option<PathBuf> {
+    let mut maven = Command::new(program_or_skip("mvn")?);
+    let (dir, _lock) = lock_tool_dir("java");
+    let jars = dir.join("jars");
+
+    let project = clients("java").join("pom.xml");
+    let installed = dir.join("pom.xml");
+    if std::fs::read(&installed).ok() != std::fs::read(&project).ok() {
+        let _ = std::fs::remove_dir_all(&jars);
+        maven
+            .args(["--quiet", "--batch-mode", "--file"])
+            .arg(&project);
+        maven.arg(format!("-DoutputDirectory={}", jars.display()));
+
+        let (success, printed) = output(maven.arg("dependency:copy-dependencies"));
+        assert!(success, "mvn: {printed}");
+        std::fs::copy(project, installed).expect("the tool directory is writable");
+    }
+
+    Some(jars.join("*"))
 }
 
 pub(crate) fn clients(dir: &str) -> PathBuf {

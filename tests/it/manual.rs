@@ -219,7 +219,9 @@ fn pages_have_commands_unless_exempt() {
 /// Targets of all links of a page.
 fn links(text: &str) -> impl Iterator<Item = &str> {
     let parts = text.split("](").skip(1);
-    parts.filter_map(|part| part.split_once(')').map(|(target, _)| target))
+    let targets = parts.filter_map(|part| part.split_once(')').map(|(target, _)| target));
+    // A generic function in Go looks like a link, but has spaces.
+    targets.filter(|target| !target.contains(' '))
 }
 
 /// Returns the path in the manual that the relative link `target` on `page` points to.

@@ -3,6 +3,7 @@
 
 mod applications;
 mod demo;
+mod examples;
 mod recovery;
 mod rolling_upgrade;
 mod sudo;

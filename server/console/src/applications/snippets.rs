@@ -1,4 +1,6 @@
 //! Example programs that connect with an application's files.
+//!
+//! The manual shows the same text. `tests/it/workflows/examples.rs` runs it while members stop in turn.
 
 use kvorum_admin_api::applications::{KeyScope, Snippet};
 use kvorum_core::membership::PeerUrl;
@@ -108,12 +110,17 @@ fn go(connection: &Connection<'_>) -> Snippet {
         (has_password, &format!("\tconfig.Username = \"{name}\"")),
         (has_password, &format!("\tconfig.Password = string(must(os.ReadFile(\"{name}.password\")))")),
         (true, "\tclient := must(clientv3.New(config))\n\tdefer client.Close()\n"),
-        (true, "\tctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)\n\tdefer cancel()"),
-        (can_write, &format!("\tmust(client.Put(ctx, {key}, \"hello\"))")),
-        (true, &format!("\tfmt.Println(must(client.Get(ctx, {key})).Kvs)\n}}\n")),
+        (true, "\t// The client switches members by itself, but a request in flight can fail."),
+        (true, "\tfor {\n\t\tif err := greet(client); err != nil {\n\t\t\tlog.Print(err)\n\t\t}"),
+        (true, "\t\ttime.Sleep(time.Second)\n\t}\n}\n"),
+        (true, "func greet(client *clientv3.Client) error {"),
+        (true, "\tctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)\n\tdefer cancel()\n"),
+        (can_write, &format!("\tif _, err := client.Put(ctx, {key}, \"hello\"); err != nil {{\n\t\treturn err\n\t}}")),
+        (true, &format!("\tresponse, err := client.Get(ctx, {key})\n\tif err != nil {{\n\t\treturn err\n\t}}")),
+        (true, "\tfor _, kv := range response.Kvs {\n\t\tfmt.Println(string(kv.Value))\n\t}\n\treturn nil\n}\n"),
         (true, "func must[T any](value T, err error) T {\n\tif err != nil {\n\t\tlog.Fatal(err)\n\t}\n\treturn value\n}"),
     ]);
-    snippet("Go", "Save as main.go, then run `go mod init example && go mod tidy && go run .`", code)
+    snippet("Go", "Save as `main.go`, then run `go mod init example && go mod tidy && go run .`", code)
 }
 
 #[rustfmt::skip]
@@ -128,26 +135,27 @@ fn python(connection: &Connection<'_>) -> Snippet {
             format!("({}, {port})", literal(&host))
         })
         .collect();
-    let identity = if connection.has_certificate() {
-        format!(", \"{name}.key\", \"{name}.crt\"")
-    } else {
-        String::new()
-    };
-    let security = if has_tls { "creds=tls" } else { "secure=False" };
 
     let code = code(&[
-        (true, "from pyetcd import Endpoint, MultiEndpointEtcd3Client as Client\n"),
+        (true, "import itertools\nimport time\n\nimport grpc\nimport pyetcd\n"),
         (true, &format!("members = [{}]", addresses.join(", "))),
-        (has_tls, &format!("tls = Client.get_secure_creds(\"ca.crt\"{identity})")),
-        (true, &format!("client = Client(\n    [Endpoint(host, port, {security}) for host, port in members],")),
+        (true, "options = dict(\n    timeout=5,"),
+        (has_tls, "    ca_cert=\"ca.crt\","),
+        (connection.has_certificate(), &format!("    cert_cert=\"{name}.crt\",\n    cert_key=\"{name}.key\",")),
         (connection.has_password, &format!("    user=\"{name}\",\n    password=open(\"{name}.password\").read(),")),
-        (true, "    timeout=10,\n    failover=True,\n)\n"),
-        (connection.has_password && !has_tls, "client.call_credentials = None  # They require TLS; the token is also sent as metadata."),
-        (!connection.is_read_only, &format!("client.put({key}, \"hello\")")),
-        (true, &format!("value, _ = client.get({key})\nprint(value)")),
+        (true, ")\n"),
+        (true, "# After an error, connect to the next member. The library's own failover\n# would not use a restarted member for five minutes."),
+        (true, "for host, port in itertools.cycle(members):\n    try:"),
+        (true, "        with pyetcd.client(host, port, **options) as client:"),
+        (connection.has_password && !has_tls, "            client.call_credentials = None  # They require TLS; the token is also sent as metadata."),
+        (true, "            while True:"),
+        (!connection.is_read_only, &format!("                client.put({key}, \"hello\")")),
+        (true, &format!("                value, _ = client.get({key})")),
+        (true, "                print(value)\n                time.sleep(1)"),
+        (true, "    except (pyetcd.Etcd3Exception, grpc.RpcError) as error:"),
+        (true, "        print(f\"{host}:{port}: {error}\")\n        time.sleep(1)"),
     ]);
-    let note = "Requires `pip install etcd-sdk-python protobuf`. This client switches to another member only after a \
-                request has failed, so retry failed requests.";
+    let note = "Save as `main.py`, then run `pip install etcd-sdk-python protobuf && python main.py`.";
     snippet("Python", note, code)
 }
 
@@ -163,24 +171,32 @@ fn java(connection: &Connection<'_>) -> Snippet {
     };
 
     let code = code(&[
-        (true, "import io.etcd.jetcd.ByteSequence;\nimport io.etcd.jetcd.Client;"),
+        (true, "import io.etcd.jetcd.ByteSequence;\nimport io.etcd.jetcd.Client;\nimport io.etcd.jetcd.KV;"),
         (has_tls, "import io.grpc.netty.GrpcSslContexts;\nimport java.io.File;"),
         (has_password, "import java.nio.file.Files;\nimport java.nio.file.Path;"),
+        (true, "import java.util.concurrent.ExecutionException;\nimport java.util.concurrent.TimeUnit;"),
+        (true, "import java.util.concurrent.TimeoutException;"),
         (true, "\npublic class Main {\n    public static void main(String[] args) throws Exception {"),
         (true, &format!("        var builder = Client.builder().endpoints({});", connection.url_literals())),
         (has_tls, "        builder.sslContext(GrpcSslContexts.forClient()"),
         (has_tls, &format!("            .trustManager(new File(\"ca.crt\")){identity}\n            .build());")),
         (has_password, &format!("        builder.user(bytes(\"{name}\"));")),
         (has_password, &format!("        builder.password(bytes(Files.readString(Path.of(\"{name}.password\"))));")),
-        (true, "\n        try (var client = builder.build()) {"),
-        (true, &format!("            var key = bytes({});", literal(&connection.example_key()))),
-        (!connection.is_read_only, "            client.getKVClient().put(key, bytes(\"hello\")).get();"),
-        (true, "            for (var kv : client.getKVClient().get(key).get().getKvs()) {"),
-        (true, "                System.out.println(kv.getValue());\n            }\n        }\n    }\n"),
+        (true, "\n        // The client switches members by itself, but a request in flight can fail."),
+        (true, "        try (var client = builder.build()) {\n            while (true) {"),
+        (true, "                try {\n                    greet(client.getKVClient());"),
+        (true, "                } catch (ExecutionException | TimeoutException error) {"),
+        (true, "                    System.err.println(error);\n                }"),
+        (true, "                Thread.sleep(1000);\n            }\n        }\n    }\n"),
+        (true, "    static void greet(KV kv) throws Exception {"),
+        (true, &format!("        var key = bytes({});", literal(&connection.example_key()))),
+        (!connection.is_read_only, "        kv.put(key, bytes(\"hello\")).get(5, TimeUnit.SECONDS);"),
+        (true, "        for (var found : kv.get(key).get(5, TimeUnit.SECONDS).getKvs()) {"),
+        (true, "            System.out.println(found.getValue());\n        }\n    }\n"),
         (true, "    static ByteSequence bytes(String text) {"),
         (true, "        return ByteSequence.from(text, java.nio.charset.StandardCharsets.UTF_8);\n    }\n}"),
     ]);
-    snippet("Java", "Requires the dependency `io.etcd:jetcd-core`.", code)
+    snippet("Java", "Save as `Main.java` in a project with the dependency `io.etcd:jetcd-core`.", code)
 }
 
 #[rustfmt::skip]
@@ -216,4 +232,43 @@ fn kube_apiserver(connection: &Connection<'_>) -> Snippet {
         "Add these flags to kube-apiserver."
     };
     snippet(CLIENT, note, code)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use kvorum_admin::ClientTls;
+
+    use super::*;
+
+    const PAGE: &str = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../assets/manual/clients.md"
+    );
+
+    #[test]
+    fn manual_shows_generated_examples() {
+        let endpoints = Endpoints {
+            urls: [1, 2, 3]
+                .map(|host| format!("https://10.0.0.{host}:2379"))
+                .into(),
+            tls: ClientTls::default(),
+        };
+        let connection = Connection {
+            name: "app",
+            keys: &KeyScope::All,
+            is_read_only: false,
+            has_password: false,
+            endpoints: &endpoints,
+        };
+
+        let page = fs::read_to_string(PAGE).expect("the manual is in the repository");
+        for example in [go, python, java] {
+            let Snippet { client, note, code } = example(&connection);
+            let language = client.to_lowercase();
+            let section = format!("### {client}\n\n{note}\n\n```{language}\n{code}```\n");
+            assert!(page.contains(&section), "clients.md lacks:\n{section}");
+        }
+    }
 }
