@@ -206,6 +206,21 @@ await check("manual is searchable by keyboard", async () => {
   await heading("Production checklist").waitFor();
 });
 
+await check("manual search understands everyday phrasings", async () => {
+  for (const [query, first] of [
+    ["forgot password", "Reset a forgotten password"],
+    ["How do I add a node?", "Add a member"],
+    ["lost quorum", "Recover from a lost majority"],
+    ["rotating the CA", "Rotate the root CA"],
+    ["accidentally deleted keys", "Undelete keys"],
+  ]) {
+    await page.goto(`${base}/manual`);
+    await page.getByRole("searchbox").fill(query);
+    const found = await text(".results strong");
+    expect(found.endsWith(first), `"${query}" finds "${found}"`);
+  }
+});
+
 await check("fits a narrow window", async () => {
   await page.setViewportSize({ width: 400, height: 800 });
   const manual = ["", "/settings", "/performance"].map((name) => `${base}/manual${name}`);

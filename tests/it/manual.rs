@@ -20,7 +20,10 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 23] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 30] = [
+    "backup-and-recovery.md",
+    "backup/lost-majority.md",
+    "backup/replace-member.md",
     "console-tour.md",
     "contributing.md",
     "differences-from-etcd.md",
@@ -41,6 +44,10 @@ const PAGES_WITHOUT_COMMANDS: [&str; 23] = [
     "project/compatibility.md",
     "project/releasing.md",
     "project/security-policy.md",
+    "security.md",
+    "security/own-certificates.md",
+    "security/reverse-proxy.md",
+    "security/stolen-host.md",
     "small-hardware.md",
     "threat-model.md",
     "unattended-operation.md",

@@ -67,7 +67,7 @@ settings! {
         ADVERTISE_CONSOLE_URL "advertise-console-url" text("URL")
             "URL at which browsers reach the console through a reverse proxy or a forwarded port"
             .defaults_to("the listen address").example("https://kvorum.example.com")
-            .see("[Reverse proxy](security.md#behind-a-reverse-proxy)").per_member();
+            .see("[Reverse proxy](security/reverse-proxy.md)").per_member();
     }
     Cluster {
         MEMBERS "members" text("HOSTS")
@@ -224,7 +224,7 @@ settings! {
     Backups {
         BACKUP_TARGET "backup-target" text("TARGET")
             "Target for continuous backups, the same on all members: a directory or `s3://BUCKET/PREFIX`"
-            .example("/var/lib/kvorum-backups").see("[Backups](backup-and-recovery.md)")
+            .example("/var/lib/kvorum-backups").see("[Backups](backup/set-up.md)")
             .scope(Both, "Backup target").validator(validators::backup_target);
         BACKUP_INTERVAL "backup-interval" long_duration(seconds(10), days(36_500))
             "Interval between full snapshots; changes in between are archived within seconds"
@@ -241,7 +241,7 @@ settings! {
             .scope(Cluster, "Backup key").secret();
         BACKUP_KEY_FILE "backup-key-file" text("FILE")
             "File from `kvorum backup setup --backup-key-file`; used until the cluster has a `backup-key`"
-            .example("/etc/kvorum/backup.key").see("[Unattended setup](backup-and-recovery.md#set-up-backups)");
+            .example("/etc/kvorum/backup.key").see("[Unattended setup](backup/set-up.md)");
         RESTORE_DRILL "restore-drill" boolean()
             "Pauses backups and notifications in a restored cluster, whose original may still be running"
             .default("false").scope(Cluster, "Restore drill");

@@ -37,7 +37,7 @@ serial numbers, including those of revoked users' certificates, and is signed by
 const CREATE_HELP: &str = "\
 New clusters create a CA automatically and do not need this command. Run it on one stopped member
 only, with the settings that member will use. While other members still use http://, include both
-an https:// and an http:// URL in --listen-peer-urls. See the security chapter of the manual.";
+an https:// and an http:// URL in --listen-peer-urls. See \"Run without TLS\" in the manual.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CaCommand {
