@@ -9,6 +9,7 @@ use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_admin_api::{LogLevel, LogLine, format};
+use kvorum_member::member_names;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -241,6 +242,10 @@ impl Fields {
     fn put(&mut self, field: &Field, value: Value) {
         match (field.name(), value) {
             ("message", Value::String(text)) => self.message = text,
+            (name, Value::String(id)) if member_names::LOG_FIELDS.contains(&name) => {
+                let member = member_names::lookup(&id).unwrap_or(id);
+                self.rest.insert(name.to_owned(), member.into());
+            }
             (name, value) => {
                 self.rest.insert(name.to_owned(), value);
             }

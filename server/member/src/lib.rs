@@ -24,6 +24,7 @@ pub mod internals;
 mod kv;
 mod lifecycle;
 mod member_files;
+pub mod member_names;
 mod member_status;
 pub mod metric_families;
 mod metrics;

@@ -308,7 +308,8 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
 
     remove_marker(&dir)?;
     tracing::info!(
-        old = format!("{:x}", old.0),
+        name = options.name,
+        old_id = format!("{:x}", old.0),
         member_id = format!("{:x}", member_id.0),
         "member was replaced under a new ID; fetching state from a peer"
     );

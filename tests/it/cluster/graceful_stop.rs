@@ -39,6 +39,15 @@ async fn stopping_leader_transfers_leadership() {
             "expected a single uncontested election"
         );
 
+        // The log refers to members by name.
+        if server_kind() != ServerKind::Etcd {
+            let peer = format!(r#""peer":"m{leader}""#);
+            for index in cluster.running() {
+                let log = cluster.members[index].log();
+                assert!(log.contains(&peer), "{peer}: {log}");
+            }
+        }
+
         load.progress(100).await;
         gaps.add(load.longest_gap(stopped_at, load.clock().nanos()));
         cluster.restart(leader);

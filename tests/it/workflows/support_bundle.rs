@@ -60,7 +60,7 @@ fn bundle_contains_no_keys_values_or_secrets() {
         "\"checks\"",
         "\"log-level\": \"debug\"",
         "etcd_server_has_leader 1",
-        "leader elected",
+        "leader elected leader=a ",
     ] {
         assert!(content.contains(expected), "{expected}: {content}");
     }

@@ -26,6 +26,7 @@ pub(crate) fn bootstrap(
 ) -> Result<(), StartError> {
     let identity = bootstrap_new_member(options, remote)?;
     tracing::info!(
+        name = identity.name,
         member_id = format!("{:x}", identity.member_id.0),
         cluster_id = format!("{:x}", identity.cluster_id.0),
         members = identity.members.len(),

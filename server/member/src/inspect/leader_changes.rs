@@ -8,6 +8,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ElectionCause;
 
 use crate::inspect::inspector::Inspector;
+use crate::member_names;
 use crate::metrics::recorder::{PeerHistory, RecordedElection};
 use crate::runtime::state::MemberState;
 
@@ -19,10 +20,9 @@ pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
         .unwrap_or_default()
         .saturating_sub(Duration::from_millis(report.age_ms));
     let view = shared.view.read().clone();
-    let named = |id: u64| {
-        let member = view.members.iter().find(|member| member.id == id);
-        (id, member.map(|m| m.name.clone()).unwrap_or_default())
-    };
+
+    // The view lacks a removed leader, and is empty until a joining member has received a state.
+    let named = |id: u64| (id, member_names::get(id).unwrap_or_default());
 
     let recorded = RecordedElection {
         term: election.term.0,

@@ -373,20 +373,20 @@ impl PeerService {
 
         checked.map_err(|reason| {
             let text = handshake::describe(reason, &hello, identity);
-            let from = format!("{:x}", hello.from);
+            let peer = format!("{:x}", hello.from);
             let urls = hello.peer_urls.join(",");
-            if reason != Reason::Starting && self.state.should_log(format!("{from} {text}")) {
+            if reason != Reason::Starting && self.state.should_log(format!("{peer} {text}")) {
                 let urls = &urls[..urls.floor_char_boundary(LOGGED_BYTES_MAX)];
                 match reason {
                     // Scripts wait for this etcd log message.
                     Reason::WrongMember => tracing::warn!(
-                        from,
+                        peer,
                         urls,
                         detail = text,
                         "ignored streaming request; ID mismatch"
                     ),
                     _ => tracing::warn!(
-                        from,
+                        peer,
                         urls,
                         ?reason,
                         detail = text,

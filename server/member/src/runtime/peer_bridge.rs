@@ -18,6 +18,7 @@ use tower::BoxError;
 use crate::cluster::identity::{known_member, member_of};
 use crate::cluster::member_replacement::{self, ReplacementHandle};
 use crate::inspect::console_queries;
+use crate::member_names;
 use crate::peer::{
     IncomingRequest, LocalMember, LogProgress, PeerEvent, PeerIdentity, Peers, SnapshotChunks,
     SnapshotSink,
@@ -73,8 +74,11 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
     connect(peers, &known, &BTreeSet::new());
 }
 
-/// Connects to these members. Does nothing without a peer listener, because they could not connect back.
+/// Records the names of these members for the log, and connects to them. Without a peer listener it does not connect,
+/// because they could not connect back.
 fn connect(peers: &Peers, members: &[Member], removed: &BTreeSet<MemberId>) {
+    member_names::record(members);
+
     if peers.has_listener {
         peers.set_members(members, removed);
     }
@@ -117,7 +121,7 @@ pub(crate) fn send_snapshot(shared: &MemberState, number: u64, request: Snapshot
     let head = source.header();
     raft.snapshot = crate::runtime::snapshot_install::snapshot_metadata(head);
     tracing::info!(
-        to = format!("{:x}", to.0),
+        peer = format!("{:x}", to.0),
         index = head.index.0,
         records = head.counts.records,
         "sending a snapshot to a member that is too far behind"

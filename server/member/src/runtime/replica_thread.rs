@@ -20,6 +20,7 @@ use crate::cluster::{data_loss, fence};
 use crate::exit_reason::ExitReason;
 use crate::inspect::leader_changes;
 use crate::inspect::notices::NoticeKind;
+use crate::member_names;
 use crate::metrics::commit_timeline::{CommitTimeline, ReplicaPass};
 use crate::peer::{PeerEvent, PeerRequestError, Staged};
 use crate::runtime::output_dispatcher::{ApplyMetricsObserver, OutputDispatcher, SharedStore};
@@ -208,7 +209,7 @@ impl ReplicaThread {
                 self.handle_snapshot(from, *raft, staged);
             }
             PeerEvent::SnapshotAborted { from } => tracing::warn!(
-                from = format!("{:x}", from.0),
+                peer = format!("{:x}", from.0),
                 "incoming snapshot was aborted"
             ),
             PeerEvent::SnapshotSent { to, ok } => self.replica.report_snapshot(to, ok),
@@ -219,8 +220,8 @@ impl ReplicaThread {
             }
             PeerEvent::Removed { by } => {
                 self.replica.on_removal_notice(by, &mut self.out);
-                let by = format!("{:x}", by.0);
-                tracing::debug!(by, "peer reported that this member was removed");
+                let peer = format!("{:x}", by.0);
+                tracing::debug!(peer, "peer reported that this member was removed");
             }
         }
     }
@@ -363,7 +364,7 @@ impl ReplicaThread {
             MessageError::InstallingSnapshot => {}
             MessageError::Unsupported(what) => self.shared.end(ExitReason::Unsupported(what)),
             MessageError::Malformed(_) | MessageError::SenderDataLost => {
-                tracing::warn!(from = format!("{:x}", from.0), %error, "rejected a message from a peer");
+                tracing::warn!(peer = format!("{:x}", from.0), %error, "rejected a message from a peer");
             }
             MessageError::LostEntries { .. }
             | MessageError::Conflict { .. }
@@ -379,10 +380,10 @@ impl ReplicaThread {
     /// Acts on what the peers have shown about this member's files.
     fn check_files(&mut self) {
         if let Some(peer) = self.out.forked_from.take() {
+            let peer = member_names::get(peer.0).unwrap_or_else(|| format!("{:x}", peer.0));
             self.fence(&format!(
-                "member {:x} is a voter of this cluster, but not according to this data directory: the directory was \
-                 reverted to an earlier copy, and writes that it has accepted since are not in the cluster",
-                peer.0
+                "member {peer} is a voter of this cluster, but not according to this data directory: the directory was \
+                 reverted to an earlier copy, and writes that it has accepted since are not in the cluster"
             ));
         }
 

@@ -1,5 +1,7 @@
 //! The text that a support bundle may contain. Anything not listed here is omitted, including future additions.
 
+use kvorum_member::member_names;
+
 use crate::commands::doctor::finding::{Finding, Outcome};
 
 const OMITTED: &str = "<omitted>";
@@ -69,21 +71,17 @@ const LOG_COMPONENTS: [&str; 9] = [
     "admin", "backup", "console", "kvorum", "member", "notify", "pki", "storage", "v3rpc",
 ];
 /// Log fields with IDs and counters.
-const LOG_FIELDS: [&str; 14] = [
+const LOG_FIELDS: [&str; 10] = [
     "applied",
     "bytes",
     "cluster_id",
     "entries",
-    "from",
     "index",
-    "leader",
-    "member",
     "member_id",
     "members",
-    "peer",
+    "old_id",
     "revision",
     "term",
-    "to",
 ];
 /// Suffixes of log fields with sizes and durations.
 const LOG_FIELD_UNITS: [&str; 3] = ["_bytes", "_ms", "_s"];
@@ -144,7 +142,7 @@ pub(super) fn log_text(component: &str, text: &str) -> String {
         let is_listed =
             LOG_FIELDS.contains(&name) || LOG_FIELD_UNITS.iter().any(|unit| name.ends_with(unit));
         let is_number = value.len() <= 20 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let value = if is_listed && is_number {
+        let value = if is_listed && is_number || member_names::LOG_FIELDS.contains(&name) {
             value
         } else {
             OMITTED
@@ -181,11 +179,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn log_keeps_only_messages_and_listed_numbers() {
+    fn log_keeps_only_messages_members_and_listed_numbers() {
         for (text, expected) in [
             (
-                "leader elected leader=1f8c term=2",
-                "leader elected leader=1f8c term=2",
+                "leader elected leader=node-1 term=2",
+                "leader elected leader=node-1 term=2",
             ),
             ("slow key=/canary took_ms=7", "slow key=<omitted> took_ms=7"),
             (
