@@ -4,6 +4,7 @@
 mod bundle;
 mod cis;
 mod config_match;
+mod encryption;
 mod expiry;
 mod finding;
 mod host;
@@ -31,9 +32,9 @@ const HEADER: &str = "checked with the settings passed to this command (flags, K
                       match the member's";
 
 const AFTER_HELP: &str = "\
-Checks the disk, clock, ports or cluster health, certificates and CIS benchmark, and prints one line
-per check. Nothing is modified. As root, it checks the installed service; otherwise, pass the
-member's settings (flags, environment variables or --config).
+Checks the disk and its encryption, clock, ports or cluster health, certificates and CIS benchmark,
+and prints one line per check. Nothing is modified. As root, it checks the installed service;
+otherwise, pass the member's settings (flags, environment variables or --config).
 
 A check that does not apply or cannot run is marked SKIP, and advice is marked NOTE.
 

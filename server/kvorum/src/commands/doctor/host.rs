@@ -11,6 +11,7 @@ use kvorum_admin_api::StatusReport;
 use kvorum_admin_api::health::{CheckSeverity, Severity, needing_attention};
 use kvorum_pki::safe_path;
 
+use super::encryption;
 use super::finding::{Finding, Verdict, advise, skip};
 use crate::commands::client::{AdminClient, ClientError};
 use crate::commands::service::{check_ports, failure};
@@ -31,6 +32,7 @@ pub(super) fn check(settings: &Config) -> Vec<Finding> {
     };
     let mut findings = vec![
         finding("disk", disk(&settings.data_dir)),
+        finding("encryption", encryption::check(&settings.data_dir)),
         finding("clock", clock()),
     ];
 

@@ -1,12 +1,13 @@
 //! Passing and failing cases of each check.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
 
 use kvorum_tests::skip::skip;
 
 use super::cis::{CheckInput, check};
+use super::encryption::{self, Encryption};
 use super::expiry;
 use super::finding::{Outcome, Skipped};
 use crate::config;
@@ -337,4 +338,69 @@ fn wildcard_and_named_addresses_match_saved_endpoints() {
     ];
     assert!(!differs(&all));
     assert!(differs(&[("listen-client-urls", "https://127.0.0.1:2389")]));
+}
+
+#[test]
+fn encryption_follows_stacked_devices() {
+    use Encryption::{Encrypted, Unencrypted, Unknown};
+
+    let dir = TempDir::new("sysfs");
+    let path = |name: &str| dir.0.join(name);
+    let write = |name: &str, text: &str| {
+        fs::create_dir_all(path(name).parent().expect("a parent")).expect("create directory");
+        dir.write(name, text);
+    };
+    let device = |name: &str, lower_devices: &[&str]| {
+        let links = path(name).join("slaves");
+        fs::create_dir_all(&links).expect("create directory");
+        for lower in lower_devices {
+            symlink(path(lower), links.join(lower.replace('/', "-"))).expect("create link");
+        }
+    };
+    let mapped = |name: &str, uuid: &str, lower_devices: &[&str]| {
+        device(name, lower_devices);
+        write(&format!("{name}/dm/uuid"), uuid);
+    };
+
+    device("sda", &[]);
+    write("sda/sda1/partition", "1\n");
+    device("loop0", &[]);
+    write("loop0/loop/backing_file", "/disk.img\n");
+    mapped("luks", "CRYPT-LUKS2-5f1c-kvorum\n", &["sda/sda1"]);
+    mapped("integrity", "CRYPT-INTEGRITY-data\n", &["sda/sda1"]);
+    mapped("lvm", "LVM-x\n", &["sda/sda1"]);
+    mapped("lvm-on-luks", "LVM-x\n", &["luks"]);
+    mapped("luks-on-lvm", "CRYPT-LUKS1-5f1c-kvorum\n", &["lvm"]);
+    mapped("partly-plain", "LVM-x\n", &["luks", "loop0", "sda"]);
+    mapped("partly-unknown", "LVM-x\n", &["luks", "loop0"]);
+    device("md0", &["luks", "luks-on-lvm"]);
+    write("md0/md0p1/partition", "1\n");
+
+    // The check reaches a partition through a link, whose own parent is not the disk.
+    symlink(path("md0/md0p1"), path("259:0")).expect("create link");
+
+    for (name, expected) in [
+        ("sda", Unencrypted),
+        ("sda/sda1", Unencrypted),
+        ("integrity", Unencrypted),
+        ("lvm", Unencrypted),
+        ("partly-plain", Unencrypted),
+        ("luks", Encrypted),
+        ("lvm-on-luks", Encrypted),
+        ("luks-on-lvm", Encrypted),
+        ("259:0", Encrypted),
+        ("loop0", Unknown),
+        ("partly-unknown", Unknown),
+        ("0:42", Unknown),
+    ] {
+        assert_eq!(encryption::of_device(&path(name)), expected, "{name}");
+    }
+}
+
+#[test]
+fn encryption_check_never_fails() {
+    let outcome = |path: &Path| Outcome::of(&encryption::check(path));
+    assert_ne!(outcome(&std::env::temp_dir()), Outcome::Fail);
+    assert_eq!(outcome(Path::new("/proc")), Outcome::Skip);
+    assert_eq!(outcome(Path::new("/nonexistent")), Outcome::Skip);
 }

@@ -7,7 +7,7 @@ use crate::commands::doctor::finding::{Finding, Outcome};
 const OMITTED: &str = "<omitted>";
 
 /// Host checks with safe details. The others quote health checks, backup targets or the journal.
-const FINDINGS: [&str; 3] = ["disk", "clock", "ports"];
+const FINDINGS: [&str; 4] = ["disk", "encryption", "clock", "ports"];
 
 /// Types of settings, by their placeholder in the help. `URL`, `TARGET`, `TOKEN` and `TYPE` can contain secrets.
 const SETTING_TYPES: [&str; 15] = [
