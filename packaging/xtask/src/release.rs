@@ -3,6 +3,7 @@
 //! It neither tags nor publishes. `assets/manual/project/releasing.md` describes the whole procedure.
 
 mod changelog;
+mod signature;
 mod smoke_test;
 
 use std::fs;
@@ -12,20 +13,25 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::dist::{self, Architecture, VERSION};
+use crate::install;
 use crate::workspace::{Workspace, create_empty_dir, execute, read, remove_dir, write};
 
 use changelog::{CHANGELOG, DEBIAN_CHANGELOG, Entry};
+pub(crate) use signature::SSH_KEYGEN;
 
 const NOTES: &str = "RELEASE_NOTES.md";
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Options {
     /// Do not run the two test tiers; each packaged binary is still started
     #[arg(long)]
     skip_tests: bool,
+    /// Sign the checksums with this SSH private key, or with the key in ssh-agent that has this public key
+    #[arg(long, value_name = "FILE")]
+    signing_key: Option<PathBuf>,
 }
 
-/// Collects packages, checksums and release notes in `target/packages/kvorum-VERSION`.
+/// Collects packages, checksums, their signature and release notes in `target/packages/kvorum-VERSION`.
 pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     let commit = clean_commit(repo)?;
     let text = |name: &str| -> Result<String> {
@@ -38,7 +44,11 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     let out = repo.target("packages").join(format!("kvorum-{VERSION}"));
     remove_dir(&out)?;
 
-    // Report a missing cross compiler before the tests, which take long.
+    // Report an unusable key or a missing cross compiler before the tests, which take long.
+    if let Some(key) = &options.signing_key {
+        install::required(repo, &[SSH_KEYGEN])?;
+        signature::check_key(key, &repo.target("signing-check"))?;
+    }
     for architecture in &Architecture::ALL {
         architecture.install_toolchain(repo)?;
     }
@@ -66,8 +76,12 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     eprintln!("\n==> release");
     collect(&package_dirs, &out)?;
     write(&out.join(NOTES), entry.release_notes(&commit))?;
+    if let Some(key) = &options.signing_key {
+        signature::sign(key, &out)?;
+    }
+
     eprintln!("\nrelease files: {}", out.display());
-    eprintln!("{}", next_steps(&entry, &commit, options.skip_tests));
+    eprintln!("{}", next_steps(&entry, &commit, options));
     Ok(())
 }
 
@@ -115,12 +129,19 @@ fn collect(package_dirs: &[PathBuf], out: &Path) -> Result<()> {
 }
 
 /// Returns the steps that are left to the maintainer.
-fn next_steps(entry: &Entry, commit: &str, skipped_tests: bool) -> String {
+fn next_steps(entry: &Entry, commit: &str, options: &Options) -> String {
     let version = &entry.version;
     let mut steps = Vec::new();
 
-    if skipped_tests {
+    if options.skip_tests {
         steps.push("Run .ci/run on this commit: the tests were skipped.".to_owned());
+    }
+
+    if options.signing_key.is_none() {
+        steps.push(format!(
+            "The checksums are not signed. In the release directory, run: {}",
+            signature::manual_command()
+        ));
     }
 
     if entry.is_dated {
@@ -161,13 +182,25 @@ mod tests {
     #[test]
     fn only_a_dated_release_gets_a_tag_command() {
         let tag = "git tag --annotate --message 'kvorum 1.2.3' v1.2.3 abc";
-        assert!(next_steps(&entry(true), "abc", false).contains(tag));
-        assert!(!next_steps(&entry(false), "abc", false).contains("git tag"));
+        assert!(next_steps(&entry(true), "abc", &Options::default()).contains(tag));
+        assert!(!next_steps(&entry(false), "abc", &Options::default()).contains("git tag"));
     }
 
     #[test]
     fn skipped_tests_are_reported() {
-        assert!(next_steps(&entry(true), "abc", true).contains("tests were skipped"));
-        assert!(!next_steps(&entry(true), "abc", false).contains("tests were skipped"));
+        let mut options = Options::default();
+        assert!(!next_steps(&entry(true), "abc", &options).contains("tests were skipped"));
+
+        options.skip_tests = true;
+        assert!(next_steps(&entry(true), "abc", &options).contains("tests were skipped"));
+    }
+
+    #[test]
+    fn missing_signature_is_reported() {
+        let mut options = Options::default();
+        assert!(next_steps(&entry(true), "abc", &options).contains("not signed"));
+
+        options.signing_key = Some("key".into());
+        assert!(!next_steps(&entry(true), "abc", &options).contains("not signed"));
     }
 }

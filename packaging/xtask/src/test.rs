@@ -15,6 +15,7 @@ use clap::Args;
 use crate::console::{self, ConsoleProfile};
 use crate::dist::{self, Architecture};
 use crate::install::{self, Tool};
+use crate::release::SSH_KEYGEN;
 use crate::workspace::{Workspace, execute, join, read, write};
 use crate::{build, chaos};
 
@@ -39,6 +40,7 @@ const TOOLS: &[Tool] = &[
 
 const SLOW_TIER_TOOLS: &[Tool] = &[
     CARGO_DENY,
+    SSH_KEYGEN,
     SYSTEMD_ANALYZE,
     Tool::debian("etcdctl", "etcd-client"),
     Tool::debian("javac", "default-jdk-headless"),
