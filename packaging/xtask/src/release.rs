@@ -29,6 +29,9 @@ pub(crate) struct Options {
     /// Sign the checksums with this SSH private key, or with the key in ssh-agent that has this public key
     #[arg(long, value_name = "FILE")]
     signing_key: Option<PathBuf>,
+    /// Build this existing tag; fails unless it names the version, the changelog is dated, and HEAD is its commit
+    #[arg(long)]
+    tag: Option<String>,
 }
 
 /// Collects packages, checksums, their signature and release notes in `target/packages/kvorum-VERSION`.
@@ -39,6 +42,11 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
             .with_context(|| format!("{name} is not UTF-8"))
     };
     let entry = changelog::check(VERSION, &text(CHANGELOG)?, &text(DEBIAN_CHANGELOG)?)?;
+    if let Some(tag) = &options.tag {
+        check_tag(tag, &entry)?;
+        let tagged = git(repo, &["rev-parse", &format!("refs/tags/{tag}^{{commit}}")])?;
+        ensure!(tagged == commit, "HEAD is not the commit of {tag}");
+    }
 
     // A failed run must not leave the files of an earlier one.
     let out = repo.target("packages").join(format!("kvorum-{VERSION}"));
@@ -82,6 +90,17 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
 
     eprintln!("\nrelease files: {}", out.display());
     eprintln!("{}", next_steps(&entry, &commit, options));
+    Ok(())
+}
+
+/// Fails unless the tag is the one of this changelog entry, and the entry has a date.
+fn check_tag(tag: &str, entry: &Entry) -> Result<()> {
+    let version = &entry.version;
+    ensure!(
+        tag == format!("v{version}"),
+        "the tag {tag} does not match the version {version}"
+    );
+    ensure!(entry.is_dated, "{CHANGELOG} has no date for {version}");
     Ok(())
 }
 
@@ -145,10 +164,12 @@ fn next_steps(entry: &Entry, commit: &str, options: &Options) -> String {
     }
 
     if entry.is_dated {
-        steps.push(format!(
-            "git tag --annotate --message 'kvorum {version}' v{version} {commit}"
-        ));
-        steps.push(format!("git push REMOTE v{version}"));
+        if options.tag.is_none() {
+            steps.push(format!(
+                "git tag --annotate --message 'kvorum {version}' v{version} {commit}"
+            ));
+            steps.push(format!("git push REMOTE v{version}"));
+        }
         steps.push(format!(
             "Publish the release files, with {NOTES} as the announcement."
         ));
@@ -184,6 +205,13 @@ mod tests {
         let tag = "git tag --annotate --message 'kvorum 1.2.3' v1.2.3 abc";
         assert!(next_steps(&entry(true), "abc", &Options::default()).contains(tag));
         assert!(!next_steps(&entry(false), "abc", &Options::default()).contains("git tag"));
+    }
+
+    #[test]
+    fn tag_must_name_a_dated_version() {
+        check_tag("v1.2.3", &entry(true)).expect("a matching tag");
+        check_tag("v1.2.4", &entry(true)).expect_err("another version");
+        check_tag("v1.2.3", &entry(false)).expect_err("a release candidate");
     }
 
     #[test]
