@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use http::Uri;
@@ -49,6 +50,8 @@ pub(crate) type PeerClient =
 pub(crate) struct Call<R> {
     pub(crate) response: R,
     pub(crate) certificate: Option<PresentedCertificate>,
+    /// Address that accepted the connection; `None` for a Unix socket.
+    pub(crate) address: Option<SocketAddr>,
     _connection: DropGuard,
 }
 
@@ -82,7 +85,7 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     invoke: impl FnOnce(PeerClient, Request<Q>) -> F,
 ) -> Result<Call<R>, Status> {
     let connecting = timeout(state.handshake_timeout(), connect(state, url)).await;
-    let (io, certificate) = connecting
+    let (io, certificate, address) = connecting
         .unwrap_or(Err(TransportError::Timeout))
         .map_err(|reason| connect_failure(url, &reason))?;
     let certified = certificate.as_ref().and_then(|presented| presented.member);
@@ -106,6 +109,7 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     Ok(Call {
         response: response.into_inner(),
         certificate,
+        address,
         _connection: connection,
     })
 }
@@ -175,14 +179,22 @@ pub(super) async fn send_formation_request(
 async fn connect(
     state: &TransportState,
     url: &PeerUrl,
-) -> Result<(BoxedPeerIo, Option<PresentedCertificate>), TransportError> {
+) -> Result<
+    (
+        BoxedPeerIo,
+        Option<PresentedCertificate>,
+        Option<SocketAddr>,
+    ),
+    TransportError,
+> {
     if !url.is_https && !url.is_unix && !state.options.allow_plaintext {
         return Err(TransportError::PlaintextDisabled);
     }
 
     let socket = dial(state, url).await?;
+    let address = socket.peer_addr().ok().filter(|_| !url.is_unix);
     if !url.is_https {
-        return Ok((Box::new(socket), None));
+        return Ok((Box::new(socket), None, address));
     }
 
     let (stream, certificate) = state.tls.connect(url.server_name(), socket).await?;
@@ -191,7 +203,7 @@ async fn connect(
     let first = stream.fill_buf().await;
     match first.map_err(|error| TransportError::Tls(describe_dial_error(&error)))? {
         [] => Err(TransportError::ClosedDuringHandshake),
-        _ => Ok((Box::new(stream), certificate)),
+        _ => Ok((Box::new(stream), certificate, address)),
     }
 }
 

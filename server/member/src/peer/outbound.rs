@@ -1,5 +1,7 @@
 //! Outbound message stream to one peer: connects, sends queued messages, and reports when the peer is unreachable.
 
+use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,7 +10,8 @@ use std::time::{Duration, Instant};
 use kvorum_core::feature_level::SupportedLevels;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
 use kvorum_proto::kvorumpb::{HandshakeRejection, PeerPong};
-use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+use tokio::net::TcpStream;
+use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 use tonic::Streaming;
 
 use super::PeerEvent;
@@ -24,6 +27,8 @@ use super::transport_state::{RemotePeer, TransportState};
 pub(crate) const PINGS: u32 = 4;
 /// Initial reconnect delay. Doubles with each failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
+/// Time after which a broken stream has usually been replaced, or refused.
+const PROBE_DELAY: Duration = Duration::from_millis(60);
 
 /// Adds jitter to a delay, so that members that disconnected at the same time do not retry in lockstep.
 pub(crate) fn jittered(backoff: Duration) -> Duration {
@@ -61,8 +66,9 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
         };
 
         let (input, stream) = messages;
-        let (failure, reason) = match call_peer(&state, &peer, move || stream.clone(), invoke).await
-        {
+        let call = call_peer(&state, &peer, move || stream.clone(), invoke).await;
+        let address = call.as_ref().ok().and_then(|call| call.address);
+        let (failure, reason) = match call {
             Ok(call) => match send(&state, &peer, channel, call, input).await {
                 Ok(Some(next)) => {
                     messages = next;
@@ -99,6 +105,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
                 state.set_connected(&peer, false);
                 state.notify(PeerEvent::Disconnected(id));
                 should_report_refusal = true;
+                tokio::spawn(probe(state.clone(), peer.clone(), address));
             }
 
             state.notify(PeerEvent::Unreachable(id));
@@ -131,6 +138,22 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
         let _ = timeout(jittered(backoff), peer.retry.notified()).await;
         backoff = (backoff * 2).min(backoff_max.max(BACKOFF_MIN));
         messages = queue.stream();
+    }
+}
+
+/// Reports a refusal by the address of a control stream that broke.
+///
+/// Reconnecting also shows a refusal, but only once the name server and all other addresses of the peer have responded or
+/// timed out. An IPv6 address without a route would then make every crash as slow as a power loss.
+async fn probe(state: Arc<TransportState>, peer: Arc<RemotePeer>, address: Option<SocketAddr>) {
+    sleep(PROBE_DELAY).await;
+    let Some(address) = address.filter(|_| !peer.status.lock().is_connected) else {
+        return;
+    };
+
+    let connected = timeout(state.options.election_timeout, TcpStream::connect(address)).await;
+    if matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused) {
+        state.notify(PeerEvent::Refused(peer.id));
     }
 }
 

@@ -156,7 +156,7 @@ impl TestMember {
         format!("{scheme}://{}", self.address)
     }
 
-    /// Sets the member list.
+    /// Sets the member list. A member's URLs are separated by commas.
     pub(crate) fn set_members(&self, peers: &[(u64, String)]) {
         self.set_members_and_removed(peers, &[]);
     }
@@ -166,7 +166,7 @@ impl TestMember {
             .iter()
             .map(|(id, url)| pb::Member {
                 id: *id,
-                peer_ur_ls: vec![url.clone()],
+                peer_ur_ls: url.split(',').map(str::to_owned).collect(),
                 ..pb::Member::default()
             })
             .collect();

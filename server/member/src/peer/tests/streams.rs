@@ -208,3 +208,19 @@ fn drains_queue_on_shutdown() {
     drop(one);
     while two.wait_number() != 1 << 40 {}
 }
+
+#[test]
+fn second_address_does_not_hide_a_refusal() {
+    let [a, b] = [1, 2].map(|id| TestMemberConfig::new(id).start());
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let silent_url = format!("http://{}", silent.local_addr().expect("bound"));
+    let members = [(1, a.url()), (2, format!("{},{silent_url}", b.url()))];
+    a.set_members(&members);
+    b.set_members(&members);
+    a.wait_connected(2);
+
+    drop(b);
+    a.wait("a refusal", |event| {
+        matches!(event, PeerEvent::Refused(peer) if peer.0 == 2).then_some(())
+    });
+}
