@@ -13,9 +13,9 @@ use kvorum_core::backend::{BackendError, Record, RecordReader};
 use kvorum_core::mvcc::encoding::ARENA_BYTES;
 use parking_lot::RwLock;
 
-/// Memory of an entry in the map and in the queue, which are about two thirds full.
+/// Memory of an entry in the map and in the queue, which are less than half full after they have grown.
 const ENTRY_BYTES: usize =
-    (size_of::<(Revision, Bytes)>() + size_of::<(Revision, usize)>()) * 3 / 2;
+    (size_of::<(Revision, Bytes)>() + size_of::<(Revision, usize)>()) * 9 / 4;
 /// A full cache admits one of this many records. Otherwise a repeated listing that does not fit would evict each record
 /// before it reads it again.
 const ADMISSION_INTERVAL: usize = 16;
