@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 /// Commands that work on the files of their own host, or that belong to etcdctl and so use etcd's API.
 const NOT_ADMINISTRATIVE: &str = "serve, etcd, init, join, member rejoin, member verify, demo, doctor, restore, migrate, \
-    snapshot, ca create, recover inspect, recover force-single, ctl";
+    snapshot, ca create, recover inspect, recover force-single, app renew, admin renew, ctl";
 
 /// A host that has only a certificate and `client.toml`.
 struct Workstation {
@@ -239,14 +239,8 @@ fn manage_access(session: &mut Session) {
 
     session.ok("app add till --prefix /till/");
     session.ok("admin add ada");
-    for (command, name) in [("app", "till"), ("admin", "ada")] {
-        // Otherwise the application would fail on its missing key, before it asks the cluster.
-        let dir = |workstation: &Workstation| workstation.dir.path().join(name);
-        let [from, to] = [&session.administrator, &session.application].map(dir);
-        let key = format!("{name}.key");
-        fs::create_dir(&to).expect("created");
-        fs::copy(from.join(&key), to.join(&key)).expect("copied");
-        session.ok(&format!("{command} renew {name} --ttl 1h"));
+    for line in ["app renew till", "admin renew ada"] {
+        succeeded(&session.administrator.run(line)).expect("a certificate renews itself");
     }
     session.ok("cert revoke --user till");
     session.ok("cert unrevoke --user till");

@@ -513,15 +513,12 @@ pub struct IssueCertificateRequest {
     pub user: String,
     /// Certificate signing request (PKCS #10, DER), as base64. Only its public key is used.
     pub csr: String,
-    /// True for an administrator certificate. A replacement has the type of the replaced certificate.
+    /// True for an administrator certificate.
     #[serde(default)]
     pub is_admin: bool,
-    /// Lifetime, in seconds. 0 selects that of the replaced certificate, or the cluster's default.
+    /// Lifetime, in seconds. 0 selects the cluster's default.
     #[serde(default)]
     pub ttl_s: i64,
-    /// Serial number of the user's certificate that this one replaces, in hexadecimal.
-    #[serde(default)]
-    pub replaces: Option<String>,
     /// Forbids the holder to renew the certificate.
     #[serde(default)]
     pub no_renewal: bool,

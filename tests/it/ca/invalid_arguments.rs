@@ -46,8 +46,7 @@ fn does_not_issue_for_revoked_user() {
     let elsewhere = elsewhere.to_string_lossy();
 
     for args in [
-        &["app", "renew", "app", "--out-dir", &out][..],
-        &["app", "add", "app", "--out-dir", &elsewhere],
+        &["app", "add", "app", "--out-dir", &elsewhere][..],
         &["app", "add", "app", "--remote"],
         &[
             "app",
@@ -65,6 +64,9 @@ fn does_not_issue_for_revoked_user() {
             "{args:?}: {output}"
         );
     }
+
+    let renewal = run_failing(&member, &["app", "renew", "app", "--out-dir", &out]);
+    assert!(renewal.contains("its user is revoked"), "{renewal}");
 
     member.run_ok(&["cert", "unrevoke", "--user", "app"]);
     member.run_ok(&["app", "renew", "app", "--out-dir", &out]);

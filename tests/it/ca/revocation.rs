@@ -361,7 +361,7 @@ fn revocation_names_its_certificates_and_spares_a_renewal_unless_confirmed() {
         serial()
     };
 
-    // An administrator replaces the first certificate, and its holder renews the second.
+    // With and without an administrator's rights.
     let first = serial();
     let second = renew(&member.data_dir);
     let third = renew(dir.path());
@@ -378,4 +378,12 @@ fn revocation_names_its_certificates_and_spares_a_renewal_unless_confirmed() {
     for serial in [first, second, third] {
         assert!(output.contains(&format!("accepted: {serial}")), "{output}");
     }
+
+    // The key may have been stolen, so not even an administrator's renewal certifies it again.
+    let renewal = member.run_cli(&["app", "renew", "app", "--out-dir", &out.to_string_lossy()]);
+    assert!(
+        !renewal.status.success() && text(&renewal).contains("revoked"),
+        "{}",
+        text(&renewal)
+    );
 }

@@ -92,8 +92,11 @@ fn revocation_covers_replaced_certificate() {
         fs::copy(site.path("own").join(from), site.path("copy").join(to)).expect("copies");
     }
 
-    site.member(1)
-        .run_ok(&["app", "renew", "own", &out_dir("own")]);
+    let request = serde_json::json!({ "name": "own" });
+    let reissued = site
+        .member(1)
+        .admin("POST /admin/v1/applications/credentials", Some(&request))
+        .body;
     let endpoints = format!("--endpoints=https://{}:2379", address(1));
     let renewal = site
         .member(CLIENT)
@@ -103,8 +106,15 @@ fn revocation_covers_replaced_certificate() {
     site.put("copy", &address(1))
         .expect("valid until it expires");
 
-    let current = fs::read(site.path("own/own.crt")).expect("exists");
-    let serial = CertificateChain::from_pem(&current).expect("valid").serial;
+    let files = reissued["files"].as_array().expect("a list");
+    let current = files
+        .iter()
+        .find(|file| file["name"] == "own.crt")
+        .expect("a certificate");
+    let current = current["content"].as_str().expect("text");
+    let serial = CertificateChain::from_pem(current.as_bytes())
+        .expect("valid")
+        .serial;
     site.member(1)
         .run_ok(&["cert", "revoke", &serial.to_string()]);
     site.put("copy", &address(1)).expect_err("revoked");

@@ -206,6 +206,15 @@ fn rejected_request_changes_nothing() {
         assert_prints(&output, &[error]);
         assert!(!files.exists(), "{args}");
     }
+    let output = member.run_cli(&[
+        "app",
+        "add",
+        "new",
+        "--all-keys",
+        "--remote",
+        "--token-ttl=48h",
+    ]);
+    assert_prints(&output, &["out of range"]);
     assert_eq!(state(), before);
 }
 

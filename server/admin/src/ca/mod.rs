@@ -124,12 +124,10 @@ pub async fn issue(
 ) -> Result<IssuedCertificate, AdminError> {
     let csr = base64::decode(&request.csr)
         .ok_or_else(|| AdminError::unprocessable("csr is not base64"))?;
-    let replaces = request.replaces.as_deref().map(parse_serial).transpose()?;
-    let (kind, holder) = match (request.is_admin, &replaces) {
-        (true, _) => (CertificateKind::Admin, "administrator"),
-        // The replaced certificate determines the kind.
-        (false, Some(_)) => (CertificateKind::Unspecified, "user"),
-        (false, None) => (CertificateKind::Client, "client"),
+    let (kind, holder) = if request.is_admin {
+        (CertificateKind::Admin, "administrator")
+    } else {
+        (CertificateKind::Client, "client")
     };
     let attempt = AuditRecord {
         operation: AuditOperation::CertificateIssued,
@@ -140,7 +138,7 @@ pub async fn issue(
         kind: kind.into(),
         user: request.user,
         ttl_s: request.ttl_s,
-        replaces: replaces.unwrap_or_default(),
+        replaces: Bytes::new(),
         no_renewal: request.no_renewal,
         managed_dir: request.managed_dir.unwrap_or_default(),
     };

@@ -162,7 +162,8 @@ impl Accounts<'_> {
         let found = all.into_iter().find(|application| application.name == name);
         found.ok_or_else(|| {
             let text = format!(
-                "application {name} does not exist: check the name in the list of applications"
+                "application {name} does not exist: check the name in the list of applications. For a certificate \
+                 without an application, use `kvorum cert revoke`"
             );
             ApiError::new(ErrorCode::NotFound, text)
         })

@@ -32,7 +32,7 @@ impl AdminCommand {
     pub(super) fn run(self) -> Result<String> {
         let (cluster, user, end_sessions) = match self {
             Self::Add(args) => return args.run(&Administrator),
-            Self::Renew(args) => return args.run(JoinTokenRole::Admin),
+            Self::Renew(args) => return args.run(),
             Self::LoginLink { user, cluster } => (cluster, user, false),
             Self::Reset(cluster) => (cluster, None, true),
         };
@@ -51,6 +51,7 @@ struct Administrator;
 
 impl Holder for Administrator {
     const ROLE: JoinTokenRole = JoinTokenRole::Admin;
+    const COMMAND: &str = "admin";
 
     fn grant(&self, _: &AdminClient, _: &str) -> Result<()> {
         Ok(())

@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args};
 use kvorum_admin_api::applications::{GrantAccessRequest, KeyScope};
 use kvorum_admin_api::{Empty, GrantedAccess, JoinTokenRole, UsersResponse};
+use kvorum_core::auth::{ROOT_ROLE, ROOT_USER};
 
 use super::{APPLICATIONS, find, warn_if_unenforced};
 use crate::commands::client::AdminClient;
@@ -40,8 +41,22 @@ impl AccessArgs {
     }
 }
 
+/// A certificate has the roles of its user. The console creates the user `root` at the first sign-in.
+fn warn_if_administrator(client: &AdminClient, name: &str) -> Result<()> {
+    let UsersResponse { users, .. } = client.get("/admin/v1/users")?;
+    let mut roles = users
+        .iter()
+        .filter(|user| user.name == name)
+        .flat_map(|user| &user.roles);
+    if name == ROOT_USER || roles.any(|role| role == ROOT_ROLE) {
+        eprintln!("warning: through the root role, this certificate has an administrator's rights");
+    }
+    Ok(())
+}
+
 impl Holder for AccessArgs {
     const ROLE: JoinTokenRole = JoinTokenRole::Client;
+    const COMMAND: &str = "app";
 
     fn grant(&self, client: &AdminClient, name: &str) -> Result<()> {
         let Some(keys) = self.keys() else {
@@ -50,7 +65,7 @@ impl Holder for AccessArgs {
                 "application {name:?} does not exist\nSpecify its access with --prefix PREFIX or --all-keys. For a user \
                  whose roles you manage yourself, use --certificate-only"
             );
-            return Ok(());
+            return warn_if_administrator(client, name);
         };
 
         let request = GrantAccessRequest {
@@ -94,6 +109,6 @@ impl Holder for AccessArgs {
     }
 
     fn suits_kubernetes(&self) -> bool {
-        self.prefix.is_none() && !self.read_only
+        self.prefix.is_none() && !self.read_only && !self.certificate_only
     }
 }

@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use kvorum_admin_api::applications::{
     Application, ApplicationsResponse, DeleteApplicationRequest, KeyScope,
 };
-use kvorum_admin_api::{Empty, GrantedAccess, JoinTokenRole};
+use kvorum_admin_api::{Empty, GrantedAccess};
 
 use super::client::{AdminClient, EndpointArgs};
 use super::credentials::{Holder as _, IssueArgs, RENEW_HELP, RenewArgs};
@@ -126,7 +126,7 @@ fn renew(args: RenewArgs) -> Result<String> {
         return password::renew(&client, name, args.new_out_dir(name));
     }
 
-    args.run(JoinTokenRole::Client)
+    args.run()
 }
 
 fn find(client: &AdminClient, name: &str) -> Result<Option<Application>> {

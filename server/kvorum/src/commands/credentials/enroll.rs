@@ -14,13 +14,14 @@ use crate::commands::join_token::JOIN_TIMEOUT;
 /// Obtains and saves the certificate. The token must have been issued for `user`.
 ///
 /// Returns a usage hint with `endpoints`, or with the voters' client URLs if that is empty.
-pub(super) fn enroll(
+pub(super) fn enroll<H: Holder>(
     token: &JoinToken,
     out_dir: &Path,
     user: &str,
     endpoints: &[String],
-    holder: &impl Holder,
+    holder: &H,
 ) -> Result<String> {
+    let _cleanup = output_files::CreatedDirs::before(out_dir);
     let output = OutputFiles::new(out_dir, user)?;
 
     // The token becomes bound to this key, so a retry needs it. Keep it on disk until the certificate is saved.
@@ -52,7 +53,7 @@ pub(super) fn enroll(
     };
     output.write_endpoints(&addresses)?;
 
-    let renewal = renew::enable_timer(&output.dir);
+    let renewal = renew::enable_timer(&output.dir, H::COMMAND);
     Ok(usage_hint::usage_hint(&output, &bundle, &addresses, holder.suits_kubernetes()) + &renewal)
 }
 

@@ -31,16 +31,21 @@ use crate::host::sudo;
 
 use output_files::{CreatedDirs, OutputFiles, check_file_name};
 pub(super) use output_files::{absolute, write_public};
-use usage_hint::{operand, usage_hint};
+use usage_hint::usage_hint;
 
 pub(super) const RENEW_HELP: &str = "\
-A certificate authorizes its own renewal, up to 30 days after it expires. Only --ttl requires an
-administrator. Files are replaced atomically, so clients that reload them need no restart.";
+A certificate authorizes its own renewal, up to 30 days after it expires, and keeps its type and
+lifetime. To change those, or after a revocation, issue a new one with `add`. Files are replaced
+atomically, so clients that reload them need no restart.";
+
+const TOKEN_TTL_MAX_S: i64 = 24 * 3600;
 
 /// What the holder of a certificate may do.
 pub(super) trait Holder {
     /// Type of the token with which the holder enrolls.
     const ROLE: JoinTokenRole;
+    /// Subcommand that manages such certificates.
+    const COMMAND: &str;
 
     /// Gives the holder its access, before a certificate or token is issued.
     fn grant(&self, client: &AdminClient, name: &str) -> Result<()>;
@@ -96,10 +101,14 @@ impl IssueArgs {
 
     pub(super) fn run<H: Holder>(self, holder: &H) -> Result<String> {
         check_file_name(&self.name)?;
-        // The member checks this too, but only after the access has been granted.
+        // The member checks these too, but only after the access has been granted.
         ensure!(
             self.ttl.is_none_or(|ttl_s| ttl_s <= CERTIFICATE_TTL_MAX_S),
             "--ttl is out of range: use up to 3650d"
+        );
+        ensure!(
+            self.token_ttl.is_none_or(|ttl_s| ttl_s <= TOKEN_TTL_MAX_S),
+            "--token-ttl is out of range: use up to 24h"
         );
 
         match &self.token {
@@ -186,7 +195,7 @@ impl IssueArgs {
             String::new()
         } else {
             output.write_endpoints(&addresses)?;
-            renew::timer_hint(&output.dir)
+            renew::timer_hint(&output.dir, H::COMMAND)
         };
 
         if let Some(owner) = owner {
@@ -210,9 +219,6 @@ pub(crate) struct RenewArgs {
     /// Also generate a new private key; key and certificate briefly mismatch while they are replaced
     #[arg(long)]
     new_key: bool,
-    /// Certificate lifetime [default: that of the replaced certificate]
-    #[arg(long, value_name = "DURATION", requires = "name", allow_hyphen_values = true, value_parser = time::parse_lifetime)]
-    ttl: Option<i64>,
     #[command(flatten)]
     pub(super) cluster: EndpointArgs,
 }
@@ -235,38 +241,10 @@ impl RenewArgs {
         }
     }
 
-    /// `role` is the caller's statement. It is never inferred from the files, which a client may be able to write.
-    pub(super) fn run(self, role: JoinTokenRole) -> Result<String> {
-        match &self.name {
-            Some(user) if renew::is_by_administrator(&self, user)? => self.replace(user, role),
-            _ => renew::run(&self),
-        }
-    }
-
-    /// Replaces a certificate using administrator credentials.
-    fn replace(&self, user: &str, role: JoinTokenRole) -> Result<String> {
-        let dir = self.out_dir();
-        let _cleanup = CreatedDirs::before(&dir);
-        let output = OutputFiles::new(&dir, user)?;
-        let key = renew::next_key(&output, self.new_key)?;
-
-        let request = IssueCertificateRequest {
-            replaces: output.serial().map(|serial| serial.to_string()),
-            ttl_s: self.ttl.unwrap_or_default(),
-            is_admin: role == JoinTokenRole::Admin,
-            ..IssueCertificateRequest::default()
-        };
-        let client = self.cluster.client()?;
-        let bundle = issue(&client, &output, key, request).map_err(|error| {
-            let command = if role == JoinTokenRole::Admin { "admin" } else { "app" };
-            anyhow!(
-                "{}\nIf `kvorum cert list` does not show the certificate, move the files and run `kvorum {command} add {}`",
-                error_chain(&error),
-                operand(user)
-            )
-        })?;
-
-        Ok(renew::describe_renewal(&output, &bundle) + "\n")
+    /// Renews with the certificates themselves, also for an administrator. The cluster therefore verifies the key, and
+    /// keeps the type, the lifetime and any revocation.
+    pub(super) fn run(self) -> Result<String> {
+        renew::run(&self)
     }
 }
 

@@ -6,8 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use kvorum_member::ca;
-use kvorum_pki::secret_files::ADMIN_KEY;
+use kvorum_member::ca::{self, JoinError};
 use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, csr, safe_path, shell_quote};
 use rustix::process::geteuid;
 
@@ -15,7 +14,6 @@ use super::output_files::{self, OutputFiles};
 use super::{RenewArgs, certificates, usage_hint};
 use crate::commands::output::time;
 use crate::commands::service;
-use crate::data_dir::files::PKI;
 use crate::error_chain::error_chain;
 use crate::host::file_owner::{as_user_of, with_own_group};
 
@@ -29,20 +27,6 @@ pub(super) struct Renewal {
     /// True to renew a certificate that is not due.
     pub(super) is_forced: bool,
     pub(super) new_key: bool,
-}
-
-/// Returns `true` if administrator credentials are available or required for renewing the certificate of `user`.
-pub(super) fn is_by_administrator(args: &RenewArgs, user: &str) -> Result<bool> {
-    let own_cert = args
-        .out_dir()
-        .join(format!("{user}.crt"))
-        .canonicalize()
-        .ok();
-    let has_other_identity = match args.cluster.options()?.cert {
-        Some(cert) => cert.canonicalize().ok() != own_cert,
-        None => args.cluster.data_dir().join(PKI).join(ADMIN_KEY).exists(),
-    };
-    Ok(has_other_identity || args.ttl.is_some())
 }
 
 /// Renews the named certificate, or all certificates in the directory that are due. Continues after a failure.
@@ -95,7 +79,7 @@ fn users_in(dir: &Path) -> Result<Vec<String>> {
 
 /// Returns the key for the next certificate. The old one is kept by default, so that a client that reads both files
 /// between two writes still gets a matching pair.
-pub(super) fn next_key(output: &OutputFiles, is_new: bool) -> Result<KeyPair> {
+fn next_key(output: &OutputFiles, is_new: bool) -> Result<KeyPair> {
     if !output.key_exists() {
         let file = output.key.display();
         bail!("{file} does not exist; specify its directory with --out-dir");
@@ -133,12 +117,19 @@ fn renew(renewal: &Renewal, output: &OutputFiles) -> Result<String> {
     };
     let addresses: Vec<String> = known.iter().map(|url| address(url)).collect();
     if addresses.is_empty() {
-        bail!("no member addresses are saved; specify --endpoints");
+        bail!(
+            "no member addresses are saved, as for a certificate with --managed, which the member renews, or with \
+             --no-renewal. For any other, specify --endpoints"
+        );
     }
 
     let csr_der = csr::create(&key)?;
     let granted = ca::renew(&old, &old_roots, &addresses, csr_der, renewal.is_forced)
-        .map_err(|error| anyhow!(error))?;
+        .map_err(|error| match error {
+            // A member rejects a revoked user in the TLS handshake, which cannot carry the reason.
+            JoinError::RenewalFailed(_) => anyhow!("{error}\nIf a member rejects the certificate, `kvorum cert list` shows whether it or its user is revoked"),
+            error => anyhow!(error),
+        })?;
 
     // This host may reach the members at addresses they do not advertise, so keep the known ones as a fallback.
     let mut endpoints = usage_hint::voter_urls(granted.members);
@@ -166,7 +157,7 @@ fn renew(renewal: &Renewal, output: &OutputFiles) -> Result<String> {
     Ok(describe_renewal(output, &renewed))
 }
 
-pub(super) fn describe_renewal(output: &OutputFiles, renewed: &KeyPairChain) -> String {
+fn describe_renewal(output: &OutputFiles, renewed: &KeyPairChain) -> String {
     format!(
         "renewed {}; valid until {}",
         output.cert.display(),
@@ -195,23 +186,27 @@ fn timer_name(dir: &Path) -> String {
 }
 
 /// Returns instructions for enabling automatic renewal of the certificates in `dir`.
-pub(super) fn timer_hint(dir: &Path) -> String {
+pub(super) fn timer_hint(dir: &Path, command: &str) -> String {
     format!(
-        "\nTo renew it automatically, run `kvorum app renew` daily in its directory. With the kvorum package:\n  \
+        "\nTo renew it automatically, run `kvorum {command} renew` daily in its directory. With the kvorum package:\n  \
          systemctl enable --now {}\n",
         shell_quote(&timer_name(dir))
     )
 }
 
 /// Enables the timer if running as root on a host with the package. Returns a confirmation or instructions.
-pub(super) fn enable_timer(dir: &Path) -> String {
+pub(super) fn enable_timer(dir: &Path, command: &str) -> String {
     if !service::can_manage() {
-        return timer_hint(dir);
+        return timer_hint(dir, command);
     }
     let name = timer_name(dir);
     match service::systemctl(&["--quiet", "enable", "--now", &name]) {
         Ok(_) => format!("\nEnabled automatic renewal with {name}.\n"),
-        Err(error) => format!("\nwarning: {}\n{}", error_chain(&error), timer_hint(dir)),
+        Err(error) => format!(
+            "\nwarning: {}\n{}",
+            error_chain(&error),
+            timer_hint(dir, command)
+        ),
     }
 }
 

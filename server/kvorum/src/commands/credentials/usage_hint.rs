@@ -73,15 +73,6 @@ fn quoted(path: &Path) -> String {
     shell_quote(&path.to_string_lossy())
 }
 
-/// Quotes a positional argument for a shell, adding `--` if it would otherwise be parsed as a flag.
-pub(super) fn operand(text: &str) -> String {
-    if text.starts_with('-') {
-        format!("-- {}", shell_quote(text))
-    } else {
-        shell_quote(text)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -90,8 +81,6 @@ mod tests {
     fn quotes_paths_for_shell() {
         assert_eq!(quoted(Path::new("/a/b.key")), "/a/b.key");
         assert_eq!(quoted(Path::new("/a b/it's")), "'/a b/it'\\''s'");
-        assert_eq!(operand("a b"), "'a b'");
-        assert_eq!(operand("-x"), "-- -x");
         assert_eq!(url("a:1"), "https://a:1");
         assert_eq!(url("https://a:1"), "https://a:1");
     }
