@@ -167,3 +167,27 @@ fn forced_recovery_warns_until_dismissed() {
     member.admin("POST /admin/v1/health/dismiss", Some(&dismissal));
     until(|| (!warns()).then_some(()).ok_or("still a warning".to_owned()));
 }
+
+#[test]
+fn full_store_leaves_events_without_a_notification_channel() {
+    let dir = TestDir::new("incident-alarm");
+    let member = Member::plain(&dir)
+        .flag("--quota-backend-bytes=1MiB")
+        .started();
+    let wait_for = |title: &str| {
+        until(|| {
+            let events = member.run_ok(&["events", "--type", "alert"]);
+            (events.matches(title).count() == 1)
+                .then_some(())
+                .ok_or(events)
+        });
+    };
+
+    let value = "x".repeat(100_000);
+    let put = |number| member.run_cli(&["put", &format!("large/{number}"), &value]);
+    assert!((0..20).any(|number| !put(number).status.success()));
+    wait_for("alarm raised");
+
+    member.run_ok(&["del", "--prefix", "large/"]);
+    wait_for("alarm cleared");
+}

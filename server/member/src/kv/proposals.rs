@@ -340,7 +340,7 @@ impl MemberHandle {
     }
 
     /// Returns `true` if the alarm is raised for this member; those of other members do not count.
-    fn has_raised_nospace(&self) -> bool {
+    pub(crate) fn has_raised_nospace(&self) -> bool {
         let own = self.shared.identity.member_id.0;
         let view = self.shared.view.read();
         let mut alarms = view.alarms.iter();

@@ -5,8 +5,10 @@ use std::time::Duration;
 use kvorum_admin_api::space::has_headroom;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::mvcc::MvccStore;
+use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType};
+use kvorum_proto::kvorumpb::AuditEvent;
 
 use crate::handle::MaintenanceHandle;
 
@@ -21,8 +23,17 @@ impl MaintenanceHandle<'_> {
     /// alarm.
     pub async fn recover_from_nospace(self) {
         let mut checks = 0;
+        let mut was_raised = self.handle.has_raised_nospace();
         while !self.handle.shared.is_stopping() {
             tokio::time::sleep(CHECK_INTERVAL).await;
+
+            // Recorded here, because many writes can raise the same alarm concurrently.
+            let is_raised = self.handle.has_raised_nospace();
+            if is_raised && !was_raised {
+                self.record(AuditOperation::AlarmRaised, "NOSPACE: writes are rejected")
+                    .await;
+            }
+            was_raised = is_raised;
 
             let quota = self.handle.shared.settings.quota_bytes();
             let fits = |store: &MvccStore| can_disarm(store.size().total(), quota);
@@ -41,12 +52,32 @@ impl MaintenanceHandle<'_> {
                 };
                 let member = format!("{member_id:x}");
                 match self.alarm(&AuthInfo::internal(), request).await {
-                    Ok(_) => tracing::info!(member, "disarmed NOSPACE alarm"),
+                    Ok(_) => {
+                        tracing::info!(member, "disarmed NOSPACE alarm");
+                        self.record(
+                            AuditOperation::AlarmCleared,
+                            "NOSPACE: there is enough space again",
+                        )
+                        .await;
+                    }
                     Err(error) => {
                         tracing::warn!(member, %error, "failed to disarm NOSPACE alarm; retrying")
                     }
                 }
             }
+        }
+    }
+
+    async fn record(self, operation: AuditOperation, detail: &str) {
+        let event = AuditEvent {
+            from: self.handle.identity().name.clone(),
+            operation: operation.into(),
+            result: "ok".to_owned(),
+            detail: detail.to_owned(),
+            ..AuditEvent::default()
+        };
+        if let Err(error) = self.handle.audit(event).await {
+            tracing::warn!(%error, "failed to write audit event");
         }
     }
 
