@@ -264,7 +264,7 @@ fn restore(situation: &Situation) -> Option<RecoveryOption> {
         action: RecoveryAction::Restore,
         title: "Restore the newest backup".to_owned(),
         loss: format!(
-            "All writes after revision {} ({known}), the cluster settings and the audit log. \
+            "All writes after revision {} ({known}), and the audit log. \
              {NEW_CLUSTER_EFFECTS}",
             format::signed(backup.archived_revision)
         ),

@@ -193,7 +193,8 @@ pub(crate) async fn preview(
 
     if preview.keys.is_empty() {
         let message = format!(
-            "{} does not exist at this point of the backups; if it was deleted, choose an earlier time or revision",
+            "{} does not exist at this point of the backups; if it was deleted, choose an earlier time or revision, \
+             which `kvorum backup browse` shows",
             quote(&comparison.key)
         );
         return Err(ApiError::new(ErrorCode::NotFound, message));

@@ -158,7 +158,7 @@ fn facts(overview: &BackupOverview) -> Vec<(&'static str, String)> {
             value(BACKUP_MEMBER).or_else(|| Some("The leader".to_owned())),
         ),
         (
-            "Recovery key",
+            "Recovery key (public part)",
             Some(key.map_or("None".to_owned(), |start| format!("{start}…"))),
         ),
     ];

@@ -93,7 +93,7 @@ fn alarms(overview: &Overview, disks: &[MemberReport<DiskReport>]) -> DataTable 
                 .to_owned(),
         ),
         (true, Some(_)) => Some(
-            "free up space before clearing the alarm; see the recommended actions below".to_owned(),
+            "free up space with the recommended actions below; the alarm then clears by itself, except under kvorum etcd".to_owned(),
         ),
     };
 
