@@ -91,6 +91,7 @@ export async function checkPrefixes(browser, base, capture) {
     await panel.getByText("1,200 deleted.").waitFor();
     await panel.getByText("No keys.", { exact: true }).waitFor();
     await link("Undelete").click();
+    await page.waitForFunction((prefix) => document.querySelector("#backup-prefix")?.value === prefix, PREFIX);
     await page.getByRole("row", { name: /many\/ root Undelete from the history/ }).getByRole("link").click();
     await button("Restore prefix").click();
     await dialog.getByRole("button", { name: "Restore", exact: true }).click();

@@ -5,10 +5,11 @@ use leptos_router::components::A;
 use leptos_router::hooks::use_location;
 
 use crate::auth::use_auth;
-use crate::charts::chart_span::keep_span;
+use crate::charts::chart_span::{keep_span, replace_parameters};
 use crate::components::{Icon, IconName, Logo};
 use crate::live_context::use_live;
 use crate::page_list::{self, PageInfo};
+use crate::query::use_query;
 
 #[component]
 pub(crate) fn Nav() -> impl IntoView {
@@ -108,9 +109,15 @@ fn menu_link(page: &'static PageInfo, label: &'static str, shape: IconName, key:
 #[component]
 pub(crate) fn PageTabs() -> impl IntoView {
     let location = use_location();
+    let query = use_query();
     let is_root = use_auth().is_root();
     let link = move |page: &'static PageInfo| {
-        let href = move || keep_span(page.path, &location.search.get());
+        let href = move || match query.get().get("prefix") {
+            Some(prefix) if page.path == "/keys/undelete" => {
+                replace_parameters(page.path, "", &[("prefix", Some(&prefix))])
+            }
+            _ => keep_span(page.path, &location.search.get()),
+        };
         let current = move || (location.pathname.get() == page.path).then_some("page");
         view! { <a href=href aria-current=current>{page.name}</a> }
     };

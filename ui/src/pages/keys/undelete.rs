@@ -130,7 +130,14 @@ async fn find_source(url: UndeleteUrl, is_root: bool) -> Result<Source, ApiError
 #[component]
 pub(crate) fn UndeletePage() -> impl IntoView {
     let query = use_query();
-    let url = Memo::new(move |_| query.with(UndeleteUrl::parse).unwrap_or_default());
+    let url = Memo::new(move |_| {
+        // The start page proposes the folder that was open on the Keys page.
+        let start = || UndeleteUrl {
+            prefix: query.get().get("prefix").unwrap_or_default().into_bytes(),
+            ..UndeleteUrl::default()
+        };
+        query.with(UndeleteUrl::parse).unwrap_or_else(start)
+    });
     let is_selected = Memo::new(move |_| query.with(UndeleteUrl::parse).is_some());
     let is_root = use_auth().is_root().get_untracked();
     let confirm = ConfirmContext::provide();
