@@ -65,3 +65,11 @@ on a 'until kvorum recover plan >/root/plan && grep -q force-single /root/plan; 
 on a "$(on a 'sed -n "/^== Recover/,/^== Restore/s/^      //p" /root/plan')"
 on a "systemctl is-active kvorum; $request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
 echo 'machines: recovered from a lost quorum with the printed commands'
+
+# The commands of the console's page "Snapshot file".
+on a 'cd /root; cp /var/lib/kvorum/pki/ca.pem .; kvorum snapshot save site-revision-2.db; rm -r /var/lib/kvorum.old
+    sudo systemctl stop kvorum && sudo mv -T /var/lib/kvorum /var/lib/kvorum.old
+    sudo kvorum restore --from ./*-revision-*.db --pki-dir /var/lib/kvorum.old/pki
+    cmp ca.pem /var/lib/kvorum/pki/ca.pem'
+retry_on a "$request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
+echo 'machines: restored a snapshot file with its CA'
