@@ -157,8 +157,13 @@ impl FoundFiles {
             loss: recovered.loss,
         };
         evidence.log = FileState::Present;
-        evidence.has_irrecoverable_entries =
-            start.lacks_synced_entries() && identity.members.len() <= 1;
+
+        // The list of a member that has applied its own removal can have one entry, which is not this member.
+        let is_alone = identity
+            .members
+            .iter()
+            .all(|member| member.id == identity.member_id);
+        evidence.has_irrecoverable_entries = start.lacks_synced_entries() && is_alone;
         self.log = Some((log, start));
         Ok(())
     }

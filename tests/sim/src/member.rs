@@ -377,8 +377,8 @@ impl Member {
             applied_term: restored.term,
             loss: recovered.loss,
         };
-        evidence.has_irrecoverable_entries =
-            start.lacks_synced_entries() && self.known_members.len() <= 1;
+        let is_alone = self.known_members.iter().all(|known| known.0 == self.id);
+        evidence.has_irrecoverable_entries = start.lacks_synced_entries() && is_alone;
         expect_run(&evidence)?;
 
         let options = replica_options(self.id, config, boot, seed, supported);

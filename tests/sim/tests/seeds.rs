@@ -45,6 +45,13 @@ fn different_seeds_give_different_runs() {
     assert_ne!(first.hash, second.hash);
 }
 
+/// One of two members applies its own removal, restarts before the flush, and then loses the tail of its log.
+#[test]
+fn removed_member_is_not_mistaken_for_the_only_one() {
+    let result = run(params(6_000_165, 10_000, Profile::Swarm), false);
+    assert_eq!(result.violation, None);
+}
+
 #[test]
 fn no_violations_without_mutant() {
     for (_, profile) in Profile::ALL {
