@@ -146,11 +146,13 @@ pub enum Profile {
     Copies,
     /// Damaged logs in a growing cluster, whose membership changes are not in the state stores yet.
     Growth,
+    /// Damaged logs while members are added, removed and replaced.
+    Churn,
 }
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Self); 15] = [
+    pub const ALL: [(&'static str, Self); 16] = [
         ("swarm", Self::Swarm),
         ("calm", Self::Calm),
         ("formation", Self::Formation),
@@ -166,6 +168,7 @@ impl Profile {
         ("files", Self::Files),
         ("copies", Self::Copies),
         ("growth", Self::Growth),
+        ("churn", Self::Churn),
     ];
 
     /// Looks up a profile by name.
@@ -260,6 +263,13 @@ impl Profile {
                 F::Isolate,
                 F::LogBitFlip,
                 F::ZeroLogTail,
+            ],
+            Self::Churn => &[
+                F::AddLearner,
+                F::Promote,
+                F::Remove,
+                F::Replace,
+                F::LogBitFlip,
             ],
             Self::Copies => &[F::Copy],
             Self::Members => &[
@@ -389,6 +399,7 @@ impl SimConfig {
                 // Checkpoints need a stable leader.
                 Profile::Leases => rng.pick(&[2_000_000, 8_000_000, 8_000_000]),
                 Profile::Reverts | Profile::Growth => 300_000,
+                Profile::Churn => 100_000,
                 _ => rng.pick(&[300_000, 1_000_000, 1_000_000, 3_000_000]),
             },
             delay_us: match profile {

@@ -18,7 +18,7 @@ usage: cargo xtask sim [OPTIONS]
   --trace         print the events of the run
   --ops N         client requests per seed (10,000)
   --profile NAME  swarm, calm, formation, disks, partitions, pauses, members, duplicates, leases, upgrades, logs,
-                  reverts, files, copies or growth (swarm)
+                  reverts, files, copies, growth or churn (swarm)
   --mutant NAME   enable this deliberate bug
   --jobs N        number of threads (all cores)
   --keep-going    continue after a failing seed";

@@ -52,6 +52,15 @@ fn removed_member_is_not_mistaken_for_the_only_one() {
     assert_eq!(result.violation, None);
 }
 
+/// The vote of a member with a damaged log is needed, and it knows a removed member or a learner.
+#[test]
+fn damaged_member_waits_only_for_voters() {
+    for seed in [6_000_632, 6_000_639] {
+        let result = run(params(seed, 10_000, Profile::Swarm), false);
+        assert_eq!(result.violation, None, "seed {seed}");
+    }
+}
+
 #[test]
 fn no_violations_without_mutant() {
     for (_, profile) in Profile::ALL {

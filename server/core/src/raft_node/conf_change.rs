@@ -7,7 +7,7 @@ use prost::Message as _;
 use raft::eraftpb::{
     self, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, MessageType,
 };
-use raft::{INVALID_ID, StateRole};
+use raft::{GetEntriesContext, INVALID_ID, StateRole};
 
 use super::error::RaftStateError;
 use super::{RaftNode, Ready, convert};
@@ -50,6 +50,31 @@ impl RaftNode {
         voters.sort_unstable();
         voters.dedup();
         voters.into_iter().map(MemberId).collect()
+    }
+
+    /// Returns the voters, and the members that an unapplied entry would make voters. If the entry after this log is
+    /// committed, at least two of them have stored it, or one of two voters and a third that has just been removed.
+    ///
+    /// Returns `None` if that is not certain: a sole voter may be left, which commits alone, or an entry is unreadable.
+    pub(crate) fn possible_voters(&self) -> Option<BTreeSet<MemberId>> {
+        let log = &self.raw.raft.raft_log;
+        let context = GetEntriesContext::empty(false);
+        let unapplied = log.entries(log.applied + 1, None, context).ok()?;
+
+        let mut possible = BTreeSet::from_iter(self.voters());
+        let mut remaining = self.raw.raft.prs().conf().to_conf_state().voters;
+        for entry in unapplied.into_iter().map(convert::entry) {
+            let change = decode_member_change(&entry).ok()?.unwrap_or_default();
+            for single in change.ops.iter().map(conf_change_single) {
+                if single.get_change_type() == ConfChangeType::AddNode {
+                    possible.insert(MemberId(single.get_node_id()));
+                } else {
+                    remaining.retain(|id| *id != single.get_node_id());
+                }
+            }
+        }
+
+        (remaining.len() > 1).then_some(possible)
     }
 
     /// Returns `true` if the member is a voter, in either half of a joint configuration.

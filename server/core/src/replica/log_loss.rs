@@ -9,6 +9,8 @@
 //!   the best of those logs is good enough. This is how a cluster starts after a power failure has torn every log.
 //!
 //! If synced entries are lost, so may be membership changes. Every member that this one has known then counts as a voter.
+//! Learners and removed members request no votes, so it is also enough to hear from all voters that the best log names:
+//! had a later entry been committed, one of them would have it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,14 +27,24 @@ use crate::types::MemberId;
 #[derive(Debug, Default)]
 pub(super) struct LossTracker {
     own: Option<LogLoss>,
-    /// Last entry of each peer that has requested a vote since this process started.
-    positions: BTreeMap<MemberId, LogPosition>,
+    /// Log of each peer that has requested a vote since this process started.
+    reports: BTreeMap<MemberId, LogReport>,
+    /// Possible voters according to the best log, as of the last report. Empty if unknown.
+    best_log_voters: BTreeSet<MemberId>,
     /// Members that this one knew before it lost its entries.
     known_members: BTreeSet<MemberId>,
     /// Most recent log of the other voters, when all of them had last reported.
     best_reported: Option<LogPosition>,
     /// Latest process of each peer that has reported a loss.
     sessions: BTreeMap<MemberId, u64>,
+}
+
+/// What a vote request shows of its sender's log.
+#[derive(Debug)]
+struct LogReport {
+    last_entry: LogPosition,
+    /// Empty if unknown.
+    possible_voters: BTreeSet<MemberId>,
 }
 
 impl LossTracker {
@@ -63,9 +75,15 @@ impl Replica {
             && !mutants::on(Mutant::ForgottenMembers)
     }
 
-    pub(super) fn add_loss_session(&self, message: &mut RaftMessage) {
+    /// Adds this member's own loss to a message, and what a peer needs to settle one.
+    pub(super) fn add_loss_report(&self, message: &mut RaftMessage) {
         if self.has_log_loss() {
             message.loss_session = self.options.session.max(1);
+        }
+
+        if is_vote_request(message) && !self.may_lack_members() {
+            let voters = self.node.possible_voters().unwrap_or_default();
+            message.possible_voters = voters.iter().map(|id| id.0).collect();
         }
     }
 
@@ -82,12 +100,22 @@ impl Replica {
         };
         let is = |kind: MessageType| message.kind == kind as i32;
 
-        if is(MessageType::MsgRequestPreVote) || is(MessageType::MsgRequestVote) {
+        if is_vote_request(message) {
             let position = LogPosition {
                 term: message.log_term,
                 index: message.index,
             };
-            self.loss.positions.insert(from, position);
+            let report = LogReport {
+                last_entry: position,
+                possible_voters: message
+                    .possible_voters
+                    .iter()
+                    .copied()
+                    .map(MemberId)
+                    .collect(),
+            };
+            self.loss.reports.insert(from, report);
+            self.loss.best_log_voters = self.best_log_voters().unwrap_or_default();
             self.loss.best_reported = self.best_peer_position().or(self.loss.best_reported);
             return position >= self.required_position(loss);
         }
@@ -106,12 +134,8 @@ impl Replica {
     /// Ends the loss once this member's log contains whatever it may have lost and still exists.
     pub(super) fn settle_loss(&mut self, out: &mut ReplicaOutput) {
         let Some(loss) = self.loss.own else { return };
-        let (index, term) = self.node.last_entry();
-        let own = LogPosition {
-            term: term.0,
-            index: index.0,
-        };
-        let has_entries = own >= self.required_position(loss) && self.node.is_log_durable();
+        let has_entries =
+            self.own_position() >= self.required_position(loss) && self.node.is_log_durable();
         if !self.has_caught_up && !has_entries {
             return;
         }
@@ -135,21 +159,60 @@ impl Replica {
 
     /// Returns the most recent last entry of the other voters, if all of them have reported theirs.
     fn best_peer_position(&self) -> Option<LogPosition> {
-        let mut voters = self.node.voters();
+        self.best_position_of(&self.known_voters())
+            .or_else(|| self.best_position_of(&self.loss.best_log_voters))
+    }
+
+    /// Returns `None` unless this member is one of `voters`, and all others have reported.
+    fn best_position_of(&self, voters: &BTreeSet<MemberId>) -> Option<LogPosition> {
         if !voters.contains(&self.id()) {
             return None;
         }
-        if self.may_lack_members() {
+
+        let mut others = voters.iter().filter(|id| **id != self.id());
+        others.try_fold(LogPosition::default(), |best, id| {
+            Some(best.max(self.loss.reports.get(id)?.last_entry))
+        })
+    }
+
+    /// Returns the members that may be voters according to this member's own files.
+    fn known_voters(&self) -> BTreeSet<MemberId> {
+        let mut voters = BTreeSet::from_iter(self.node.voters());
+        if self.may_lack_members() && voters.contains(&self.id()) {
             let members = self.state_machine.members();
             let known = self.loss.known_members.iter().copied();
             let all = known.chain(members.iter().map(|member| MemberId(member.id)));
             voters.extend(all.filter(|id| !members.is_removed(*id)));
         }
-        voters.retain(|id| *id != self.id());
-
-        let mut positions = voters.iter().map(|id| self.loss.positions.get(id));
-        positions.try_fold(LogPosition::default(), |best, position| {
-            Some(best.max(*position?))
-        })
+        voters
     }
+
+    /// Returns the members that may be voters according to the most recent log that is known.
+    fn best_log_voters(&self) -> Option<BTreeSet<MemberId>> {
+        // A peer that cannot name them may have lost the same membership change as this member.
+        let reports = self.loss.reports.values();
+        if reports.clone().any(|peer| peer.possible_voters.is_empty()) {
+            return None;
+        }
+
+        let best = reports.max_by_key(|peer| peer.last_entry)?;
+        if best.last_entry >= self.own_position() {
+            Some(best.possible_voters.clone())
+        } else {
+            self.node.possible_voters()
+        }
+    }
+
+    fn own_position(&self) -> LogPosition {
+        let (index, term) = self.node.last_entry();
+        LogPosition {
+            term: term.0,
+            index: index.0,
+        }
+    }
+}
+
+fn is_vote_request(message: &RaftMessage) -> bool {
+    message.kind == MessageType::MsgRequestPreVote as i32
+        || message.kind == MessageType::MsgRequestVote as i32
 }

@@ -54,7 +54,7 @@ impl Replica {
         for mut raft in messages {
             self.elections.add_report(&mut raft, now_ms);
             self.add_incarnation(&mut raft);
-            self.add_loss_session(&mut raft);
+            self.add_loss_report(&mut raft);
             self.add_stall_report(&mut raft, now_ms);
             let channel = if raft.kind == MessageType::MsgAppend as i32 {
                 PeerChannel::Append
