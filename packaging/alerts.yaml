@@ -42,14 +42,14 @@ groups:
           summary: "No backup has been verified for two days"
           action: Run "kvorum status", which shows the last error.
       - alert: KvorumCertificateExpires
-        expr: kvorum_certificate_expiry_seconds{job="kvorum"} - time() < 5 * 86400
+        expr: kvorum_certificate_expiry_timestamp_seconds{job="kvorum"} - time() < 5 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in less than 5 days"
           action: Automatic renewal failed. Check the member's log.
       - alert: KvorumClientCertificateExpires
-        expr: min by (user) (kvorum_client_certificate_expiry_seconds{job="kvorum"}) - time() < 14 * 86400
+        expr: min by (user) (kvorum_client_certificate_expiry_timestamp_seconds{job="kvorum"}) - time() < 14 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:

@@ -291,7 +291,7 @@ async fn manual_lists_every_metric() {
     let types = exported
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
-    let mut expected = BTreeSet::from(["kvorum_client_certificate_expiry_seconds"]);
+    let mut expected = BTreeSet::from(["kvorum_client_certificate_expiry_timestamp_seconds"]);
     for (name, kind) in types {
         let cell = format!("| {kind} |");
         let row = documented.get(name);
@@ -315,7 +315,7 @@ async fn packaged_alerts_and_dashboard_use_existing_metrics() {
         listed().iter().any(|row| row.name == family)
             || exported.contains(&format!("# TYPE {family} "))
             // Exported only once a client has presented a certificate; `unattended::alerts` covers it.
-            || family == "kvorum_client_certificate_expiry_seconds"
+            || family == "kvorum_client_certificate_expiry_timestamp_seconds"
     };
 
     for file in ["alerts.yaml", "grafana.json"] {

@@ -115,14 +115,14 @@ impl CertificateManager {
     async fn run_loop(mut self, handle: MemberHandle, join_requests: mpsc::Receiver<HostRequest>) {
         let expiry = gauges(
             handle.registry(),
-            "kvorum_certificate_expiry_seconds",
+            "kvorum_certificate_expiry_timestamp_seconds",
             "Expiry time of this member's certificates, in seconds since the Unix epoch.",
             &["certificate"],
         );
 
         let client_expiry = gauges(
             handle.registry(),
-            "kvorum_client_certificate_expiry_seconds",
+            "kvorum_client_certificate_expiry_timestamp_seconds",
             "Earliest expiry time of the certificates that a user presented to this member in the last day, in seconds since the Unix epoch.",
             &["user"],
         );
