@@ -46,6 +46,9 @@ pub(crate) fn document(rules: &[RouteRule], cookie: Option<&str>) -> OpenApi {
         paths = paths.path(rule.path, operation(rule, docs, is_protected));
     }
 
+    // utoipa inlines the argument of a generic type, but also lists it, under the same name for every `Vec<T>`.
+    schemas.retain(|(name, _)| name != "Vec");
+
     let mut components = ComponentsBuilder::new().schemas_from_iter(schemas);
     if let Some(cookie) = cookie {
         let session = SecurityScheme::ApiKey(ApiKey::Cookie(ApiKeyValue::new(cookie)));
