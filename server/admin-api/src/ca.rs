@@ -91,6 +91,8 @@ pub enum RootState {
     Active,
     /// Trusted only for the listed certificates, until the rotation ends.
     Retired,
+    /// Retired by the lockout of a stolen host. Clients must not trust it.
+    Compromised,
 }
 
 /// Type of a certificate's holder.

@@ -379,6 +379,9 @@ fn lockout_removes_a_running_leader_and_reaches_a_member_that_was_offline() {
         "{refused}"
     );
     let old_admin = cluster.members[0].admin_files();
+    let stolen_roots = certificates(&old_admin.roots);
+    let managed = cluster.members[1].issue(&dir.path().join("managed"), "till", &["--managed"]);
+    let renewed = cluster.members[1].issue(&dir.path().join("renewed"), "web", &[]);
     lock_out(&cluster.members[1], &[]);
 
     // The peers reject its certificate, so it does not even learn of its removal.
@@ -406,5 +409,29 @@ fn lockout_removes_a_running_leader_and_reaches_a_member_that_was_offline() {
                 .ok_or(member.name())
         });
         assert!(!is_served(member.address(), &old_admin, "/version"));
+    }
+
+    // However a client gets its roots from now on, the thief cannot pose as a server to it.
+    let exported = dir.path().join("exported.crt");
+    fs::write(&exported, returned.run_ok(&["ca", "export"])).expect("writes");
+    let mut renew = returned
+        .host
+        .kvorum(&["app", "renew", "web", "--endpoints", &returned.url()]);
+    renew.arg("--out-dir").arg(dir.path().join("renewed"));
+    until(|| succeeded(&output(&mut renew)));
+
+    for file in [
+        exported,
+        fresh.roots,
+        renewed.roots,
+        managed.roots,
+        returned.pki("ca.pem"),
+    ] {
+        until(|| {
+            let roots = certificates(&file);
+            (roots.len() == 1 && roots != stolen_roots)
+                .then_some(())
+                .ok_or(&file)
+        });
     }
 }

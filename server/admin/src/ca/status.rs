@@ -102,7 +102,9 @@ fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
             added_unix_s: root.added_unix_s,
             not_after_unix_s: Validity::from_certificate(&der)
                 .map_or(0, |validity| validity.not_after_unix),
-            state: if ca_state.is_retired(root.id) {
+            state: if ca_state.is_compromised(root.id) {
+                RootState::Compromised
+            } else if ca_state.is_retired(root.id) {
                 RootState::Retired
             } else if signing == Some(root.id) {
                 RootState::Active

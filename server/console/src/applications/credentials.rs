@@ -112,7 +112,7 @@ impl Issued {
         let endpoints = connection.endpoints;
         if endpoints.has_tls() && endpoints.tls.uses_cluster_ca {
             let ca_state = member.ca().state();
-            let roots = to_pem(ca_state.roots.values().map(|root| &root.der));
+            let roots = to_pem(ca_state.root_bundle());
             files.push(file("ca.crt", roots, false));
         }
 

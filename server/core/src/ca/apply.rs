@@ -208,7 +208,7 @@ impl CaState {
             && certificate.replaces.len() <= REPLACES_MAX
             && certificate.replaces.iter().all(is_serial)
             && certificate.host.len() <= NAME_BYTES
-            && certificate.root >= self.metadata.first_safe_root
+            && !self.is_compromised(certificate.root)
             && self.roots.contains_key(&certificate.root);
         if !is_valid {
             return Err(CaError::Malformed);

@@ -71,6 +71,21 @@ impl CaState {
             .is_some_and(|lockout| lockout.stage() != LockoutStage::Finished)
     }
 
+    /// Returns `true` if the key of this root was on a host that has been locked out.
+    #[must_use]
+    pub const fn is_compromised(&self, root: u64) -> bool {
+        root < self.metadata.first_safe_root
+    }
+
+    /// Returns the root certificates (DER) for every `ca.crt`, oldest first. A compromised root is left out: only the
+    /// members have the record that tells its real certificates from forged ones.
+    pub fn root_bundle(&self) -> impl Iterator<Item = &Bytes> {
+        let roots = self.roots.values();
+        roots
+            .filter(|root| !self.is_compromised(root.id))
+            .map(|root| &root.der)
+    }
+
     /// Returns the fingerprint by which an administrator confirms a member and its keys.
     #[must_use]
     pub fn member_fingerprint(&self, id: MemberId) -> Bytes {

@@ -131,7 +131,12 @@ fn create(settings: &Config) -> Result<String> {
 
 fn export(cluster: &EndpointArgs) -> Result<String> {
     match ca_status(&cluster.client()?) {
-        Ok(status) => Ok(status.roots.into_iter().map(|root| root.pem).collect()),
+        Ok(mut status) => {
+            status
+                .roots
+                .retain(|root| root.state != RootState::Compromised);
+            Ok(status.roots.into_iter().map(|root| root.pem).collect())
+        }
         // The local member may be stopped; fall back to its copy of the roots.
         Err(error) if cluster.is_local()? => {
             safe_path::read_to_string(&cluster.data_dir().join(PKI).join(CA_PEM)).map_err(|_| error)
@@ -188,6 +193,9 @@ fn format_status(status: &ClusterCaStatus) -> String {
             RootState::Active => time::format_expiry(root.not_after_unix_s),
             RootState::Retired => {
                 "retired, trusted only for listed certificates until the rotation ends".to_owned()
+            }
+            RootState::Compromised => {
+                "compromised, not exported; trusted only for listed certificates until the rotation ends".to_owned()
             }
         };
         lines += &format!("root, {state}\n");

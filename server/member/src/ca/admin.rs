@@ -374,11 +374,7 @@ impl CaHandle<'_> {
 
         Ok(CertificateIssueResponse {
             chain_der: to_bytes(&chain.certificates),
-            bundle_der: ca_state
-                .roots
-                .values()
-                .map(|root| root.der.clone())
-                .collect(),
+            bundle_der: ca_state.root_bundle().cloned().collect(),
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,
         })

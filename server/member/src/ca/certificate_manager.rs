@@ -324,7 +324,7 @@ impl CertificateManager {
         let statuses = ca_state.member_statuses.values();
         let latest = statuses.map(|status| (MemberId(status.member_id), status.serial.to_vec()));
         self.listeners.peer.set_latest_serials(latest.collect());
-        let roots: Vec<_> = ca_state.roots.values().map(|root| der(&root.der)).collect();
+        let roots: Vec<_> = ca_state.root_bundle().map(der).collect();
         if self.files.roots().ok().as_ref() != Some(&roots) {
             self.files.write_roots(&roots)?;
         }

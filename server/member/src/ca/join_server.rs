@@ -193,11 +193,7 @@ async fn renew(
 
     Ok(JoinAccepted {
         chain_der,
-        bundle_der: ca_state
-            .roots
-            .values()
-            .map(|root| root.der.clone())
-            .collect(),
+        bundle_der: ca_state.root_bundle().cloned().collect(),
         domain: keys.domain.0.to_vec().into(),
         name: old.subject.clone(),
         members: handle.members(),
@@ -305,11 +301,7 @@ pub(super) fn new_member_id(key_sha256: &[u8]) -> MemberId {
 pub(super) fn accepted_by(handle: &MemberHandle) -> JoinAccepted {
     let ca_state = handle.ca().state();
     JoinAccepted {
-        bundle_der: ca_state
-            .roots
-            .values()
-            .map(|root| root.der.clone())
-            .collect(),
+        bundle_der: ca_state.root_bundle().cloned().collect(),
         domain: ca_state.trust_domain().clone(),
         cluster_id: handle.identity().cluster_id.0,
         ..JoinAccepted::default()

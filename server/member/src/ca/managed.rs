@@ -78,7 +78,7 @@ impl Managed {
 
     /// Brings `ca.crt` up to date.
     pub(super) fn install_roots(&self, ca_state: &CaState) -> Result<(), MemberCertError> {
-        let roots: Vec<_> = ca_state.roots.values().map(|root| der(&root.der)).collect();
+        let roots: Vec<_> = ca_state.root_bundle().map(der).collect();
         self.update("ca.crt", &certificates_to_pem(&roots))
     }
 

@@ -102,7 +102,7 @@ pub fn migrate_ca(
 
     let (issuer, _) = keys.issuer(ca_state)?;
     let node = issuer.issue(&node, &keys.domain, validity)?;
-    let roots: Vec<_> = ca_state.roots.values().map(|root| der(&root.der)).collect();
+    let roots: Vec<_> = ca_state.root_bundle().map(der).collect();
     let bundles = [(on_disk::MEMBER_PEM, node)];
 
     let envelope = cluster_key.to_envelope(&keys.member_key.public_key())?;

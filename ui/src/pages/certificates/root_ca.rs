@@ -62,12 +62,12 @@ fn root(row: RootCertificate, grace_until_unix_s: i64) -> impl IntoView {
             date(row.not_after_unix_s),
         ),
         RootState::Active => ("Root CA", "Root CA expires", date(row.not_after_unix_s)),
-        RootState::Retired if grace_until_unix_s > 0 => (
+        RootState::Retired | RootState::Compromised if grace_until_unix_s > 0 => (
             "Old root CA",
             "Old root CA trust ends, at the latest",
             date(grace_until_unix_s),
         ),
-        RootState::Retired => (
+        RootState::Retired | RootState::Compromised => (
             "Old root CA",
             "Old root CA trust ends",
             "with the rotation".into_any(),
