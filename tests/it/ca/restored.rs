@@ -71,6 +71,11 @@ async fn client_certificates_survive_restore() {
         "the revocation is preserved"
     );
 
+    assert!(
+        !is_served(&member, &admin).await,
+        "the old host is no member"
+    );
+
     // The CLI works once the member has issued its admin certificate.
     member.wait_log(|line| line.contains("renewed member certificates"));
     until(|| {

@@ -1,6 +1,7 @@
 //! Decides which parts of the old site a restored member keeps: its CA, its settings, and its backup folder.
 
 use kvorum_core::backend::MetadataWrite;
+use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
 use kvorum_member::internals::{migrate_ca, saved_cluster_key};
 use kvorum_member::settings::seal_purpose;
@@ -34,6 +35,7 @@ pub(super) fn restore_site(
             migrate_ca(key, &options.data_dir.join(PKI), &ca, own)
                 .map_err(|error| rejected(format!("failed to restore the cluster CA: {error}")))?;
             writes.extend(ca.to_metadata_writes());
+            notes.push(describe_old_hosts(&ca));
         }
         None if ca.is_initialized() => notes.push(CA_NOT_RESTORED.to_owned()),
         None => {}
@@ -60,6 +62,19 @@ pub(super) fn restore_site(
         ));
     }
     Ok(writes)
+}
+
+/// A burglary is one way to lose all hosts, and a restore keeps the CA whose keys are on their disks.
+fn describe_old_hosts(ca: &CaState) -> String {
+    let holders = ca.key_holders().iter();
+    let hosts: Vec<_> = holders
+        .map(|holder| format!("{:x} ({})", holder.member_id, holder.member_name))
+        .collect();
+    format!(
+        "the disks of the old members hold the key of the cluster CA: {}. Wipe them, or run `kvorum member remove ID \
+         --compromised` for each one that may be stolen",
+        hosts.join(", ")
+    )
 }
 
 /// Names the key of the existing backups, so that a key that replaces it before the next backup takes them over.

@@ -10,6 +10,7 @@ use kvorum_proto::kvorumpb::{
 use prost::Message;
 
 use super::CaState;
+use super::removed_members::self_issuer;
 use crate::backend::MetadataWrite;
 use crate::types::MemberId;
 
@@ -131,9 +132,10 @@ impl CaState {
         next.member_statuses.clear();
         next.lockout = None;
 
-        // The new cluster does not know the removed members, so their revocations must be stored.
-        for revocation in self.revoked_serials() {
-            next.insert_revocation(revocation.clone());
+        // A restore removes all members. The new cluster does not know them, so their revocations must be stored.
+        next.set_removed_members(&self.certificates.values().filter_map(self_issuer).collect());
+        for revocation in Vec::from_iter(next.revoked_serials().cloned()) {
+            next.insert_revocation(revocation);
         }
 
         next.set_removed_members(&BTreeSet::new());

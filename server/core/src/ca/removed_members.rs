@@ -2,8 +2,7 @@
 //!
 //! The revocation needs no log entry: it is derived from the certificate list and the set of removed members, which are
 //! identical on all members, so it takes effect with the entry that removes the member. The leader later records it
-//! with a timestamp. Certificates of issuers that are unknown but were not removed, such as the members of a cluster
-//! before a restore, remain valid.
+//! with a timestamp. A restore counts as the removal of all members.
 
 use std::collections::BTreeSet;
 
@@ -205,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn restore_keeps_revocations_of_removed_members() {
+    fn restore_revokes_the_certificates_of_all_old_members() {
         let mut ca = initialized_ca();
         issue(&mut ca, 1, CertificateKind::Admin, "member a1");
         issue(&mut ca, 2, CertificateKind::Admin, "member b2");
@@ -220,13 +219,6 @@ mod tests {
 
         next.set_removed_members(&BTreeSet::new());
         assert!(next.is_serial_revoked(&serial(1)));
-        assert!(
-            !next.is_serial_revoked(&serial(2)),
-            "member is unknown, not removed"
-        );
-
-        // The new cluster has removed a member with the same ID.
-        next.set_removed_members(&removed(&[0xb2]));
         assert!(next.is_serial_revoked(&serial(2)));
     }
 
