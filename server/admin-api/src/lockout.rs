@@ -23,7 +23,7 @@ pub struct LockoutReview {
     pub items: Vec<AccessItem>,
     /// Successful events of the audit log in that period, newest first.
     pub events: Vec<AuditEvent>,
-    /// Short digest of all fingerprints, which changes with any item.
+    /// Short digest of the member ID and all fingerprints, which changes with any item.
     pub code: String,
 }
 
@@ -69,7 +69,10 @@ impl AccessGroup {
         (Self::Stolen, "On the stolen host; always locked out"),
         (Self::Member, "Members that receive the new keys"),
         (Self::Administrator, "Administrators"),
-        (Self::Backup, "Backup target and keys"),
+        (
+            Self::Backup,
+            "Backup target and keys in the cluster settings",
+        ),
         (Self::Account, "Other users and roles"),
         (Self::Other, "Other recent certificates and settings"),
     ];

@@ -192,7 +192,8 @@ fn tasks(admin: &Admin) -> Vec<String> {
     }
     if member.ca().has_disabled_secret() {
         tasks.push(
-            "Put a new bootstrap secret on all hosts: the old one is disabled, so no empty host joins until then.".to_owned(),
+            "Put a new bootstrap secret on all hosts: the old one is disabled, so no empty host joins until then. Then \
+             `kvorum member admit NAME` lets a new host take the place of the stolen one.".to_owned(),
         );
     }
     if !users.is_empty() {

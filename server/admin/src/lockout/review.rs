@@ -87,12 +87,13 @@ pub async fn review(
     }
 
     let fingerprints: String = items.iter().map(|item| &*item.fingerprint).collect();
+    let reviewed = format!("{:x}/{fingerprints}", stolen.id);
     Ok(LockoutReview {
         is_member: members.iter().any(|member| stolen.id == member.id),
         member_id: format!("{:x}", stolen.id),
         member_name: stolen.name,
         since_unix_ms,
-        code: HEXLOWER.encode(&digest(fingerprints.as_bytes())[..8]),
+        code: HEXLOWER.encode(&digest(reviewed.as_bytes())[..8]),
         items,
         events,
     })
@@ -210,8 +211,12 @@ fn certificate_items(ca: &CaState, stolen: &StolenHost, since_unix_ms: i64) -> V
         };
 
         let issued_ms = entry.issued_unix_s.saturating_mul(1000);
+        let host = match &*entry.host {
+            "" => String::new(),
+            name => format!(" on {name}"),
+        };
         let detail = format!(
-            "for {}, issued {} ({})",
+            "for {}{host}, issued {} ({})",
             entry.subject,
             format::moment(issued_ms),
             entry.issued_by
