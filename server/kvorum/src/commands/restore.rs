@@ -204,7 +204,7 @@ pub(super) fn create_first_member(
 ) -> Result<String> {
     let instructions = |settings: &Config| match settings.formation {
         Some(_) => {
-            "  the hosts in the members setting join by themselves once their data directories are empty\n"
+            "  start kvorum with an empty data directory on the hosts in the members setting; they join by themselves\n"
         }
         None => JOIN_INSTRUCTIONS,
     };
