@@ -475,6 +475,8 @@ fn rotate_ca(site: &mut Site, host: HostId) -> Outcome {
 fn lock_out(site: &mut Site, host: HostId) -> Outcome {
     operator::settle(site)?;
     let role = site.model.voter_mut(host).role;
+    // Its name is ambiguous if the host has been replaced before.
+    let id = site.ids[&host].clone();
     operator::forget(site, host);
     site.model.has_rotated = true;
     let through = site.pick(&site.model.servers());
@@ -487,7 +489,7 @@ fn lock_out(site: &mut Site, host: HostId) -> Outcome {
         "kvorum member list --endpoints {} --cacert client/ca.crt --cert {pki}/admin.crt --key {pki}/admin.key",
         client_url(through)
     );
-    let remove = format!("kvorum member remove m{host} --compromised");
+    let remove = format!("kvorum member remove {id} --compromised");
     let confirmed = format!("{remove} --confirm $({remove} 2>&1 | tail -1 | awk '{{print $NF}}')");
     operator::run(site, through, &confirmed)?;
     if site.shell(through, &thief).is_ok() {
