@@ -195,6 +195,34 @@ fn secret_admits_only_listed_names_until_a_host_is_stolen() {
 }
 
 #[test]
+fn second_restored_cluster_is_fenced() {
+    let dir = TestDir::new("formation-twice");
+    let old = Member::with_ca(&dir, "old").started();
+    old.wait_for_ca();
+    let snapshot = dir.path().join("snapshot.db").display().to_string();
+    old.run_ok(&["snapshot", "save", &snapshot]);
+
+    let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
+    hosts
+        .iter()
+        .for_each(|host| configure(host, &hosts, "/", ""));
+    for host in &hosts[1..] {
+        let mut restore = host.cli_with_settings(&["restore", "--from", &snapshot]);
+        succeeded(&output(restore.arg("--pki-dir").arg(old.pki("")))).expect("restores");
+    }
+    hosts[..2].iter_mut().for_each(Member::spawn);
+    until(|| as_shop(&hosts[1], &["put", "/order", "kept"]));
+
+    // If it kept waiting, the next swapped host could complete its cluster.
+    hosts[2].start_failing();
+    wait_status(&hosts[2], &["serves clients on a, b", "is fenced"]);
+
+    wipe(&mut hosts[2]);
+    hosts[2].spawn();
+    assert!(until(|| as_shop(&hosts[2], &["get", "/order"])).contains("kept"));
+}
+
+#[test]
 fn site_that_lost_all_data_waits_for_a_restore_or_a_request() {
     let dir = TestDir::new("formation-loss");
     let keys = BackupKeys::new(&dir);

@@ -170,7 +170,10 @@ impl Applicant {
         }
 
         if let Some((first, cluster)) = members.first() {
-            return Err(match members.iter().find(|(_, other)| other != cluster) {
+            let differs = |other: &MemberHost| {
+                (other.cluster_id, &other.domain) != (cluster.cluster_id, &cluster.domain)
+            };
+            return Err(match members.iter().find(|(_, other)| differs(other)) {
                 Some((other, _)) => Step::Wait(WaitReason::TwoClusters(
                     first.name.clone(),
                     other.name.clone(),

@@ -4,13 +4,15 @@
 //! the same list on all hosts, no sequence of boots, wipes and partitions gives two clusters.
 //!
 //! Start reading at [`Applicant`], which decides for a host without data. [`plan_admission`] decides for the member that
-//! such a host contacts.
+//! such a host contacts, and [`superior_rival`] between two clusters that an administrator has created.
 
 mod admission;
 mod applicant;
 mod host_list;
+mod rival;
 
 pub(crate) use admission::audit_op;
 pub use admission::{ADMISSION_ACTOR, plan_admission};
 pub use applicant::{Applicant, HostState, Step, WaitReason};
 pub use host_list::{HostList, HostListError, ListedHost};
+pub use rival::superior_rival;

@@ -133,6 +133,7 @@ impl CertificateManager {
         ));
         // Separate from the loop below, in which each reconciliation waits for a quorum.
         tokio::spawn(serve_hosts(handle.clone(), join_requests));
+        tokio::spawn(formation::watch_for_rival(handle.clone()));
 
         let mut member_task = tokio::spawn(handle.run());
         let mut changes = handle.shared.ca_state.subscribe();

@@ -20,15 +20,7 @@ const NAME_CHARS_MAX: usize = 64;
 /// Reports that this host has a cluster, which needs no quorum, or admits the sender to it.
 pub(in crate::ca) async fn respond(handle: MemberHandle, incoming: IncomingFormation) {
     if incoming.request.csr_der.is_empty() {
-        let keys = handle
-            .shared
-            .ca_keys
-            .get()
-            .expect("set before requests are served");
-        return incoming.respond(FormationResult::Member(MemberHost {
-            cluster_id: handle.identity().cluster_id.0,
-            domain: keys.domain.0.to_vec().into(),
-        }));
+        return incoming.respond(FormationResult::Member(own_state(&handle)));
     }
 
     let remote = incoming.from;
@@ -55,6 +47,28 @@ pub(in crate::ca) async fn respond(handle: MemberHandle, incoming: IncomingForma
     incoming.respond(FormationResult::Join(JoinResponse {
         result: Some(result),
     }));
+}
+
+/// Returns this member's response to a query.
+pub(super) fn own_state(handle: &MemberHandle) -> MemberHost {
+    let keys = handle.shared.ca_keys.get();
+    let keys = keys.expect("set before requests are served");
+
+    // Knowing a leader would not do: a learner keeps its leader through any partition.
+    let unreachable = handle.cluster().unreachable_members();
+    let members = handle.cluster().member_table();
+    let connected = members
+        .voters()
+        .filter(|voter| !unreachable.contains(&MemberId(voter.id)));
+    let has_quorum = 2 * connected.count() > members.voters().count();
+
+    MemberHost {
+        cluster_id: handle.identity().cluster_id.0,
+        domain: keys.domain.0.to_vec().into(),
+        is_serving: has_quorum
+            && handle.leader() != 0
+            && handle.cluster().awaited_founders().is_none(),
+    }
 }
 
 async fn admit(

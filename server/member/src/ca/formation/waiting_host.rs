@@ -41,6 +41,7 @@ pub enum FormationProgress {
 /// A listed host without data.
 pub struct WaitingHost {
     peers: Peers,
+    name: String,
     applicant: Arc<Mutex<Applicant>>,
     /// Key of a request whose outcome is unknown. A retry with it does not replace the member that it may have added.
     key: Option<KeyPair>,
@@ -64,6 +65,7 @@ impl WaitingHost {
         });
         Self {
             peers,
+            name: name.to_owned(),
             applicant,
             key: None,
         }
@@ -91,7 +93,12 @@ impl WaitingHost {
     ) -> Result<FormationProgress, JoinError> {
         let others: Vec<_> = self.applicant.lock().others().cloned().collect();
         loop {
-            let states = join_all(others.iter().map(|host| self.query(host))).await;
+            let states = join_all(
+                others
+                    .iter()
+                    .map(|host| query(&self.peers, &self.name, host)),
+            )
+            .await;
             let step = self.applicant.lock().decide(&states);
             match step {
                 Step::Join(members) => return self.join(data_dir, &members).await,
@@ -110,29 +117,6 @@ impl WaitingHost {
         }
     }
 
-    async fn send(
-        &self,
-        to: &ListedHost,
-        csr_der: &[u8],
-        limit: Duration,
-    ) -> Result<FormationResult, TransportError> {
-        let request = FormationRequest {
-            name: self.applicant.lock().state().name.clone(),
-            csr_der: csr_der.to_vec().into(),
-        };
-        let response = timeout(limit, self.peers.request_formation(&to.peer_url(), request)).await;
-        response.unwrap_or(Err(TransportError::Timeout))
-    }
-
-    async fn query(&self, host: &ListedHost) -> HostState {
-        match self.send(host, &[], QUERY_TIMEOUT).await {
-            Ok(FormationResult::Empty(state)) => HostState::Empty(state),
-            Ok(FormationResult::Member(cluster)) => HostState::Member(cluster),
-            Ok(FormationResult::Join(_)) => HostState::Unknown("invalid response".to_owned()),
-            Err(error) => HostState::Unknown(format!("{}: {error}", host.address())),
-        }
-    }
-
     async fn join(
         &mut self,
         data_dir: &Path,
@@ -147,7 +131,8 @@ impl WaitingHost {
 
         let mut failures = Vec::new();
         for member in members {
-            let (is_temporary, reason) = match self.send(member, &csr_der, JOIN_TIMEOUT).await {
+            let response = send(&self.peers, &self.name, member, &csr_der, JOIN_TIMEOUT).await;
+            let (is_temporary, reason) = match response {
                 Ok(FormationResult::Join(JoinResponse {
                     result: Some(result),
                 })) => match result {
@@ -170,5 +155,30 @@ impl WaitingHost {
             failures.into_iter().min().expect("a member has responded");
         self.key = is_temporary.then_some(key);
         Ok(FormationProgress::Rejected(member, reason))
+    }
+}
+
+async fn send(
+    peers: &Peers,
+    name: &str,
+    to: &ListedHost,
+    csr_der: &[u8],
+    limit: Duration,
+) -> Result<FormationResult, TransportError> {
+    let request = FormationRequest {
+        name: name.to_owned(),
+        csr_der: csr_der.to_vec().into(),
+    };
+    let response = timeout(limit, peers.request_formation(&to.peer_url(), request)).await;
+    response.unwrap_or(Err(TransportError::Timeout))
+}
+
+/// Requests the state of `host` on behalf of the listed host `name`.
+pub(super) async fn query(peers: &Peers, name: &str, host: &ListedHost) -> HostState {
+    match send(peers, name, host, &[], QUERY_TIMEOUT).await {
+        Ok(FormationResult::Empty(state)) => HostState::Empty(state),
+        Ok(FormationResult::Member(cluster)) => HostState::Member(cluster),
+        Ok(FormationResult::Join(_)) => HostState::Unknown("invalid response".to_owned()),
+        Err(error) => HostState::Unknown(format!("{}: {error}", host.address())),
     }
 }

@@ -1,0 +1,84 @@
+//! What a member does when other listed hosts run a second cluster with its CA.
+//!
+//! Listed hosts never create one, but an administrator can: by restoring on two hosts, or by a restore or a recovery
+//! whose old members return. Clients take both clusters for one, and the members never meet as Raft peers.
+//!
+//! **Invariant: of two serving clusters that reach each other, exactly one stops.** Neither history is known to be the
+//! right one, so the larger cluster stays. A single stray host then cannot stop a site.
+
+use kvorum_proto::kvorumpb::MemberHost;
+
+use super::applicant::HostState;
+
+/// Returns the ID of the cluster for which the member `own` must be fenced, if there is one.
+///
+/// `hosts` has the state of every listed host, including this one.
+#[must_use]
+pub fn superior_rival(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
+    let members = hosts.iter().filter_map(|state| match state {
+        HostState::Member(member) if member.domain == own.domain => Some(member),
+        _ => None,
+    });
+    let size = |id: u64| {
+        members
+            .clone()
+            .filter(|member| member.cluster_id == id)
+            .count()
+    };
+    let rank = |id: u64| (size(id), id);
+
+    // Without a quorum, this member may be cut off from the rest of its cluster. Only a majority is then certain to be
+    // the larger one.
+    let is_superior = |id: &u64| {
+        rank(*id) > rank(own.cluster_id) && (own.is_serving || 2 * size(*id) > hosts.len())
+    };
+    let serving = members.clone().filter(|member| member.is_serving);
+    serving.map(|member| member.cluster_id).find(is_superior)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOSTS: u32 = 5;
+
+    /// Every assignment of five hosts to two clusters, one with another CA, or none, with and without a quorum.
+    #[test]
+    fn exactly_one_of_two_serving_clusters_stops() {
+        for case in 0..4_u64.pow(HOSTS + 1) {
+            let member = |cluster_id: u64| MemberHost {
+                cluster_id,
+                domain: vec![u8::from(cluster_id == 3)].into(),
+                is_serving: cluster_id == 3 || case & cluster_id != 0,
+            };
+            let state = |id: &u64| match id {
+                0 => HostState::Unknown(String::new()),
+                _ => HostState::Member(member(*id)),
+            };
+            let ids: Vec<u64> = (1..=HOSTS).map(|host| case / 4_u64.pow(host) % 4).collect();
+            let hosts: Vec<_> = ids.iter().map(state).collect();
+
+            let count = |id| ids.iter().filter(|found| **found == id).count();
+            let serves = |id| count(id) > 0 && member(id).is_serving;
+            let stops = |id| count(id) > 0 && superior_rival(&member(id), &hosts).is_some();
+
+            assert!(!stops(3), "{hosts:?}");
+            if serves(1) && serves(2) {
+                assert_ne!(stops(1), stops(2), "{hosts:?}");
+            }
+            for (own, other) in [(1, 2), (2, 1)] {
+                // A cluster that is still forming must not get the chance to serve later.
+                if count(own) > 0 && count(other) >= 3 && serves(other) {
+                    assert!(stops(own), "{hosts:?}");
+                }
+                if stops(own) {
+                    let unseen = if serves(own) { 0 } else { count(0) };
+                    assert!(
+                        serves(other) && count(other) >= count(own) + unseen,
+                        "{hosts:?}"
+                    );
+                }
+            }
+        }
+    }
+}
