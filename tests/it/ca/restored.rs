@@ -1,14 +1,16 @@
 //! Cluster restored from a snapshot with its CA: existing client certificates stay valid.
 
 use std::path::Path;
+use std::process::Command;
 
 use kvorum_tests::backup::BackupKeys;
-use kvorum_tests::cli::{run_cli, text};
+use kvorum_tests::cli::{output, run_cli, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::until;
 
+use super::theft::lock_out;
 use crate::support::compare::{get, put};
 
 async fn is_served(member: &Member, files: &Files) -> bool {
@@ -23,9 +25,18 @@ fn restore(from: &Path, member: &Member, pki: Option<&Path>) -> String {
     if let Some(pki) = pki {
         args.extend(["--pki-dir", pki.to_str().expect("UTF-8")]);
     }
-    let output = kvorum_tests::cli::output(&mut member.cli_with_settings(&args));
+    let output = output(&mut member.cli_with_settings(&args));
     assert!(output.status.success(), "{}", text(&output));
     text(&output)
+}
+
+/// Restores from `backups` with `recovery.key`, both in the test's directory.
+fn restore_backups(member: &Member, flags: &[&str]) -> Result<String, String> {
+    let mut command =
+        member.cli_with_settings(&["restore", "--from=backups", "--recovery-key=recovery.key"]);
+    succeeded(&output(
+        command.args(flags).current_dir(member.dir().path()),
+    ))
 }
 
 #[tokio::test]
@@ -42,7 +53,7 @@ async fn client_certificates_survive_restore() {
     let file = dir.path().join("saved.db");
     let admin = old.admin_files();
     let paths = [&admin.roots, &admin.cert, &admin.key].map(|p| p.to_string_lossy().into_owned());
-    let saved = std::process::Command::new(kvorum_tests::process::kvorum_bin())
+    let saved = Command::new(kvorum_tests::process::kvorum_bin())
         .args(["snapshot", "save"])
         .arg(&file)
         .args(["--endpoints", &old.url(), "--cacert", &paths[0]])
@@ -126,6 +137,14 @@ async fn restore_keeps_later_revocations() {
     old.start();
     let rpc = app.connect(old.address()).await.expect("accepted");
     rpc.call(put("k", "after")).await.expect("put");
+    old.stop();
+    let image = dir.path().join("image");
+    succeeded(&output(
+        Command::new("cp").arg("-a").args([&old.data_dir, &image]),
+    ))
+    .expect("copies");
+
+    old.start();
     old.wait_log(|line| line.contains("saving backups"));
     old.run_ok(&["cert", "revoke", "--user", "thief"]);
     old.run_ok(&["ctl", "user", "delete", "thief"]);
@@ -167,4 +186,64 @@ async fn restore_keeps_later_revocations() {
             .then_some(())
             .ok_or(listed)
     });
+
+    // A reverted disk writes the newest backups. It has all keys, but has missed the revocation.
+    old.data_dir = image;
+    old.start();
+    until(|| succeeded(&old.run_cli(&["backup", "now"])));
+    old.stop();
+
+    let mut member = Member::with_ca(&dir, "reverted");
+    let restored = restore_backups(&member, &[]).expect("restores");
+    assert!(
+        restored.contains("revocations of other timelines"),
+        "{restored}"
+    );
+    member.start();
+    assert!(is_served(&member, &app).await && !is_served(&member, &thief).await);
+}
+
+#[test]
+fn restore_does_not_undo_a_lockout_silently() {
+    let dir = TestDir::new("restored-lockout");
+    let target = dir.path().join("backups").display().to_string();
+    std::fs::create_dir(&target).expect("the target is created");
+    let flags = [
+        "--backup-target",
+        &target,
+        &BackupKeys::new(&dir).member_flag(),
+    ];
+    let back_up_and_stop = |member: &mut Member| {
+        member.run_ok(&["put", member.name(), "v"]);
+        until(|| succeeded(&member.run_cli(&["backup", "now"])));
+        member.stop();
+    };
+
+    let mut stolen = Member::with_ca(&dir, "c").flags(flags).started();
+    stolen.wait_for_ca();
+    back_up_and_stop(&mut stolen);
+
+    let mut successor = Member::with_ca(&dir, "a").flags(flags);
+    restore_backups(&successor, &["--original-is-gone"]).expect("restores");
+    successor.start();
+    lock_out(&successor, &[]);
+    let safe_roots = successor.run_ok(&["ca", "export"]);
+    back_up_and_stop(&mut successor);
+
+    stolen.start();
+    back_up_and_stop(&mut stolen);
+
+    let member = Member::with_ca(&dir, "b");
+    let error = restore_backups(&member, &[]).expect_err("the newest timeline is the thief's");
+    let advised: Vec<_> = error
+        .split("--timeline ")
+        .skip(1)
+        .map(|rest| &rest[..8])
+        .collect();
+    let plan =
+        restore_backups(&member, &["--timeline", advised[1], "--dry-run"]).expect("is allowed");
+    assert!(plan.contains("undoes the lockout"), "{plan}");
+
+    restore_backups(&member, &["--timeline", advised[0]]).expect("restores");
+    assert_eq!(member.started().run_ok(&["ca", "export"]), safe_roots);
 }

@@ -168,14 +168,11 @@ impl Catalog {
             .map(Timeline::end)
     }
 
-    /// Returns the latest state of the CA and the settings, and whether later files exist that lack one.
-    pub(crate) fn latest_state(&self) -> Option<(Entry, bool)> {
-        let timelines = self.timelines();
-        let mut states = timelines
-            .iter()
-            .map(|timeline| timeline.of_kind(EntryKind::State).next_back())
-            .enumerate();
-        states.find_map(|(newer, state)| Some((state?, newer > 0)))
+    /// Returns the state of the CA and the settings that was written last.
+    pub(crate) fn latest_state(&self) -> Option<Entry> {
+        self.entries()
+            .copied()
+            .rfind(|entry| entry.kind == EntryKind::State)
     }
 }
 

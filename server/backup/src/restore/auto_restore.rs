@@ -125,13 +125,18 @@ pub fn restore(
         }),
         ..options
     };
-    let (reached, restored) = restore_last_intact(site, &options)?;
+    let (reached, restored, warnings) = restore_last_intact(site, &options)?;
 
-    let report = format!(
+    let mut report = format!(
         "The data was corrupt and has been restored to {reached}. Any later writes are lost. Revisions continue at {}. \
          The corrupt files are in {}.",
         restored.revision,
         data_dir.join(CORRUPT).display()
+    );
+    report.extend(
+        warnings
+            .iter()
+            .map(|warning| format!(" Warning: {warning}.")),
     );
     write_synced(&staging.join(REPORT), report.as_bytes())?;
     sync(&staging)?;
@@ -142,11 +147,12 @@ pub fn restore(
     Ok(())
 }
 
-/// Goes back past each file that turns out to be corrupt, as no one is there to choose a point.
+/// Goes back past each file that turns out to be corrupt, as no one is there to choose a point. Also returns the
+/// warnings about the backups.
 fn restore_last_intact(
     mut site: Site,
     options: &RestoreOptions,
-) -> Result<(RestorablePoint, RestoredMember), RestoreError> {
+) -> Result<(RestorablePoint, RestoredMember, Vec<String>), RestoreError> {
     loop {
         remove(&options.data_dir)?;
         let last = site.catalog.last_restorable();
@@ -160,7 +166,11 @@ fn restore_last_intact(
             last.map(|last| last.timeline),
             point,
         );
-        match prepared.and_then(|prepared| Ok((prepared.reached, prepared.run(options.clone())?))) {
+        let run = |prepared: PreparedRestore| {
+            let (reached, warnings) = (prepared.reached, prepared.warnings.clone());
+            Ok((reached, prepared.run(options.clone())?, warnings))
+        };
+        match prepared.and_then(run) {
             Err(RestoreError::Altered { location, file, .. }) => {
                 warn!(location, "skipping a corrupt backup file");
                 site.catalog.remove(*file);

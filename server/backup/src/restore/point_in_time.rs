@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 
-use kvorum_member::SiteState;
+use kvorum_core::ca::merge_timelines;
+use kvorum_member::{SiteState, StateRows};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use tokio::runtime::{Builder, Runtime};
@@ -15,7 +16,8 @@ use super::snapshot::{LaterChanges, RestoredMember, restore, restore_with};
 use super::snapshot_copy::SnapshotCopy;
 use crate::catalog::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
 use crate::format::{
-    BackupFile, DecryptionKeys, EncryptionError, Entry, TimelineId, decrypt_to, format_time,
+    BackupFile, DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId, decrypt_to,
+    format_time,
 };
 use crate::offline::OfflineError;
 use crate::site::Site;
@@ -43,6 +45,14 @@ pub enum RestoreError {
     MultipleSites {
         location: String,
         choices: Vec<String>,
+    },
+    #[error(
+        "a stolen host was locked out in timeline {locked}, but not in the newer timeline {newest}, which an old disk has \
+         written\nNothing was restored. Use --timeline {locked} to keep the lockout, or --timeline {newest} and repeat it"
+    )]
+    LockoutUndone {
+        locked: TimelineId,
+        newest: TimelineId,
     },
     /// `last` is the last point that does not need the file.
     #[error(
@@ -99,19 +109,16 @@ impl PreparedRestore {
             cause,
         };
         let plan = site.catalog.plan(timeline, point).map_err(no_plan)?;
-        let (latest, is_outdated) = site
-            .catalog
-            .latest_state()
-            .ok_or_else(|| no_plan(PlanError::Empty))?;
 
         let rows = |entry| {
             runtime
                 .block_on(site.rows(entry))
                 .map_err(|error| explain(&site, entry, error))
         };
+        let mut warnings = Vec::new();
         let access = LaterAccess {
             at_restore_point: plan.state.map(rows).transpose()?,
-            latest: rows(latest)?,
+            latest: runtime.block_on(latest_rows(&site, timeline, &mut warnings))?,
         };
         let reached = runtime.block_on(reached_point(&site, &plan))?;
         let later = site
@@ -119,11 +126,11 @@ impl PreparedRestore {
             .last_restorable()
             .filter(|last| (last.timeline, last.revision) != (reached.timeline, reached.revision));
 
-        let mut warnings = Vec::new();
         if let Some(last) = site.rejected.last() {
             warnings.push(format!(
                 "ignoring {} that this recovery key does not authenticate, such as {last}. They were planted or renamed, \
-                 or are newer backups for a key that has replaced this one",
+                 or are newer backups for a key that has replaced this one. In that case use the new key: this one can \
+                 undo a lockout",
                 kvorum_admin_api::format::plural(site.rejected.len() as u64, "file", "files")
             ));
         }
@@ -136,12 +143,6 @@ impl PreparedRestore {
                 "two hosts have continued these backups with different data, such as a member and a copy of its disk. \
                  The other one reaches {fork}; to restore that, use --timeline {}",
                 fork.timeline
-            ));
-        }
-        if is_outdated {
-            warnings.push(format!(
-                "later files are incomplete, so certificates, revocations and settings are as of {}",
-                format_time(latest.unix_ms)
             ));
         }
         Ok(Self {
@@ -220,6 +221,67 @@ impl PreparedRestore {
             error => error.into(),
         })
     }
+}
+
+/// Returns the CA and the settings to restore, as [`merge_timelines`] decides.
+async fn latest_rows(
+    site: &Site,
+    chosen: Option<TimelineId>,
+    warnings: &mut Vec<String>,
+) -> Result<StateRows, RestoreError> {
+    let mut states = Vec::new();
+    for (newer, timeline) in site.catalog.timelines().iter().enumerate() {
+        let Some(entry) = timeline.of_kind(EntryKind::State).next_back() else {
+            continue;
+        };
+        if states.is_empty() && newer > 0 {
+            warnings.push(format!(
+                "later files are incomplete, so certificates, revocations and settings are as of {}",
+                format_time(entry.unix_ms)
+            ));
+        }
+
+        let is_required = states.is_empty() || chosen == Some(timeline.id);
+        match site.rows(entry).await {
+            Ok(rows) => states.push((timeline.id, rows)),
+            Err(error @ (TargetError::Altered(_) | TargetError::Encryption { .. }))
+                if !is_required =>
+            {
+                warnings.push(format!(
+                    "the revocations of timeline {} are unknown: {error}",
+                    timeline.id
+                ));
+            }
+            Err(error) => return Err(explain(site, entry, error)),
+        }
+    }
+    assert!(!states.is_empty(), "a timeline with a plan has a state");
+
+    let cas: Vec<_> = states
+        .iter()
+        .map(|(_, rows)| SiteState::decode(rows).ca)
+        .collect();
+    let named = states.iter().position(|(id, _)| chosen == Some(*id));
+    let merged = merge_timelines(&cas, named.unwrap_or(0));
+    if let Some(index) = merged.missed_lockout {
+        let (locked, newest) = (states[index].0, states[0].0);
+        if chosen.is_none() {
+            return Err(RestoreError::LockoutUndone { locked, newest });
+        }
+        warnings.push(format!(
+            "this undoes the lockout of a stolen host in timeline {locked}. Repeat it before the thief can connect"
+        ));
+    }
+    if merged.has_added_revocations {
+        warnings.push(
+            "the revocations of other timelines apply too; `kvorum cert list` shows them"
+                .to_owned(),
+        );
+    }
+
+    let (_, mut rows) = states.swap_remove(merged.base);
+    rows.extend(SiteState::ca_rows(&merged.ca));
+    Ok(rows)
 }
 
 /// Returns the exact point of a plan. Within a change log, only its content has the times.
@@ -302,7 +364,7 @@ async fn find_site(target: &BackupTarget, key: &RecoveryKey) -> Result<Site, Res
 
 async fn describe_choice(site: &Site) -> String {
     let rows = match site.catalog.latest_state() {
-        Some((entry, _)) => site.rows(entry).await.unwrap_or_default(),
+        Some(entry) => site.rows(entry).await.unwrap_or_default(),
         None => Vec::new(),
     };
     let name = match SiteState::decode(&rows)

@@ -147,7 +147,7 @@ impl BackupTask {
         }
 
         let new_timeline = TimelineId((random()? >> 32) as u32);
-        let writer = Writer::open(
+        let mut writer = Writer::open(
             folder,
             &*self.archive,
             self.own_head,
@@ -155,6 +155,13 @@ impl BackupTask {
             new_timeline,
         )
         .await?;
+        if writer.head != self.own_head {
+            let ca = self.handle.ca().state();
+            writer
+                .leave_unless_covered_by(&ca, &*self.archive, new_timeline)
+                .await?;
+        }
+
         if last_key.as_ref() != Some(&self.key) {
             records
                 .put_record(KEY_RECORD, version, self.archive.keys()?.save()?)

@@ -6,8 +6,9 @@
 
 use bytes::Bytes;
 use kvorum_core::backend::Record;
+use kvorum_core::ca::{CaState, merge_timelines};
 use kvorum_core::mvcc::HistoryPosition;
-use kvorum_member::Error;
+use kvorum_member::{Error, SiteState};
 use kvorum_pki::recovery_key::BackupKey;
 
 use super::error::BackupError;
@@ -17,7 +18,7 @@ use crate::format::{
 };
 use crate::keys::MemberKeys;
 use crate::site::Site;
-use crate::target::BackupTarget;
+use crate::target::{BackupTarget, TargetError};
 
 /// What the writer needs from its member.
 pub(super) trait History {
@@ -135,6 +136,38 @@ impl Writer {
             writer.head = Some(head);
         }
         Ok(writer)
+    }
+
+    /// Starts `new_timeline` instead if the opened one has a revocation or a lockout that `ca` lacks. They change no key,
+    /// so a reverted member can have missed them at the same position, and its next state would hide them from a restore.
+    pub(super) async fn leave_unless_covered_by(
+        &mut self,
+        ca: &CaState,
+        history: &impl History,
+        new_timeline: TimelineId,
+    ) -> Result<(), BackupError> {
+        let timelines = self.site.catalog.timelines();
+        let own = timelines
+            .iter()
+            .find(|timeline| Some(timeline.head()) == self.head);
+        let Some(state) = own.and_then(|own| own.of_kind(EntryKind::State).next_back()) else {
+            return Ok(());
+        };
+
+        let is_covered = match self.site.rows(state).await {
+            // A lockout also replaces the key that reads the state.
+            Err(TargetError::Altered(_) | TargetError::Encryption { .. }) => false,
+            rows => {
+                let merged = merge_timelines(&[ca.clone(), SiteState::decode(&rows?).ca], 0);
+                !merged.has_added_revocations && merged.missed_lockout.is_none()
+            }
+        };
+        if !is_covered {
+            self.timeline = new_timeline;
+            self.position = history.position();
+            self.head = None;
+        }
+        Ok(())
     }
 
     pub(super) const fn timeline_id(&self) -> TimelineId {

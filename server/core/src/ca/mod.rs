@@ -17,6 +17,7 @@ mod persistence;
 mod removed_members;
 mod renewal;
 mod rotation;
+mod timelines;
 
 #[cfg(test)]
 mod tests;
@@ -41,6 +42,7 @@ pub use old_root_usage::SEEN_CERTIFICATES_MAX;
 pub use removed_members::{REVOKED_BY_REMOVAL, member_issuer_name, self_issuer};
 pub use renewal::{RENEWAL_GRACE_S, RenewalError, first_serial, renewal_issuer_name};
 pub use rotation::CROSS_SIGNED_MAX;
+pub use timelines::{MergedCa, merge_timelines};
 
 /// Additional authenticated data of a sealed root key.
 pub const ROOT_KEY_AAD: &[u8] = b"kvorum root key";

@@ -49,6 +49,12 @@ impl SiteState {
         state
     }
 
+    /// Returns the rows of a CA. Appended to others, they replace those with the same keys.
+    #[must_use]
+    pub fn ca_rows(ca: &CaState) -> StateRows {
+        rows(ca.to_metadata_writes()).collect()
+    }
+
     /// Returns the cluster key, if the rows were written for this recovery key.
     #[must_use]
     pub fn cluster_key(&self, key: &RecoveryKey) -> Option<ClusterKey> {
