@@ -222,7 +222,7 @@ fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -
         String::new()
     } else {
         format!(
-            "not compared with: {}; writes that only these members had are lost\n",
+            "not compared with: {}; writes that only these members had are lost, so repeat any recent revocation or lockout\n",
             unknown.join(", ")
         )
     };
