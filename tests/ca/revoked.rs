@@ -309,7 +309,7 @@ async fn certificate_expiry_closes_streams() {
     let status = expect_end("a watch", watch.next())
         .await
         .expect_err("ended");
-    assert_eq!(status.code(), Code::PermissionDenied);
+    assert_eq!(status.code(), Code::Unavailable, "clients must reconnect");
     assert!(status.message().contains("expired"), "{status}");
     assert_rejected(&cluster, &credentials).await;
 }

@@ -18,7 +18,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::{sync::watch, time::interval};
 
 use crate::access::client_identity::{ClientCertificate, ClientIdentity};
-use crate::error::Status;
+use crate::error::{Code, Status};
 use crate::options::ServerOptions;
 
 /// Interval of the check for expired certificates.
@@ -87,7 +87,9 @@ impl CertConnections {
         }
         let state = Arc::clone(&ca_state.borrow_and_update());
         for certificate in self.open_certificates() {
-            certificate.revoke_if(|client| client.revocation_error(&state));
+            certificate.revoke_if(Code::PermissionDenied, |client| {
+                client.revocation_error(&state)
+            });
         }
     }
 
@@ -116,6 +118,7 @@ impl CertConnections {
                     if !changed {
                         return;
                     }
+                    self.close_expired(&authenticator);
                     self.reverify_all(&authenticator).await;
                 }
                 _ = expiry_timer.tick() => self.close_expired(&authenticator),
@@ -126,7 +129,9 @@ impl CertConnections {
     /// Re-verifies all certificate chains. Yields after each, because verification is expensive.
     async fn reverify_all(&self, authenticator: &ClientCertAuthenticator) {
         for certificate in self.open_certificates() {
-            certificate.revoke_if(|client| authenticator.check(client).err());
+            certificate.revoke_if(Code::PermissionDenied, |client| {
+                authenticator.check(client).err()
+            });
             tokio::task::yield_now().await;
         }
     }
@@ -134,7 +139,11 @@ impl CertConnections {
     /// Closes the connections of expired certificates, and records that the others are still used.
     fn close_expired(&self, authenticator: &ClientCertAuthenticator) {
         for certificate in self.open_certificates() {
-            certificate.revoke_if(|client| authenticator.check_expiry(client));
+            // A connection outlives the renewal of its certificate. etcd's clients resume a watch after this code, on a
+            // new connection, but give it up after `PermissionDenied`.
+            certificate.revoke_if(Code::Unavailable, |client| {
+                authenticator.check_expiry(client)
+            });
         }
     }
 }

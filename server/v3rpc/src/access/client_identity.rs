@@ -33,8 +33,8 @@ pub(crate) struct ClientCertificate {
     is_administrator: bool,
     /// Represents the administrator on the Unix socket, who needs no certificate.
     is_local: bool,
-    /// Set once the certificate is no longer accepted, with the reason.
-    revoked: SetOnce<Arc<str>>,
+    /// Set once the certificate is no longer accepted, with the status that ends its calls.
+    revoked: SetOnce<Status>,
 }
 
 impl ClientCertificate {
@@ -48,16 +48,22 @@ impl ClientCertificate {
         }
     }
 
-    /// Closes the connection if the cluster CA issued its certificate and `reason` returns a reason to reject it.
-    pub(crate) fn revoke_if<R: ToString>(&self, reason: impl FnOnce(&VerifiedClient) -> Option<R>) {
+    /// Closes the connection if the cluster CA issued its certificate and `reason` returns a reason to reject it. Its
+    /// calls end with `code`.
+    pub(crate) fn revoke_if<R: ToString>(
+        &self,
+        code: Code,
+        reason: impl FnOnce(&VerifiedClient) -> Option<R>,
+    ) {
         if let Some(reason) = self.cluster_client.as_ref().and_then(reason) {
-            self.revoke(&reason.to_string());
+            self.revoke(code, &reason.to_string());
         }
     }
 
     /// Marks the certificate as no longer accepted. This closes its connection.
-    pub(crate) fn revoke(&self, reason: &str) {
-        if self.revoked.set(reason.into()).is_ok() {
+    pub(crate) fn revoke(&self, code: Code, reason: &str) {
+        let status = Status::new(code, format!("kvorum: {reason}"));
+        if self.revoked.set(status).is_ok() {
             let user = self.user.as_deref().unwrap_or_default();
             tracing::info!(user, reason, "closing client connection");
         }
@@ -159,21 +165,16 @@ impl ClientIdentity {
 
     /// Returns an error if the certificate is no longer accepted.
     pub(crate) fn revocation_error(&self) -> Option<Status> {
-        let reason = self.certificate()?.revoked.get()?;
-        Some(revoked_status(reason))
+        self.certificate()?.revoked.get().cloned()
     }
 
     /// Waits until the certificate is no longer accepted.
     pub(crate) async fn wait_revoked(&self) -> Status {
         match self.certificate() {
-            Some(certificate) => revoked_status(certificate.revoked.wait().await),
+            Some(certificate) => certificate.revoked.wait().await.clone(),
             None => pending().await,
         }
     }
-}
-
-fn revoked_status(reason: &str) -> Status {
-    Status::new(Code::PermissionDenied, format!("kvorum: {reason}"))
 }
 
 /// Returns the common name. If there are several, the last one, as in Go.
@@ -232,7 +233,10 @@ mod tests {
         let forwarded = identity.through_gateway(false);
         assert_eq!(forwarded.user(), None);
         assert_eq!(forwarded.revocation_error(), None);
-        identity.certificate().expect("certified").revoke("revoked");
+        identity
+            .certificate()
+            .expect("certified")
+            .revoke(Code::PermissionDenied, "revoked");
         let error = forwarded.revocation_error().expect("revoked");
         assert_eq!(error.message, "kvorum: revoked");
     }
@@ -249,8 +253,8 @@ mod tests {
         assert!(first.as_mut().now_or_never().is_none());
         assert!(second.as_mut().now_or_never().is_none());
 
-        certificate.revoke("revoked");
-        certificate.revoke("revoked again");
+        certificate.revoke(Code::PermissionDenied, "revoked");
+        certificate.revoke(Code::PermissionDenied, "revoked again");
         assert_eq!(first.await.message, "kvorum: revoked");
         assert_eq!(second.await.message, "kvorum: revoked");
         assert_eq!(identity.wait_revoked().await.message, "kvorum: revoked");
