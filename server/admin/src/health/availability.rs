@@ -1,6 +1,6 @@
 //! Checks of the membership: quorum, leader, reachability, lag and versions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
@@ -16,6 +16,8 @@ const LAG_FAIL: u64 = 5000;
 const LAG_CLEAR: u64 = 1000;
 /// Time for which mixed versions are only advice, so that scripts can wait for a healthy cluster during an upgrade.
 const UPGRADE_MS: u64 = 24 * 3600 * 1000;
+/// Time for which a connected voter may send no report, as during its start.
+const SILENCE_MAX_MS: u64 = 20_000;
 
 /// Describes the loss of the quorum.
 pub(super) fn quorum_lost(overview: &Overview) -> HealthCheck {
@@ -95,6 +97,50 @@ pub(super) fn links_down(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
         })
     };
     input.reporting().filter_map(check).collect()
+}
+
+/// Reports the connected voters that send no report, which could hide any of their problems. One that was cut off before
+/// this member joined, for example, accepts its connection but not its queries.
+///
+/// `silent_since` keeps the start of each silence between evaluations, in Unix milliseconds by member ID.
+pub(super) fn silent_voters(
+    input: &ClusterInput<'_>,
+    silent_since: &mut BTreeMap<String, u64>,
+) -> Vec<HealthCheck> {
+    let now_ms = input.overview.now.unix_ms;
+    let previous = std::mem::take(silent_since);
+
+    let mut checks = Vec::new();
+    for member in input.overview.members.iter().filter(is_voter) {
+        if member.is_self
+            || member.unreachable_since_unix_ms.is_some()
+            || input.report(member).is_some()
+        {
+            continue;
+        }
+
+        let since_ms = previous.get(&member.id).copied().unwrap_or(now_ms);
+        silent_since.insert(member.id.clone(), since_ms);
+        if now_ms.saturating_sub(since_ms) >= SILENCE_MAX_MS {
+            let subject = member_label(member);
+            let detail = format!(
+                "{subject} accepts connections, but does not report its health, so fewer failures may be tolerated. Run \
+                 `kvorum status` on its host."
+            );
+            let check = HealthCheck::new(
+                CheckName::MemberDown,
+                Warning,
+                "Member not responding",
+                detail,
+            );
+            checks.push(
+                check
+                    .about(&subject)
+                    .with_remedy(link("View members", "/members")),
+            );
+        }
+    }
+    checks
 }
 
 pub(super) fn member_lag(overview: &Overview, tracker: &Tracker) -> Vec<HealthCheck> {

@@ -1,5 +1,7 @@
 //! Checks of the whole cluster, computed from the local view and the reports of the members.
 
+use std::collections::BTreeMap;
+
 use kvorum_admin_api::health::CheckSeverity::{Advice, Unknown, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
 use kvorum_admin_api::quorum::Quorum;
@@ -36,6 +38,8 @@ pub(super) struct ClusterChecks {
     backups: BackupChecks,
     /// Names of the members at the previous evaluation.
     members: Vec<String>,
+    /// See [`availability::silent_voters`].
+    silent_since: BTreeMap<String, u64>,
 }
 
 impl ClusterChecks {
@@ -56,6 +60,7 @@ impl ClusterChecks {
             results.extend(availability::no_leader(overview));
             results.extend(availability::members_down(overview));
             results.extend(availability::links_down(input));
+            results.extend(availability::silent_voters(input, &mut self.silent_since));
             results.extend(availability::member_lag(overview, &self.tracker));
             results.extend(availability::mixed_versions(overview, &self.tracker));
             results.extend(space::alarms(input));
@@ -65,6 +70,7 @@ impl ClusterChecks {
             results.extend(no_notifications(input));
         } else {
             self.backups = BackupChecks::default();
+            self.silent_since.clear();
             results.push(availability::quorum_lost(overview));
             results.extend(NEED_QUORUM.map(HealthCheck::unknown));
         }

@@ -126,6 +126,17 @@ fn unreachable_member_keeps_last_known_value() {
 }
 
 #[test]
+fn connected_voter_without_a_report_is_not_healthy() {
+    let mut cluster = Cluster::new();
+    let report = cluster.reports.pop().expect("a report");
+    assert!(cluster.evaluate().is_empty());
+    assert_eq!(cluster.evaluate(), ["Member not responding"]);
+
+    cluster.reports.push(report);
+    assert!(cluster.evaluate().is_empty());
+}
+
+#[test]
 fn new_member_has_no_last_known_value() {
     let mut cluster = Cluster::new();
     let joining = cluster.overview.members.pop().expect("a member");
@@ -237,8 +248,9 @@ fn backups_are_unknown_while_running_member_does_not_report() {
     let mut cluster = Cluster::new();
     cluster.reports[0].has_backup_target = true;
     cluster.reports.pop();
-    for _ in 0..7 {
-        assert!(cluster.evaluate().is_empty());
+    assert!(cluster.evaluate().is_empty());
+    for _ in 0..6 {
+        assert_eq!(cluster.evaluate(), ["Member not responding"]);
     }
 
     cluster.set_reachable(2, false);
