@@ -158,6 +158,21 @@ fn status_reports_clones_of_one_image() {
     );
 }
 
+/// Waits until an idle member has marked all of its log as durable.
+fn wait_for_sync_marker(member: &Member) {
+    let status = member.run_ok(&["ctl", "endpoint", "status", "--write-out=json"]);
+    let status: serde_json::Value = serde_json::from_str(&status).expect("is JSON");
+    let committed = status[0]["Status"]["raftIndex"].as_u64().expect("an index");
+
+    until(|| {
+        let file = fs::read(member.data_dir.join("log/sync-marker")).expect("exists");
+        let last_index =
+            |block: &[u8]| u64::from_le_bytes(block[16..24].try_into().expect("8 bytes"));
+        let marked = file.chunks(4096).map(last_index).max();
+        (marked >= Some(committed)).then_some(()).ok_or(marked)
+    });
+}
+
 #[test]
 fn lost_log_tail_is_reported_and_can_be_accepted() {
     let dir = TestDir::new("lost-tail");
@@ -167,7 +182,8 @@ fn lost_log_tail_is_reported_and_can_be_accepted() {
     let state = fs::read(member.data_dir.join("state.redb")).expect("exists");
     member.start();
     put(&member, "lost", "value-in-the-tail");
-    member.stop();
+    wait_for_sync_marker(&member);
+    member.kill();
 
     // As after a power failure before the flush, in which the flash lost its last pages.
     fs::write(member.data_dir.join("state.redb"), state).expect("writes");

@@ -105,6 +105,17 @@ fn imported_member_remembers_its_address() {
     let line = site.eventually(2, &["token", "create"]);
     site.member(3)
         .run_ok(&["join", token_of(&line), "--name=m3"]);
+
+    let restored = site.member(CLIENT);
+    restored.run_ok(&[
+        "restore",
+        "--from",
+        &snapshot,
+        "--advertise",
+        &address(CLIENT),
+    ]);
+    let saved = std::fs::read_to_string(restored.pki("advertise")).expect("is saved");
+    assert_eq!(saved.trim(), address(CLIENT));
 }
 
 #[test]

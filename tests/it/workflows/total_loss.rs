@@ -201,6 +201,10 @@ fn revert_and_recovery_start_new_timelines() {
             .run_ok(&["backup", "browse", "--timeline", timelines[2].1])
             .contains("lost")
     );
+
+    // A revision from before the recovery is found without naming its timeline.
+    let earlier = member.run_ok(&["backup", "browse", "--at-revision=3"]);
+    assert!(earlier.contains("kept"), "{earlier}");
 }
 
 #[test]

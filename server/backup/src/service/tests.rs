@@ -19,6 +19,7 @@ use kvorum_proto::etcdserverpb::{
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::*;
+use crate::format::{BackupFile, Digest, Entry, EntryKind, encode_rows};
 use crate::{
     BackupTarget, BackupView, PreparedRestore, RestoreError, RestoreOptions, RestorePoint,
     TimelineId, ViewPlan, ViewSource,
@@ -394,6 +395,32 @@ fn restore_from_manipulated_target_is_exact_or_fails() {
             .for_each(|(file, content)| fs::write(file, content).expect("writes"));
     }
     assert!(failures > 0);
+
+    // Unencrypted users and roles, under a name that is valid except for its tag.
+    let entries =
+        files.iter().filter_map(
+            |file| match BackupFile::parse(file.file_name()?.to_str()?)? {
+                BackupFile::Entry(entry) => Some(entry),
+                BackupFile::Snapshot(_) => None,
+            },
+        );
+    let last = entries.max().expect("has entries");
+    let rows = encode_rows(Vec::new());
+    let planted = Entry {
+        order: last.order + 1,
+        kind: EntryKind::State,
+        revision: last.end.revision,
+        parent: last.link(),
+        digest: Digest::of(&rows),
+        ..last
+    };
+    let name = planted.to_string();
+    fs::write(files[0].with_file_name(&name), rows).expect("writes");
+
+    let location = fixture.dir.location();
+    let prepared = PreparedRestore::open(&location, &fixture.key, None, RestorePoint::Latest);
+    let warnings = prepared.expect("ignores the file").warnings.concat();
+    assert!(warnings.contains(&name), "{warnings}");
 }
 
 /// Files in memory, each followed by `None`.
