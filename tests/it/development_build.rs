@@ -1,44 +1,17 @@
 //! Files of a build from before the first release: data directory and backups are rejected, and snapshots restore.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{run_cli, text};
 use kvorum_tests::member::Member;
-use kvorum_tests::process::{Process, TestDir, free_port, kvorum_bin, repo_path};
+use kvorum_tests::process::{Process, TestDir, free_port, kvorum_bin};
 
 use crate::support::compare::{put, range};
-
-/// Unpacks the files that `tests/fixtures/README.md` describes.
-fn unpack(name: &str) -> TestDir {
-    let dir = TestDir::new(name);
-    let mut tar = Command::new("tar");
-    tar.args(["--no-same-owner", "-xzf"])
-        .arg(repo_path("tests/fixtures/development-build.tar.gz"))
-        .current_dir(dir.path());
-    assert!(tar.status().expect("tar starts").success());
-    dir
-}
-
-/// Returns everything below `dir`, with the content of the files.
-fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut entries = BTreeMap::new();
-    for entry in fs::read_dir(dir).expect("list") {
-        let path = entry.expect("entry").path();
-        if path.is_dir() {
-            entries.extend(tree(&path));
-            entries.insert(path, Vec::new());
-        } else {
-            let content = fs::read(&path).expect("read");
-            entries.insert(path, content);
-        }
-    }
-    entries
-}
+use crate::support::files::{tree, unpack_fixture};
 
 /// Runs a command in `dir`, and checks that it names the way across and changes nothing there.
 fn assert_rejected(dir: &TestDir, args: &str) {
@@ -67,7 +40,7 @@ fn etcd_args(data_dir: &str) -> String {
 
 #[test]
 fn rejects_data_dir_without_changes() {
-    let dir = unpack("development-data");
+    let dir = unpack_fixture("development-build");
     for args in [
         "serve --data-dir data",
         &etcd_args("data"),
@@ -83,7 +56,7 @@ fn rejects_data_dir_without_changes() {
 #[test]
 fn rejects_data_dir_in_etcd_layouts() {
     for parent in ["etcd/member", "etcd"] {
-        let dir = unpack("development-etcd");
+        let dir = unpack_fixture("development-build");
         let parent = dir.path().join(parent);
         fs::create_dir_all(&parent).expect("create");
         fs::rename(dir.path().join("data"), parent.join("kvorum")).expect("rename");
@@ -95,7 +68,7 @@ fn rejects_data_dir_in_etcd_layouts() {
 /// A repair of the corruption would move the files aside.
 #[test]
 fn rejects_data_dir_with_corrupt_identity() {
-    let dir = unpack("development-corrupt");
+    let dir = unpack_fixture("development-build");
     fs::write(dir.path().join("data/member.json"), "{").expect("write");
 
     assert_rejected(&dir, "serve --data-dir data");
@@ -103,7 +76,7 @@ fn rejects_data_dir_with_corrupt_identity() {
 
 #[test]
 fn rejects_backups_without_changes() {
-    let dir = unpack("development-backup");
+    let dir = unpack_fixture("development-build");
     BackupKeys::new(&dir);
     assert_rejected(
         &dir,
@@ -126,7 +99,7 @@ fn rejects_backups_without_changes() {
 
 #[test]
 fn rejects_backup_target_without_changes() {
-    let dir = unpack("development-target");
+    let dir = unpack_fixture("development-build");
     let target = dir.path().join("backup");
     let before = tree(&target);
 
@@ -142,7 +115,7 @@ fn rejects_backup_target_without_changes() {
 #[tokio::test]
 async fn restores_snapshots_without_their_ca() {
     for (file, has_ca) in [("snapshot.db", false), ("snapshot-with-ca.db", true)] {
-        let dir = unpack("development-snapshot");
+        let dir = unpack_fixture("development-build");
         let member = Member::plain(&dir);
         let file = dir.path().join(file).display().to_string();
 

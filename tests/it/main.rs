@@ -15,6 +15,7 @@ mod console;
 mod damaged_files;
 mod development_build;
 mod etcdctl;
+mod frozen;
 mod gateway;
 mod hash;
 mod limits;

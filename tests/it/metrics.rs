@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::backup::BackupKeys;
+use kvorum_tests::golden::assert_frozen;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
@@ -276,6 +277,18 @@ async fn scrape_with_all_features() -> String {
             && text.contains("kvorum_backup_waiting_files")
     };
     scrape_until(server.address(), has_started).await
+}
+
+/// etcd's metrics are recorded in `list`.
+#[tokio::test]
+async fn own_metrics_are_frozen() {
+    let mut families = Scrape::parse(&scrape_with_all_features().await).families;
+    families.retain(|name, _| name.starts_with("kvorum_"));
+
+    let lines = families
+        .iter()
+        .map(|(name, family)| format!("{name} {:?} {:?}", family.kind, family.labels));
+    assert_frozen("metrics", lines);
 }
 
 #[tokio::test]

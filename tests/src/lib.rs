@@ -23,6 +23,7 @@
 pub mod backup;
 pub mod cli;
 pub mod cluster;
+pub mod golden;
 pub mod http;
 pub mod member;
 pub mod network;

@@ -2,6 +2,8 @@
 
 #[cfg(test)]
 mod conventions;
+#[cfg(test)]
+mod frozen;
 mod help;
 
 use std::ffi::OsString;

@@ -67,7 +67,10 @@ pub(super) struct Scrape {
 
 impl Scrape {
     pub(super) fn fetch(address: SocketAddr) -> Self {
-        let text = fetch(address, "/metrics");
+        Self::parse(&fetch(address, "/metrics"))
+    }
+
+    pub(super) fn parse(text: &str) -> Self {
         let mut scrape = Self::default();
         for line in text.lines() {
             scrape.line(line);

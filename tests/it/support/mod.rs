@@ -2,6 +2,7 @@
 
 pub(crate) mod background_client;
 pub(crate) mod compare;
+pub(crate) mod files;
 pub(crate) mod name_server;
 
 /// Removes the padding from the lines of a table, so that cells are separated by one space.

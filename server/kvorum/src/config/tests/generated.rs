@@ -2,12 +2,11 @@
 //! that the committed files are up to date.
 
 use std::fs;
-use std::path::Path;
 
 use kvorum_settings::{Scope, SettingDefinition, cluster_settings, host_settings};
+use kvorum_tests::golden::assert_up_to_date;
+use kvorum_tests::process::repo_path;
 
-/// If this variable is set, the tests rewrite the files instead of comparing them.
-const UPDATE_VARIABLE: &str = "KVORUM_TEST_UPDATE";
 const LINE_WIDTH: usize = 120;
 
 const CONFIG_HEADER: &str = "\
@@ -20,30 +19,14 @@ const CONFIG_HEADER: &str = "\
 
 #[test]
 fn packaged_config_is_up_to_date() {
-    check_generated("packaging/kvorum.toml", |_| render_config());
+    assert_up_to_date("packaging/kvorum.toml", &render_config());
 }
 
 #[test]
 fn manual_is_up_to_date() {
-    check_generated("assets/manual/settings.md", render_manual);
-}
-
-fn check_generated(file: &str, render: impl FnOnce(&str) -> String) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../..")
-        .join(file);
-    let committed = fs::read_to_string(&path).expect("read the committed file");
-    let generated = render(&committed);
-
-    if std::env::var_os(UPDATE_VARIABLE).is_some() {
-        fs::write(&path, generated).expect("write the generated file");
-    } else {
-        assert!(
-            committed == generated,
-            "{file} does not match the table of settings; regenerate it with `{UPDATE_VARIABLE}=1 cargo test \
-             -p kvorum --bin kvorum generated`"
-        );
-    }
+    let file = "assets/manual/settings.md";
+    let committed = fs::read_to_string(repo_path(file)).expect("read the committed file");
+    assert_up_to_date(file, &render_manual(&committed));
 }
 
 /// Returns the headings of the host settings, each with its rows.

@@ -1,0 +1,71 @@
+//! The data directory, snapshot and backup that `tests/fixtures/write.sh` wrote at feature level 1.
+
+use kvorum_tests::cli::{output, succeeded};
+use kvorum_tests::member::Member;
+use kvorum_tests::until::until;
+
+use crate::support::files::unpack_fixture;
+
+fn assert_prints(member: &Member, command: &str, expected: &str) {
+    let args: Vec<_> = command.split(' ').collect();
+    let printed = until(|| succeeded(&member.run_cli(&args)));
+    assert!(printed.contains(expected), "{command}: {printed}");
+}
+
+fn check_content(member: &Member) {
+    let keys = member.run_ok(&["get", "", "--prefix"]);
+    assert_eq!(keys, "compacted\nnew\nlast\nunflushed\nleased\nv\n");
+
+    let leases = member.run_ok(&["ctl", "lease", "list"]);
+    let lease = leases.lines().last().expect("a lease");
+    assert_prints(
+        member,
+        &format!("ctl lease timetolive --keys {lease}"),
+        "[leased]",
+    );
+
+    assert_prints(member, "ctl user get ada", "reader");
+    assert_prints(member, "ctl role get reader", "shop/");
+    assert_prints(member, "config get cluster-name", "fixture");
+    assert_prints(member, "cert list", "user stolen: revoked");
+
+    // This needs the cluster key and the CA's key.
+    member.issue(&member.dir().path().join("client"), "new", &["--all-keys"]);
+    member.run_ok(&["put", "written", "v"]);
+}
+
+fn check_restore(args: &[&str]) {
+    let dir = unpack_fixture("level-1");
+    let member = Member::with_ca(&dir, "restored");
+    let mut restore = member.cli_with_settings(args);
+    succeeded(&output(restore.current_dir(dir.path()))).expect("restores");
+
+    check_content(&member.started());
+}
+
+#[test]
+fn level_1_data_directory_opens() {
+    let dir = unpack_fixture("level-1");
+    let mut member = Member::with_ca(&dir, "data");
+    member.run_ok(&["member", "verify"]);
+    member.start();
+
+    check_content(&member);
+    assert_prints(&member, "get deleted --rev=4", "deleted\nv\n");
+    assert!(
+        !member
+            .run_cli(&["get", "compacted", "--rev=2"])
+            .status
+            .success()
+    );
+}
+
+#[test]
+fn level_1_snapshot_restores() {
+    check_restore(&["restore", "--from=snapshot.db", "--pki-dir=data/pki"]);
+}
+
+#[test]
+fn level_1_backup_restores() {
+    check_restore(&["restore", "--from=backups", "--recovery-key=recovery.key"]);
+}
