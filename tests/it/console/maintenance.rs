@@ -67,7 +67,12 @@ async fn compaction_recovers_full_store() {
 
     let audit = browser.get("/admin/v1/audit").body;
     let recorded = audit["events"].as_array().expect("events").iter();
-    let recorded: Vec<&Value> = recorded.map(|event| &event["operation"]).take(2).collect();
+    // A periodic task records the alarm itself, at any point in this sequence.
+    let recorded = recorded.map(|event| &event["operation"]);
+    let recorded: Vec<&Value> = recorded
+        .filter(|name| *name != "alarm raised")
+        .take(2)
+        .collect();
     assert_eq!(recorded, ["alarm cleared", "history compacted"]);
 }
 
