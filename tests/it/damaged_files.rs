@@ -62,7 +62,7 @@ fn reverted_first_member_is_fenced() {
     cluster.kill(0);
     let first = &mut cluster.members[0];
     fs::remove_dir_all(&first.data_dir).expect("exists");
-    fs::rename(dir.path().join("image"), &first.data_dir).expect("renames");
+    copy(&dir.path().join("image"), &first.data_dir);
     let (_, log) = first.start_failing();
 
     assert!(log.contains("This member is fenced"), "{log}");
@@ -70,6 +70,18 @@ fn reverted_first_member_is_fenced() {
     assert!(first.start_failing().1.contains("This member is fenced"));
     cluster.wait_output(1, &["status"], |status| status.contains("Member down"));
     assert_eq!(get(&cluster.members[1], "k"), "v");
+
+    // After a replacement, the peers expect another ID at its address.
+    let [first, second, _] = &mut cluster.members[..] else {
+        unreachable!()
+    };
+    until(|| succeeded(&second.run_cli(&["member", "remove", "a"])));
+    fs::remove_dir_all(&first.data_dir).expect("exists");
+    first.join_through(second, "member");
+
+    first.data_dir = dir.path().join("image");
+    let (status, log) = first.start_failing();
+    assert_eq!(status.code(), Some(6), "{log}");
 }
 
 #[test]

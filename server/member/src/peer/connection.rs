@@ -93,6 +93,11 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
         && other != to
     {
         state.found_at(other, to, url.to_string());
+        if state.removed.read().contains(&other) {
+            // The member rejects the call in any case.
+            let _ = timeout(state.handshake_timeout(), introduce(state, io, to)).await;
+        }
+
         let to = to.0;
         let other = other.0;
         let text = format!("{url}: expected member {to:x}, found {other:x}");
@@ -100,18 +105,30 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     }
 
     let (client, connection) = start_http(io).await?;
-    let hello = MetadataValue::from_bytes(&state.hello(to).encode_to_vec());
-    let mut request = Request::new(message);
-    let metadata = request.metadata_mut();
-    metadata.insert_bin("kvorum-handshake-bin", hello);
-
-    let response = invoke(client, request).await?;
+    let response = invoke(client, with_handshake(state, to, message)).await?;
     Ok(Call {
         response: response.into_inner(),
         certificate,
         address,
         _connection: connection,
     })
+}
+
+fn with_handshake<Q>(state: &TransportState, to: Option<MemberId>, message: Q) -> Request<Q> {
+    let hello = MetadataValue::from_bytes(&state.hello(to).encode_to_vec());
+    let mut request = Request::new(message);
+    request
+        .metadata_mut()
+        .insert_bin("kvorum-handshake-bin", hello);
+    request
+}
+
+/// Sends only the handshake for `to` to the removed member at its address, which then calls back and learns of its
+/// removal. An old image of a first member knows no peer, and would otherwise serve alone forever.
+async fn introduce(state: &TransportState, io: BoxedPeerIo, to: MemberId) -> Result<(), Status> {
+    let (mut client, _connection) = start_http(io).await?;
+    let request = with_handshake(state, Some(to), futures_util::stream::empty());
+    client.control(request).await.map(drop)
 }
 
 /// Metadata key that marks the status of a refused connection.

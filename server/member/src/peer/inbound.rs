@@ -367,7 +367,15 @@ impl PeerService {
             self.accept((from.unwrap_or_default(), kind))?;
             Ok(from)
         });
-        if checked.is_ok() && matches!(kind, CallKind::Control | CallKind::Append) {
+
+        // An unknown member of this cluster expects another one at this address, so this one may have been replaced.
+        let sender = MemberId(hello.from);
+        let may_be_replaced = checked == Err(Reason::WrongMember)
+            && certified.is_none_or(|certified| certified == sender)
+            && !self.state.peers.read().contains_key(&sender);
+        if (checked.is_ok() || may_be_replaced)
+            && matches!(kind, CallKind::Control | CallKind::Append)
+        {
             self.state.learn(&hello);
         }
 
