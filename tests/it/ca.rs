@@ -28,7 +28,7 @@ mod secret_leaks;
 mod secrets;
 mod self_replacement;
 mod strict_chain;
-mod theft;
+pub(crate) mod theft;
 
 use std::process::Output;
 

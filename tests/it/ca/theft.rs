@@ -244,7 +244,7 @@ fn attack(
 }
 
 /// Reviews and confirms the lockout of `c`, as a script would, and returns the output.
-pub(super) fn lock_out(member: &Member, rejected: &[String]) -> String {
+pub(crate) fn lock_out(member: &Member, rejected: &[String]) -> String {
     let mut args = vec!["member", "remove", "c", "--compromised"];
     args.extend(rejected.iter().flat_map(|item| ["--reject", item]));
 

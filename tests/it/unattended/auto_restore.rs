@@ -2,12 +2,16 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use kvorum_tests::backup::BackupKeys;
-use kvorum_tests::cli::text;
+use kvorum_tests::cli::{output, succeeded, text};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
 
 use super::site::Site;
+use crate::ca::theft::lock_out;
 
 /// Overwrites everything but the first bytes of a file, and returns its new content.
 fn corrupt(path: &Path, intact_bytes: usize) -> Vec<u8> {
@@ -109,5 +113,56 @@ fn restores_backup_only_if_enabled() {
             let status = text(&site.member(1).run_cli(&["status"]));
             (!status.contains("Restored")).then_some(()).ok_or(status)
         });
+    }
+}
+
+#[test]
+fn restores_neither_beside_its_cluster_nor_to_before_a_lockout() {
+    let dir = TestDir::new("auto-restore-stale");
+    let path = |name: &str| dir.path().join(name);
+    let copy = |from, to| {
+        succeeded(&output(
+            Command::new("cp").arg("-a").args([path(from), path(to)]),
+        ))
+        .expect("copies");
+    };
+    let target = |name| format!("--backup-target={}", path(name).display());
+    let back_up = |member: &Member| until(|| succeeded(&member.run_cli(&["backup", "now"])));
+
+    fs::create_dir(path("backups")).expect("creates");
+    let mut first = Member::with_ca(&dir, "a")
+        .flags([target("backups"), BackupKeys::new(&dir).member_flag()])
+        .flag("--auto-restore=true")
+        .started();
+    back_up(&first);
+    first.stop();
+    copy("a", "image");
+    copy("backups", "alone");
+
+    first.start();
+    let mut second = Member::with_ca(&dir, "c");
+    second.join_through(&first, "learner");
+    second.start();
+    until(|| fs::metadata(second.pki("cluster-key.age")));
+    back_up(&first);
+    first.stop();
+    second.kill();
+    copy("backups", "grown");
+
+    first.start();
+    lock_out(&first, &[]);
+    back_up(&first);
+    first.stop();
+
+    for (data, backups, reason) in [
+        ("image", "grown", "several members"),
+        ("a", "alone", "another root CA"),
+    ] {
+        first.data_dir = path(data);
+        first.set_flags([target(backups)]);
+        corrupt(&first.data_dir.join("state.redb"), 0);
+
+        let (_, log) = first.start_failing();
+        assert!(log.contains(reason), "{log}");
     }
 }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 
-use kvorum_core::ca::merge_timelines;
+use kvorum_core::ca::{CaState, merge_timelines};
 use kvorum_member::{SiteState, StateRows};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
@@ -175,6 +175,11 @@ impl PreparedRestore {
             Value::Text(text) => Some(text),
             Value::Sealed(_) => None,
         }
+    }
+
+    /// Returns the CA that will be restored.
+    pub(super) fn ca(&self) -> CaState {
+        SiteState::decode(&self.access.latest).ca
     }
 
     /// Writes the data directory. `options.file` is ignored.
