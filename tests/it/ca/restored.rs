@@ -245,5 +245,9 @@ fn restore_does_not_undo_a_lockout_silently() {
     assert!(plan.contains("undoes the lockout"), "{plan}");
 
     restore_backups(&member, &["--timeline", advised[0]]).expect("restores");
-    assert_eq!(member.started().run_ok(&["ca", "export"]), safe_roots);
+    let member = member.started();
+    assert_eq!(member.run_ok(&["ca", "export"]), safe_roots);
+
+    // The lockout's tasks are still open.
+    member.run_ok(&["member", "remove", "c", "--compromised", "--done"]);
 }

@@ -130,7 +130,9 @@ impl CaState {
         let mut next = self.clone();
         next.tokens.clear();
         next.member_statuses.clear();
-        next.lockout = None;
+
+        // A lockout in progress would remove the new members as unconfirmed. A finished one still has its tasks.
+        next.lockout.take_if(|_| self.is_locking_out());
 
         // A restore removes all members. The new cluster does not know them, so their revocations must be stored.
         next.set_removed_members(&self.certificates.values().filter_map(self_issuer).collect());
