@@ -70,11 +70,13 @@ impl InProcessMember {
         let name = format!("kvorum-revoked-{:x}", u64::from_be_bytes(name));
         let directory = std::env::temp_dir().join(name);
         let pki_dir = directory.join("pki");
-        let options = MemberOptions {
+        let mut options = MemberOptions {
             data_dir: directory.clone(),
             log_segment_bytes: 1 << 20,
             ..MemberOptions::default()
         };
+        // On a busy host, a hash of the default cost can take longer than the login limit needs to refill.
+        options.auth.bcrypt_cost = 4;
 
         let peers = Peers::start(PeerOptions::default()).expect("a thread");
         let member = Member::start(options, peers).expect("a member starts");

@@ -129,7 +129,14 @@ async fn queues_then_rejects_excess_calls() {
     assert_eq!(failed.code(), Code::Unavailable, "the call times out");
 
     calls.shutdown().await;
-    check_gateway_limits(server).await;
+
+    // By now, the member has had no leader for so long that it rejects calls instead of queuing them.
+    cluster.restart(1);
+    cluster.restart(2);
+    cluster.wait_for_stable_leader().await;
+    cluster.kill(1);
+    cluster.kill(2);
+    check_gateway_limits(&cluster.members[0]).await;
 }
 
 /// Checks that the same limits apply to gateway clients.
