@@ -20,7 +20,7 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 30] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 31] = [
     "backup-and-recovery.md",
     "backup/lost-majority.md",
     "backup/replace-member.md",
@@ -44,6 +44,7 @@ const PAGES_WITHOUT_COMMANDS: [&str; 30] = [
     "project/compatibility.md",
     "project/releasing.md",
     "project/security-policy.md",
+    "project/testing.md",
     "security.md",
     "security/own-certificates.md",
     "security/reverse-proxy.md",
