@@ -123,7 +123,8 @@ impl Member {
         member.flag("--name=default")
     }
 
-    pub(crate) fn listen_for_plain_peers(&mut self) {
+    /// Adds a peer listener without TLS.
+    pub fn listen_for_plain_peers(&mut self) {
         let peer = format!("http://{}", self.peer_address());
         self.set_flags([
             format!("--advertise-client-urls={}", self.url()),

@@ -116,18 +116,50 @@ fn restores_backup_only_if_enabled() {
     }
 }
 
+fn copy(dir: &TestDir, from: &str, to: &str) {
+    let mut cp = Command::new("cp");
+    cp.args(["-a", from, to]).current_dir(dir.path());
+    succeeded(&output(&mut cp)).expect("copies");
+}
+
+fn back_up(member: &Member) {
+    until(|| succeeded(&member.run_cli(&["backup", "now"])));
+}
+
+#[test]
+fn old_image_without_ca_does_not_restore_beside_its_cluster() {
+    let dir = TestDir::new("auto-restore-plain");
+    let target = dir.path().join("backups");
+    fs::create_dir(&target).expect("creates");
+    let mut first = Member::plain(&dir)
+        .in_dir(dir.path().join("a"))
+        .flag(format!("--backup-target={}", target.display()))
+        .flag(BackupKeys::new(&dir).member_flag())
+        .flag("--auto-restore=true");
+    first.listen_for_plain_peers();
+    first.start();
+    back_up(&first);
+    first.stop();
+    copy(&dir, "a", "image");
+
+    first.start();
+    let peer_urls = "--peer-urls=http://127.0.0.1:1";
+    first.run_ok(&["ctl", "member", "add", "b", "--learner", peer_urls]);
+    back_up(&first);
+    first.stop();
+
+    first.data_dir = dir.path().join("image");
+    corrupt(&first.data_dir.join("state.redb"), 0);
+    let (_, log) = first.start_failing();
+    assert!(log.contains("several members"), "{log}");
+}
+
 #[test]
 fn restores_neither_beside_its_cluster_nor_to_before_a_lockout() {
     let dir = TestDir::new("auto-restore-stale");
     let path = |name: &str| dir.path().join(name);
-    let copy = |from, to| {
-        succeeded(&output(
-            Command::new("cp").arg("-a").args([path(from), path(to)]),
-        ))
-        .expect("copies");
-    };
+    let copy = |from, to| copy(&dir, from, to);
     let target = |name| format!("--backup-target={}", path(name).display());
-    let back_up = |member: &Member| until(|| succeeded(&member.run_cli(&["backup", "now"])));
 
     fs::create_dir(path("backups")).expect("creates");
     let mut first = Member::with_ca(&dir, "a")

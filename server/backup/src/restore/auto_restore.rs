@@ -17,7 +17,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use bytes::Bytes;
-use kvorum_core::ca::CaState;
+use kvorum_member::SiteState;
 use kvorum_member::data_loss::FILE as REPORT;
 use kvorum_member::internals::saved_cluster_key;
 use kvorum_pki::{certificates_from_pem, secret_files};
@@ -168,7 +168,7 @@ fn restore_last_intact(
             point,
         );
         let run = |prepared: PreparedRestore| {
-            check_own_backup(&prepared.ca(), options.pki_dir.as_deref())?;
+            check_own_backup(&prepared.latest_state(), options.pki_dir.as_deref())?;
             let (reached, warnings) = (prepared.reached, prepared.warnings.clone());
             Ok((reached, prepared.run(options.clone())?, warnings))
         };
@@ -184,8 +184,8 @@ fn restore_last_intact(
 
 /// Fails unless the backups and the surviving files describe the same single member. Either can be an old copy, and only
 /// an administrator can tell which.
-fn check_own_backup(ca: &CaState, pki_dir: Option<&Path>) -> Result<(), RestoreError> {
-    if ca.key_holders().len() > 1 {
+fn check_own_backup(state: &SiteState, pki_dir: Option<&Path>) -> Result<(), RestoreError> {
+    if state.member_count != Some(1) {
         let text = "the backups are of a cluster with several members, which may still be running: if it is, move this \
                     data directory aside and join it again; otherwise use `kvorum restore`";
         return Err(rejected(text).into());
@@ -195,7 +195,7 @@ fn check_own_backup(ca: &CaState, pki_dir: Option<&Path>) -> Result<(), RestoreE
     let roots = certificates_from_pem(&fs::read(dir.join(secret_files::CA_PEM))?);
     let roots = roots.map_err(|error| rejected(format!("pki/ca.pem: {error}")))?;
     let is_trusted = |der: &Bytes| roots.iter().any(|root| root[..] == der[..]);
-    if !ca.root_bundle().any(is_trusted) {
+    if !state.ca.root_bundle().any(is_trusted) {
         let text = "the backups have another root CA than this member, so they may be from before the lockout of a \
                     stolen host: use `kvorum restore`, and repeat any lockout";
         return Err(rejected(text).into());

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 
-use kvorum_core::ca::{CaState, merge_timelines};
+use kvorum_core::ca::merge_timelines;
 use kvorum_member::{SiteState, StateRows};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
@@ -165,7 +165,8 @@ impl PreparedRestore {
     /// Returns the latest value of a cluster setting that is not a secret.
     #[must_use]
     pub fn setting(&self, name: &str) -> Option<String> {
-        match SiteState::decode(&self.access.latest)
+        match self
+            .latest_state()
             .console
             .settings()
             .get(name)?
@@ -177,9 +178,9 @@ impl PreparedRestore {
         }
     }
 
-    /// Returns the CA that will be restored.
-    pub(super) fn ca(&self) -> CaState {
-        SiteState::decode(&self.access.latest).ca
+    /// Returns the state whose CA and settings will be restored.
+    pub(super) fn latest_state(&self) -> SiteState {
+        SiteState::decode(&self.access.latest)
     }
 
     /// Writes the data directory. `options.file` is ignored.

@@ -18,6 +18,9 @@ pub const SITE_RECORD: &str = "backup-site";
 /// Row with the cluster key, encrypted to the recovery key. It is in no state store.
 const ENVELOPE_ROW: &str = "recovery/cluster-key";
 
+/// Row with the number of members, as a big-endian `u64`. It is in no state store.
+const MEMBER_COUNT_ROW: &str = "recovery/member-count";
+
 /// Rows of the meta table, each a key and a value.
 pub type StateRows = Vec<(String, Bytes)>;
 
@@ -30,6 +33,8 @@ pub struct SiteState {
     pub ca: CaState,
     /// Cluster settings and the [`SITE_RECORD`].
     pub console: ConsoleStore,
+    /// Number of members, including learners. A snapshot does not have it.
+    pub member_count: Option<u64>,
     envelope: Bytes,
 }
 
@@ -42,8 +47,13 @@ impl SiteState {
             let is_known = state.auth.restore(key, value)
                 || state.ca.restore(key, value)
                 || state.console.restore(key, value);
-            if !is_known && key == ENVELOPE_ROW {
-                state.envelope = value.clone();
+            match key.as_str() {
+                _ if is_known => {}
+                ENVELOPE_ROW => state.envelope = value.clone(),
+                MEMBER_COUNT_ROW => {
+                    state.member_count = value[..].try_into().ok().map(u64::from_be_bytes);
+                }
+                _ => {}
             }
         }
         state
@@ -113,6 +123,9 @@ impl MaintenanceHandle<'_> {
     pub fn state_rows(self) -> StateRows {
         let mut all = native_rows(&self.handle.ca().state(), &self.handle.console());
         all.extend(rows(self.handle.auth().store().to_metadata_writes()));
+
+        let count = (self.handle.members().len() as u64).to_be_bytes();
+        all.push((MEMBER_COUNT_ROW.to_owned(), Bytes::copy_from_slice(&count)));
         all
     }
 
