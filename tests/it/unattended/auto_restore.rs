@@ -186,7 +186,19 @@ fn restores_neither_beside_its_cluster_nor_to_before_a_lockout() {
     back_up(&first);
     first.stop();
 
+    // The image has missed the lockout, and writes the newest timeline.
+    copy("image", "reverted");
+    first.data_dir = path("reverted");
+    first.start();
+    back_up(&first);
+    first.stop();
+
     for (data, backups, reason) in [
+        (
+            "reverted",
+            "backups",
+            "a cluster key that this member lacks",
+        ),
         ("image", "grown", "several members"),
         ("a", "alone", "another root CA"),
     ] {

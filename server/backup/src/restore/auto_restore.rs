@@ -26,7 +26,7 @@ use rustix::fs::{FlockOperation, flock};
 use tracing::warn;
 
 use super::options::{PKI, RestoreOptions, SiteOptions};
-use super::point_in_time::{PreparedRestore, RestoreError, runtime};
+use super::point_in_time::{Initiator, PreparedRestore, RestoreError, runtime};
 use super::snapshot::RestoredMember;
 use crate::catalog::{RestorablePoint, RestorePoint};
 use crate::keys::MemberKeys;
@@ -166,6 +166,7 @@ fn restore_last_intact(
             site.clone(),
             last.map(|last| last.timeline),
             point,
+            Initiator::Member,
         );
         let run = |prepared: PreparedRestore| {
             check_own_backup(&prepared.latest_state(), options.pki_dir.as_deref())?;

@@ -48,12 +48,18 @@ pub enum RestoreError {
     },
     #[error(
         "a stolen host was locked out in timeline {locked}, but not in the newer timeline {newest}, which an old disk has \
-         written\nNothing was restored. Use --timeline {locked} to keep the lockout, or --timeline {newest} and repeat it"
+         written\nNothing was restored. Run `kvorum restore` with --timeline {locked} to keep the lockout, or with \
+         --timeline {newest} and repeat it"
     )]
     LockoutUndone {
         locked: TimelineId,
         newest: TimelineId,
     },
+    #[error(
+        "some backups need a cluster key that this member lacks, so its disk may be from before the lockout of a stolen \
+         host: use `kvorum restore`"
+    )]
+    LaterClusterKey,
     /// `last` is the last point that does not need the file.
     #[error(
         "{location}: the file is corrupt, or was altered\nNothing was restored. Move the file away. {}",
@@ -64,6 +70,23 @@ pub enum RestoreError {
         file: Box<BackupFile>,
         last: Option<RestorablePoint>,
     },
+}
+
+/// Who has started a restore. Only an administrator can accept that it may undo a lockout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Initiator {
+    /// With the timeline that they have named, if any.
+    Administrator(Option<TimelineId>),
+    Member,
+}
+
+impl Initiator {
+    const fn chosen(self) -> Option<TimelineId> {
+        match self {
+            Self::Administrator(chosen) => chosen,
+            Self::Member => None,
+        }
+    }
 }
 
 /// A restore whose files are selected and authenticated. Nothing has been written yet.
@@ -95,7 +118,13 @@ impl PreparedRestore {
     ) -> Result<Self, RestoreError> {
         let runtime = runtime()?;
         let site = runtime.block_on(find_site(&BackupTarget::open(location)?, key))?;
-        Self::new(runtime, site, timeline, point)
+        Self::new(
+            runtime,
+            site,
+            timeline,
+            point,
+            Initiator::Administrator(timeline),
+        )
     }
 
     pub(super) fn new(
@@ -103,6 +132,7 @@ impl PreparedRestore {
         site: Site,
         timeline: Option<TimelineId>,
         point: RestorePoint,
+        initiator: Initiator,
     ) -> Result<Self, RestoreError> {
         let no_plan = |cause| RestoreError::Plan {
             location: site.folder.to_string(),
@@ -118,7 +148,7 @@ impl PreparedRestore {
         let mut warnings = Vec::new();
         let access = LaterAccess {
             at_restore_point: plan.state.map(rows).transpose()?,
-            latest: runtime.block_on(latest_rows(&site, timeline, &mut warnings))?,
+            latest: runtime.block_on(latest_rows(&site, initiator, &mut warnings))?,
         };
         let reached = runtime.block_on(reached_point(&site, &plan))?;
         let later = site
@@ -137,7 +167,7 @@ impl PreparedRestore {
         if let Some(fork) = site
             .catalog
             .fork_of(plan.timeline)
-            .filter(|_| timeline.is_none())
+            .filter(|_| initiator.chosen().is_none())
         {
             warnings.push(format!(
                 "two hosts have continued these backups with different data, such as a member and a copy of its disk. \
@@ -232,9 +262,10 @@ impl PreparedRestore {
 /// Returns the CA and the settings to restore, as [`merge_timelines`] decides.
 async fn latest_rows(
     site: &Site,
-    chosen: Option<TimelineId>,
+    initiator: Initiator,
     warnings: &mut Vec<String>,
 ) -> Result<StateRows, RestoreError> {
+    let chosen = initiator.chosen();
     let mut states = Vec::new();
     for (newer, timeline) in site.catalog.timelines().iter().enumerate() {
         let Some(entry) = timeline.of_kind(EntryKind::State).next_back() else {
@@ -250,6 +281,9 @@ async fn latest_rows(
         let is_required = states.is_empty() || chosen == Some(timeline.id);
         match site.rows(entry).await {
             Ok(rows) => states.push((timeline.id, rows)),
+            Err(TargetError::Encryption { .. }) if initiator == Initiator::Member => {
+                return Err(RestoreError::LaterClusterKey);
+            }
             Err(error @ (TargetError::Altered(_) | TargetError::Encryption { .. }))
                 if !is_required =>
             {
