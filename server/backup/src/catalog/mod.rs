@@ -155,6 +155,17 @@ impl Catalog {
         timelines
     }
 
+    /// Returns the states of the short branches that are no timelines. They can have the only record of a revocation.
+    pub(crate) fn hidden_states(&self) -> Vec<Entry> {
+        let timelines = self.timelines();
+        let listed: BTreeSet<&Entry> = timelines
+            .iter()
+            .flat_map(|timeline| &timeline.entries)
+            .collect();
+        let is_hidden = |entry: &Entry| entry.kind == EntryKind::State && !listed.contains(entry);
+        self.entries().copied().filter(is_hidden).collect()
+    }
+
     fn usable_snapshots(&self, entries: &[Entry]) -> Vec<Entry> {
         let has_state = entries.iter().any(|entry| entry.kind == EntryKind::State);
         let has_changes_after = entries.first().map_or(0, |first| match first.kind {
@@ -241,6 +252,12 @@ mod tests {
             let mut catalog = Catalog::default();
             entries.iter().for_each(|entry| catalog.add(*entry));
             let timelines = catalog.timelines();
+
+            // A restore still reads every state that no timeline has.
+            let mut states = catalog.hidden_states();
+            states.extend(timelines.iter().flat_map(|timeline| &timeline.entries));
+            assert!(entries.iter().all(|entry| states.contains(entry)));
+
             timelines.iter().map(Timeline::head).collect::<Vec<_>>()
         };
 

@@ -46,13 +46,15 @@ pub enum RestoreError {
         location: String,
         choices: Vec<String>,
     },
+    /// `locked` is `None` for a branch that is too short to be a timeline.
     #[error(
-        "a stolen host was locked out in timeline {locked}, but not in the newer timeline {newest}, which an old disk has \
-         written\nNothing was restored. Run `kvorum restore` with --timeline {locked} to keep the lockout, or with \
-         --timeline {newest} and repeat it"
+        "a stolen host was locked out in {}, but not in the newer timeline {newest}, which an old disk has written\n\
+         Nothing was restored. Run `kvorum restore` {}with --timeline {newest} and repeat the lockout",
+        describe_branch(*locked),
+        locked.map(|id| format!("with --timeline {id} to keep it, or ")).unwrap_or_default()
     )]
     LockoutUndone {
-        locked: TimelineId,
+        locked: Option<TimelineId>,
         newest: TimelineId,
     },
     #[error(
@@ -266,21 +268,32 @@ async fn latest_rows(
     warnings: &mut Vec<String>,
 ) -> Result<StateRows, RestoreError> {
     let chosen = initiator.chosen();
-    let mut states = Vec::new();
-    for (newer, timeline) in site.catalog.timelines().iter().enumerate() {
-        let Some(entry) = timeline.of_kind(EntryKind::State).next_back() else {
-            continue;
-        };
-        if states.is_empty() && newer > 0 {
-            warnings.push(format!(
-                "later files are incomplete, so certificates, revocations and settings are as of {}",
-                format_time(entry.unix_ms)
-            ));
-        }
+    let timelines = site.catalog.timelines();
+    let last_states = timelines.iter().filter_map(|timeline| {
+        let entry = timeline.of_kind(EntryKind::State).next_back()?;
+        Some((Some(timeline.id), entry))
+    });
+    let hidden_states = site.catalog.hidden_states().into_iter();
+    let entries: Vec<_> = last_states
+        .chain(hidden_states.map(|entry| (None, entry)))
+        .collect();
 
-        let is_required = states.is_empty() || chosen == Some(timeline.id);
+    let Some(&(Some(newest), newest_state)) = entries.first() else {
+        unreachable!("a timeline with a plan has a state");
+    };
+    if newest != timelines[0].id {
+        warnings.push(format!(
+            "later files are incomplete, so certificates, revocations and settings are as of {}",
+            format_time(newest_state.unix_ms)
+        ));
+    }
+
+    let wanted = chosen.unwrap_or(newest);
+    let mut states = Vec::new();
+    for (id, entry) in entries {
+        let is_required = states.is_empty() || id == Some(wanted);
         match site.rows(entry).await {
-            Ok(rows) => states.push((timeline.id, rows)),
+            Ok(rows) => states.push((id, rows)),
             Err(TargetError::Encryption { .. }) if initiator == Initiator::Member => {
                 return Err(RestoreError::LaterClusterKey);
             }
@@ -288,28 +301,28 @@ async fn latest_rows(
                 if !is_required =>
             {
                 warnings.push(format!(
-                    "the revocations of timeline {} are unknown: {error}",
-                    timeline.id
+                    "the revocations of {} are unknown: {error}",
+                    describe_branch(id)
                 ));
             }
             Err(error) => return Err(explain(site, entry, error)),
         }
     }
-    assert!(!states.is_empty(), "a timeline with a plan has a state");
 
     let cas: Vec<_> = states
         .iter()
         .map(|(_, rows)| SiteState::decode(rows).ca)
         .collect();
-    let named = states.iter().position(|(id, _)| chosen == Some(*id));
+    let named = states.iter().position(|(id, _)| *id == Some(wanted));
     let merged = merge_timelines(&cas, named.unwrap_or(0));
     if let Some(index) = merged.missed_lockout {
-        let (locked, newest) = (states[index].0, states[0].0);
+        let locked = states[index].0;
         if chosen.is_none() {
             return Err(RestoreError::LockoutUndone { locked, newest });
         }
         warnings.push(format!(
-            "this undoes the lockout of a stolen host in timeline {locked}. Repeat it before the thief can connect"
+            "this undoes the lockout of a stolen host in {}. Repeat it before the thief can connect",
+            describe_branch(locked)
         ));
     }
     if merged.has_added_revocations {
@@ -322,6 +335,12 @@ async fn latest_rows(
     let (_, mut rows) = states.swap_remove(merged.base);
     rows.extend(SiteState::ca_rows(&merged.ca));
     Ok(rows)
+}
+
+fn describe_branch(id: Option<TimelineId>) -> String {
+    id.map_or("an abandoned branch".to_owned(), |id| {
+        format!("timeline {id}")
+    })
 }
 
 /// Returns the exact point of a plan. Within a change log, only its content has the times.

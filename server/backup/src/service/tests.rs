@@ -16,7 +16,9 @@ use kvorum_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp,
     TxnRequest,
 };
+use kvorum_proto::kvorumpb::{Revocation, revocation::Subject};
 use kvorum_proto::mvccpb::KeyValue;
+use prost::Message as _;
 
 use super::*;
 use crate::format::{BackupFile, Digest, Entry, EntryKind, encode_rows};
@@ -421,6 +423,60 @@ fn restore_from_manipulated_target_is_exact_or_fails() {
     let prepared = PreparedRestore::open(&location, &fixture.key, None, RestorePoint::Latest);
     let warnings = prepared.expect("ignores the file").warnings.concat();
     assert!(warnings.contains(&name), "{warnings}");
+}
+
+#[test]
+fn restore_keeps_the_revocation_of_an_abandoned_branch() {
+    let fixture = Fixture::new();
+    let revocation = Revocation {
+        subject: Some(Subject::User("thief".into())),
+        ..Default::default()
+    };
+    let revoked = vec![(
+        "ca/revoked-user/thief".to_owned(),
+        revocation.encode_to_vec().into(),
+    )];
+
+    // A member and its copy continue the same entry. Their keys are equal, so the first branch looks like a repetition.
+    fixture.runtime.block_on(async {
+        let data_dir = fixture.dir.0.join("data");
+        let (member, handle) = start(&data_dir).await;
+        let archive = Archive::open(handle, fixture.key.backup_key(), &data_dir);
+        let target = BackupTarget::open(&fixture.dir.location()).expect("exists");
+        let open = || Writer::open(target.folder(SITE), &archive, None, None, TimelineId(1));
+        let mut original = open().await.expect("lists the folder");
+        let mut copy = open().await.expect("lists the folder");
+
+        let written = original
+            .append_file(&archive, EntryKind::State, &encode_rows(revoked))
+            .await;
+        written.expect("writes");
+        for _ in 0..2 {
+            let written = copy
+                .append_file(&archive, EntryKind::State, &encode_rows(Vec::new()))
+                .await;
+            written.expect("writes");
+        }
+        assert_eq!(
+            open()
+                .await
+                .expect("lists the folder")
+                .site
+                .catalog
+                .timelines()
+                .len(),
+            1
+        );
+        member.stop();
+    });
+
+    let location = fixture.dir.location();
+    let prepared = PreparedRestore::open(&location, &fixture.key, None, RestorePoint::Latest);
+    let warnings = prepared.expect("is intact").warnings.concat();
+    assert!(
+        warnings.contains("revocations of other timelines apply"),
+        "{warnings}"
+    );
 }
 
 /// Files in memory, each followed by `None`.
