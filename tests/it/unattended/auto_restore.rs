@@ -1,7 +1,7 @@
 //! Automatic restore of a single-member cluster whose files are corrupt.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kvorum_tests::backup::BackupKeys;
@@ -122,6 +122,14 @@ fn copy(dir: &TestDir, from: &str, to: &str) {
     succeeded(&output(&mut cp)).expect("copies");
 }
 
+/// Returns the entries of a directory, sorted by name.
+fn entries(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).expect("lists");
+    let mut paths: Vec<_> = entries.map(|entry| entry.expect("lists").path()).collect();
+    paths.sort();
+    paths
+}
+
 fn back_up(member: &Member) {
     until(|| succeeded(&member.run_cli(&["backup", "now"])));
 }
@@ -193,7 +201,25 @@ fn restores_neither_beside_its_cluster_nor_to_before_a_lockout() {
     back_up(&first);
     first.stop();
 
+    // The image's own backups, continued with another recovery key.
+    copy("alone", "rekeyed");
+    copy("image", "new-key");
+    first.data_dir = path("new-key");
+    let key_dir = TestDir::new("auto-restore-key");
+    first.set_flags([target("rekeyed"), BackupKeys::new(&key_dir).member_flag()]);
+    first.start();
+    back_up(&first);
+    first.stop();
+
+    copy("alone", "altered");
+    let site = entries(&path("altered")).pop().expect("has a site");
+    let mut files = entries(&site);
+    files.retain(|file| file.to_string_lossy().contains("-state-"));
+    corrupt(files.last().expect("has a state"), 0);
+
     for (data, backups, reason) in [
+        ("image", "rekeyed", "another recovery key"),
+        ("image", "altered", "corrupt, or was altered"),
         (
             "reverted",
             "backups",

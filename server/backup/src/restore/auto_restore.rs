@@ -29,6 +29,7 @@ use super::options::{PKI, RestoreOptions, SiteOptions};
 use super::point_in_time::{Initiator, PreparedRestore, RestoreError, runtime};
 use super::snapshot::RestoredMember;
 use crate::catalog::{RestorablePoint, RestorePoint};
+use crate::format::{BackupFile, EntryKind};
 use crate::keys::MemberKeys;
 use crate::offline::rejected;
 use crate::site::Site;
@@ -110,6 +111,8 @@ pub fn restore(
         folder.check_exists().await?;
         Site::open(folder, &keys.backup_key, keys.readers()).await
     })?;
+    check_current_key(&site)?;
+
     let options = RestoreOptions {
         data_dir: staging.clone(),
         token: format!(
@@ -148,8 +151,23 @@ pub fn restore(
     Ok(())
 }
 
-/// Goes back past each file that turns out to be corrupt, as no one is there to choose a point. Also returns the
-/// warnings about the backups.
+/// Fails if the newest entry has another key. It could be planted, or record new members or a lockout.
+fn check_current_key(site: &Site) -> Result<(), RestoreError> {
+    let last = site.catalog.entries().next_back().map(|entry| entry.order);
+    let is_newer = |name: &&String| matches!(BackupFile::parse(name), Some(BackupFile::Entry(entry)) if Some(entry.order) > last);
+
+    let Some(name) = site.rejected.iter().find(is_newer) else {
+        return Ok(());
+    };
+    let text = format!(
+        "the backup file {name} is for another recovery key, so this disk may be an old copy: use `kvorum restore` with \
+         the current key"
+    );
+    Err(rejected(text).into())
+}
+
+/// Goes back past each snapshot or change log that turns out to be corrupt, as no one is there to choose a point. Also
+/// returns the warnings about the backups.
 fn restore_last_intact(
     mut site: Site,
     options: &RestoreOptions,
@@ -174,13 +192,18 @@ fn restore_last_intact(
             Ok((reached, prepared.run(options.clone())?, warnings))
         };
         match prepared.and_then(run) {
-            Err(RestoreError::Altered { location, file, .. }) => {
+            // A state can have the only record of a revocation.
+            Err(RestoreError::Altered { location, file, .. }) if !is_state(*file) => {
                 warn!(location, "skipping a corrupt backup file");
                 site.catalog.remove(*file);
             }
             restored => return restored,
         }
     }
+}
+
+fn is_state(file: BackupFile) -> bool {
+    matches!(file, BackupFile::Entry(entry) if entry.kind == EntryKind::State)
 }
 
 /// Fails unless the backups and the surviving files describe the same single member. Either can be an old copy, and only

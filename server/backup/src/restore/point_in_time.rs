@@ -291,7 +291,7 @@ async fn latest_rows(
     let wanted = chosen.unwrap_or(newest);
     let mut states = Vec::new();
     for (id, entry) in entries {
-        let is_required = states.is_empty() || id == Some(wanted);
+        let is_required = states.is_empty() || id == Some(wanted) || initiator == Initiator::Member;
         match site.rows(entry).await {
             Ok(rows) => states.push((id, rows)),
             Err(TargetError::Encryption { .. }) if initiator == Initiator::Member => {
