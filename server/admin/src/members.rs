@@ -378,7 +378,7 @@ fn explain(error: Error) -> AdminError {
         ),
         Error::Unhealthy => (
             ErrorCode::Conflict,
-            "the quorum would be at risk, because a voter is disconnected or connected less than five seconds ago: \
+            "the quorum would be at risk, because a voter is behind, disconnected or connected less than five seconds ago: \
              wait a moment, or restart that voter",
         ),
         Error::BadLeaderTransferee => (

@@ -40,6 +40,14 @@ pub(super) struct Removal {
     confirmed_by: BTreeSet<MemberId>,
 }
 
+/// The voters after all configuration changes in the log.
+struct PendingVoters {
+    /// Current voters that no change removes.
+    remaining: BTreeSet<MemberId>,
+    /// Members that a change makes voters.
+    added: BTreeSet<MemberId>,
+}
+
 impl RaftNode {
     /// Returns the voters of the current configuration, in both halves of a joint one.
     #[must_use]
@@ -52,29 +60,63 @@ impl RaftNode {
         voters.into_iter().map(MemberId).collect()
     }
 
-    /// Returns the voters, and the members that an unapplied entry would make voters. If the entry after this log is
-    /// committed, at least two of them have stored it, or one of two voters and a third that has just been removed.
+    /// Returns the voters, and the members that an unapplied entry would make voters. If a write after this log is
+    /// committed, at least two of them have stored it.
     ///
     /// Returns `None` if that is not certain: a sole voter may be left, which commits alone, or an entry is unreadable.
     pub(crate) fn possible_voters(&self) -> Option<BTreeSet<MemberId>> {
+        let PendingVoters { remaining, added } = self.pending_voters()?;
+        (remaining.len() > 1).then(|| self.voters().into_iter().chain(added).collect())
+    }
+
+    /// Returns the effect of the unapplied entries on the voters, or `None` if an entry is unreadable.
+    fn pending_voters(&self) -> Option<PendingVoters> {
         let log = &self.raw.raft.raft_log;
         let context = GetEntriesContext::empty(false);
         let unapplied = log.entries(log.applied + 1, None, context).ok()?;
 
-        let mut possible = BTreeSet::from_iter(self.voters());
-        let mut remaining = self.raw.raft.prs().conf().to_conf_state().voters;
+        let current = self.raw.raft.prs().conf().to_conf_state().voters;
+        let mut remaining: BTreeSet<_> = current.into_iter().map(MemberId).collect();
+        let mut added = BTreeSet::new();
         for entry in unapplied.into_iter().map(convert::entry) {
             let change = decode_member_change(&entry).ok()?.unwrap_or_default();
             for single in change.ops.iter().map(conf_change_single) {
+                let id = MemberId(single.get_node_id());
                 if single.get_change_type() == ConfChangeType::AddNode {
-                    possible.insert(MemberId(single.get_node_id()));
+                    added.insert(id);
                 } else {
-                    remaining.retain(|id| *id != single.get_node_id());
+                    remaining.remove(&id);
                 }
             }
         }
 
-        (remaining.len() > 1).then_some(possible)
+        Some(PendingVoters { remaining, added })
+    }
+
+    /// Returns `true` if a change leaves two voters out of more, and one of them has not synced this leader's whole log.
+    pub(crate) fn would_leave_single_copy(&self, change: &MemberChange) -> bool {
+        let is_removed = |id: &MemberId| {
+            let removal = Some(member_op::Op::Remove(id.0));
+            change.ops.iter().any(|op| op.op == removal)
+        };
+        let (removed, remaining): (Vec<_>, Vec<_>) =
+            self.voters().into_iter().partition(is_removed);
+
+        let raft = &self.raw.raft;
+        let is_behind = |id: &MemberId| {
+            let progress = raft.prs().get(id.0);
+            progress.is_none_or(|progress| progress.matched < raft.raft_log.last_index())
+        };
+        !removed.is_empty() && remaining.len() == 2 && remaining.iter().any(is_behind)
+    }
+
+    /// Returns `true` if this leader's log may have an unapplied change that leaves two voters out of more.
+    pub(crate) fn is_shrinking_to_two(&self) -> bool {
+        self.raw.raft.has_pending_conf()
+            && self.voters().len() > 2
+            && self
+                .pending_voters()
+                .is_none_or(|pending| pending.remaining.len() == 2)
     }
 
     /// Returns `true` if the member is a voter, in either half of a joint configuration.

@@ -38,6 +38,7 @@ impl Replica {
             && !self.commands.is_empty()
             && !self.has_backpressure
             && !self.node.is_transferring_leadership()
+            && !self.is_paused_for_removal()
     }
 
     /// Proposes the pending commands.

@@ -28,6 +28,10 @@ use crate::types::{Index, MemberId, RequestId};
 const STABLE_CONNECTION_MS: u64 = 5000;
 /// Interval between comparisons of the members' versions, in milliseconds. (etcd: monitorVersionInterval)
 const VERSION_INTERVAL_MS: u64 = 4000;
+/// Longest pause of proposals before a removal, in election timeouts. A leader gives way after three.
+const REMOVAL_PAUSE_MAX: u64 = 2;
+/// Time from one pause to the next, as a multiple of their length, so that a retried removal does not starve writes.
+const REMOVAL_PAUSE_SPACING: u64 = 5;
 
 /// Attributes that this member publishes, and rules for membership changes.
 #[derive(Clone, Debug, Default)]
@@ -71,6 +75,8 @@ struct PendingChange {
     since_ms: u64,
     /// True once this leader has tried to transfer leadership because the change removes it.
     transfer_attempted: bool,
+    /// End of the pause of proposals in which the remaining voters can catch up.
+    paused_until_ms: Option<u64>,
 }
 
 /// Connectivity and versions of the peers, and pending membership changes.
@@ -81,6 +87,8 @@ pub(super) struct MembershipController {
     version_at_ms: u64,
     /// Earliest time of the next leadership transfer, if this member is an arbiter.
     transfer_at_ms: u64,
+    /// Earliest time of the next pause for a removal.
+    pause_at_ms: u64,
     connectivity: PeerConnectivity,
     /// Builds of the members to which a connection is open.
     builds: BTreeMap<MemberId, PeerBuild>,
@@ -95,6 +103,7 @@ impl MembershipController {
             publish_at_ms: 0,
             version_at_ms: 0,
             transfer_at_ms: 0,
+            pause_at_ms: 0,
             connectivity: PeerConnectivity::new(idle_timeout_ms),
             builds: BTreeMap::new(),
             pending_changes: VecDeque::new(),
@@ -226,6 +235,7 @@ impl Replica {
             change,
             since_ms: now_ms,
             transfer_attempted: false,
+            paused_until_ms: None,
         });
     }
 
@@ -245,7 +255,7 @@ impl Replica {
             }
 
             let context = self.reconfig_context(now_ms);
-            let result = check(self.state_machine.members(), &next.change, &context);
+            let mut result = check(self.state_machine.members(), &next.change, &context);
             if result.is_ok()
                 && !next.transfer_attempted
                 && self.transfer_before_removal(&next.change)
@@ -257,11 +267,49 @@ impl Replica {
                 return self.membership.pending_changes.push_front(deferred);
             }
 
-            if let Err(error) = result.and_then(|()| self.node.propose_change(&next.change)) {
+            if result.is_ok() && self.node.would_leave_single_copy(&next.change) {
+                let paused_until_ms = next.paused_until_ms.or_else(|| self.begin_pause(now_ms));
+                if paused_until_ms.is_some_and(|until_ms| now_ms < until_ms) {
+                    let deferred = PendingChange {
+                        paused_until_ms,
+                        ..next
+                    };
+                    return self.membership.pending_changes.push_front(deferred);
+                }
+                result = Err(Error::Unhealthy);
+            }
+
+            match result.and_then(|()| self.node.propose_change(&next.change)) {
+                Ok(()) => self.membership.pause_at_ms = 0,
                 // `NotLeader` makes the requester send the change to the next leader.
-                self.respond_to(next.requester, Response::Rejected(error.code()), out);
+                Err(error) => {
+                    self.respond_to(next.requester, Response::Rejected(error.code()), out)
+                }
             }
         }
+    }
+
+    /// Returns the end of a pause that starts now, or `None` if one has recently been in vain.
+    fn begin_pause(&mut self, now_ms: u64) -> Option<u64> {
+        if now_ms < self.membership.pause_at_ms {
+            return None;
+        }
+
+        // The waiting writes must not time out.
+        let length_ms = REMOVAL_PAUSE_MAX * self.timeouts.election_ms();
+        let length_ms = length_ms.min(self.options.request_timeout_ms / 2);
+        self.membership.pause_at_ms = now_ms + REMOVAL_PAUSE_SPACING * length_ms;
+        Some(now_ms + length_ms)
+    }
+
+    /// Returns `true` while proposals must wait for the removal of one of three voters.
+    ///
+    /// The leaving voter and one other are a majority, but the removal would leave a single copy of what they commit, and
+    /// one damaged log would lose it. So both others get the whole log first, and no write follows until the removal is
+    /// applied, also under a new leader.
+    pub(super) fn is_paused_for_removal(&self) -> bool {
+        let next = self.membership.pending_changes.front();
+        next.is_some_and(|next| next.paused_until_ms.is_some()) || self.node.is_shrinking_to_two()
     }
 
     /// Starts a leadership transfer if the change removes this leader, so that the cluster needs no election timeout.

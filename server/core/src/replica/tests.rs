@@ -510,6 +510,58 @@ fn replaces_member_atomically() {
 }
 
 #[test]
+fn third_voter_leaves_only_when_both_others_have_every_write() {
+    for case in 0..8 {
+        let [is_replaced, is_behind, returns_soon] = [1, 2, 4].map(|bit| case & bit != 0);
+        let mut cluster = Cluster::new(&[1, 2, 3]);
+        let leader = cluster.elect();
+        let leaving = cluster.other_than(leader);
+        let lagging = 6 - leader - leaving;
+        cluster.ticks(60);
+        cluster.isolate(lagging);
+        if is_behind {
+            cluster.put(leader, "before", "1");
+        }
+
+        // With the stall, the removal and the next write would commit together.
+        let mut ops = vec![MemberOp {
+            op: Some(member_op::Op::Remove(leaving)),
+        }];
+        ops.extend(is_replaced.then(new_learner));
+        cluster.stall_disk(leaving);
+        let [removal, _retry] = [(); 2].map(|()| cluster.change(leader, change(ops.clone())));
+        let write = cluster.put(leader, "after", "1");
+        cluster.resume_disk(leaving);
+        cluster.ticks(if returns_soon { 3 } else { 25 });
+
+        let members = cluster.state_machine(leader).members();
+        let has_left = members.is_removed(MemberId(leaving));
+        let has_two_copies = cluster.revision(lagging) == cluster.revision(leader);
+        assert!(!has_left || has_two_copies, "case {case}");
+
+        if is_behind && !returns_soon {
+            // The removal gives up, and writes resume with three voters.
+            let response = cluster.response(leader, removal);
+            assert!(
+                matches!(response, Some(ReplicaResponse::Rejected(Error::Unhealthy))),
+                "{response:?}"
+            );
+        } else {
+            cluster.heal();
+            cluster.ticks(60);
+            assert_eq!(cluster.voters(lagging).len(), 2, "case {case}");
+        }
+        if is_behind || returns_soon {
+            let response = cluster.response(leader, write);
+            assert!(
+                matches!(response, Some(ReplicaResponse::Applied(Ok(_)))),
+                "case {case}: {response:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn removal_notice_completes_own_removal_request() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
@@ -563,8 +615,8 @@ fn removed_leader_replicates_its_removal() {
     let leader = cluster.elect();
     let lagging = cluster.other_than(leader);
     cluster.ticks(60);
-    cluster.isolate(lagging);
     cluster.put(leader, "a", "1");
+    cluster.isolate(lagging);
 
     let removal = MemberOp {
         op: Some(member_op::Op::Remove(leader)),
