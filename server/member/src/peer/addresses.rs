@@ -53,6 +53,13 @@ impl PeerAddresses {
         is_new
     }
 
+    /// Records an address at which the peer may be, unless there is a hint already. Returns `true` if it was recorded.
+    ///
+    /// A peer announces itself only when it connects, so a hint that a guess had replaced might never return.
+    pub(crate) fn set_guess(&mut self, urls: &[String]) -> bool {
+        !self.has_hint() && self.set_hint(urls)
+    }
+
     /// Returns the URLs that the peer has announced, if they differ from those in the member list.
     pub(crate) fn announced(&self) -> Option<Vec<String>> {
         let urls = self.hint.iter().map(ToString::to_string);
@@ -93,8 +100,12 @@ mod tests {
         peer.set_listed(&url("old"));
         assert!(!peer.set_hint(&url("old")));
 
+        assert!(peer.set_guess(&url("guessed")));
         assert!(peer.set_hint(&url("new")));
         peer.set_listed(&url("old"));
+        assert_eq!(hosts(&peer), ["new", "old"]);
+
+        assert!(!peer.set_guess(&url("guessed")));
         assert_eq!(hosts(&peer), ["new", "old"]);
 
         peer.set_listed(&[placeholder_url(MemberId(7))]);

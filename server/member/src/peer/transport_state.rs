@@ -292,20 +292,26 @@ impl TransportState {
 
     /// Records that member `found` responded at the URL of `expected`, for example after DHCP swapped their addresses.
     pub(crate) fn found_at(&self, found: MemberId, expected: MemberId, url: String) {
-        // If this member now has the peer's address, the peer may have this member's previous address.
-        let (id, urls) = if self.identity().is_some_and(|own| own.member_id == found) {
-            (expected, self.own_listed_urls.lock().clone())
-        } else {
-            (found, vec![url])
+        let lost_peer = |id: MemberId, urls: &[String]| {
+            let peer = self.peers.read().get(&id).cloned();
+            peer.filter(|peer| {
+                !peer.status.lock().is_connected && urls != self.options.advertise_urls
+            })
         };
 
-        let peer = self.peers.read().get(&id).cloned();
-        let is_lost = |peer: Arc<RemotePeer>| {
-            let is_connected = peer.status.lock().is_connected;
-            !is_connected && urls != self.options.advertise_urls
-        };
-        if peer.is_some_and(is_lost) {
-            self.set_hint(id, &urls);
+        if self.identity().is_some_and(|own| own.member_id == found) {
+            // This member now has the peer's address, so the peer may have this member's previous address.
+            let urls = self.own_listed_urls.lock().clone();
+            if let Some(peer) = lost_peer(expected, &urls)
+                && peer.addresses.lock().set_guess(&urls)
+            {
+                peer.retry.notify_waiters();
+            }
+        } else {
+            let urls = [url];
+            if lost_peer(found, &urls).is_some() {
+                self.set_hint(found, &urls);
+            }
         }
     }
 
