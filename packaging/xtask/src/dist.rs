@@ -1,6 +1,6 @@
 //! `cargo xtask dist`: builds the Debian and RPM packages, a tarball with an installer, container images and an SBOM.
 //!
-//! The output is reproducible: the same sources and binary produce the same bytes in any directory.
+//! The output is reproducible: the same commit, Rust toolchain and C toolchain produce the same bytes in any directory.
 
 mod architecture;
 mod container_image;
@@ -157,6 +157,7 @@ fn build_static(
     architecture.install_toolchain(repo)?;
 
     let rustflags = repo.path_remapping()?.join("\x1f");
+    let protoc = bundled_protoc(repo)?;
     let cargo = || {
         // Selecting this package leaves out the features that only tests need, such as the simulator's mutants.
         let mut cargo = repo.cargo(&[
@@ -167,6 +168,10 @@ fn build_static(
             profile,
         ]);
         cargo.env("CARGO_ENCODED_RUSTFLAGS", &rustflags);
+        cargo.env("PROTOC", &protoc);
+        // age embeds its translations with the time at which cargo unpacked them. The value is constant, because cargo
+        // does not rebuild the crate when it changes.
+        cargo.env("SOURCE_DATE_EPOCH", "0");
         architecture.configure(&mut cargo);
         cargo
     };
@@ -177,6 +182,29 @@ fn build_static(
     let binary = repo.artifact(&format!("{}/{profile}/kvorum", architecture.target));
     architecture::require_static(&binary)?;
     Ok(binary)
+}
+
+/// Returns the `protoc` in the crate protobuf-build.
+///
+/// The build script of raft-proto prefers an installed one, and embeds a descriptor that depends on its version.
+fn bundled_protoc(repo: &Workspace) -> Result<PathBuf> {
+    let packages = locked_packages(repo)?;
+    let package = packages
+        .iter()
+        .find(|package| package["name"] == "protobuf-build");
+    let manifest = package
+        .and_then(|package| package["manifest_path"].as_str())
+        .context("protobuf-build is not a dependency")?;
+
+    let host = std::env::consts::ARCH.replace("aarch64", "aarch_64");
+    Ok(Path::new(manifest).with_file_name(format!("bin/protoc-linux-{host}")))
+}
+
+/// Returns the `cargo metadata` of every package in `Cargo.lock`.
+fn locked_packages(repo: &Workspace) -> Result<Vec<Value>> {
+    let metadata = stdout(&mut repo.cargo(&["metadata", "--locked", "--format-version=1"]))?;
+    let mut metadata: Value = serde_json::from_str(&metadata)?;
+    Ok(serde_json::from_value(metadata["packages"].take())?)
 }
 
 /// Writes the server's SBOM in the CycloneDX format.

@@ -76,9 +76,7 @@ fn linked_crates(repo: &Workspace, architecture: &Architecture) -> Result<Vec<Va
         linked.extend(stdout(&mut tree)?.lines().map(str::to_owned));
     }
 
-    let metadata = stdout(&mut repo.cargo(&["metadata", "--locked", "--format-version=1"]))?;
-    let mut metadata: Value = serde_json::from_str(&metadata)?;
-    let mut packages: Vec<Value> = serde_json::from_value(metadata["packages"].take())?;
+    let mut packages = super::locked_packages(repo)?;
 
     // The lines of our own crates do not match, because they end with a path.
     packages.retain(|package| linked.contains(&name_and_version(package)));

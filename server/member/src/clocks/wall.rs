@@ -16,19 +16,13 @@ use rustls_pki_types::UnixTime;
 
 use crate::clocks::monotonic::{MonotonicClock, system_unix_ms};
 
-/// 2026-12-01, a date before this version was written.
-const EARLIEST_UNIX_S: i64 = 1_796_083_200;
+/// Earliest plausible time: 2026-12-01, before this version was written.
+const EARLIEST_UNIX_MS: i64 = 1_796_083_200_000;
 /// How long a peer's clock reading stays valid.
 const READING_LIFETIME: Duration = Duration::from_secs(120);
 /// File in the data directory that stores the settled time in Unix milliseconds.
 const FILE: &str = "clock";
 const FILE_NEW: &str = "clock.new";
-
-/// Returns the earliest plausible time in Unix milliseconds. Packaged builds use their build date.
-fn earliest_ms() -> i64 {
-    let built_s = option_env!("SOURCE_DATE_EPOCH").and_then(|text| text.parse().ok());
-    built_s.unwrap_or(0).max(EARLIEST_UNIX_S) * 1000
-}
 
 /// Source of the time of day. Clones share their state.
 #[derive(Clone, Debug)]
@@ -58,7 +52,7 @@ impl Readings {
 impl Default for WallClock {
     fn default() -> Self {
         Self(Arc::new(Mutex::new(Readings {
-            estimator: TimeEstimator::new(earliest_ms(), None),
+            estimator: TimeEstimator::new(EARLIEST_UNIX_MS, None),
             monotonic: MonotonicClock::start(),
             peers: BTreeMap::new(),
         })))
@@ -100,7 +94,7 @@ impl WallClock {
         let saved = fs::read_to_string(data_dir.join(FILE)).ok();
         if let Some(settled_ms) = saved.and_then(|text| text.trim().parse().ok()) {
             let mut readings = self.0.lock();
-            readings.estimator = TimeEstimator::new(earliest_ms(), Some(settled_ms));
+            readings.estimator = TimeEstimator::new(EARLIEST_UNIX_MS, Some(settled_ms));
             readings.monotonic = MonotonicClock::start();
         }
     }
