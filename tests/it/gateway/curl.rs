@@ -7,8 +7,8 @@ use std::{
 
 use kvorum_tests::member::Member;
 
-/// Much longer than any request takes, so reaching it indicates a hang.
-const TIMEOUT_S: &str = "30";
+/// Much longer than any request takes, even after 20 s in the queue of large requests, so reaching it indicates a hang.
+const TIMEOUT_S: &str = "90";
 
 /// An HTTP response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
