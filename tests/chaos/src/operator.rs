@@ -206,28 +206,27 @@ pub(crate) fn settle(site: &mut Site) -> Outcome {
     }
 }
 
-/// Dismisses the loss reports of damaged members, as they advise.
-///
-/// Only a single member may really lose writes, which ends the timeline. A leader that was cut off reports the entries
-/// that it never committed, so in a larger cluster the clients' history is still checked.
+/// Ends the timeline if a damaged single member reports a loss, and dismisses the report as it advises.
 fn accept_reported_loss(site: &mut Site) {
-    let damaged = site
-        .model
-        .voters
-        .iter()
-        .filter(|voter| voter.damage.is_some());
+    let [
+        Voter {
+            host,
+            damage: Some(_),
+            ..
+        },
+    ] = site.model.voters[..]
+    else {
+        return;
+    };
 
-    for host in damaged.map(|voter| voter.host).collect::<Vec<_>>() {
-        let status = site.status(host).unwrap_or_default();
-        let checks = status["checks"].as_array().into_iter().flatten();
-        let mut reports = checks.filter(|check| check["name"] == "data-loss");
-        let advice = reports.find_map(|report| report["detail"].as_str()?.rsplit_once(" remove "));
-        let Some((_, file)) = advice else { continue };
+    let status = site.status(host).unwrap_or_default();
+    let checks = status["checks"].as_array().into_iter().flatten();
+    let mut reports = checks.filter(|check| check["name"] == "data-loss");
+    let advice = reports.find_map(|report| report["detail"].as_str()?.rsplit_once(" remove "));
 
+    if let Some((_, file)) = advice {
         site.note(&format!("  m{host} reports a loss"));
-        if site.model.voters.len() == 1 {
-            end_timeline(site);
-        }
+        end_timeline(site);
         // The report lasts a moment longer than its file.
         let _ = fs::remove_file(file.trim_end_matches('.'));
     }
