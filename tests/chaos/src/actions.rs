@@ -256,7 +256,7 @@ fn cut_link(site: &mut Site, host: HostId) -> Outcome {
 
 /// Starts a member whose files were changed.
 fn start_damaged(site: &mut Site, host: HostId, damage: Damage) -> Outcome {
-    site.model.voter_mut(host).damage = Some(damage);
+    site.model.record_damage(host, damage);
     site.start(host);
     Ok(())
 }
@@ -340,7 +340,7 @@ fn corrupt_state(site: &mut Site, host: HostId) -> Outcome {
 }
 
 fn flip_while_running(site: &mut Site, host: HostId) -> Outcome {
-    site.model.voter_mut(host).damage = Some(Damage::Latent);
+    site.model.record_damage(host, Damage::Latent);
 
     let dir = site.data_dir(host);
     site.signal(host, "STOP");
@@ -378,7 +378,7 @@ fn empty_directory(site: &mut Site, host: HostId) -> Outcome {
 
 /// Swaps a listed host for an empty one, which must rejoin without the operator.
 fn swap(site: &mut Site, host: HostId) -> Outcome {
-    site.model.voter_mut(host).damage = Some(Damage::Evident);
+    site.model.record_damage(host, Damage::Evident);
     operator::start_empty(site, host);
     Ok(())
 }

@@ -44,6 +44,8 @@ pub(crate) struct Model {
     pub(crate) voters: Vec<Voter>,
     /// Pairs of hosts of which the first cannot connect to the second.
     pub(crate) cuts: BTreeSet<(HostId, HostId)>,
+    /// Hosts that were damaged in this episode while they reached no quorum. Their lost entries may have had no other copy.
+    pub(crate) damaged_without_quorum: BTreeSet<HostId>,
     pub(crate) has_rotated: bool,
     /// True if the hosts have formed the cluster from one list, which the round does not change.
     pub(crate) is_listed: bool,
@@ -100,13 +102,24 @@ impl Model {
         !self.intact().is_empty() && (damaged < limit || self.is_single())
     }
 
-    /// Returns `true` if one of these hosts is connected in both directions to enough of the others to lead.
+    /// Records that the files of an intact member were changed.
+    pub(crate) fn record_damage(&mut self, host: HostId, damage: Damage) {
+        if !self.can_lead(host, &self.intact()) {
+            self.damaged_without_quorum.insert(host);
+        }
+        self.voter_mut(host).damage = Some(damage);
+    }
+
+    /// Returns `true` if one of these hosts can lead the others.
     pub(crate) fn has_quorum(&self, hosts: &[HostId]) -> bool {
+        hosts.iter().any(|leader| self.can_lead(*leader, hosts))
+    }
+
+    /// Returns `true` if those of `hosts` that are connected to `leader` in both directions are a majority of the voters.
+    fn can_lead(&self, leader: HostId, hosts: &[HostId]) -> bool {
         let is_linked = |a, b| !self.cuts.contains(&(a, b)) && !self.cuts.contains(&(b, a));
-        hosts.iter().any(|leader| {
-            let linked = hosts.iter().filter(|host| is_linked(*leader, **host));
-            linked.count() > self.voters.len() / 2
-        })
+        let linked = hosts.iter().filter(|host| is_linked(leader, **host));
+        linked.count() > self.voters.len() / 2
     }
 
     /// Returns `true` if a quorum remains whichever `failures` of these hosts fail.
@@ -153,6 +166,21 @@ mod tests {
         assert_eq!(tolerance(cluster(5, &[]), &[1, 2, 3, 4]), Some(1));
         assert_eq!(tolerance(cluster(3, &[(2, 3)]), &[1, 2, 3]), Some(0));
         assert_eq!(tolerance(cluster(3, &[(2, 3)]), &[2, 3]), None);
+    }
+
+    #[test]
+    fn damage_without_quorum_depends_on_hosts_and_links() {
+        let is_recorded = |cuts: &[(HostId, HostId)], fault| {
+            let mut model = cluster(3, cuts);
+            model.voter_mut(2).fault = fault;
+            model.record_damage(1, Damage::Evident);
+            model.damaged_without_quorum.contains(&1)
+        };
+
+        assert!(!is_recorded(&[(1, 3)], None));
+        assert!(!is_recorded(&[], Some(Fault::Down)));
+        assert!(is_recorded(&[(1, 3)], Some(Fault::Down)));
+        assert!(is_recorded(&[(1, 2), (3, 1)], None));
     }
 
     #[test]

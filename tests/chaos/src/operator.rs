@@ -1,6 +1,7 @@
 //! What an administrator does: create a cluster, end faults, and follow the advice that kvorum prints.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use kvorum_tests::network::address;
@@ -184,6 +185,7 @@ pub(crate) fn settle(site: &mut Site) -> Outcome {
     loop {
         let next = site.wait(Invariant::Progress, |site| {
             accept_reported_loss(site);
+            accept_lost_uncommitted_entries(site);
 
             match site
                 .model
@@ -219,17 +221,38 @@ fn accept_reported_loss(site: &mut Site) {
         return;
     };
 
-    let status = site.status(host).unwrap_or_default();
-    let checks = status["checks"].as_array().into_iter().flatten();
-    let mut reports = checks.filter(|check| check["name"] == "data-loss");
-    let advice = reports.find_map(|report| report["detail"].as_str()?.rsplit_once(" remove "));
-
-    if let Some((_, file)) = advice {
+    if let Some((_, file)) = loss_report(site, host) {
         site.note(&format!("  m{host} reports a loss"));
         end_timeline(site);
         // The report lasts a moment longer than its file.
-        let _ = fs::remove_file(file.trim_end_matches('.'));
+        let _ = fs::remove_file(file);
     }
+}
+
+/// Dismisses the reports of entries that a member may have appended without a quorum, and then lost.
+///
+/// The member cannot know that they were never committed. The timeline continues, so the history check still fails if
+/// a client had an acknowledgement for one. Any other report, such as that of a divergence, remains and fails the round.
+fn accept_lost_uncommitted_entries(site: &mut Site) {
+    for host in site.model.damaged_without_quorum.clone() {
+        if let Some((report, file)) = loss_report(site, host)
+            && report.contains("no other voter has its entries")
+            && fs::remove_file(file).is_ok()
+        {
+            site.note(&format!("  m{host} reports entries that only it had"));
+        }
+    }
+}
+
+/// Returns a member's report of a loss, and the file whose removal dismisses it.
+fn loss_report(site: &Site, host: HostId) -> Option<(String, PathBuf)> {
+    let status = site.status(host).ok()?;
+    let checks = status["checks"].as_array()?.iter();
+    let mut reports = checks.filter(|check| check["name"] == "data-loss");
+
+    let (report, file) =
+        reports.find_map(|report| report["detail"].as_str()?.rsplit_once(" remove "))?;
+    Some((report.to_owned(), file.trim_end_matches('.').into()))
 }
 
 /// Returns the member ID of each host, if all of them report a healthy cluster with the voters of the model.
@@ -274,6 +297,7 @@ fn accept_ids(site: &mut Site, ids: Vec<(HostId, String)>) -> Outcome {
         }
     }
 
+    site.model.damaged_without_quorum.clear();
     site.set_endpoints(&site.model.servers());
     Ok(())
 }
