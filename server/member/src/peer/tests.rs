@@ -2,6 +2,7 @@
 
 mod codec;
 mod harness;
+mod moves;
 mod rejections;
 mod snapshots;
 mod streams;

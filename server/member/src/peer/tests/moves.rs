@@ -1,0 +1,106 @@
+//! Members that have changed addresses, with every order in which a member can learn of it.
+
+use std::sync::Arc;
+
+use kvorum_core::MemberId;
+use kvorum_proto::kvorumpb::HandshakeRequest;
+use tokio::runtime::{Builder, Runtime};
+
+use super::super::transport_state::TransportState;
+use super::super::{LocalMember, PeerIdentity, PeerOptions};
+
+/// The hosts of members 1 to 3. The member list has each member on the host with its own number.
+type Placement = [u64; 3];
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    /// This peer connects to member 1, and announces its address.
+    Announce(u64),
+    /// Member 1 dials the listed address of this peer. It may have started before the announcement.
+    Dial(u64),
+}
+
+fn url(host: u64) -> String {
+    format!("https://host-{host}:2380")
+}
+
+/// Returns all sequences of `N` of these items.
+fn sequences<T: Copy, const N: usize>(items: [T; 4]) -> impl Iterator<Item = [T; N]> {
+    (0..1 << (2 * N))
+        .map(move |digits: usize| std::array::from_fn(|i| items[(digits >> (2 * i)) % 4]))
+}
+
+/// Returns the transport of member 1 on `host`.
+fn transport(runtime: &Runtime, host: u64) -> Arc<TransportState> {
+    let options = PeerOptions {
+        advertise_urls: vec![url(host)],
+        ..PeerOptions::default()
+    };
+    let identity = PeerIdentity {
+        member_id: MemberId(1),
+        ..PeerIdentity::default()
+    };
+
+    let state = Arc::new(TransportState::new(options, runtime.handle().clone()));
+    *state.local.write() = Some(Arc::new(LocalMember::request_only(identity)));
+    *state.own_listed_urls.lock() = vec![url(1)];
+    for id in [2, 3] {
+        let peer = state.connect(MemberId(id), &[url(id)], false);
+        state.peers.write().insert(peer.id, peer);
+    }
+    state
+}
+
+fn check(placement: Placement, steps: [Step; 4]) {
+    // The runtime never runs, so the transport dials nothing by itself.
+    let runtime = Builder::new_current_thread().build().expect("builds");
+    let state = transport(&runtime, placement[0]);
+    let host_of = |id: u64| placement[id as usize - 1];
+    let mut announced = Vec::new();
+
+    for step in steps {
+        match step {
+            Step::Announce(id) => {
+                announced.push(id);
+                state.learn(&HandshakeRequest {
+                    from: id,
+                    peer_urls: vec![url(host_of(id))],
+                    is_announcement: true,
+                    ..HandshakeRequest::default()
+                });
+            }
+            Step::Dial(id) => {
+                if let Some(found) = (1..=3).find(|other| *other != id && host_of(*other) == id) {
+                    state.found_at(MemberId(found), MemberId(id), url(id));
+                }
+            }
+        }
+
+        for id in &announced {
+            let candidates = state.peers.read()[&MemberId(*id)]
+                .addresses
+                .lock()
+                .candidates();
+            assert_eq!(
+                candidates[0].to_string(),
+                url(host_of(*id)),
+                "member {id} of {placement:?}, during {steps:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn announced_address_stays_the_first_candidate() {
+    let placements = sequences([1, 2, 3, 4]).filter(|[a, b, c]| a != b && b != c && a != c);
+    let steps = [
+        Step::Announce(2),
+        Step::Announce(3),
+        Step::Dial(2),
+        Step::Dial(3),
+    ];
+
+    for placement in placements {
+        sequences(steps).for_each(|steps| check(placement, steps));
+    }
+}
