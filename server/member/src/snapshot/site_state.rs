@@ -135,3 +135,18 @@ impl MaintenanceHandle<'_> {
         envelope_row(&self.handle.shared)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixture of level 1 is older than this row, and so does not freeze it.
+    #[test]
+    fn member_count_row_is_frozen() {
+        let row = (
+            "recovery/member-count".to_owned(),
+            Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 3]),
+        );
+        assert_eq!(SiteState::decode(&[row]).member_count, Some(3));
+    }
+}
