@@ -26,8 +26,8 @@ pub(crate) struct PeerAddresses {
     listed: Vec<PeerUrl>,
     /// Empty unless the peer is known to be at a different address than the listed one.
     hint: Vec<PeerUrl>,
-    /// Whether the peer announced the hint itself.
-    pub(crate) is_announced: bool,
+    /// The peer's last announcement, until the member list moves it to another address.
+    announced: Vec<PeerUrl>,
 }
 
 impl PeerAddresses {
@@ -37,18 +37,25 @@ impl PeerAddresses {
         listed.retain(|url| !is_placeholder(url));
         if !listed.is_empty() && listed != self.listed {
             self.hint.clear();
+            self.announced.retain(|url| listed.contains(url));
         }
+
+        // A member with an outdated list can commit the placeholder after another has committed the new address. The
+        // peer stays connected, so it does not announce that address again.
+        if listed.is_empty() && !self.has_hint() {
+            self.hint.clone_from(&self.announced);
+        }
+
         self.listed = listed;
     }
 
     /// Records the peer's current address. Returns `true` if the hint is new.
     pub(crate) fn set_hint(&mut self, urls: &[String]) -> bool {
-        let mut hint = parse(urls.get(..HINT_URLS_MAX).unwrap_or(urls));
+        let mut hint = parse_hint(urls);
         if hint.iter().all(|url| self.listed.contains(url)) {
             hint.clear();
         }
         let is_new = !hint.is_empty() && hint != self.hint;
-        self.is_announced &= !is_new;
         self.hint = hint;
         is_new
     }
@@ -60,10 +67,15 @@ impl PeerAddresses {
         !self.has_hint() && self.set_hint(urls)
     }
 
+    /// Records that the peer itself has announced these URLs. Only such a hint may be committed.
+    pub(crate) fn set_announced(&mut self, urls: &[String]) {
+        self.announced = parse_hint(urls);
+    }
+
     /// Returns the URLs that the peer has announced, if they differ from those in the member list.
     pub(crate) fn announced(&self) -> Option<Vec<String>> {
         let urls = self.hint.iter().map(ToString::to_string);
-        (self.is_announced && self.has_hint()).then(|| urls.collect())
+        (self.has_hint() && self.hint == self.announced).then(|| urls.collect())
     }
 
     pub(crate) fn has_hint(&self) -> bool {
@@ -75,6 +87,10 @@ impl PeerAddresses {
         let listed = self.listed.iter().filter(|url| !self.hint.contains(url));
         self.hint.iter().chain(listed).cloned().collect()
     }
+}
+
+fn parse_hint(urls: &[String]) -> Vec<PeerUrl> {
+    parse(urls.get(..HINT_URLS_MAX).unwrap_or(urls))
 }
 
 /// Parses URLs, logging and skipping invalid ones.

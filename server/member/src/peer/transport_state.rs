@@ -256,10 +256,10 @@ impl TransportState {
     pub(crate) fn learn(self: &Arc<Self>, hello: &HandshakeRequest) {
         let id = MemberId(hello.from);
         if hello.is_announcement {
-            self.set_hint(id, &hello.peer_urls);
             if let Some(peer) = self.peers.read().get(&id) {
-                peer.addresses.lock().is_announced = true;
+                peer.addresses.lock().set_announced(&hello.peer_urls);
             }
+            self.set_hint(id, &hello.peer_urls);
         }
 
         let mut peers = self.peers.write();

@@ -7,7 +7,7 @@ use kvorum_proto::kvorumpb::HandshakeRequest;
 use tokio::runtime::{Builder, Runtime};
 
 use super::super::transport_state::TransportState;
-use super::super::{LocalMember, PeerIdentity, PeerOptions};
+use super::super::{LocalMember, PeerIdentity, PeerOptions, placeholder_url};
 
 /// The hosts of members 1 to 3. The member list has each member on the host with its own number.
 type Placement = [u64; 3];
@@ -25,9 +25,10 @@ fn url(host: u64) -> String {
 }
 
 /// Returns all sequences of `N` of these items.
-fn sequences<T: Copy, const N: usize>(items: [T; 4]) -> impl Iterator<Item = [T; N]> {
-    (0..1 << (2 * N))
-        .map(move |digits: usize| std::array::from_fn(|i| items[(digits >> (2 * i)) % 4]))
+fn sequences<T: Copy, const N: usize>(items: &[T]) -> impl Iterator<Item = [T; N]> {
+    let base = items.len();
+    (0..base.pow(N as u32))
+        .map(move |digits| std::array::from_fn(|i| items[digits / base.pow(i as u32) % base]))
 }
 
 /// Returns the transport of member 1 on `host`.
@@ -92,7 +93,7 @@ fn check(placement: Placement, steps: [Step; 4]) {
 
 #[test]
 fn announced_address_stays_the_first_candidate() {
-    let placements = sequences([1, 2, 3, 4]).filter(|[a, b, c]| a != b && b != c && a != c);
+    let placements = sequences(&[1, 2, 3, 4]).filter(|[a, b, c]| a != b && b != c && a != c);
     let steps = [
         Step::Announce(2),
         Step::Announce(3),
@@ -101,6 +102,42 @@ fn announced_address_stays_the_first_candidate() {
     ];
 
     for placement in placements {
-        sequences(steps).for_each(|steps| check(placement, steps));
+        sequences(&steps).for_each(|steps| check(placement, steps));
+    }
+}
+
+/// Members commit addresses concurrently, so a placeholder can also follow the address that it was meant to precede.
+#[test]
+fn announced_address_is_listed_or_awaits_its_commit() {
+    let peer = MemberId(2);
+    let address = url(3);
+    let placeholder = placeholder_url(peer);
+    let announcement = HandshakeRequest {
+        from: peer.0,
+        peer_urls: vec![address.clone()],
+        is_announcement: true,
+        ..HandshakeRequest::default()
+    };
+
+    // A step commits a URL, or is the announcement.
+    for steps in sequences::<_, 5>(&[None, Some(&address), Some(&placeholder)]) {
+        let runtime = Builder::new_current_thread().build().expect("builds");
+        let state = transport(&runtime, 1);
+        let remote = state.peers.read()[&peer].clone();
+        let mut listed = url(2);
+        let mut has_announced = false;
+
+        for step in steps {
+            if let Some(url) = step {
+                listed.clone_from(url);
+                remote.addresses.lock().set_listed(&[listed.clone()]);
+            } else {
+                has_announced = true;
+                state.learn(&announcement);
+            }
+
+            let expected = (has_announced && listed != address).then(|| vec![address.clone()]);
+            assert_eq!(remote.addresses.lock().announced(), expected, "{steps:?}");
+        }
     }
 }
