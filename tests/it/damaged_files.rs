@@ -80,8 +80,8 @@ fn reverted_first_member_is_fenced() {
     first.join_through(second, "member");
 
     first.data_dir = dir.path().join("image");
-    let (status, log) = first.start_failing();
-    assert_eq!(status.code(), Some(6), "{log}");
+    first.start_failing();
+    assert!(text(&first.run_cli(&["status"])).contains("This member is fenced"));
 }
 
 #[test]

@@ -4,6 +4,10 @@
 //! A member acts as a voter only after its promotion was committed. So when a peer acts as one, a linearizable read
 //! that starts afterward must show it as a voter or as removed. If it does not, the peer has a later membership of
 //! another history. A member that is merely behind passes the check, because the read makes it catch up.
+//!
+//! A sole voter needs no read to judge a notice of its removal: in its own history, no one else can have committed that.
+//!
+//! From the pass that finds a fork, the replica serves nothing. Stopping the process takes too long to ensure that.
 
 use kvorum_proto::kvorumpb::RaftMessage;
 use raft::eraftpb::MessageType;
@@ -32,8 +36,7 @@ impl Replica {
         // Without a quorum of its own, this member can only catch up by following the sender. Only a voter notices
         // that its leader is gone.
         let has_other_leader = leader != 0 && leader != from.0 && self.node.is_voter(self.id());
-        let has_own_quorum =
-            self.node.is_sole_voter() && !self.may_lack_members() || has_other_leader;
+        let has_own_quorum = self.commits_alone() || has_other_leader;
         if !has_own_quorum || self.is_known_voter(from) || mutants::on(Mutant::UncheckedFork) {
             return true;
         }
@@ -54,10 +57,35 @@ impl Replica {
     }
 
     /// Ends the check of a peer, once its read has been served.
-    pub(super) fn finish_fork_check(&self, peer: MemberId, out: &mut ReplicaOutput) {
+    pub(super) fn finish_fork_check(&mut self, peer: MemberId) {
         if !self.is_known_voter(peer) {
-            out.forked_from = Some(peer);
+            self.forked_from = Some(peer);
         }
+    }
+
+    /// Returns `true` if this member is the only voter, and has lost no entries that could have added others.
+    pub(super) fn commits_alone(&self) -> bool {
+        self.node.is_sole_voter() && !self.may_lack_members()
+    }
+
+    /// If a fork is known, reports it, withdraws the output for clients and peers, and returns `true`. Requests that
+    /// have waited for the election complete in the same pass as the check.
+    pub(super) fn halt_if_forked(&mut self, out: &mut ReplicaOutput) -> bool {
+        if self.forked_from.is_none() {
+            return false;
+        }
+
+        // These let the runtime serve reads by itself, and report that it is ready.
+        self.confirmed_term = None;
+        self.has_caught_up = false;
+
+        // The disk work remains, so that the files stay consistent with the applied state.
+        out.responses.clear();
+        out.events = Default::default();
+        out.messages.clear();
+        out.snapshots.clear();
+        out.forked_from = self.forked_from;
+        true
     }
 
     fn is_known_voter(&self, peer: MemberId) -> bool {

@@ -141,6 +141,11 @@ impl Replica {
     /// Records a peer's notice that this member was removed. The leader may never send this member the commit of that
     /// change, so clients that requested the removal through this member get their response now.
     pub fn on_removal_notice(&mut self, by: MemberId, out: &mut ReplicaOutput) {
+        if self.commits_alone() {
+            self.forked_from = Some(by);
+            return;
+        }
+
         self.node.on_removal_notice(by);
         out.removed = true;
         let own = self.id();

@@ -105,6 +105,8 @@ pub struct Replica {
     stall: StallDetector,
     loss: LossTracker,
     next_fork_check_ms: u64,
+    /// Peer that has shown that this member's history is not the cluster's.
+    forked_from: Option<MemberId>,
     timeouts: AdaptiveTimeouts,
     corruption_checker: CorruptionChecker,
     membership: MembershipController,
@@ -175,6 +177,7 @@ impl Replica {
             stall: StallDetector::default(),
             loss,
             next_fork_check_ms: 0,
+            forked_from: None,
             timeouts: AdaptiveTimeouts::new(options.election_timeout_ms),
             corruption_checker: CorruptionChecker::default(),
             membership: MembershipController::new(
@@ -487,6 +490,10 @@ impl Replica {
         now_ms: u64,
         out: &mut ReplicaOutput,
     ) -> Result<bool, ApplyError> {
+        if self.halt_if_forked(out) {
+            return Ok(false);
+        }
+
         for (id, error) in self.rejected.drain(..) {
             out.respond(id, ReplicaResponse::Rejected(error));
         }
@@ -507,6 +514,10 @@ impl Replica {
 
         self.confirm_leadership(now_ms);
         self.serve_reads(now_ms, out);
+        if self.halt_if_forked(out) {
+            return Ok(false);
+        }
+
         self.settle_loss(out);
         self.complete_transfers(out);
         self.send_responses(out);
@@ -577,7 +588,7 @@ impl Replica {
         for waiter in readable {
             match waiter {
                 ReadWaiter::Startup => self.has_caught_up = true,
-                ReadWaiter::ForkCheck(peer) => self.finish_fork_check(peer, out),
+                ReadWaiter::ForkCheck(peer) => self.finish_fork_check(peer),
                 ReadWaiter::Client(id) => out.respond(id, ReplicaResponse::ReadReady),
                 ReadWaiter::Lease(requester, request) => {
                     self.decide_lease_request(requester, *request, now_ms, out);

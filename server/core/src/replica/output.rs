@@ -98,7 +98,7 @@ pub struct ReplicaOutput {
     pub removed: bool,
     /// The loss with which this member started is settled. Record that with the log.
     pub loss_outcome: Option<LossOutcome>,
-    /// This peer is a voter of a later membership that this member's history lacks. This member must be fenced.
+    /// This peer has a later membership that this member's history lacks. This member must be fenced.
     pub forked_from: Option<MemberId>,
     /// Detected difference between the states of the members.
     pub divergence: Option<Divergence>,

@@ -4,6 +4,7 @@ mod arbiter;
 mod auth;
 mod cluster;
 mod failover;
+mod forks;
 mod leases;
 mod untrusted_peers;
 mod upgrade;

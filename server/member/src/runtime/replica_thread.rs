@@ -382,8 +382,9 @@ impl ReplicaThread {
         if let Some(peer) = self.out.forked_from.take() {
             let peer = member_names::get(peer.0).unwrap_or_else(|| format!("{:x}", peer.0));
             self.fence(&format!(
-                "member {peer} is a voter of this cluster, but not according to this data directory: the directory was \
-                 reverted to an earlier copy, and writes that it has accepted since are not in the cluster"
+                "member {peer} knows of membership changes that this data directory lacks: the directory was reverted to \
+                 an earlier copy, and writes that it has accepted since are not in the cluster. If `kvorum member list` \
+                 on the others shows a newer ID for this host, use that ID below"
             ));
         }
 

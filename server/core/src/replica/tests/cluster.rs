@@ -25,7 +25,7 @@ use crate::replica::{
 use crate::state_machine::{StateMachine, StateMachineOptions};
 use crate::types::{Index, LeaseId, MemberId, RequestId, Revision, Term};
 
-const TICK_MS: u64 = 100;
+pub(super) const TICK_MS: u64 = 100;
 /// A founding member with this ID is an arbiter.
 pub(super) const ARBITER: u64 = 0xa0;
 pub(super) const UPGRADE_WAIT_MS: u64 = 20_000;
@@ -350,6 +350,16 @@ impl Cluster {
         };
         m.replica
             .on_snapshot_received(MemberId(from), raft, summary, &m.store, &mut m.out)
+    }
+
+    pub(super) fn delay_sole_election(&mut self, id: u64, until_ms: u64) {
+        let m = self.members.get_mut(&id).expect("member exists");
+        m.replica.delay_sole_election(until_ms);
+    }
+
+    /// Returns the parts of a member's output that this cluster does not consume.
+    pub(super) fn output(&self, id: u64) -> &ReplicaOutput {
+        &self.members[&id].out
     }
 
     /// Notifies a member that it was removed, on behalf of a peer.
