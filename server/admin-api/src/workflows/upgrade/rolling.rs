@@ -7,6 +7,8 @@ use crate::MemberRole;
 
 /// Time for a restart by an interrupted run, or for an election, to finish before the upgrade is rejected.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Number of requests for one restart. The server checks all members again, and one slow response fails that check.
+const RESTART_ATTEMPTS: u32 = 3;
 /// Time after which the user is told that a restart is taking unusually long.
 const SLOW_RESTART: Duration = Duration::from_secs(20);
 
@@ -140,16 +142,21 @@ impl RollingUpgrade {
             member_id: member.id.clone(),
             allow_downtime: self.allow_downtime,
         };
-        if let Err(error) = client.restart(request).await {
+        let mut attempts = 1;
+        while let Err(error) = client.restart(request.clone()).await {
             // A leader change reorders the plan, which is not a failure.
             let plan = self.settle(client).await?;
-            if plan.next_member().is_some_and(|next| next.id == member.id) {
+            if plan.next_member().is_none_or(|next| next.id != member.id) {
+                client.report(&format!(
+                    "{name}: postponed, because the restart order has changed"
+                ));
+                return Ok(plan);
+            }
+
+            if attempts == RESTART_ATTEMPTS {
                 return Err(error);
             }
-            client.report(&format!(
-                "{name}: postponed, because the restart order has changed"
-            ));
-            return Ok(plan);
+            attempts += 1;
         }
 
         let plan = self.wait_for_restart(client, member).await?;
@@ -241,4 +248,87 @@ fn unfinished(plan: &UpgradePlan, id: &str) -> Option<String> {
             None
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::pin::pin;
+    use std::task::{Context, Poll, Waker};
+
+    use super::*;
+
+    /// A healthy single member that rejects its first restart requests.
+    struct Rejecting {
+        rejections: u32,
+        requests: Cell<u32>,
+    }
+
+    impl UpgradeClient for Rejecting {
+        async fn plan(&self) -> Result<UpgradePlan, String> {
+            let binary = if self.requests.get() > self.rejections {
+                BinaryState::Current
+            } else {
+                BinaryState::Replaced {
+                    version: "2".into(),
+                }
+            };
+
+            Ok(UpgradePlan::new(vec![UpgradeMember {
+                id: "1".into(),
+                name: "a".into(),
+                role: MemberRole::Leader,
+                peer_urls: Vec::new(),
+                version: None,
+                binary,
+                is_healthy: true,
+            }]))
+        }
+
+        async fn restart(&self, _: RestartMemberRequest) -> Result<(), String> {
+            self.requests.set(self.requests.get() + 1);
+            let is_accepted = self.requests.get() > self.rejections;
+            is_accepted.then_some(()).ok_or_else(|| "rejected".into())
+        }
+
+        async fn back_up(&self) -> Result<String, String> {
+            unreachable!("no backup is requested")
+        }
+
+        async fn next_poll(&self) {
+            unreachable!("no plan has an obstacle")
+        }
+
+        fn elapsed(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn report(&self, _: &str) {}
+    }
+
+    #[test]
+    fn stops_only_at_a_lasting_rejection() {
+        let upgrade = RollingUpgrade {
+            allow_downtime: true,
+            back_up: false,
+            timeout: RollingUpgrade::DEFAULT_TIMEOUT,
+        };
+        let stopped = UpgradeError::Stopped {
+            member: "a".into(),
+            reason: "rejected".into(),
+        };
+
+        for (rejections, expected) in [
+            (0, Ok(UpgradeOutcome::Complete)),
+            (2, Ok(UpgradeOutcome::Complete)),
+            (100, Err(stopped)),
+        ] {
+            let client = Rejecting {
+                rejections,
+                requests: Cell::new(0),
+            };
+            let result = pin!(upgrade.run(&client)).poll(&mut Context::from_waker(Waker::noop()));
+            assert_eq!(result.map_ok(|(outcome, _)| outcome), Poll::Ready(expected));
+        }
+    }
 }
