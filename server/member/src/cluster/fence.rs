@@ -16,10 +16,11 @@ use crate::options::MemberOptions;
 /// File that stores the reason.
 const FILE: &str = "fenced";
 
-/// Stores the fence, and returns the reason together with the recovery steps.
-pub(crate) fn set(id: u64, options: &MemberOptions, reason: &str) -> String {
+/// Stores the fence, and returns the reason together with the recovery steps. `member` is the name or ID by which the
+/// other members know this host.
+pub(crate) fn set(member: &str, options: &MemberOptions, reason: &str) -> String {
     let dir = &options.data_dir;
-    let rejoin = rejoin_steps(id, options);
+    let rejoin = rejoin_steps(member, options);
     let text = format!(
         "{reason}. This member is fenced: it must not continue under the same ID. Keep this directory: it may hold \
          the only copy of some writes. If it is a copy, and the original is running or can be put back, use only the original. Otherwise check \
@@ -35,14 +36,15 @@ pub(crate) fn set(id: u64, options: &MemberOptions, reason: &str) -> String {
 }
 
 /// Returns the commands that replace a member, for a sentence about the other members.
-fn rejoin_steps(id: u64, options: &MemberOptions) -> String {
+fn rejoin_steps(member: &str, options: &MemberOptions) -> String {
     if options.data_dir.join("pki").exists() {
-        return join_again(&format!("{id:x}"), options);
+        return join_again(member, options);
     }
 
     format!(
-        "run `kvorum member replace {id:x} --name {} --peer-urls {}` on one of them, move this directory aside, and start \
+        "run `kvorum member replace {} --name {} --peer-urls {}` on one of them, move this directory aside, and start \
          with --initial-cluster-state existing",
+        shell_quote(member),
         shell_quote(&options.name),
         shell_quote(&options.peer_urls.join(","))
     )

@@ -54,6 +54,8 @@ pub(crate) struct ReplicaThread {
     staged: Option<Box<StagedDatabase>>,
     /// Time at which this member learned of its removal.
     removed_at: Option<Instant>,
+    /// Whether a peer has reported that this member's ID was removed.
+    has_removal_notice: bool,
     next_timeout_update: Instant,
 }
 
@@ -84,6 +86,7 @@ impl ReplicaThread {
             stopping: false,
             staged: None,
             removed_at: None,
+            has_removal_notice: false,
             next_timeout_update: Instant::now(),
         }
     }
@@ -219,6 +222,7 @@ impl ReplicaThread {
                 self.shared.end(ExitReason::Fenced(reason));
             }
             PeerEvent::Removed { by } => {
+                self.has_removal_notice = true;
                 self.replica.on_removal_notice(by, &mut self.out);
                 let peer = format!("{:x}", by.0);
                 tracing::debug!(peer, "peer reported that this member was removed");
@@ -373,7 +377,14 @@ impl ReplicaThread {
     }
 
     fn fence(&self, reason: &str) {
-        let reason = fence::set(self.replica.id().0, &self.shared.options, reason);
+        // After a replacement, the cluster lists this host under an ID that these files do not have.
+        let member = if self.has_removal_notice {
+            self.shared.options.name.clone()
+        } else {
+            format!("{:x}", self.replica.id().0)
+        };
+
+        let reason = fence::set(&member, &self.shared.options, reason);
         self.shared.end(ExitReason::Fenced(reason));
     }
 
@@ -383,8 +394,7 @@ impl ReplicaThread {
             let peer = member_names::get(peer.0).unwrap_or_else(|| format!("{:x}", peer.0));
             self.fence(&format!(
                 "member {peer} knows of membership changes that this data directory lacks: the directory was reverted to \
-                 an earlier copy, and writes that it has accepted since are not in the cluster. If `kvorum member list` \
-                 on the others shows a newer ID for this host, use that ID below"
+                 an earlier copy, and writes that it has accepted since are not in the cluster"
             ));
         }
 

@@ -24,7 +24,8 @@ pub(in crate::ca) async fn watch_for_rival(handle: MemberHandle) {
     };
 
     let shared = &handle.shared;
-    let reason = fence::set(handle.identity().member_id.0, &shared.options, &reason);
+    let member = format!("{:x}", handle.identity().member_id.0);
+    let reason = fence::set(&member, &shared.options, &reason);
     shared.end(ExitReason::Fenced(reason));
 }
 
