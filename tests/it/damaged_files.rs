@@ -80,7 +80,8 @@ fn reverted_first_member_is_fenced() {
     first.join_through(second, "member");
 
     first.data_dir = dir.path().join("image");
-    let (_, log) = first.start_failing();
+    let (status, log) = first.start_failing();
+    assert_eq!(status.code(), Some(3), "{log}");
     assert!(log.contains("`kvorum member remove a`"), "{log}");
     assert!(text(&first.run_cli(&["status"])).contains("This member is fenced"));
 }
