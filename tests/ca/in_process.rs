@@ -240,6 +240,7 @@ impl InProcessMember {
         config: Arc<ClientConfig>,
     ) -> std::io::Result<TlsStream<TcpStream>> {
         let socket = TcpStream::connect(address).await?;
+        socket.set_nodelay(true)?;
         let name = ServerName::from(address.ip());
         TlsConnector::from(config).connect(name, socket).await
     }

@@ -119,12 +119,14 @@ impl Rpc {
             let tls = TlsConnector::from(Arc::clone(&config));
             async move {
                 let socket = TcpStream::connect(address).await?;
+                // The endpoint's option of this name does not apply to a custom connector.
+                socket.set_nodelay(true)?;
                 let name = ServerName::from(address.ip());
                 Ok::<_, io::Error>(TokioIo::new(tls.connect(name, socket).await?))
             }
         });
 
-        let endpoint = Endpoint::from_static("http://127.0.0.1").tcp_nodelay(true);
+        let endpoint = Endpoint::from_static("http://127.0.0.1");
         Ok(Self {
             channel: endpoint.connect_with_connector(connector).await?,
         })

@@ -110,6 +110,7 @@ impl Files {
         let tls = ClientConnection::new(Arc::new(config), ServerName::from(address.ip()));
 
         let socket = TcpStream::connect(address)?;
+        socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
         let stream = StreamOwned::new(tls.map_err(io::Error::other)?, socket);
         http::request(stream, method_and_path, headers, body)

@@ -93,6 +93,7 @@ impl Https {
     /// Connects with this SNI name.
     pub(super) fn connect(&self, name: &str) -> std::io::Result<Stream> {
         let socket = TcpStream::connect(&self.address)?;
+        socket.set_nodelay(true)?;
         let name = ServerName::try_from(name.to_owned()).expect("a name");
         let session = ClientConnection::new(Arc::clone(&self.config), name);
         let mut stream = StreamOwned::new(session.expect("a config"), socket);
