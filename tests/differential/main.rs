@@ -6,10 +6,7 @@
 //! nondeterministic fields are handled in `normalize.rs`. Any other difference fails the run and is reported with a
 //! minimized scenario.
 //!
-//! - `KVORUM_TEST_DIFF_REQUESTS`: number of requests per server
-//! - `KVORUM_TEST_DIFF_SEED`: first seed
-//! - `KVORUM_TEST_DIFF_PAIRS`: number of server pairs that run concurrently
-//! - `KVORUM_TEST_DIFF_HASH=1`: compare the store hashes after every step, to find where they diverge
+//! `KVORUM_TEST_DIFF_HASH=1` compares the store hashes after every step, to find where they diverge.
 #![allow(clippy::print_stdout, reason = "the report is the test's output")]
 
 mod allowed_differences;

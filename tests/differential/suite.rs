@@ -7,6 +7,7 @@ use std::sync::{
 
 use bytes::Bytes;
 use kvorum_tests::reference;
+use kvorum_tests::scale::{scaled, seed_or};
 use tokio::runtime;
 
 use crate::{
@@ -20,6 +21,8 @@ use crate::{
 
 /// Default number of requests.
 const DEFAULT_REQUESTS: u64 = 8_000;
+/// Number of server pairs that run concurrently.
+const SERVER_PAIRS: u64 = 4;
 /// Number of steps in a scenario. After that both servers are started again without data.
 const SCENARIO_STEPS: usize = 1_500;
 /// One in this many scenarios uses a small quota. These are short, so that only the intended requests exceed it.
@@ -28,15 +31,6 @@ const SMALL_QUOTA_STEPS: usize = 300;
 
 /// The run stops after this many findings, because more would be redundant.
 const MAX_FINDINGS: usize = 8;
-
-fn env_number(name: &str, default: u64) -> u64 {
-    match std::env::var(name) {
-        Ok(text) => text
-            .parse()
-            .unwrap_or_else(|_| panic!("{name}={text} is not a number")),
-        Err(_) => default,
-    }
-}
 
 /// A scenario that exposed a difference.
 pub(crate) struct Finding {
@@ -71,7 +65,7 @@ async fn run(
     small_quota: bool,
     steps: &mut Vec<Step>,
 ) -> Result<(), Difference> {
-    let hash_each = env_number("KVORUM_TEST_DIFF_HASH", 0) != 0;
+    let hash_each = std::env::var_os("KVORUM_TEST_DIFF_HASH").is_some();
     for _ in 0..if small_quota {
         SMALL_QUOTA_STEPS
     } else {
@@ -190,10 +184,9 @@ fn responses_match_etcd() {
         return;
     };
 
-    let requests = env_number("KVORUM_TEST_DIFF_REQUESTS", DEFAULT_REQUESTS);
-    let seed = env_number("KVORUM_TEST_DIFF_SEED", 1);
-    let pairs = env_number("KVORUM_TEST_DIFF_PAIRS", 4);
-    let (stats, findings) = run_all(requests, seed, pairs);
+    let requests = scaled(DEFAULT_REQUESTS);
+    let seed = seed_or(1);
+    let (stats, findings) = run_all(requests, seed, SERVER_PAIRS);
     println!("compared with {}:", etcd.display());
     report(&stats);
     report_findings(findings);

@@ -6,9 +6,9 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::scale::{scaled, seed_or};
 use tonic::Code;
 
-use crate::number_from_env;
 use crate::support::compare::{assert_rejected, delete, on_both, op, put, txn};
 
 #[tokio::test]
@@ -215,8 +215,8 @@ async fn random_histories_hash_like_etcd() {
         return;
     };
 
-    let seed = number_from_env("KVORUM_TEST_HASH_SEED", 7);
-    let steps = number_from_env("KVORUM_TEST_HASH_STEPS", 600);
+    let seed = seed_or(7);
+    let steps = scaled(600);
     let dir = TestDir::new("hash-histories");
     let ours = Member::plain(&dir).started();
     let etcd = Member::etcd(&binary, &dir)

@@ -35,13 +35,3 @@ mod unattended;
 mod upgrade;
 mod watch_fanout;
 mod workflows;
-
-/// Reads a number from an environment variable, to scale a test up or down.
-fn number_from_env(name: &str, default: u64) -> u64 {
-    match std::env::var(name) {
-        Ok(text) => text
-            .parse()
-            .unwrap_or_else(|_| panic!("{name}={text} is not a number")),
-        Err(_) => default,
-    }
-}

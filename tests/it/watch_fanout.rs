@@ -4,8 +4,6 @@
 //! Watchers of single keys, prefixes and the entire store share several streams on several connections. Some start late
 //! and read the history first. `write` generates the load, `collect` reads the streams, and `expect` derives the
 //! expected events from the acknowledged writes. The rate is only a target: on a slow host the test does not fail.
-//!
-//! `KVORUM_TEST_FANOUT_SECONDS` (10) sets the duration.
 
 mod collect;
 mod expect;
@@ -17,6 +15,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::scale::scaled;
 use tokio::sync::oneshot;
 
 use collect::Collected;
@@ -33,7 +32,7 @@ const KEYS_PER_GROUP: usize = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delivers_every_event_once_in_order() {
-    let seconds = crate::number_from_env("KVORUM_TEST_FANOUT_SECONDS", 10);
+    let seconds = scaled(10);
     let dir = TestDir::new("watch-fanout");
     let server = Member::plain(&dir).started();
     let mut connections = Vec::new();

@@ -1,7 +1,6 @@
 //! Compares the core with the model: a million random operations, with every response and every watch.
 //!
-//! Start at `run.rs`. `KVORUM_TEST_MODEL_OPS` sets the number of operations, and `KVORUM_TEST_MODEL_SEED` runs a single
-//! seed to reproduce a failure.
+//! Start at `run.rs`. A failure prints the seed that reproduces it.
 
 mod core_under_test;
 mod disk;
@@ -9,11 +8,12 @@ mod response;
 mod run;
 mod streams;
 
-use std::env;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use kvorum_proto::etcdserverpb::WatchResponse;
+use kvorum_tests::scale::{scaled, seed_or};
 
 use response::Response;
 use run::{InjectedError, Run};
@@ -21,33 +21,24 @@ use run::{InjectedError, Run};
 const OPS: u64 = 1_000_000;
 const OPS_PER_SEED: u64 = 2_000;
 
-fn env_number(name: &str) -> Option<u64> {
-    let text = env::var(name).ok()?;
-    Some(
-        text.replace('_', "")
-            .parse()
-            .unwrap_or_else(|_| panic!("{name}={text} is not a number")),
-    )
-}
-
 /// Runs one seed. The error says how to reproduce the failure.
 fn run_seed(seed: u64) -> Result<(), String> {
     let result = Run::new(seed, None).run_steps(OPS_PER_SEED);
-    result.map_err(|report| format!("{report}\nreproduce: KVORUM_TEST_MODEL_SEED={seed}"))
+    result.map_err(|report| format!("{report}\nreproduce: KVORUM_TEST_SEED={seed}"))
 }
 
 /// Runs all seeds on all cores, stopping at the first failure.
-fn run_seeds(seeds: u64) -> Result<(), String> {
-    let next = AtomicU64::new(0);
+fn run_seeds(seeds: Range<u64>) -> Result<(), String> {
+    let next = AtomicU64::new(seeds.start);
     let workers = thread::available_parallelism().map_or(1, usize::from);
     let work = || {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds {
+            if seed >= seeds.end {
                 return Ok(());
             }
             if let Err(report) = run_seed(seed) {
-                next.store(seeds, Ordering::Relaxed);
+                next.store(seeds.end, Ordering::Relaxed);
                 return Err(report);
             }
         }
@@ -64,15 +55,8 @@ fn run_seeds(seeds: u64) -> Result<(), String> {
 
 #[test]
 fn core_matches_model() {
-    let verdict = match env_number("KVORUM_TEST_MODEL_SEED") {
-        Some(seed) => run_seed(seed),
-        None => run_seeds(
-            env_number("KVORUM_TEST_MODEL_OPS")
-                .unwrap_or(OPS)
-                .div_ceil(OPS_PER_SEED),
-        ),
-    };
-    if let Err(report) = verdict {
+    let first = seed_or(0);
+    if let Err(report) = run_seeds(first..first + scaled(OPS / OPS_PER_SEED)) {
         panic!("the core and the model differ:\n{report}");
     }
 }

@@ -28,7 +28,7 @@ const (
 
 // Number of holders that lose the lock in each way: by stopping their keep-alive, and by being paused until another
 // contender holds it. Each one delays the test by a lease TTL.
-var losers = numberFromEnv("KVORUM_TEST_LOCK_LOSERS", 1)
+var losers = numberFromEnv("KVORUM_TEST_SCALE", 1)
 
 // The server may raise this to its minimum TTL.
 const shortTTL = 1

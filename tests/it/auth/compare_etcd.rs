@@ -1,8 +1,7 @@
 //! Differential test of auth: runs random user and role changes and key requests against kvorum and etcd. Responses
 //! must be equal, including error codes and messages.
 //!
-//! `KVORUM_TEST_AUTH_STEPS` sets the number of steps, `KVORUM_TEST_AUTH_SEED` the first seed. With an older etcd,
-//! steps in which it behaved differently are skipped.
+//! With an older etcd, steps in which it behaved differently are skipped.
 
 use std::{collections::HashMap, fmt::Debug};
 
@@ -12,11 +11,11 @@ use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::{Call, Rpc};
+use kvorum_tests::scale::{scaled, seed_or};
 use prost::bytes::Bytes;
 use tonic::metadata::MetadataMap;
 
 use super::with_token;
-use crate::number_from_env;
 
 const USERS: [&str; 6] = ["root", "alice", "bob", "carol", "nobody", ""];
 const ROLES: [&str; 5] = ["root", "reader", "writer", "ghost", ""];
@@ -378,7 +377,7 @@ async fn auth_responses_match_etcd() {
 
     let version = status.expect("no users yet").version;
     let mut generator = Generator {
-        rng: Rng::new(number_from_env("KVORUM_TEST_AUTH_SEED", 1)),
+        rng: Rng::new(seed_or(1)),
     };
     let add = pb::AuthUserAddRequest {
         name: "root".to_owned(),
@@ -391,7 +390,7 @@ async fn auth_responses_match_etcd() {
     let role = "root".to_owned();
     pair.call(None, pb::AuthUserGrantRoleRequest { user, role })
         .await;
-    for _ in 0..number_from_env("KVORUM_TEST_AUTH_STEPS", 1_500) {
+    for _ in 0..scaled(1_500) {
         pair.step(&mut generator).await;
     }
 

@@ -1,7 +1,6 @@
 //! Certificates with a lifetime of seconds, under load: no client may notice the renewals.
 //!
-//! `KVORUM_TEST_RENEWAL_SECONDS` sets the duration, `KVORUM_TEST_RENEWAL_TTL` the lifetime of each certificate in
-//! seconds. The client's own certificate is renewed by `kvorum app renew`, as a timer would do it.
+//! The client's own certificate is renewed by `kvorum app renew`, as a timer would do it.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,18 +9,18 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::scale::scaled;
 use kvorum_tests::tls::{Files, PresentedCertificates};
 use tokio::time::timeout;
 
 use super::load::Load;
-use crate::number_from_env;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
 async fn renewal_under_load_fails_no_request() {
     // The minimum lifetime that a member accepts, and enough time for two renewals.
-    let lifetime_s = number_from_env("KVORUM_TEST_RENEWAL_TTL", 30);
-    let total_s = number_from_env("KVORUM_TEST_RENEWAL_SECONDS", 65);
+    let lifetime_s = 30;
+    let total_s = scaled(65);
     let dir = TestDir::new("renewal");
     let lifetime = format!("{lifetime_s}s");
     let flags = [

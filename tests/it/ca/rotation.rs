@@ -1,7 +1,5 @@
 //! Repeated root rotations under load, with a member killed in each stage: the rotation must continue, and no request
 //! may fail.
-//!
-//! `KVORUM_TEST_ROTATIONS` sets the number of rotations.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -12,11 +10,11 @@ use kvorum_tests::cli::text;
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::scale::scaled;
 use kvorum_tests::tls::{Files, certificates};
 use kvorum_tests::until::{until_async, within_async};
 
 use super::load::Load;
-use crate::number_from_env;
 
 /// Much longer than a rotation takes.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(120);
@@ -137,7 +135,7 @@ impl RotationTest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
 async fn rotation_survives_kills_under_load() {
-    let rotations = number_from_env("KVORUM_TEST_ROTATIONS", 1);
+    let rotations = scaled(1);
     let dir = TestDir::new("rotation");
     let cluster = Cluster::with_ca(&dir, 3, &[]);
     let out = dir.path().join("client");

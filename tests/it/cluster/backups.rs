@@ -14,6 +14,7 @@ use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::rng::Rng;
+use kvorum_tests::scale::scaled;
 use kvorum_tests::skip::program_or_skip;
 
 use super::load::{Load, LoadOptions};
@@ -32,7 +33,7 @@ type Sample = (i64, Vec<KeyValue>);
 #[ignore = "slow tier"]
 async fn restores_random_revisions_under_load() {
     let _guard = lock_cluster().await;
-    let seconds = crate::number_from_env("KVORUM_TEST_CLUSTER_BACKUP_SECONDS", 20);
+    let seconds = scaled(20);
     let dir = TestDir::new("backups");
     let target = dir.path().join("target");
     fs::create_dir(&target).expect("a directory");

@@ -8,6 +8,7 @@ use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::LinkFaults;
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::scale::scaled;
 
 use super::load::{Load, LoadOptions};
 use super::{history_check, lock_cluster, seed};
@@ -19,7 +20,7 @@ const BATCH: u64 = 100;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lagging_member_catches_up_under_load() {
     let _guard = lock_cluster().await;
-    let mib = crate::number_from_env("KVORUM_TEST_CLUSTER_BEHIND_MIB", 96);
+    let mib = scaled(96);
     let flags: &[&str] = match server_kind() {
         ServerKind::Etcd => &["--snapshot-count=100", "--snapshot-catchup-entries=50"],
         ServerKind::Kvorum => &[],
@@ -157,11 +158,11 @@ async fn distant_member_needs_one_snapshot() {
     writer.abort();
 }
 
-/// Restart and catch-up of many keys. `KVORUM_TEST_CLUSTER_KEYS=1000000` is the long run.
+/// Restart and catch-up of many keys.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restart_and_join_with_many_keys() {
     let _guard = lock_cluster().await;
-    let keys = crate::number_from_env("KVORUM_TEST_CLUSTER_KEYS", 20_000);
+    let keys = scaled(20_000);
     let mut cluster = Cluster::start("many-keys", 3);
     let leader = cluster.wait_for_stable_leader().await;
     fill(&cluster.rpc(leader).await, keys).await;

@@ -11,6 +11,7 @@ use std::{
 };
 
 use kvorum_tests::cluster::Cluster;
+use kvorum_tests::scale::scaled;
 use kvorum_tests::until::within_async;
 use tokio::{task::JoinHandle, time::sleep};
 
@@ -32,7 +33,7 @@ const FILE_MAX: u64 = 6 * QUOTA;
 #[ignore = "slow tier"]
 async fn churn_at_quota_needs_no_maintenance() {
     let _guard = lock_cluster().await;
-    let seconds = crate::number_from_env("KVORUM_TEST_CLUSTER_CHURN_SECONDS", 30);
+    let seconds = scaled(30);
     let quota = format!("--quota-backend-bytes={QUOTA}");
     let flags = [
         &quota,

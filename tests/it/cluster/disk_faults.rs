@@ -3,6 +3,7 @@
 use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::MemberIndex;
+use kvorum_tests::scale::scaled;
 use kvorum_tests::skip::skip;
 
 use super::latency::LatencyStats;
@@ -22,13 +23,8 @@ async fn failed_sync_stops_only_that_member() {
         return;
     }
 
-    // By default, fail three syncs: one while serving, one during startup, and a later one.
-    let last = crate::number_from_env("KVORUM_TEST_CLUSTER_EIO", 3);
-    let counts: Vec<u64> = if last == 3 {
-        vec![1, 2, 7]
-    } else {
-        (1..=last).collect()
-    };
+    // Fail one sync while serving, one during startup, and a later one. A longer run continues from there.
+    let counts = [1, 2].into_iter().chain(7..7 + scaled(1));
 
     let mut random = seed();
     let mut cluster = Cluster::start("failing-syncs", 3);
@@ -109,7 +105,7 @@ async fn stalled_leader_is_replaced_and_recovers() {
     let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
     let mut outages = LatencyStats::default();
 
-    for _ in 0..crate::number_from_env("KVORUM_TEST_CLUSTER_FREEZES", 2) {
+    for _ in 0..scaled(2) {
         let leader = cluster.wait_for_stable_leader().await;
         load.progress(50).await;
         let pid = cluster.members[leader].process().server_pid();

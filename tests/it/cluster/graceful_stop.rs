@@ -2,6 +2,7 @@
 
 use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
+use kvorum_tests::scale::scaled;
 
 use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
@@ -74,7 +75,7 @@ async fn rolling_restart_fails_no_go_client_call() {
 
     let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("rolling", 3);
-    let rounds = crate::number_from_env("KVORUM_TEST_CLUSTER_ROLLS", 1);
+    let rounds = scaled(1);
     let endpoints = cluster.urls().join(",");
     let steady = BackgroundClient::start(&program, &endpoints, None);
     wait_for_writes(&cluster).await;

@@ -8,6 +8,7 @@ use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::MemberIndex;
 use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::scale::scaled;
 use kvorum_tests::until::until_async;
 use tonic::Code;
 
@@ -21,7 +22,7 @@ const REMOVED: &str = "removed";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grows_and_shrinks_under_load() {
     let _guard = lock_cluster().await;
-    let cycles = crate::number_from_env("KVORUM_TEST_CLUSTER_CYCLES", 1);
+    let cycles = scaled(1);
     let mut random = seed();
     let mut cluster = Cluster::start("membership", 3);
     let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));

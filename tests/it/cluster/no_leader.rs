@@ -5,6 +5,7 @@ use std::time::Duration;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
+use kvorum_tests::scale::scaled;
 use tonic::Code;
 
 use super::lock_cluster;
@@ -26,7 +27,7 @@ async fn run_client(
     cluster.until("the client writes", is_writing).await;
 
     on_writing();
-    let seconds = crate::number_from_env("KVORUM_TEST_CLUSTER_NO_LEADER_SECONDS", 8);
+    let seconds = scaled(8);
     tokio::time::sleep(Duration::from_secs(seconds)).await;
     let printed = tokio::task::spawn_blocking(|| client.end()).await;
     let summary = printed

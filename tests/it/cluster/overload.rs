@@ -12,11 +12,11 @@ use std::{
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::scale::scaled;
 use kvorum_tests::until::until_async;
 
 use super::latency::LatencyStats;
 use super::lock_cluster;
-use crate::number_from_env;
 
 /// Connections of the flooding client.
 const CONNECTIONS: u64 = 4;
@@ -121,7 +121,7 @@ async fn flood_does_not_starve_other_clients() {
         .await
         .expect("the server is listening");
     let baseline = measure_latency(&quiet).await;
-    let calls = number_from_env("KVORUM_TEST_CLUSTER_FLOOD_CALLS", 4000);
+    let calls = scaled(4000);
     let flood = OverloadClient::start(&url, calls).await;
     let started = Instant::now();
     until_async(async || {

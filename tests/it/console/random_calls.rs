@@ -11,6 +11,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Duplex;
+use kvorum_tests::scale::seed_or;
 use serde_json::{Map, Value, json};
 
 use super::{Browser, PASSWORD, member_with_login, setup_code};
@@ -332,7 +333,7 @@ async fn random_calls_respect_roles() {
     ];
     let document = members[0].root.get("/admin/v1/openapi.json").body;
     let before = members.each_mut().map(SeededConsole::state);
-    let mut rng = Rng(0x9E37_79B9_7F4A_7C15);
+    let mut rng = Rng(seed_or(0x9E37_79B9_7F4A_7C15).max(1));
 
     // The last one may write the hidden keys, but not read them.
     for user in ["", "nil", "eve", "bob", "writer"] {

@@ -1,7 +1,4 @@
 //! Many clients list all keys at the same time.
-//!
-//! `KVORUM_TEST_LIST_KEYS` (50,000) and `KVORUM_TEST_LIST_CLIENTS` (64) set the size of the test,
-//! `KVORUM_TEST_LIST_MIB` (256) the address space of the member.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,6 +8,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::scale::scaled;
 use kvorum_tests::until::until_async;
 use prost::Message;
 use prost::bytes::{Buf, BufMut};
@@ -20,7 +18,6 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::memory_usage::status_bytes;
-use crate::number_from_env;
 use crate::support::compare::{get, op, put, range, txn};
 
 const VALUE_BYTES: usize = 128;
@@ -121,9 +118,9 @@ async fn small_requests(rpc: Rpc, stop: Arc<AtomicBool>) -> Vec<Duration> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_full_ranges_use_bounded_memory() {
-    let keys = number_from_env("KVORUM_TEST_LIST_KEYS", 50_000) as usize;
-    let clients = number_from_env("KVORUM_TEST_LIST_CLIENTS", 64) as usize;
-    let mib = number_from_env("KVORUM_TEST_LIST_MIB", 256);
+    let keys = scaled(50_000) as usize;
+    let clients = 64;
+    let mib = scaled(256);
     let dir = TestDir::new("lists");
     let server = start(&dir, mib);
     let rpc = server.rpc().await;

@@ -1,8 +1,5 @@
 //! A thousand watch streams, a hundred of which are not read. The others must not be affected, the member's memory
 //! must be bounded, and streams that are read again must get every event once and in order.
-//!
-//! `KVORUM_TEST_SLOW_SECONDS` (4) sets the duration of each of the two runs, without the hundred streams and with
-//! them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -12,11 +9,11 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Duplex, Rpc};
+use kvorum_tests::scale::scaled;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::memory_usage::status_bytes;
-use crate::number_from_env;
 use crate::support::compare::put;
 
 const READERS: usize = 900;
@@ -223,7 +220,7 @@ async fn run(url: &str, seconds: u64, stalled_count: usize, pid: u32) -> (RunSta
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stalled_watchers_lose_no_events_and_delay_no_others() {
-    let seconds = number_from_env("KVORUM_TEST_SLOW_SECONDS", 4);
+    let seconds = scaled(4);
     let dir = TestDir::new("slow-watchers");
     let server = Member::plain(&dir).started();
     for stalled_count in [0, STALLED] {

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use kvorum_tests::process::{Process, TestDir, free_ports};
 use kvorum_tests::reference;
+use kvorum_tests::scale::scaled;
 
 use super::{flags, link_as_etcd};
 
@@ -77,6 +78,6 @@ fn check(step: usize) {
 
 #[test]
 fn accepts_sampled_etcd_flag_values() {
-    let step = std::env::var("KVORUM_TEST_FLAG_VALUE_STEP").ok();
-    check(step.map_or(23, |step| step.parse().expect("a number")));
+    // Scale 23 tries every pair.
+    check(23_u64.div_ceil(scaled(1)) as usize);
 }

@@ -6,8 +6,8 @@ use std::path::Path;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::scale::{scaled, seed_or};
 
-use crate::number_from_env;
 use crate::support::compare::{op, put, txn};
 
 const PAGE_BYTES: usize = 4096;
@@ -74,8 +74,8 @@ fn copy(from: &Path, to: &Path) {
 
 #[tokio::test]
 async fn corruption_never_causes_raw_panic() {
-    let starts = number_from_env("KVORUM_TEST_CORRUPT_STARTS", 60);
-    let mut rng = number_from_env("KVORUM_TEST_CORRUPT_SEED", 0x5eed).max(1);
+    let starts = scaled(60);
+    let mut rng = seed_or(0x5eed).max(1);
     let dir = TestDir::new("damaged-state");
     let mut member = Member::plain(&dir);
     fill(&mut member).await;

@@ -3,8 +3,6 @@
 //! Several clients write, each to its own keys, and record the acknowledged writes. The server is killed at a seeded
 //! time and restarted with the same data. Then a watch reads the new history. It must contain every acknowledged write
 //! at its revision, only requested writes, and no gap. Finally the entire history is read again and must be unchanged.
-//!
-//! `KVORUM_TEST_KILL_CYCLES` (25) and `KVORUM_TEST_KILL_SEED` (1) set the number and the times of the kills.
 
 mod client;
 mod history;
@@ -15,6 +13,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rng::Rng;
+use kvorum_tests::scale::{scaled, seed_or};
 
 use crate::support::compare::{op, put, txn};
 use history::AckHistory;
@@ -24,8 +23,8 @@ const INITIAL_KEYS: usize = 100_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kills_lose_no_writes_and_reuse_no_revisions() {
-    let cycles = crate::number_from_env("KVORUM_TEST_KILL_CYCLES", 25);
-    let seed = crate::number_from_env("KVORUM_TEST_KILL_SEED", 1);
+    let cycles = scaled(25);
+    let seed = seed_or(1);
     let mut random = Rng::new(seed);
     let dir = TestDir::new("kill-nine");
     let mut server = Member::plain(&dir).flag("--quota-backend-bytes=8589934592");

@@ -9,9 +9,9 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::scale::scaled;
 use kvorum_tests::until::within_async;
 
-use crate::number_from_env;
 use crate::support::compare::{get, put};
 
 /// Keys that are overwritten repeatedly. All but the last round is freed.
@@ -66,7 +66,7 @@ async fn fill_and_compact(rpc: &Rpc, total_mib: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_file_shrinks_after_compaction() {
-    let total_mib = number_from_env("KVORUM_TEST_SMALLER_MIB", 300);
+    let total_mib = scaled(300);
     let dir = TestDir::new("smaller-file");
     let mut member = Member::plain(&dir)
         .flag("--quota-backend-bytes=8589934592")
@@ -114,7 +114,7 @@ async fn state_file_shrinks_after_compaction() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn defrag_survives_kills() {
-    let kills = number_from_env("KVORUM_TEST_SMALLER_KILLS", 4);
+    let kills = scaled(4);
     let dir = TestDir::new("smaller-killed");
     let mut member = Member::plain(&dir)
         .flag("--quota-backend-bytes=8589934592")

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::scale::seed_or;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -35,7 +36,7 @@ pub(super) async fn load(rpc: Rpc, duration: Duration) -> Result<Acknowledged, S
 }
 
 async fn write(rpc: Rpc, number: u64, until: Instant) -> Result<Acknowledged, Status> {
-    let mut random = Rng::new(7).split(number);
+    let mut random = Rng::new(seed_or(7)).split(number);
     let mut acknowledged = Acknowledged::new();
 
     // Each writer has a fixed rate and catches up if it falls behind.

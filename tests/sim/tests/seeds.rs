@@ -1,11 +1,9 @@
 //! Tests of the simulator itself: equal seeds must give equal runs, and the mutants must be detected.
-//!
-//! `KVORUM_TEST_SIM_SEEDS` multiplies the number of seeds of each test.
 
 use std::process::Command;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_sim::{Mutant, Profile, SimRequest, SimResult, run};
+use kvorum_tests::scale::{scaled, seed_or};
 
 fn params(seed: u64, ops: u64, profile: Profile) -> SimRequest {
     SimRequest {
@@ -14,12 +12,6 @@ fn params(seed: u64, ops: u64, profile: Profile) -> SimRequest {
         profile,
         mutant: None,
     }
-}
-
-/// Scales the number of seeds by `KVORUM_TEST_SIM_SEEDS`.
-fn scaled(seeds: u64) -> u64 {
-    let text = std::env::var("KVORUM_TEST_SIM_SEEDS").unwrap_or_default();
-    seeds * text.parse::<u64>().unwrap_or(1).max(1)
 }
 
 #[test]
@@ -98,12 +90,22 @@ fn formation_is_safe_and_its_mutants_are_found() {
     }
 }
 
-/// A failure here is a real violation. It prints the command that reproduces it.
+/// Returns a number that identifies the content of the checked-out commit, or 1 outside a Git repository.
+fn seed_of_commit() -> u64 {
+    let mut git = Command::new("git");
+    git.args(["rev-parse", "HEAD^{tree}"]);
+    let output = git.output().ok().filter(|output| output.status.success());
+
+    output.map_or(1, |output| {
+        let digits = String::from_utf8_lossy(&output.stdout[..8]);
+        u64::from_str_radix(&digits, 16).expect("an object name is hexadecimal")
+    })
+}
+
+/// Every commit tries other seeds, and the same ones in each run. A failure prints the command that reproduces it.
 #[test]
 fn no_violations_with_fresh_seeds() {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let first = now.expect("the clock is set").as_secs();
-    eprintln!("fresh seeds from {first}");
+    let first = seed_or(seed_of_commit());
 
     for profile in [
         Profile::Logs,

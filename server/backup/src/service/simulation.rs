@@ -13,6 +13,7 @@ use kvorum_core::backend::Record;
 use kvorum_core::mvcc::HistoryPosition;
 use kvorum_member::Error;
 use kvorum_pki::recovery_key::{BackupKey, RecoveryKey};
+use kvorum_tests::scale::{scaled, seed_or};
 
 use super::error::BackupError;
 use super::writer::{History, UploadedSnapshot, Writer};
@@ -477,9 +478,9 @@ fn simulate(seed: u64, is_mutant: bool) -> Result<usize, String> {
 
 #[test]
 fn every_restorable_point_is_a_state_that_existed() {
-    let seeds = std::env::var("KVORUM_TEST_BACKUP_SEEDS")
-        .map_or(60, |seeds| seeds.parse().expect("a number"));
-    let restores = (0..seeds)
+    let first = seed_or(0);
+    let seeds = scaled(60);
+    let restores = (first..first + seeds)
         .map(|seed| simulate(seed, false).unwrap_or_else(|error| panic!("seed {seed}: {error}")));
 
     let restores: usize = restores.sum();

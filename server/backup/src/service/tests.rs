@@ -18,6 +18,7 @@ use kvorum_proto::etcdserverpb::{
 };
 use kvorum_proto::kvorumpb::{Revocation, revocation::Subject};
 use kvorum_proto::mvccpb::KeyValue;
+use kvorum_tests::scale::seed_or;
 use prost::Message as _;
 
 use super::*;
@@ -145,8 +146,7 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let seed = fastrand::u64(..);
-        eprintln!("seed {seed}");
+        let seed = seed_or(1);
         let (dir, key, mut random) = (
             TempDir::new(),
             RecoveryKey::generate(),

@@ -20,6 +20,7 @@ use kvorum_proto::kvorumpb::{
     CaInit, CaOp, CertificateEntry, CertificateKind, ManagedCertificate, Revocation, ca_op::Op,
     revocation::Subject,
 };
+use kvorum_tests::scale::{scaled, seed_or};
 use prost::Message as _;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
@@ -527,7 +528,6 @@ fn cluster_survives_ten_years() {
 #[ignore = "slow tier"]
 fn many_clusters_survive_ten_years() {
     // About a second each.
-    let count = std::env::var("KVORUM_TEST_TEN_YEARS_SEEDS")
-        .map_or(30, |count| count.parse().expect("a number"));
-    (100..100 + count).for_each(simulate);
+    let first = seed_or(100);
+    (first..first + scaled(30)).for_each(simulate);
 }

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use kvorum_core::MemberId;
 use kvorum_member::ca::CaChange;
 use kvorum_proto::kvorumpb::{TokenCreateRequest, TokenRole, revocation::Subject};
+use kvorum_tests::scale::scaled;
 
 use crate::host::{TestHost, three_member_cluster, until};
 
-/// Returns the number of renewals per member; the environment can raise it for a long run.
+/// Returns the number of renewals per member.
 fn renewals() -> usize {
-    let requested = std::env::var("KVORUM_TEST_RENEWALS").ok();
-    requested.and_then(|n| n.parse().ok()).unwrap_or(2)
+    scaled(2) as usize
 }
 
 #[tokio::test]

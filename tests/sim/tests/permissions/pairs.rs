@@ -1,6 +1,4 @@
 //! Random sets of roles and random requests: code and model must agree on each pair.
-//!
-//! `KVORUM_TEST_AUTH_PAIRS` sets the number of pairs, `KVORUM_TEST_AUTH_SEED` the first seed.
 
 use std::sync::Arc;
 
@@ -12,6 +10,7 @@ use kvorum_core::mutants::{self, Mutant};
 use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{self, auth_op, command::Op};
+use kvorum_tests::scale::{scaled, seed_or};
 use pb::request_op::Request as Operation;
 
 use super::model::{CallerKind, ENDS, Model, Request};
@@ -334,15 +333,10 @@ fn compare(pairs: u64, seed: u64) -> Tally {
     tally
 }
 
-fn number_from(variable: &str) -> Option<u64> {
-    let set = std::env::var(variable).ok()?;
-    Some(set.parse().expect("the variable must be a number"))
-}
-
 #[test]
 fn permission_checks_match_model() {
-    let pairs = number_from("KVORUM_TEST_AUTH_PAIRS").unwrap_or(PAIRS);
-    let seed = number_from("KVORUM_TEST_AUTH_SEED").unwrap_or(0x5eed);
+    let pairs = scaled(PAIRS);
+    let seed = seed_or(0x5eed);
     let tally = compare(pairs, seed << 32);
     assert_eq!((tally.leaks, tally.false_denials), (0, 0), "{tally:?}");
     // The comparison is meaningful only if both outcomes are common.
