@@ -22,6 +22,7 @@ const SERVER: &[&str] = &[
     "kvorum-admin-api",
     "kvorum-proto",
     "kvorum-core",
+    "kvorum-durable",
     "kvorum-storage",
     "kvorum-etcd-files",
     "kvorum-backup",
@@ -66,6 +67,13 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-settings",
+        workspace: &[],
+        only: Some(&[]),
+        deny_direct: &[],
+        deny_transitive: &[],
+    },
+    Rule {
+        krate: "kvorum-durable",
         workspace: &[],
         only: Some(&[]),
         deny_direct: &[],
@@ -117,7 +125,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-storage",
-        workspace: &["kvorum-core", "kvorum-proto"],
+        workspace: &["kvorum-core", "kvorum-durable", "kvorum-proto"],
         only: None,
         deny_direct: &[],
         deny_transitive: &[
@@ -145,6 +153,7 @@ const RULES: &[Rule] = &[
         workspace: &[
             "kvorum-admin-api",
             "kvorum-core",
+            "kvorum-durable",
             "kvorum-etcd-files",
             "kvorum-member",
             "kvorum-outbound",
@@ -191,6 +200,7 @@ const RULES: &[Rule] = &[
         workspace: &[
             "kvorum-admin-api",
             "kvorum-core",
+            "kvorum-durable",
             "kvorum-outbound",
             "kvorum-pki",
             "kvorum-proto",
@@ -243,7 +253,12 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-ctl",
-        workspace: &["kvorum-outbound", "kvorum-pki", "kvorum-proto"],
+        workspace: &[
+            "kvorum-durable",
+            "kvorum-outbound",
+            "kvorum-pki",
+            "kvorum-proto",
+        ],
         only: None,
         deny_direct: &["raft", "redb"],
         deny_transitive: &[],

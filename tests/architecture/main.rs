@@ -1,7 +1,9 @@
 //! Structural rules of the workspace that neither clippy nor cargo-deny can check: dependencies between crates
-//! (`dependencies.rs`), cargo features (`features.rs`) and import cycles (`module_cycles.rs`).
+//! (`dependencies.rs`), cargo features (`features.rs`), import cycles (`module_cycles.rs`) and where files are synced
+//! (`durability.rs`).
 
 mod dependencies;
+mod durability;
 mod features;
 mod module_cycles;
 

@@ -6,8 +6,8 @@
 //! durable. A member without known peers cannot be replaced and fails to start.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -102,22 +102,18 @@ impl RebuildMarker {
             self.attempt,
             u8::from(self.is_found_at_start)
         );
-        let new = data_dir.join(MARKER_NEW);
-        let mut file = File::create(&new)?;
-        writeln!(file, "{numbers}\n{numbers}\n{}", self.reason)?;
-        file.sync_all()?;
-        fs::rename(&new, data_dir.join(MARKER))?;
-        sync(data_dir)
+        let text = format!("{numbers}\n{numbers}\n{}\n", self.reason);
+        kvorum_durable::replace(
+            &data_dir.join(MARKER),
+            &data_dir.join(MARKER_NEW),
+            text.as_bytes(),
+        )
     }
 }
 
 /// Removes the marker once the member no longer needs it.
 pub(crate) fn remove_marker(dir: &Path) -> Result<(), StartError> {
     cancel(dir).map_err(|e| prepare_error(dir, e))
-}
-
-fn sync(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }
 
 fn prepare_error(path: &Path, error: io::Error) -> StartError {
@@ -178,7 +174,7 @@ pub fn reason(data_dir: &Path) -> Option<String> {
 pub fn cancel(data_dir: &Path) -> io::Result<()> {
     match fs::remove_file(data_dir.join(MARKER)) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| sync(data_dir)),
+        removed => removed.and_then(|()| kvorum_durable::sync_dir(data_dir)),
     }
 }
 
@@ -380,7 +376,10 @@ fn open_or_quarantine(path: &Path) -> Result<DataDir, StartError> {
 fn quarantine_member(dir: &Path, old: MemberId, stored: Option<&StoredIdentity>) -> io::Result<()> {
     quarantine_files(dir, &FILES)?;
     if stored.is_some_and(|stored| stored.member_id == old) {
-        fs::copy(dir.join(IDENTITY), dir.join(QUARANTINE_DIR).join(IDENTITY))?;
+        kvorum_durable::copy(
+            &dir.join(IDENTITY),
+            &dir.join(QUARANTINE_DIR).join(IDENTITY),
+        )?;
     }
     Ok(())
 }
@@ -403,11 +402,12 @@ fn quarantine_files(dir: &Path, names: &[&str]) -> io::Result<()> {
             Ok(_) => fs::remove_file(&to)?,
         }
 
-        fs::rename(&from, &to)?;
+        kvorum_durable::rename(&from, &to)?;
     }
 
-    sync(&quarantine)?;
-    sync(dir)
+    // An earlier attempt may have been killed between its last rename and the sync.
+    kvorum_durable::sync_dir(&quarantine)?;
+    kvorum_durable::sync_dir(dir)
 }
 
 /// Retries a request until a peer returns a response that `parse` accepts. Repeated errors are logged once.

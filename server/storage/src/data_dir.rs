@@ -352,20 +352,12 @@ fn create_dir(path: &Path) -> Result<PathBuf, DataDirError> {
                 .mode(DIR_MODE)
                 .create(path);
             created.map_err(|e| unwritable(path, "create", e))?;
-            sync_parent(path)?;
+            let synced = kvorum_durable::sync_parent(path);
+            synced.map_err(|e| StorageError::io(path, "sync the directory of", e))?;
         }
         Err(e) => return Err(StorageError::io(path, "stat", e).into()),
     }
     Ok(fs::canonicalize(path).map_err(|e| StorageError::io(path, "resolve", e))?)
-}
-
-fn sync_parent(path: &Path) -> Result<(), StorageError> {
-    let parent = path
-        .parent()
-        .filter(|p| !p.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    let synced = File::open(parent).and_then(|dir| dir.sync_all());
-    synced.map_err(|e| StorageError::io(parent, "sync", e))
 }
 
 fn unwritable(path: &Path, op: &'static str, error: io::Error) -> DataDirError {

@@ -279,7 +279,10 @@ fn encode_as_root(request: Request) -> Bytes {
 }
 
 fn write_file(path: &Path, content: &[u8]) -> Result<(), StorageError> {
-    let write = |mut file: File| file.write_all(content).and_then(|()| file.sync_all());
+    let write = |mut file: File| {
+        file.write_all(content)?;
+        kvorum_durable::sync_file(&file, path)
+    };
     let created = fs::OpenOptions::new()
         .write(true)
         .create_new(true)

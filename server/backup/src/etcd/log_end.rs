@@ -4,8 +4,8 @@
 //! switched alone has not reached any peer since, so its log is unchanged, and it gets its previous files back instead.
 //! With raised indexes, it would win the next election and roll back what the other members have written since.
 
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
+use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use kvorum_core::ClusterId;
@@ -36,13 +36,7 @@ impl LogEnd {
     }
 
     pub(super) fn save(self, path: &Path) -> Result<(), StorageError> {
-        let write = |mut file: File| {
-            file.write_all(self.encode().as_bytes())?;
-            file.sync_all()?;
-            File::open(path.parent().unwrap_or(path))?.sync_all()
-        };
-        File::create(path)
-            .and_then(write)
+        kvorum_durable::write(path, self.encode().as_bytes())
             .map_err(|error| StorageError::io(path, "write", error))
     }
 

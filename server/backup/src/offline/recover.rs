@@ -7,7 +7,7 @@
 //! The new identity is written first, then the state in one transaction. After a crash between the two, the member
 //! starts without reachable peers, waits, and can be recovered again.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -171,16 +171,13 @@ fn salvage_state(options: &ForceNewClusterOptions) -> Result<LostRecords, Offlin
         }
     }
     fs::create_dir_all(&staging).map_err(failed)?;
-    fs::copy(path.join(FILE), kept.join(FILE))
-        .and_then(|_| File::open(kept.join(FILE))?.sync_all())
-        .map_err(failed)?;
+    kvorum_durable::copy(&path.join(FILE), &kept.join(FILE)).map_err(failed)?;
 
     let lost = salvage(dir.state_disk(), Arc::new(RealDisk::new(&staging)))?;
 
     // After a crash, the member must not run on the incomplete state as if nothing had happened.
     fence::write(path, INTERRUPTED)
-        .and_then(|()| fs::rename(staging.join(FILE), path.join(FILE)))
-        .and_then(|()| File::open(path)?.sync_all())
+        .and_then(|()| kvorum_durable::rename(&staging.join(FILE), &path.join(FILE)))
         .and_then(|()| fs::remove_dir(&staging))
         .map_err(failed)?;
 

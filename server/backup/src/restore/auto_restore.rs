@@ -12,8 +12,7 @@
 //! | `data-loss` | what was lost; shown by `kvorum status` until the file is removed |
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -71,17 +70,12 @@ pub(crate) fn set_source(data_dir: &Path, source: Option<&Source>) -> io::Result
     match source {
         Some(Source { site, key }) => {
             fs::create_dir_all(&dir)?;
-            write_synced(
-                &path.with_extension("new"),
-                &[site.as_bytes(), b"\n", key].concat(),
-            )?;
-            fs::rename(path.with_extension("new"), &path)?;
+            let content = [site.as_bytes(), b"\n", key].concat();
+            kvorum_durable::replace(&path, &path.with_extension("new"), &content)
         }
-        None if !path.exists() => return Ok(()),
-        None => fs::remove_file(&path)?,
+        None if !path.exists() => Ok(()),
+        None => fs::remove_file(&path).and_then(|()| kvorum_durable::sync_dir(&dir)),
     }
-
-    sync(&dir)
 }
 
 /// Restores the last intact state of the member described by `options` into a staging directory, for [`swap_in`]. The
@@ -142,11 +136,9 @@ pub fn restore(
             .iter()
             .map(|warning| format!(" Warning: {warning}.")),
     );
-    write_synced(&staging.join(REPORT), report.as_bytes())?;
-    sync(&staging)?;
+    kvorum_durable::write(&staging.join(REPORT), report.as_bytes())?;
 
-    fs::rename(&staging, data_dir.join(RESTORED))?;
-    sync(&data_dir.join(CORRUPT))?;
+    kvorum_durable::rename(&staging, &data_dir.join(RESTORED))?;
     warn!(reason, report, "restored the latest backup");
     Ok(())
 }
@@ -243,24 +235,27 @@ pub fn swap_in(data_dir: &Path) -> io::Result<()> {
     {
         if data_dir.join(name).exists() {
             remove(&corrupt.join(name))?;
-            fs::rename(data_dir.join(name), corrupt.join(name))?;
+            kvorum_durable::rename(&data_dir.join(name), &corrupt.join(name))?;
         }
-        fs::rename(restored.join(name), data_dir.join(name))?;
+        kvorum_durable::rename(&restored.join(name), &data_dir.join(name))?;
     }
 
     // The member has a new ID and therefore a new certificate.
     if restored.join(PKI).exists() {
         for entry in fs::read_dir(restored.join(PKI))? {
             let entry = entry?;
-            fs::rename(entry.path(), data_dir.join(PKI).join(entry.file_name()))?;
+            kvorum_durable::rename(&entry.path(), &data_dir.join(PKI).join(entry.file_name()))?;
         }
-        sync(&data_dir.join(PKI))?;
     }
 
-    sync(data_dir)?;
+    // An earlier attempt may have been killed between its last rename and the sync.
+    if restored.join(PKI).exists() {
+        kvorum_durable::sync_dir(&data_dir.join(PKI))?;
+    }
+    kvorum_durable::sync_dir(data_dir)?;
 
     remove(&restored)?;
-    sync(&corrupt)
+    kvorum_durable::sync_dir(&corrupt)
 }
 
 /// Locks the data directory directly, as `DataDir::open` may fail on corrupt files.
@@ -276,21 +271,6 @@ fn remove(path: &Path) -> io::Result<()> {
         Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(path),
         _ => fs::remove_file(path),
     }
-}
-
-fn write_synced(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path)?;
-    file.write_all(content)?;
-    file.sync_all()
-}
-
-fn sync(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]

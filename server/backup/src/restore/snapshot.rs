@@ -140,8 +140,7 @@ pub(super) fn begin_restore(dir: &Path) -> Result<File, OfflineError> {
 
     clear(dir);
     // Without a durable marker, an interrupted restore would be indistinguishable from a corrupt member.
-    let synced = File::open(dir).and_then(|dir| dir.sync_all());
-    synced.map_err(failed)?;
+    kvorum_durable::sync_dir(dir).map_err(failed)?;
     Ok(lock)
 }
 

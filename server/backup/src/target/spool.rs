@@ -1,9 +1,9 @@
 //! Local spool, in the data directory, for changes that a compaction removes before the target has them.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::format::{ChangeLog, Mark};
@@ -118,15 +118,7 @@ impl Spool {
         self.create_dir()?;
         check_free_space(&self.dir, content.len() as u64)?;
         let path = self.path(file);
-        let part = path.with_extension("part");
-        let mut options = File::options();
-        options.write(true).create(true).truncate(true).mode(0o600);
-
-        let mut out = options.open(&part)?;
-        out.write_all(content)?;
-        out.sync_all()?;
-        fs::rename(part, path)?;
-        File::open(&self.dir)?.sync_all()?;
+        kvorum_durable::replace(&path, &path.with_extension("part"), content)?;
         self.files.insert(file, content.len() as u64);
         Ok(())
     }

@@ -1,7 +1,6 @@
 //! Saves snapshots atomically: the file is complete and synced before it gets its final name.
 
 use std::fmt::Display;
-use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -41,7 +40,7 @@ pub(crate) async fn save<E: Display>(
     let saved = async {
         let version = receive(client, &part).await?;
         check(&part).map_err(Failure::error)?;
-        rename_durably(&part, file).map_err(|e| io_failure("rename", &part, &e))?;
+        kvorum_durable::rename_output(&part, file).map_err(|e| io_failure("rename", &part, &e))?;
         Ok(version)
     };
     let saved = saved.await;
@@ -77,12 +76,6 @@ async fn receive(client: &Client, part: &Path) -> Result<String, Failure> {
     if remaining != Some(0) {
         return Err(Failure::error("the snapshot stream ended unexpectedly"));
     }
-    out.sync_all().map_err(|e| io_failure("sync", part, &e))?;
+    kvorum_durable::sync_output(&out, part).map_err(|e| io_failure("sync", part, &e))?;
     Ok(version)
-}
-
-fn rename_durably(part: &Path, file: &Path) -> io::Result<()> {
-    fs::rename(part, file)?;
-    let parent = file.parent().filter(|p| !p.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }

@@ -1,6 +1,5 @@
 //! `kvorum snapshot`: saves and inspects snapshot files. `kvorum restore` creates a cluster from one.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -120,9 +119,9 @@ fn download(client: &AdminClient, path: &Path) -> Result<()> {
 
     let mut save = || {
         client.download("/admin/v1/snapshot", &mut file)?;
-        file.sync_all()?;
+        kvorum_durable::sync_output(&file, &part)?;
         check_snapshot(&part).map_err(|error| anyhow!(error))?;
-        Ok(fs::rename(&part, path)?)
+        Ok(kvorum_durable::rename_output(&part, path)?)
     };
     save().inspect_err(|_| drop(safe_path::remove_file(&part)))
 }

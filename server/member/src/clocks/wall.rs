@@ -1,8 +1,8 @@
 //! Wall clock of a member: its own readings and those of its peers, combined by [`TimeEstimator`].
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -101,10 +101,12 @@ impl WallClock {
 
     /// Saves the settled time atomically.
     pub(crate) fn save(&self, data_dir: &Path) -> io::Result<()> {
-        let mut file = File::create(data_dir.join(FILE_NEW))?;
-        writeln!(file, "{}", self.time().settled_ms)?;
-        file.sync_all()?;
-        fs::rename(data_dir.join(FILE_NEW), data_dir.join(FILE))
+        let text = format!("{}\n", self.time().settled_ms);
+        kvorum_durable::replace(
+            &data_dir.join(FILE),
+            &data_dir.join(FILE_NEW),
+            text.as_bytes(),
+        )
     }
 }
 

@@ -3,7 +3,7 @@
 //! The replicated member list decides the role, but listeners and caches depend on it before the state store is open.
 //! A marker file in the data directory therefore repeats it, and the server corrects a marker that differs.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::Path;
 
@@ -23,12 +23,12 @@ pub fn is_marked(data_dir: &Path) -> bool {
 /// # Errors
 /// Returns an error if the directory cannot be written.
 pub fn set_marked(data_dir: &Path, is_arbiter: bool) -> io::Result<()> {
+    let marker = data_dir.join(ARBITER);
     match (is_marked(data_dir), is_arbiter) {
-        (false, true) => File::create(data_dir.join(ARBITER))?.sync_all()?,
-        (true, false) => fs::remove_file(data_dir.join(ARBITER))?,
-        _ => return Ok(()),
+        (false, true) => kvorum_durable::write(&marker, b""),
+        (true, false) => fs::remove_file(marker).and_then(|()| kvorum_durable::sync_dir(data_dir)),
+        _ => Ok(()),
     }
-    File::open(data_dir)?.sync_all()
 }
 
 impl MemberHandle {

@@ -5,8 +5,6 @@ use std::path::Path;
 
 use kvorum_pki::shell_quote;
 
-use crate::cluster::fence::write_report;
-
 /// Name of the report in the data directory.
 pub const FILE: &str = "data-loss";
 
@@ -51,7 +49,7 @@ pub(crate) fn report_divergence(data_dir: &Path) {
 
 fn save(data_dir: &Path, report: &str) {
     tracing::error!(report, "log entries may be lost");
-    if let Err(error) = write_report(data_dir, FILE, report) {
+    if let Err(error) = kvorum_durable::write(&data_dir.join(FILE), report.as_bytes()) {
         tracing::error!(%error, "failed to save the data loss report");
     }
 }

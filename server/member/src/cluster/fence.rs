@@ -4,8 +4,8 @@
 //! The fence is a file, because the evidence does not last: a leader forgets this member's log position at the next
 //! election, and a peer may be unreachable at the next start.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::path::Path;
 
 use kvorum_pki::shell_quote;
@@ -74,15 +74,7 @@ pub(crate) fn join_again(member: &str, options: &MemberOptions) -> String {
 /// # Errors
 /// Fails if the file cannot be written.
 pub fn write(dir: &Path, reason: &str) -> io::Result<()> {
-    write_report(dir, FILE, reason)
-}
-
-/// Writes a text file for the administrator, and syncs it.
-pub(crate) fn write_report(dir: &Path, name: &str, text: &str) -> io::Result<()> {
-    let mut file = File::create(dir.join(name))?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    File::open(dir)?.sync_all()
+    kvorum_durable::write(&dir.join(FILE), reason.as_bytes())
 }
 
 /// Returns why the member in `dir` is fenced, or `None` if it is not.
@@ -111,6 +103,6 @@ pub fn reason(dir: &Path) -> io::Result<Option<String>> {
 pub fn lift(dir: &Path) -> io::Result<()> {
     match fs::remove_file(dir.join(FILE)) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| File::open(dir)?.sync_all()),
+        removed => removed.and_then(|()| kvorum_durable::sync_dir(dir)),
     }
 }

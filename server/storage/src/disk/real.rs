@@ -115,7 +115,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        File::open(&self.dir)?.sync_all()
+        kvorum_durable::sync_dir(&self.dir)
     }
 
     fn path(&self, name: &str) -> PathBuf {

@@ -211,7 +211,7 @@ fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {
         client.download(&url, &mut file)?;
         let bytes = file.metadata()?.len();
         ensure!(snapshot.bytes == bytes, "the download was interrupted");
-        file.sync_all()?;
+        kvorum_durable::sync_output(&file, path)?;
         Ok(format!(
             "Wrote {} to {}.\n",
             format::bytes(bytes),

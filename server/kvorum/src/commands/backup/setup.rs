@@ -50,7 +50,7 @@ pub(in crate::commands) fn read_recovery_key(path: &Path) -> Result<RecoveryKey>
 fn write_new(path: &Path, text: &str) -> Result<()> {
     let written = safe_path::create_new(path).and_then(|mut file| {
         file.write_all(text.as_bytes())?;
-        file.sync_all()
+        kvorum_durable::sync_output(&file, path)
     });
     written.with_context(|| format!("failed to write {}", path.display()))
 }

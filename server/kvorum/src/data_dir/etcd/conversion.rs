@@ -45,7 +45,7 @@ impl EtcdDir {
                 return Err(error.into());
             }
         };
-        files::sync_parent(&staging.join("db")).map_err(failed("sync", &staging))?;
+        kvorum_durable::sync_dir(&staging).map_err(failed("sync", &staging))?;
         if converted.is_unchanged {
             self.restore_etcd_files()?;
         }

@@ -1,11 +1,12 @@
 //! Durable file operations whose errors name the path.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Write as _};
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use kvorum_durable::sync_parent;
 
 /// Returns a `map_err` adapter that adds the context "failed to `action` `path`".
 pub(super) fn failed(action: &str, path: &Path) -> impl FnOnce(io::Error) -> anyhow::Error + use<> {
@@ -48,10 +49,7 @@ pub(super) fn remove_dir(dir: &Path) -> Result<()> {
 }
 
 pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
-    let renamed = fs::rename(from, to).and_then(|()| sync_parent(to));
-    renamed
-        .and_then(|()| sync_parent(from))
-        .map_err(failed("move", from))
+    kvorum_durable::rename(from, to).map_err(failed("move", from))
 }
 
 /// Moves a file or directory into `dir`, which is created if necessary.
@@ -63,12 +61,8 @@ pub(super) fn move_into(path: &Path, dir: &Path) -> Result<()> {
 /// Creates or replaces a file atomically, with its directory.
 pub(super) fn write(path: &Path, content: &[u8]) -> Result<()> {
     path.parent().map_or(Ok(()), create_dir)?;
-    let new = path.with_extension("tmp");
-    let write = |mut file: File| file.write_all(content).and_then(|()| file.sync_all());
-    File::create(&new)
-        .and_then(write)
-        .map_err(failed("write", &new))?;
-    rename(&new, path)
+    kvorum_durable::replace(path, &path.with_extension("tmp"), content)
+        .map_err(failed("write", path))
 }
 
 /// Returns `dir/name`, or `dir/name.2` and so on if that exists.
@@ -96,11 +90,4 @@ pub(super) fn remove_file(path: &Path) -> Result<()> {
             .and_then(|()| sync_parent(path))
             .map_err(failed("remove", path)),
     }
-}
-
-pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }

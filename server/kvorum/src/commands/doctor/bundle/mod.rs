@@ -57,7 +57,8 @@ pub(super) fn write(path: &Path, settings: &Config, findings: String) -> Result<
 
     let file = safe_path::create_new(path)
         .with_context(|| format!("failed to create {}", path.display()))?;
-    if let Err(error) = archive(file, &files) {
+    let written = archive(file, &files).and_then(|file| kvorum_durable::sync_output(&file, path));
+    if let Err(error) = written {
         let _ = safe_path::remove_file(path);
         return Err(error).with_context(|| format!("failed to write {}", path.display()));
     }
@@ -66,7 +67,7 @@ pub(super) fn write(path: &Path, settings: &Config, findings: String) -> Result<
     Ok(missing.map(|(name, _)| *name).collect())
 }
 
-fn archive(file: File, files: &[(&str, Option<String>)]) -> io::Result<()> {
+fn archive(file: File, files: &[(&str, Option<String>)]) -> io::Result<File> {
     let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
     for (name, content) in files {
         let Some(content) = content else { continue };
@@ -82,7 +83,7 @@ fn archive(file: File, files: &[(&str, Option<String>)]) -> io::Result<()> {
             content.as_bytes(),
         )?;
     }
-    archive.into_inner()?.finish()?.sync_all()
+    archive.into_inner()?.finish()
 }
 
 fn host(data_dir: &Path) -> Value {
