@@ -1,16 +1,88 @@
-//! Checks the order of write, sync and response for every put.
+//! Checks the order of write, sync and acknowledgment for every put. The trace identifies a put by its key, its name.
 
 use std::collections::HashMap;
 
+use kvorum_proto::kvorumpb::peer_message::Body;
+use kvorum_proto::kvorumpb::{PeerMessage, RaftMessage};
+use prost::Message as _;
+
+use super::http2::{self, Direction};
 use super::strace::Call;
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const HEADER_BYTES: usize = 9;
-const DATA_FRAME: u8 = 0;
+/// Kinds of Raft messages.
+const APPEND: i32 = 3;
+const APPEND_RESPONSE: i32 = 4;
+/// Length of the checksum that follows each message between members.
+const CHECKSUM_BYTES: usize = 4;
 
 /// Checks that each name was written to a file below `data_dir` and synced before its response was sent.
-pub(super) fn check(calls: &[Call], data_dir: &str, names: &[String]) -> Result<(), String> {
-    let replies = replies(calls, names)?;
+pub(super) fn check_responses(
+    calls: &[Call],
+    data_dir: &str,
+    names: &[String],
+) -> Result<(), String> {
+    check_synced(calls, data_dir, names, &replies(calls, names)?)
+}
+
+/// Checks that a follower has synced each name before it acknowledged the entry with that name to the leader. Returns
+/// the number of names that it has acknowledged.
+pub(super) fn check_acknowledgments(
+    calls: &[Call],
+    data_dir: &str,
+    names: &[String],
+) -> Result<usize, String> {
+    let connections = http2::connections(calls);
+    let (mut appends, mut responses) = (Vec::new(), Vec::new());
+    for connection in &connections {
+        appends.extend(raft_messages(&connection.received, APPEND));
+        responses.extend(raft_messages(&connection.sent, APPEND_RESPONSE));
+    }
+
+    let first_acknowledgment = |name: &String| {
+        let (append, entry) = appends.iter().find_map(|(append, _)| {
+            let mut entries = append.entries.iter();
+            Some((
+                append,
+                entries.find(|entry| contains(&entry.data, name.as_bytes()))?,
+            ))
+        })?;
+        let covering = responses.iter().filter(|(response, _)| {
+            !response.reject && response.term == append.term && response.index >= entry.index
+        });
+        covering.map(|(_, position)| *position).min()
+    };
+    let acknowledged: HashMap<&str, usize> = names
+        .iter()
+        .filter_map(|name| Some((name.as_str(), first_acknowledgment(name)?)))
+        .collect();
+
+    let names: Vec<String> = acknowledged.keys().map(|name| (*name).to_owned()).collect();
+    check_synced(calls, data_dir, &names, &acknowledged).map(|()| names.len())
+}
+
+/// Returns the Raft messages of one kind, with their positions in the trace.
+fn raft_messages(direction: &Direction, kind: i32) -> Vec<(RaftMessage, usize)> {
+    let decode = |(bytes, position): (Vec<u8>, usize)| {
+        let message = &bytes[..bytes.len().checked_sub(CHECKSUM_BYTES)?];
+        match PeerMessage::decode(message).ok()?.body? {
+            Body::Raft(raft) if raft.kind == kind => Some((raft, position)),
+            _ => None,
+        }
+    };
+    direction
+        .messages()
+        .into_iter()
+        .filter_map(decode)
+        .collect()
+}
+
+/// Checks that each name was durable before the position in the trace that `replies` has for it.
+fn check_synced(
+    calls: &[Call],
+    data_dir: &str,
+    names: &[String],
+    replies: &HashMap<&str, usize>,
+) -> Result<(), String> {
     // Most written bytes are preallocation, so first select the calls that contain any name.
     let common = common_prefix(names);
     let named: Vec<&Call> = calls
@@ -62,22 +134,10 @@ fn synced_before(calls: &[Call], write: &Call, replied: usize) -> bool {
 
 /// Returns the position of the first system call that sends the response to each request.
 fn replies<'a>(calls: &[Call], names: &'a [String]) -> Result<HashMap<&'a str, usize>, String> {
-    let mut connections: HashMap<&str, Connection> = HashMap::new();
-    for call in calls
-        .iter()
-        .filter(|call| call.file.starts_with("TCP") && !call.bytes.is_empty())
-    {
-        let connection = connections.entry(&call.file).or_default();
-        match call.name.as_str() {
-            "read" | "readv" | "recvfrom" | "recvmsg" => connection.requests.record(call),
-            _ => connection.replies.record(call),
-        }
-    }
-
     let mut replies = HashMap::new();
-    for connection in connections.values() {
-        let requests = connection.requests.frames();
-        let responses = connection.replies.frames();
+    for connection in http2::connections(calls) {
+        let requests = connection.received.frames();
+        let responses = connection.sent.frames();
         for (stream, body, _) in &requests {
             let Some(name) = names.iter().find(|name| contains(body, name.as_bytes())) else {
                 continue;
@@ -90,58 +150,6 @@ fn replies<'a>(calls: &[Call], names: &'a [String]) -> Result<HashMap<&'a str, u
     }
 
     Ok(replies)
-}
-
-/// The bytes of one TCP connection.
-#[derive(Default)]
-struct Connection {
-    requests: Direction,
-    replies: Direction,
-}
-
-/// One direction of a connection, with the system call that transferred each byte.
-#[derive(Default)]
-struct Direction {
-    bytes: Vec<u8>,
-    /// For each call, its offset in `bytes` and its start position in the trace.
-    calls: Vec<(usize, usize)>,
-}
-
-impl Direction {
-    fn record(&mut self, call: &Call) {
-        self.calls.push((self.bytes.len(), call.started));
-        self.bytes.extend_from_slice(&call.bytes);
-    }
-
-    /// Returns the nonempty DATA frames: stream ID, body, and the position of the call that sent the first byte.
-    fn frames(&self) -> Vec<(u32, &[u8], usize)> {
-        let mut frames = Vec::new();
-        let mut at = if self.bytes.starts_with(PREFACE) {
-            PREFACE.len()
-        } else {
-            0
-        };
-        while let Some(header) = self.bytes.get(at..at + HEADER_BYTES) {
-            let length = u32::from_be_bytes([0, header[0], header[1], header[2]]) as usize;
-            let stream = u32::from_be_bytes([header[5], header[6], header[7], header[8]]);
-            let start = at + HEADER_BYTES;
-            let Some(body) = self.bytes.get(start..start + length) else {
-                break;
-            };
-
-            if header[3] == DATA_FRAME && length > 0 {
-                frames.push((stream, body, self.position_of(at)));
-            }
-            at = start + length;
-        }
-
-        frames
-    }
-
-    fn position_of(&self, byte: usize) -> usize {
-        let before = self.calls.partition_point(|(bytes, _)| *bytes <= byte);
-        self.calls[before - 1].1
-    }
 }
 
 /// Returns the longest common prefix of the names.
@@ -164,16 +172,11 @@ fn contains(bytes: &[u8], name: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::http2::{PREFACE, frame};
     use super::*;
 
     const LOG: &str = "/data/log/1";
     const SOCKET: &str = "TCP:[127.0.0.1:1->127.0.0.1:2]";
-
-    fn frame(stream: u8, body: &[u8]) -> Vec<u8> {
-        let mut frame = vec![0, 0, body.len() as u8, DATA_FRAME, 0, 0, 0, 0, stream];
-        frame.extend_from_slice(body);
-        frame
-    }
 
     fn call(name: &str, file: &str, bytes: &[u8], position: usize) -> Call {
         Call {
@@ -183,7 +186,7 @@ mod tests {
             started: position,
             ended: position,
             result: bytes.len() as i64,
-            synchronous: false,
+            ..Call::default()
         }
     }
 
@@ -199,7 +202,7 @@ mod tests {
         }));
         calls.extend(reply.map(|position| call("writev", SOCKET, &frame(1, b"reply"), position)));
         calls.sort_by_key(|call| call.ended);
-        check(&calls, "/data", &["k".to_owned()])
+        check_responses(&calls, "/data", &["k".to_owned()])
             .err()
             .unwrap_or_default()
     }
@@ -238,7 +241,7 @@ mod tests {
                 sync,
                 call("write", SOCKET, &frame(1, b"reply"), 3),
             ];
-            check(&calls, "/data", &["k".to_owned()])
+            check_responses(&calls, "/data", &["k".to_owned()])
         };
         assert!(calls(call("fsync", "/data/log/2", b"", 2)).is_err());
         assert!(
@@ -262,7 +265,7 @@ mod tests {
                 ..call("pwrite64", LOG, b"k", 1)
             };
             let reply = call("write", SOCKET, &frame(1, b"reply"), 3);
-            check(
+            check_responses(
                 &[call("read", SOCKET, &request, 0), write, reply],
                 "/data",
                 &["k".to_owned()],
@@ -277,18 +280,5 @@ mod tests {
         let names = ["ab-1", "ab-2", "ab-12"].map(str::to_owned);
         assert_eq!(common_prefix(&names), b"ab-");
         assert!(contains(b"..ab-2..", b"ab-2") && !contains(b"..ab-2..", b"ab-1"));
-    }
-
-    #[test]
-    fn reassembles_split_frames() {
-        let bytes = [frame(1, b"one"), frame(3, b"two")].concat();
-        let mut direction = Direction::default();
-        for (position, chunk) in bytes.chunks(5).enumerate() {
-            direction.record(&call("write", SOCKET, chunk, position));
-        }
-        assert_eq!(
-            direction.frames(),
-            [(1, &b"one"[..], 0), (3, &b"two"[..], 2)]
-        );
     }
 }

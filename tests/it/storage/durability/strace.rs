@@ -1,14 +1,78 @@
-//! Parser for the output of `strace -f -yy -xx`.
+//! Runs processes under `strace -f -yy -xx`, and parses its output.
 
 use std::collections::{HashMap, HashSet};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use kvorum_tests::cli::Host;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::skip::program_or_skip;
+
+/// Records named traces in the directory of a test.
+pub(super) struct Tracer {
+    command: Vec<String>,
+    dir: TestDir,
+}
+
+impl Tracer {
+    /// `options` select the system calls. Returns `None`, after reporting a skip, if strace is not installed.
+    pub(super) fn new(dir: &TestDir, options: &[&str]) -> Option<Self> {
+        let program = program_or_skip("strace")?.display().to_string();
+        let format = [
+            &*program,
+            "-f",
+            "-yy",
+            "-xx",
+            "--seccomp-bpf",
+            "--signal=none",
+        ];
+        let command = format.iter().chain(options).map(|word| (*word).to_owned());
+        Some(Self {
+            command: command.collect(),
+            dir: dir.clone(),
+        })
+    }
+
+    /// Returns the words to put before a command so that it is traced. They overwrite an earlier trace of this name.
+    pub(super) fn wrapper(&self, name: &str) -> Vec<String> {
+        let output = format!("--output={}", self.path(name).display());
+        self.command.iter().cloned().chain([output]).collect()
+    }
+
+    /// Returns a local command that traces the program and arguments of `command`.
+    pub(super) fn command(&self, name: &str, command: &Command) -> Command {
+        let host = Host {
+            prefix: self.wrapper(name),
+            ..Host::LOCAL
+        };
+        let mut traced = host.command(command.get_program());
+        traced.args(command.get_args());
+        traced
+    }
+
+    /// Returns the calls of a process that has exited.
+    pub(super) fn calls(&self, name: &str) -> Vec<Call> {
+        parse(&fs::read_to_string(self.path(name)).expect("strace wrote its trace"))
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(format!("{name}.trace"))
+    }
+}
 
 /// One finished system call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Call {
+    pub(super) thread: u32,
     /// `fdatasync`, `sendto`, …
     pub(super) name: String,
     /// Target of the file descriptor: a path, or both ends of a connection.
     pub(super) file: String,
+    /// Absolute paths in the arguments of a call that opens, renames or removes a file.
+    pub(super) paths: Vec<PathBuf>,
+    /// An `open` that creates the file if it is missing.
+    pub(super) creates: bool,
     /// The bytes read or written, truncated to the return value.
     pub(super) bytes: Vec<u8>,
     /// Line numbers in the trace at which the call started and ended.
@@ -24,10 +88,11 @@ pub(super) struct Call {
 pub(super) fn parse(trace: &str) -> Vec<Call> {
     let mut calls = Vec::new();
     let mut files = OpenFiles::default();
-    for (text, started, ended) in join_split_calls(trace) {
+    for (thread, text, started, ended) in join_split_calls(trace) {
         files.opened(&text);
         let call = call(&text, started, ended);
         calls.extend(call.map(|call| Call {
+            thread,
             synchronous: files.synchronous(&text),
             ..call
         }));
@@ -67,27 +132,28 @@ impl OpenFiles {
     }
 }
 
-/// Joins the two halves of interrupted calls. Returns each call with its start and end line.
-fn join_split_calls(trace: &str) -> Vec<(String, usize, usize)> {
+/// Joins the two halves of interrupted calls. Returns each call with its thread, and its start and end line.
+fn join_split_calls(trace: &str) -> Vec<(u32, String, usize, usize)> {
     let mut calls = Vec::new();
     // A thread has at most one call in progress. strace splits it when another thread's output intervenes.
-    let mut open: HashMap<&str, (usize, String)> = HashMap::new();
+    let mut open: HashMap<u32, (usize, String)> = HashMap::new();
     for (position, line) in trace.lines().enumerate() {
         let Some((thread, text)) = line.trim_start().split_once(char::is_whitespace) else {
             continue;
         };
 
+        let thread = thread.parse().expect("a line starts with its thread");
         let text = text.trim_start();
         if let Some(first) = text.strip_suffix("<unfinished ...>") {
             open.insert(thread, (position, first.trim_end().to_owned()));
         } else if text.starts_with("<... ") {
-            let Some((started, first)) = open.remove(thread) else {
+            let Some((started, first)) = open.remove(&thread) else {
                 continue;
             };
             let rest = text.split_once("resumed>").map_or("", |(_, rest)| rest);
-            calls.push((format!("{first}{rest}"), started, position));
+            calls.push((thread, format!("{first}{rest}"), started, position));
         } else {
-            calls.push((text.to_owned(), position, position));
+            calls.push((thread, text.to_owned(), position, position));
         }
     }
 
@@ -99,7 +165,10 @@ fn call(text: &str, started: usize, ended: usize) -> Option<Call> {
     let (name, rest) = text.split_once('(')?;
     let (arguments, result) = rest.rsplit_once(" = ")?;
     let arguments = arguments.trim_end();
-    let result: i64 = result.split_whitespace().next()?.parse().ok()?;
+    let result: i64 = match result.split([' ', '<']).next()? {
+        "?" if name.starts_with("exit") => 0,
+        number => number.parse().ok()?,
+    };
     let (descriptor, data) = match arguments.split_once(">,") {
         Some(parts) => parts,
         None => (arguments, ""),
@@ -120,15 +189,41 @@ fn call(text: &str, started: usize, ended: usize) -> Option<Call> {
     bytes.truncate(usize::try_from(moved).unwrap_or(0));
     let file = String::from_utf8_lossy(&unescape(file)).into_owned();
 
+    let has_paths = ["open", "rename", "unlink"]
+        .iter()
+        .any(|verb| name.starts_with(verb));
     Some(Call {
         name: name.to_owned(),
+        paths: if has_paths {
+            paths(arguments)
+        } else {
+            Vec::new()
+        },
+        creates: arguments.contains("O_CREAT"),
         file,
         bytes,
         started,
         ended,
         result,
-        synchronous: false,
+        ..Call::default()
     })
+}
+
+/// Returns the strings among the arguments, each relative to the directory descriptor before it.
+fn paths(arguments: &str) -> Vec<PathBuf> {
+    let decode = |text: &str| PathBuf::from(&*String::from_utf8_lossy(&unescape(text)));
+
+    let mut dir = PathBuf::new();
+    let mut paths = Vec::new();
+    for argument in arguments.trim_end_matches(')').split(", ") {
+        if argument.starts_with('"') {
+            paths.push(dir.join(decode(argument.trim_matches('"'))));
+        } else if let Some((_, target)) = argument.split_once('<') {
+            dir = decode(target.trim_end_matches('>'));
+        }
+    }
+
+    paths
 }
 
 /// Turns `\x6b\x65\x79` into bytes and leaves anything else as it is.
