@@ -67,9 +67,20 @@ fn reverted_first_member_is_fenced() {
 
     assert!(log.contains("This member is fenced"), "{log}");
     assert!(text(&first.run_cli(&["status"])).contains("This member is fenced"));
-    assert!(first.start_failing().1.contains("This member is fenced"));
     cluster.wait_output(1, &["status"], |status| status.contains("Member down"));
     assert_eq!(get(&cluster.members[1], "k"), "v");
+
+    // The peers would fence it again, so they are frozen while the file alone must stop it.
+    let signal_peers = |cluster: &Cluster, signal| {
+        let peers = cluster.members[1..].iter();
+        peers.for_each(|peer| peer.process().signal(signal));
+    };
+    signal_peers(&cluster, "STOP");
+    let first = &mut cluster.members[0];
+    assert!(!first.try_start(), "the fenced member serves");
+    assert_eq!(first.wait_exit().code(), Some(3));
+    assert!(first.log().contains("This member is fenced"));
+    signal_peers(&cluster, "CONT");
 
     // After a replacement, the peers expect another ID at its address.
     let [first, second, _] = &mut cluster.members[..] else {
