@@ -22,7 +22,7 @@ mod no_leader;
 mod overload;
 mod partitions;
 mod self_replacement;
-mod strace;
+pub(crate) mod strace;
 
 use kvorum_chaos::{history_check, load};
 use kvorum_tests::rng::Rng;

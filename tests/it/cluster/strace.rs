@@ -2,7 +2,9 @@
 
 use kvorum_tests::skip::program_or_skip;
 use std::{
+    ffi::OsStr,
     io::{BufRead as _, BufReader},
+    path::Path,
     process::{Child, ChildStderr, Command, Stdio},
 };
 
@@ -31,7 +33,7 @@ pub(super) fn wrapper(fault: &str) -> Option<Vec<String>> {
 
 /// An `strace` that is attached to a process until it is dropped.
 #[derive(Debug)]
-pub(super) struct StraceGuard {
+pub(crate) struct StraceGuard {
     child: Child,
     /// Kept open, because strace exits if it cannot write to stderr.
     _stderr: BufReader<ChildStderr>,
@@ -40,8 +42,19 @@ pub(super) struct StraceGuard {
 impl StraceGuard {
     /// Returns once strace has attached, or `None` if it is not installed or not permitted.
     pub(super) fn attach(pid: u32, fault: &str) -> Option<Self> {
+        Self::attach_with(pid, fault, &[])
+    }
+
+    /// Like [`attach`](Self::attach), but the fault affects only one file.
+    pub(crate) fn attach_to_file(pid: u32, fault: &str, file: &Path) -> Option<Self> {
+        Self::attach_with(pid, fault, &["-P".as_ref(), file.as_os_str()])
+    }
+
+    fn attach_with(pid: u32, fault: &str, options: &[&OsStr]) -> Option<Self> {
         let mut command = Command::new(program_or_skip("strace")?);
-        command.args(["-f", "-o", "/dev/null", "-p", &pid.to_string()]);
+        command
+            .args(["-f", "-o", "/dev/null", "-p", &pid.to_string()])
+            .args(options);
         command.args(inject_args(fault)).stderr(Stdio::piped());
         let mut child = command.spawn().expect("strace starts");
         let mut stderr = BufReader::new(child.stderr.take().expect("piped"));

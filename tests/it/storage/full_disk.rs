@@ -5,16 +5,16 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::skip;
-use kvorum_tests::until::until_async;
+use kvorum_tests::until::{until, until_async};
 use tonic::{Code, Status};
 
+use crate::cluster::strace::StraceGuard;
 use crate::support::compare::{delete, get, put};
 
 /// Enough for two log segments, the state file, and a few tens of MiB of data.
@@ -23,14 +23,14 @@ const VALUE_BYTES: usize = 20_000;
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// Starts a member on a small tmpfs in its own mount namespace. Also returns the mount's path from outside.
-fn start_on_small_disk(dir: &TestDir, size: &str) -> Option<(Member, PathBuf)> {
+fn start_on_small_disk(member: Member, size: &str) -> Option<(Member, PathBuf)> {
     let probe = Command::new("unshare").args(["-rm", "true"]).status();
     if !probe.is_ok_and(|status| status.success()) {
         skip("mount namespaces", "this user cannot mount a file system");
         return None;
     }
 
-    let mount = dir.path().join("disk");
+    let mount = member.dir().path().join("disk");
     fs::create_dir_all(&mount).expect("a directory");
     let script = format!(
         "mount -t tmpfs -o size={size} tmpfs '{}' && exec \"$@\"",
@@ -38,10 +38,7 @@ fn start_on_small_disk(dir: &TestDir, size: &str) -> Option<(Member, PathBuf)> {
     );
     let args = ["unshare", "-rm", "sh", "-c", &script, "sh"];
 
-    let member = Member::plain(dir)
-        .in_dir(mount.join("member"))
-        .under(args)
-        .started();
+    let member = member.in_dir(mount.join("member")).under(args).started();
     let outside = PathBuf::from(format!(
         "/proc/{}/root{}",
         member.process().pid(),
@@ -97,7 +94,7 @@ async fn write_until_rejected(rpc: &Rpc, mut number: usize) -> (usize, Status) {
 #[tokio::test]
 async fn recovers_from_full_disk_without_restart() {
     let dir = TestDir::new("full-disk");
-    let Some((member, disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
+    let Some((member, disk)) = start_on_small_disk(Member::plain(&dir), DISK_BYTES) else {
         return;
     };
 
@@ -191,7 +188,7 @@ async fn recovers_from_full_disk_without_restart() {
 #[tokio::test]
 async fn deleting_keys_frees_full_disk() {
     let dir = TestDir::new("full-of-keys");
-    let Some((member, _disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
+    let Some((member, _disk)) = start_on_small_disk(Member::plain(&dir), DISK_BYTES) else {
         return;
     };
     let rpc = member.rpc().await;
@@ -205,7 +202,7 @@ async fn deleting_keys_frees_full_disk() {
 #[tokio::test]
 async fn tiny_disk_can_be_refilled() {
     let dir = TestDir::new("tiny-disk");
-    let Some((member, _disk)) = start_on_small_disk(&dir, "64m") else {
+    let Some((member, _disk)) = start_on_small_disk(Member::plain(&dir), "64m") else {
         return;
     };
 
@@ -219,56 +216,74 @@ async fn tiny_disk_can_be_refilled() {
     }
 }
 
-/// Nothing outside the member shows when a flush starts, so the disk shrinks repeatedly under large writes.
+/// A flush starts only if the disk has space for it, so another process must take that space while it runs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn survives_disk_filling_during_flush() {
     let dir = TestDir::new("filled-during-flush");
-    let Some((member, disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
+    let member = Member::plain(&dir).flag("--log-level=debug");
+    let Some((member, disk)) = start_on_small_disk(member, DISK_BYTES) else {
         return;
     };
-
     let rpc = member.rpc().await;
     let state = disk.join("member/state.redb");
     let blocks = || state.metadata().expect("the state file").blocks();
 
-    for round in 0..3 {
-        // Just below the size at which a flush does not wait for its interval.
-        for number in 0..14 {
-            let request = large_put(&format!("k/{round}/{number}"));
-            until_async(async || rpc.call(request.clone()).await).await;
+    let (pid, file) = (member.process().pid(), member.data_dir.join("state.redb"));
+    let Some(slow_writes) = StraceGuard::attach_to_file(pid, "delay_enter=500ms", &file) else {
+        return skip("strace", "it cannot attach to a process here");
+    };
+
+    // One revision, so that one flush has to write all of it. A compaction starts that flush.
+    let keys: Vec<String> = (0..60).map(|number| format!("k/{number}")).collect();
+    let puts = keys.iter().map(|key| pb::RequestOp {
+        request: Some(pb::request_op::Request::RequestPut(put(key, &value()))),
+    });
+    let txn = pb::TxnRequest {
+        success: puts.collect(),
+        ..Default::default()
+    };
+    let before = blocks();
+    rpc.call(txn).await.expect("there is free space");
+    let in_background = pb::CompactionRequest {
+        physical: false,
+        ..compact(2)
+    };
+    rpc.call(in_background).await.expect("compaction");
+
+    let value_blocks = VALUE_BYTES as u64 / 512;
+    until(|| {
+        (blocks() > before + value_blocks)
+            .then_some(())
+            .ok_or("no value is flushed")
+    });
+    let filler = fill(&disk);
+    drop(slow_writes);
+    member.wait_log(|line| line.contains("the disk has filled up during a flush"));
+
+    let rejected = rpc.call(put("probe", "v")).await.expect_err("a put");
+    assert_eq!(rejected.message(), NO_SPACE, "{}", member.log());
+    let assert_readable = async || {
+        for key in &keys {
+            let found = rpc.call(get(key)).await.expect("reads continue");
+            assert_eq!(found.kvs[0].value, value(), "{key}");
         }
+    };
+    assert_readable().await;
 
-        let before = blocks();
-        let filler = fill(&disk);
-
-        // Enough to start a flush, but little enough to be used up again before the flush ends.
-        free_space(&filler, 40 << 20);
-        let mut file = File::options()
-            .append(true)
-            .open(&filler)
-            .expect("the filler");
-        let started = Instant::now();
-        while blocks() == before && started.elapsed() < Duration::from_secs(3) {}
-        while file.write_all(&[7; 1 << 16]).is_ok() {}
-
-        let rejected =
-            until_async(async || rpc.call(put("probe", "v")).await.err().ok_or("accepted")).await;
-        assert_eq!(rejected.message(), NO_SPACE, "{}", member.log());
-
-        let found = rpc.call(get("k/0/0")).await.expect("reads continue");
-        assert_eq!(found.count, 1);
-        drop(file);
-        std::fs::remove_file(filler).expect("the filler is removed");
-    }
-
-    until_async(async || rpc.call(put("last", "v")).await).await;
+    fs::remove_file(filler).expect("the filler is removed");
+    let last = until_async(async || rpc.call(put("last", "v")).await).await;
+    let revision = last.header.expect("header").revision;
+    rpc.call(compact(revision))
+        .await
+        .expect("the state is flushed");
+    assert_readable().await;
 }
 
 /// The only reclaimable space is in the state file, and is below the usual defragmentation threshold.
 #[tokio::test]
 async fn defragments_to_free_full_disk() {
     let dir = TestDir::new("shrinking-state");
-    let Some((member, disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
+    let Some((member, disk)) = start_on_small_disk(Member::plain(&dir), DISK_BYTES) else {
         return;
     };
 
@@ -323,7 +338,7 @@ async fn fill_and_empty(rpc: &Rpc) -> usize {
 #[tokio::test]
 async fn delayed_compaction_survives_crash() {
     let dir = TestDir::new("late-compaction");
-    let Some((member, disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
+    let Some((member, disk)) = start_on_small_disk(Member::plain(&dir), DISK_BYTES) else {
         return;
     };
 

@@ -248,6 +248,7 @@ pub(crate) fn full_disk_wait(shared: &Arc<MemberState>) -> FullDiskWait {
         };
         set_disk_full(&shared, true);
         shared.published.disk_measured.notify_waiters();
+        tracing::debug!("the disk has filled up during a flush: waiting for space");
         std::thread::sleep(FULL_DISK_PAUSE);
         true
     }))
