@@ -2,7 +2,7 @@
 //! Its data must survive SIGKILL at any time.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
@@ -10,7 +10,7 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::scale::scaled;
-use kvorum_tests::until::within_async;
+use kvorum_tests::until::{until, within_async};
 
 use crate::support::compare::{get, put};
 
@@ -21,24 +21,6 @@ const MIB: u64 = 1 << 20;
 /// Much longer than a defragmentation takes.
 const DEFRAG_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Finds the state file below the test directory.
-fn state_file(dir: &Path) -> PathBuf {
-    let mut dirs = vec![dir.to_path_buf()];
-    while let Some(data_dir) = dirs.pop() {
-        for entry in fs::read_dir(data_dir).expect("a directory") {
-            let path = entry.expect("an entry").path();
-            if path.ends_with("state.redb") {
-                return path;
-            }
-            if path.is_dir() {
-                dirs.push(path);
-            }
-        }
-    }
-
-    panic!("no state file under {}", dir.display());
-}
-
 fn mib(path: &Path) -> u64 {
     fs::metadata(path).expect("the file exists").len() / MIB
 }
@@ -48,13 +30,35 @@ async fn current(rpc: &Rpc) -> i64 {
     status.header.expect("header").revision
 }
 
+fn key(write: u64) -> String {
+    format!("big/{:02}", write % KEYS)
+}
+
+fn value(write: u64) -> String {
+    format!("{write:08}").repeat(VALUE_BYTES / 8)
+}
+
+/// Asserts that every key has the whole value that [`fill_and_compact`] wrote last.
+async fn assert_intact(rpc: &Rpc, total_mib: u64) {
+    for write in total_mib - KEYS..total_mib {
+        let found = rpc.call(get(&key(write))).await.expect("get").kvs;
+        assert!(found[0].value == value(write), "{} differs", key(write));
+    }
+}
+
+/// Returns the number of incomplete copies of the state file.
+fn copy_count(member: &Member) -> u64 {
+    let entries = fs::read_dir(&member.data_dir).expect("a directory");
+    let names = entries.map(|entry| entry.expect("an entry").file_name());
+    names
+        .filter(|name| name.to_string_lossy().contains("incoming"))
+        .count() as u64
+}
+
 /// Writes `total_mib` of large values and compacts all but the latest revision.
 async fn fill_and_compact(rpc: &Rpc, total_mib: u64) {
     for n in 0..total_mib {
-        let value = format!("{n:08}").repeat(VALUE_BYTES / 8);
-        rpc.call(put(&format!("big/{:02}", n % KEYS), &value))
-            .await
-            .expect("put");
+        rpc.call(put(&key(n), &value(n))).await.expect("put");
     }
 
     let request = pb::CompactionRequest {
@@ -74,7 +78,7 @@ async fn state_file_shrinks_after_compaction() {
     let rpc = member.rpc().await;
     fill_and_compact(&rpc, total_mib).await;
 
-    let file = state_file(dir.path());
+    let file = member.data_dir.join("state.redb");
     let full = mib(&file);
     assert!(full * 10 > total_mib * 9, "{full} MiB of {total_mib}");
 
@@ -103,54 +107,58 @@ async fn state_file_shrinks_after_compaction() {
     let rpc = member.rpc().await;
     let found = rpc.call(get("counter")).await.expect("get").kvs;
     assert_eq!(found[0].value, (written - 1).to_string().into_bytes());
-
-    for key in 0..KEYS {
-        let found = rpc.call(get(&format!("big/{key:02}"))).await.expect("get");
-        let latest = (0..total_mib).rev().find(|n| n % KEYS == key);
-        let expected = format!("{:08}", latest.expect("every key was written"));
-        assert_eq!(&found.kvs[0].value[..8], expected.as_bytes(), "key {key}");
-    }
+    assert_intact(&rpc, total_mib).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn defrag_survives_kills() {
-    let kills = scaled(4);
+    const TOTAL_MIB: u64 = 120;
+
     let dir = TestDir::new("smaller-killed");
     let mut member = Member::plain(&dir)
         .flag("--quota-backend-bytes=8589934592")
         .started();
-    let rpc = member.rpc().await;
-    fill_and_compact(&rpc, 120).await;
+    let file = member.data_dir.join("state.redb");
 
-    for kill in 0..kills {
-        member.wait_log(|log| log.contains("defragmenting the state file"));
-        // Vary the time of the kill.
-        tokio::time::sleep(Duration::from_millis(40 * (kill + 1))).await;
+    // On a busy host, the copy can be complete before the kill. That kill does not count.
+    let (mut kills, mut interrupted) = (0, 0);
+    while interrupted < scaled(3) {
+        assert!(
+            kills < scaled(12),
+            "only {interrupted} kills interrupted a copy"
+        );
         let rpc = member.rpc().await;
-        let text = kill.to_string();
-        rpc.call(put("kill", &text)).await.expect("put");
-        member.kill();
-        member.start();
-
-        let rpc = member.rpc().await;
-        let found = rpc.call(get("kill")).await.expect("get").kvs;
-        assert_eq!(found[0].value, text.into_bytes());
-
-        let files = fs::read_dir(state_file(dir.path()).parent().expect("a directory"));
-        let names = files
-            .expect("a directory")
-            .map(|entry| entry.expect("entry").file_name());
-        let names: Vec<String> = names.map(|n| n.to_string_lossy().into_owned()).collect();
-        let incoming = names.iter().filter(|n| n.contains("incoming"));
-
-        // A new defragmentation may have started already.
-        assert!(incoming.count() <= 1, "{names:?}");
-        let size_mib = mib(&state_file(dir.path()));
-        if size_mib < 64 {
-            println!("defragmentation finished before kill {kill}: {size_mib} MiB");
-            break;
+        let is_small = || mib(&file) < TOTAL_MIB / 2;
+        if is_small() {
+            fill_and_compact(&rpc, TOTAL_MIB).await;
         }
+
+        until(|| {
+            (copy_count(&member) > 0 || is_small())
+                .then_some(())
+                .ok_or("no copy")
+        });
+        // Vary the time of the kill.
+        tokio::time::sleep(Duration::from_millis(100 * (kills % 4))).await;
+        kills += 1;
+        rpc.call(put("kills", &kills.to_string()))
+            .await
+            .expect("put");
+        member.kill();
+
+        let copies = copy_count(&member);
+        assert!(copies <= 1, "the copy of an earlier start was not removed");
+        interrupted += copies;
+
+        member.start();
+        let found = member.rpc().await.call(get("kills")).await.expect("get");
+        assert_eq!(found.kvs[0].value, kills.to_string());
     }
 
-    member.stop();
+    // After another kill, the values can only come from the completed copy.
+    member.wait_log(|log| log.contains("defragmented the state file"));
+    member.kill();
+    member.start();
+    assert!(mib(&file) < TOTAL_MIB / 2);
+    assert_intact(&member.rpc().await, TOTAL_MIB).await;
 }
