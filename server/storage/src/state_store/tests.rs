@@ -6,8 +6,10 @@ mod installed_state;
 mod lookup;
 mod salvage;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::panic::{self, UnwindSafe};
+use std::sync::{Arc, Once};
 
 use bytes::Bytes;
 use kvorum_core::backend::{
@@ -443,7 +445,24 @@ fn all_reads_detect_corrupt_record() {
         .expect_err("scan of everything");
 }
 
-/// redb does not verify the pages that it reads and panics on some corruption; the release binary then aborts.
+/// Runs `work`, and returns the source file in which it has panicked, if it has.
+fn catch_panic_location<T>(work: impl FnOnce() -> T + UnwindSafe) -> Result<T, String> {
+    static HOOK: Once = Once::new();
+    thread_local!(static LOCATION: Cell<String> = const { Cell::new(String::new()) });
+
+    HOOK.call_once(|| {
+        let previous_hook = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            LOCATION.set(panic.location().map_or("", |at| at.file()).to_owned());
+            previous_hook(panic);
+        }));
+    });
+    panic::catch_unwind(work).map_err(|_| LOCATION.take())
+}
+
+/// A flipped bit must be harmless or be reported as corruption, because only that makes a member rebuild itself. redb
+/// does not verify the pages that it reads and panics on some, which a member reports in the same way. Our own code
+/// must not panic.
 #[test]
 fn bit_flip_never_changes_recovered_state() {
     let disk = MemDisk::new();
@@ -481,7 +500,7 @@ fn bit_flip_never_changes_recovered_state() {
         let copy = disk.killed();
         copy.flip_bit(FILE, offset, bit).expect("flip");
 
-        let read = std::panic::catch_unwind(|| {
+        let read = catch_panic_location(|| {
             let (store, restored) = open(&copy)?;
             let mut records = Vec::new();
             store.scan_all(|revision, tombstone, kv| {
@@ -502,7 +521,14 @@ fn bit_flip_never_changes_recovered_state() {
                     && records == expected;
                 assert!(same, "byte {offset} bit {bit} went unnoticed");
             }
-            Ok(Err(_)) | Err(_) => rejected += 1,
+            Ok(Err(error)) => {
+                rejected += 1;
+                assert!(error.is_corruption(), "byte {offset} bit {bit}: {error}");
+            }
+            Err(file) => assert!(
+                file.contains("/redb-"),
+                "byte {offset} bit {bit} causes a panic in {file}"
+            ),
         }
     }
 
