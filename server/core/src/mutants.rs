@@ -7,6 +7,8 @@
 pub enum Mutant {
     /// Entries count as durable before they are written.
     ReplyBeforeSync,
+    /// A vote is sent before it is written.
+    VoteBeforeSync,
     /// Linearizable reads are served without ReadIndex.
     LocalRead,
     /// A command that is in the log twice is applied twice.
@@ -51,6 +53,8 @@ pub enum Mutant {
     ReplacedWhileConnected,
     /// A member that has lost entries takes its configuration for complete.
     ForgottenMembers,
+    /// A member that has lost entries waits for the votes of learners and removed members.
+    WaitsForNonVoters,
     /// Empty hosts create a cluster as soon as a majority of the list is reachable.
     CreatedByMajority,
     /// A host still agrees to a new cluster while its request to join another is in flight.
@@ -76,8 +80,9 @@ mod selected {
 
     impl Mutant {
         /// Mutants of a running cluster.
-        pub const ALL: [Self; 23] = [
+        pub const ALL: [Self; 25] = [
             Self::ReplyBeforeSync,
+            Self::VoteBeforeSync,
             Self::LocalRead,
             Self::DuplicatedProposal,
             Self::ReusedReadContext,
@@ -100,6 +105,7 @@ mod selected {
             Self::CreatedFromCertificates,
             Self::ReplacedWhileConnected,
             Self::ForgottenMembers,
+            Self::WaitsForNonVoters,
         ];
 
         /// Mutants of the formation of a cluster.
@@ -117,6 +123,7 @@ mod selected {
         pub fn name(self) -> &'static str {
             match self {
                 Self::ReplyBeforeSync => "reply-before-sync",
+                Self::VoteBeforeSync => "vote-before-sync",
                 Self::LocalRead => "local-read",
                 Self::DuplicatedProposal => "duplicated-proposal",
                 Self::ReusedReadContext => "reused-read-context",
@@ -139,6 +146,7 @@ mod selected {
                 Self::CreatedFromCertificates => "created-from-certificates",
                 Self::ReplacedWhileConnected => "replaced-while-connected",
                 Self::ForgottenMembers => "forgotten-members",
+                Self::WaitsForNonVoters => "waits-for-non-voters",
                 Self::CreatedByMajority => "created-by-majority",
                 Self::ConsentKeptWhileJoining => "consent-kept-while-joining",
                 Self::CreatedByAnyHost => "created-by-any-host",

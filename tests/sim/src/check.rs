@@ -1,10 +1,13 @@
 //! Correctness checks.
 //!
-//! `log_oracle` checks Raft's safety properties at every step. `history` checks the responses to clients at the end of
-//! a run. Start at `final_check` in `run.rs`, which shows the order of the checks.
+//! `log_oracle` checks Raft's safety properties at every step, and `promises` each message against its sender's disk.
+//! `history` checks the responses to clients at the end of a run. `known_stall` recognizes the one accepted exception
+//! to progress. Start at `final_check` in `run.rs`, which shows the order of the checks.
 
 pub(crate) mod history;
+pub(crate) mod known_stall;
 pub(crate) mod log_oracle;
+pub(crate) mod promises;
 
 /// Violation of a guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]

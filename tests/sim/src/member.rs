@@ -191,6 +191,8 @@ pub(crate) struct Running {
     pub(crate) log: RaftLog,
     pub(crate) log_queue: Vec<LogItem>,
     pub(crate) writing: Vec<LogItem>,
+    /// Hard state of the last completed log write.
+    pub(crate) synced_hard_state: HardState,
     pub(crate) flushed: Index,
     pub(crate) compacting: Option<CompactionCursor>,
     pub(crate) scheduled_compaction: Option<i64>,
@@ -393,6 +395,7 @@ impl Member {
             log,
             log_queue: Vec::new(),
             writing: Vec::new(),
+            synced_hard_state: recovered.hard_state,
             flushed: restored.applied,
             compacting: None,
             scheduled_compaction: interrupted(&restored),

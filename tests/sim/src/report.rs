@@ -38,6 +38,8 @@ pub struct RunStats {
     pub repairs: u64,
     /// Starts with a log that may have lost entries.
     pub log_losses: u64,
+    /// Runs that ended in the stall that `guarantees.md` lists as a limit.
+    pub known_stalls: u64,
     /// Reverted members that were fenced.
     pub fenced: u64,
     /// Faults during which the cluster had to make progress.
@@ -100,6 +102,7 @@ impl RunStats {
             (&mut self.corrupt_members, other.corrupt_members),
             (&mut self.repairs, other.repairs),
             (&mut self.log_losses, other.log_losses),
+            (&mut self.known_stalls, other.known_stalls),
             (&mut self.fenced, other.fenced),
             (&mut self.lasting_faults, other.lasting_faults),
             (&mut self.formed, other.formed),
@@ -140,7 +143,7 @@ impl fmt::Display for RunStats {
              files: {} logs repaired, {} starts with a possible loss, {} members fenced; {} lasting faults\n\
              raft: {} terms with a leader, {} entries applied, {} read back, {} snapshots sent, {} installed\n\
              upgrades: {} upgrades, {} rollbacks, {} level increases, {} exits of outdated builds\n\
-             {} keys with an inconclusive linearizability check",
+             {} keys with an inconclusive linearizability check; {} runs with the known stall",
             self.seeds,
             self.virtual_ms / 1000,
             self.events,
@@ -181,6 +184,7 @@ impl fmt::Display for RunStats {
             self.level_increases,
             self.unsupported,
             self.inconclusive_keys,
+            self.known_stalls,
         )
     }
 }

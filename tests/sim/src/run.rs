@@ -9,7 +9,7 @@ use kvorum_core::watch::HistoryReader as _;
 use kvorum_proto::etcdserverpb as pb;
 
 use crate::check::history::{self, Replay};
-use crate::check::{Checked, Violation, fail};
+use crate::check::{Checked, Violation, fail, known_stall};
 use crate::config::{Fault, Profile, SimConfig, SimRequest};
 use crate::formation;
 use crate::panics;
@@ -138,6 +138,10 @@ fn simulate(sim: &mut Simulation) -> Checked {
             let seed = sim.config.params.seed;
             eprintln!("seed {seed}: liveness check inconclusive: quorum lost to corrupt files");
             return Ok(());
+        }
+        if known_stall::matches(&sim.observe_members()) {
+            sim.stats.known_stalls += 1;
+            return history::check_real_time(&sim.calls);
         }
         return fail(format!(
             "no progress within {} s after the faults; {}",

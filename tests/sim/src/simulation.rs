@@ -10,7 +10,7 @@ use kvorum_proto::kvorumpb::PeerMessage;
 use kvorum_proto::kvorumpb::peer_message::Body;
 
 use crate::check::log_oracle::LogOracle;
-use crate::check::{Checked, Violation, fail};
+use crate::check::{Checked, Violation, fail, promises};
 use crate::client::watcher::Watcher;
 use crate::client::{Calls, Client, Outcome};
 use crate::config::SimConfig;
@@ -328,6 +328,9 @@ impl Simulation {
 
         self.stats.messages += 1;
         if let Some(Body::Raft(raft)) = &message.body {
+            if let Some(sender) = self.members.get(&from).and_then(|m| m.running.as_deref()) {
+                promises::check(sender, raft)?;
+            }
             self.oracle.known(
                 from,
                 raft.entries

@@ -292,6 +292,15 @@ fn deposed_leader_renews_no_revoked_lease() {
     });
 }
 
+#[test]
+fn damaged_member_waits_only_for_voters() {
+    assert_detects(Mutant::WaitsForNonVoters, || {
+        let mut cluster = ThreeMembers::with_damaged_voter();
+        cluster.ticks(100);
+        ensure(cluster.leader().is_some(), || "no leader".into())
+    });
+}
+
 /// The case that a witness without the log cannot survive: B lags, A commits with the arbiter, and A dies.
 #[test]
 fn arbiter_passes_writes_to_lagging_member() {

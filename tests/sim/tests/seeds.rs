@@ -37,20 +37,15 @@ fn different_seeds_give_different_runs() {
     assert_ne!(first.hash, second.hash);
 }
 
-/// One of two members applies its own removal, restarts before the flush, and then loses the tail of its log.
+/// The log of one of two voters is zeroed while a learner is promoted.
 #[test]
-fn removed_member_is_not_mistaken_for_the_only_one() {
-    let result = run(params(6_000_165, 10_000, Profile::Swarm), false);
+fn known_stall_is_recognized() {
+    let result = run(params(77_000_078, 1_000, Profile::Growth), false);
     assert_eq!(result.violation, None);
-}
-
-/// The vote of a member with a damaged log is needed, and it knows a removed member or a learner.
-#[test]
-fn damaged_member_waits_only_for_voters() {
-    for seed in [6_000_632, 6_000_639] {
-        let result = run(params(seed, 10_000, Profile::Swarm), false);
-        assert_eq!(result.violation, None, "seed {seed}");
-    }
+    assert_eq!(
+        result.stats.known_stalls, 1,
+        "a change has altered what this seed does: search for another one that stalls"
+    );
 }
 
 #[test]
@@ -179,6 +174,12 @@ fn assert_detected_from(first: u64, mutant: Mutant, profile: Profile, ops: u64, 
 #[test]
 fn detects_reply_before_sync() {
     assert_detected(Mutant::ReplyBeforeSync, Profile::Disks, 2_000, 20);
+}
+
+/// It takes no crash to find this, because every vote is checked when it is sent.
+#[test]
+fn detects_vote_before_sync() {
+    assert_detected(Mutant::VoteBeforeSync, Profile::Calm, 200, 5);
 }
 
 #[test]

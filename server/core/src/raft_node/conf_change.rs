@@ -64,7 +64,8 @@ impl RaftNode {
     /// committed, at least two of them have stored it.
     ///
     /// Returns `None` if that is not certain: a sole voter may be left, which commits alone, or an entry is unreadable.
-    pub(crate) fn possible_voters(&self) -> Option<BTreeSet<MemberId>> {
+    #[must_use]
+    pub fn possible_voters(&self) -> Option<BTreeSet<MemberId>> {
         let PendingVoters { remaining, added } = self.pending_voters()?;
         (remaining.len() > 1).then(|| self.voters().into_iter().chain(added).collect())
     }

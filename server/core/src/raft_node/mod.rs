@@ -508,6 +508,12 @@ impl RaftNode {
 /// Returns `true` for messages that promise durable state and must therefore wait for the log. Heartbeats, pre-votes
 /// and ReadIndex messages promise nothing. (Raft paper, 5.2 and 5.3)
 fn promises_durability(message: &Message) -> bool {
+    if mutants::on(Mutant::VoteBeforeSync)
+        && message.msg_type == MessageType::MsgRequestVoteResponse
+    {
+        return false;
+    }
+
     !matches!(
         message.msg_type,
         MessageType::MsgHeartbeat

@@ -63,6 +63,27 @@ impl Replica {
         self.loss.own.is_some()
     }
 
+    /// Returns the members whose vote requests this one still needs before it can vote for any candidate that it has heard
+    /// from. Empty without a loss, or if it can vote.
+    #[must_use]
+    pub fn awaited_voters(&self) -> BTreeSet<MemberId> {
+        let reports = &self.loss.reports;
+        let can_vote = |loss| {
+            let required = self.required_position(loss);
+            reports.values().any(|peer| peer.last_entry >= required)
+        };
+        if self.loss.own.is_none_or(can_vote) {
+            return BTreeSet::new();
+        }
+
+        let mut voters = self.loss.best_log_voters.clone();
+        if voters.is_empty() {
+            voters = self.known_voters();
+        }
+        voters.retain(|id| *id != self.id() && !reports.contains_key(id));
+        voters
+    }
+
     /// Sets the members that this one knew when it last ran, from a record outside the log and the state store. Call it
     /// before the first input, and do not update that record while [`has_log_loss`](Self::has_log_loss).
     pub fn set_known_members(&mut self, members: impl Iterator<Item = MemberId>) {
@@ -189,6 +210,10 @@ impl Replica {
 
     /// Returns the members that may be voters according to the most recent log that is known.
     fn best_log_voters(&self) -> Option<BTreeSet<MemberId>> {
+        if mutants::on(Mutant::WaitsForNonVoters) {
+            return None;
+        }
+
         // A peer that cannot name them may have lost the same membership change as this member.
         let reports = self.loss.reports.values();
         if reports.clone().any(|peer| peer.possible_voters.is_empty()) {

@@ -548,6 +548,7 @@ impl Simulation {
 pub(crate) fn write(running: &mut Running) -> Result<(), StorageError> {
     if let Some(LogItem::Reset(index, term, hard_state)) = running.writing.first() {
         running.log.reset(index.0, term.0, *hard_state)?;
+        running.synced_hard_state = *hard_state;
         let first_index = *index;
         running.writing.clear();
         return running.state.clear_base(first_index);
@@ -562,6 +563,8 @@ pub(crate) fn write(running: &mut Running) -> Result<(), StorageError> {
         })
         .collect();
     running.log.append(&batches)?;
+    let hard_state = batches.iter().rev().find_map(|batch| batch.hard_state);
+    running.synced_hard_state = hard_state.unwrap_or(running.synced_hard_state);
     running.writing.clear();
     if let Some(last) = batches.last() {
         running.replica.on_persisted(last.number);

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::RecoveredState;
 use kvorum_core::mvcc::MvccStore;
+use kvorum_core::raft_log::{LogLoss, LogPosition};
 use kvorum_core::raft_node::{RaftStart, encode_conf_state};
 use kvorum_core::replica::{
     OutgoingMessage, Replica, ReplicaOutput, ReplicaRequest, ReplicaResponse, StoreAccess,
@@ -43,11 +44,12 @@ pub(crate) struct ThreeMembers {
     requests: u64,
 }
 
-fn member(id: u64, ids: &[u64], arbiter: Option<u64>) -> Member {
+fn member(id: u64, ids: &[u64], arbiter: Option<u64>, loss: Option<LogLoss>) -> Member {
     let start = RaftStart {
         conf_state: encode_conf_state(ids),
         applied: Index(1),
         applied_term: Term(1),
+        loss,
         ..RaftStart::default()
     };
 
@@ -112,8 +114,25 @@ impl ThreeMembers {
         Self {
             members: ids
                 .iter()
-                .map(|id| (*id, member(*id, &ids, arbiter)))
+                .map(|id| (*id, member(*id, &ids, arbiter, None)))
                 .collect(),
+            now_ms: 0,
+            requests: 0,
+        }
+    }
+
+    /// Members 1 and 2 are the voters. Member 1 has lost synced entries, and still knows member 3, which requests no
+    /// votes because it is a learner or was removed.
+    pub(crate) fn with_damaged_voter() -> Self {
+        let loss = LogLoss {
+            up_to: LogPosition::end_of(1),
+            synced_index: 2,
+        };
+        let mut damaged = member(1, &[1, 2], None, Some(loss));
+        damaged.replica.set_known_members((1..=3).map(MemberId));
+
+        Self {
+            members: [(1, damaged), (2, member(2, &[1, 2], None, None))].into(),
             now_ms: 0,
             requests: 0,
         }
