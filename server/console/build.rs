@@ -1,10 +1,9 @@
-//! Embeds the manual and the console's files, or a page that explains how to build the console.
+//! In a release build, embeds the manual and the console's files, or a page that explains how to build the console.
 //!
 //! Reads the output of `cargo xtask` in `target/bundles/console` (or in `KVORUM_CONSOLE_BUNDLE`), including the
-//! precompressed files. The server also builds without it, so `cargo test` needs no WebAssembly toolchain. The manual
-//! is rendered here, so every binary includes it.
+//! precompressed files. The server also builds without it. The manual is rendered here, so every binary includes it.
 
-#[path = "build/manual.rs"]
+#[path = "src/routes/static_files/manual.rs"]
 mod manual;
 
 use std::env;
@@ -14,22 +13,28 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
 
+const PLACEHOLDER: &str = "src/routes/static_files/placeholder.html";
+
 fn main() -> io::Result<()> {
-    println!("cargo:rerun-if-env-changed=KVORUM_CONSOLE_BUNDLE");
+    println!("cargo:rustc-check-cfg=cfg(embedded_files)");
     println!("cargo:rerun-if-changed=build.rs");
-    println!("cargo:rerun-if-changed=build");
+
+    // Cargo reports "release" for every profile that inherits from it.
+    if env::var_os("PROFILE").is_some_and(|profile| profile == "debug") {
+        return Ok(());
+    }
+
+    println!("cargo:rustc-cfg=embedded_files");
+    println!("cargo:rerun-if-env-changed=KVORUM_CONSOLE_BUNDLE");
     println!("cargo:rerun-if-changed=../../assets");
-    println!("cargo:rerun-if-changed=src/placeholder.html");
+    println!("cargo:rerun-if-changed={PLACEHOLDER}");
 
     let dist = dist()?;
     println!("cargo:rerun-if-changed={}", dist.display());
     let files = if dist.join("index.html").exists() {
         bundle_files(&dist)?
     } else {
-        vec![(
-            "index.html".to_owned(),
-            from_manifest("src/placeholder.html"),
-        )]
+        vec![("index.html".to_owned(), from_manifest(PLACEHOLDER))]
     };
 
     let mut code = String::from("const ASSETS: &[Asset] = &[\n");

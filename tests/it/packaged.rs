@@ -4,10 +4,11 @@
 //! names the binary of a real package. The development build is linked dynamically, so these tests do not apply to it.
 
 use std::fs;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use kvorum_tests::http;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_port, kvorum_bin, lock_tool_dir};
 use kvorum_tests::skip::{program_or_skip, skip};
@@ -96,6 +97,37 @@ async fn on_debian(release: &str) {
 
         assert_forms_cluster(root.path()).await;
     }
+}
+
+/// The development build reads these files from the repository instead.
+#[test]
+#[ignore = "slow tier"]
+fn embeds_console_and_manual() {
+    if !is_packaged() {
+        return;
+    }
+
+    let dir = TestDir::new("embedded-files");
+    let member = Member::plain(&dir).started();
+    let url = member.console_url();
+    let get = |path: &str, headers: &[&str]| {
+        let address = url.trim_start_matches("http://").trim_end_matches('/');
+        let stream = TcpStream::connect(address).expect("the console listens");
+        let response =
+            http::request(stream, &format!("GET {path}"), headers, "").expect("a response");
+        assert_eq!(response.status, 200, "{path}");
+        response
+    };
+
+    assert!(
+        get("/", &[]).text.contains("/boot-"),
+        "the console is missing"
+    );
+    let manual = get("/manual/install", &["Accept-Encoding: br"]).head;
+    assert!(
+        manual.to_lowercase().contains("content-encoding: br"),
+        "{manual}"
+    );
 }
 
 /// Returns `false`, after reporting a skip, if the binary under test is the development build.

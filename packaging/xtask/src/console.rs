@@ -1,4 +1,4 @@
-//! Build of the console: Rust to WebAssembly, wasm-bindgen, then the bundle that `server/console/build.rs` embeds.
+//! Build of the console: Rust to WebAssembly, wasm-bindgen, then the bundle that the server serves.
 
 mod bundle;
 
@@ -85,7 +85,7 @@ pub(crate) fn build(repo: &Workspace, profile: ConsoleProfile) -> Result<PathBuf
 
     execute(&mut compile)?;
 
-    // A new bundle makes cargo relink the server, so an up-to-date one is left alone.
+    // A new bundle makes cargo relink a server that embeds it, so an up-to-date one is left alone.
     let assets = repo.path().join("assets");
     let bundle = repo.target("bundles").join(name);
     let xtask = std::env::current_exe().context("failed to find the path of xtask")?;

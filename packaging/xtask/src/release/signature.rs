@@ -47,7 +47,10 @@ mod tests {
     use super::*;
     use crate::dist;
 
-    const INSTALL_PAGE: &str = include_str!("../../../../assets/manual/install.md");
+    const INSTALL_PAGE: &str = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../assets/manual/install.md"
+    );
 
     #[test]
     #[ignore = "slow tier"]
@@ -57,7 +60,8 @@ mod tests {
         let succeeds = |script: &str| {
             execute(Command::new("sh").args(["-c", script]).current_dir(&dir)).is_ok()
         };
-        let mut blocks = INSTALL_PAGE.split("```console\n").skip(1);
+        let page = fs::read_to_string(INSTALL_PAGE).expect("the page exists");
+        let mut blocks = page.split("```console\n").skip(1);
         let verify = blocks
             .find_map(|rest| {
                 rest.split("```")

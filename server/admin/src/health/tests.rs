@@ -336,7 +336,11 @@ fn counts_only_recent_unplanned_leader_changes() {
 
 #[test]
 fn manual_has_a_section_for_each_check() {
-    let page = include_str!("../../../../assets/manual/health-checks.md");
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../assets/manual/health-checks.md"
+    );
+    let page = std::fs::read_to_string(path).expect("the page exists");
     let sections = page.lines().filter_map(|line| line.strip_prefix("### "));
     let names = CheckName::ALL.map(CheckName::as_str);
     assert_eq!(sections.collect::<Vec<_>>(), names);

@@ -48,10 +48,9 @@ async fn serves_every_page_without_login() {
     let console = TestConsole::before_setup().await;
     assert!(pages().len() > 5);
     for path in pages() {
-        let response = fetch(&console, &path, &[("accept-encoding", "br")]).await;
+        let response = fetch(&console, &path, &[]).await;
         assert_eq!(response.status, StatusCode::OK, "{path}");
         assert_eq!(response.header("content-type"), "text/html; charset=utf-8");
-        assert_eq!(response.header("content-encoding"), "br");
         assert!(
             response
                 .header("content-security-policy")

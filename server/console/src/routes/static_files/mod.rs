@@ -1,10 +1,21 @@
-//! Serves the embedded console and manual, with precompressed variants and cache headers. Client-side routes return the
+//! Serves the console and the manual, with precompressed variants and cache headers. Client-side routes return the
 //! app's page.
+//!
+//! `build.rs` embeds the files in a release build, and a development build reads them in `from_disk`.
+
+#[cfg(not(embedded_files))]
+mod from_disk;
+#[cfg(not(embedded_files))]
+mod manual;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 
+#[cfg(not(embedded_files))]
+use from_disk::{ASSETS, MANUAL};
+
+#[cfg(embedded_files)]
 include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 
 /// Cache header for files with a hash in their name, whose content never changes.
@@ -13,7 +24,7 @@ const IMMUTABLE: &str = "public, max-age=31536000, immutable";
 const REVALIDATE: &str = "no-cache";
 const PAGE: &str = "index.html";
 
-/// File of the console or the manual, embedded by the build script.
+/// File of the console or the manual.
 struct Asset {
     name: &'static str,
     etag: &'static str,

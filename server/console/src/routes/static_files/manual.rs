@@ -31,7 +31,7 @@ struct Passage {
 }
 
 /// Returns the name and content of every file of the manual.
-pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
+pub(super) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let template = fs::read_to_string(assets.join("manual.html"))?;
     let mut files = vec![(
         "manual.css".to_owned(),
