@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [sim, chaos]
+        suite: [tests, sim, chaos]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:

@@ -13,7 +13,7 @@ use wasm_bindgen_cli_support::Bindgen;
 use crate::install;
 use crate::workspace::{Workspace, execute, remove_dir};
 
-const TARGET: &str = "wasm32-unknown-unknown";
+pub(crate) const TARGET: &str = "wasm32-unknown-unknown";
 
 /// Makes Leptos erase the types of views. The console then compiles much faster, and is a tenth smaller.
 const RUSTFLAGS: &str = "--cfg=erase_components";

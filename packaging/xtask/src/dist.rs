@@ -14,10 +14,11 @@ use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::Value;
 
-use crate::build;
-use crate::console::ConsoleProfile;
+use crate::console::{self, ConsoleProfile};
 use crate::install;
-use crate::workspace::{Workspace, create_empty_dir, execute, remove_dir, stdout, write};
+use crate::workspace::{
+    COMPILER_WRAPPER, Workspace, both, create_empty_dir, execute, remove_dir, stdout, write,
+};
 
 pub(crate) use architecture::Architecture;
 use container_image::Image;
@@ -28,6 +29,8 @@ pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CARGO_DEB: (&str, &str) = ("cargo-deb", "3.8.0");
 const CARGO_GENERATE_RPM: (&str, &str) = ("cargo-generate-rpm", "0.21.1");
 const CARGO_CYCLONEDX: (&str, &str) = ("cargo-cyclonedx", "0.5.9");
+/// With their dependencies, these are the crates of the server that do not embed the console.
+const BELOW_CONSOLE: [&str; 3] = ["kvorum-backup", "kvorum-shadow", "kvorum-v3rpc"];
 /// Files from `packaging/` that go into the tarball next to the binary.
 const FILES: [&str; 8] = [
     "alerts.yaml",
@@ -168,6 +171,7 @@ fn build_static(
             profile,
         ]);
         cargo.env("CARGO_ENCODED_RUSTFLAGS", &rustflags);
+        cargo.env_remove(COMPILER_WRAPPER);
         cargo.env("PROTOC", &protoc);
         // age embeds its translations with the time at which cargo unpacked them. The value is constant, because cargo
         // does not rebuild the crate when it changes.
@@ -176,8 +180,14 @@ fn build_static(
         cargo
     };
 
-    let bundle = build::console_and_libraries(repo, console, cargo())?;
-    execute(cargo().env("KVORUM_CONSOLE_BUNDLE", bundle))?;
+    // Each build has long stretches that use one core, so the crates that do not embed the console are built beside it.
+    let libraries = BELOW_CONSOLE.map(|name| format!("--package={name}"));
+    let (libraries, bundle) = both(
+        || execute(cargo().arg("--lib").args(libraries)),
+        || console::build(repo, console),
+    );
+    libraries?;
+    execute(cargo().env("KVORUM_CONSOLE_BUNDLE", bundle?))?;
 
     let binary = repo.artifact(&format!("{}/{profile}/kvorum", architecture.target));
     architecture::require_static(&binary)?;

@@ -63,7 +63,8 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
 
     if !options.skip_tests {
         eprintln!("\n==> both test tiers");
-        execute(&mut repo.command(repo.path().join(".ci/run"))).context("the tests failed")?;
+        execute(repo.command(repo.path().join(".ci/run")).arg("--all"))
+            .context("the tests failed")?;
     }
 
     let mut package_dirs = Vec::new();
@@ -153,7 +154,7 @@ fn next_steps(entry: &Entry, commit: &str, options: &Options) -> String {
     let mut steps = Vec::new();
 
     if options.skip_tests {
-        steps.push("Run .ci/run on this commit: the tests were skipped.".to_owned());
+        steps.push("Run `.ci/run --all` on this commit: the tests were skipped.".to_owned());
     }
 
     if options.signing_key.is_none() {

@@ -2,30 +2,33 @@
 //!
 //! A test belongs to the slow tier if it is marked `#[ignore = "slow tier"]`.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write as _};
 use std::process::Command;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::{env, slice, thread};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
+use serde_json::Value;
 
 use crate::console::{self, ConsoleProfile};
 use crate::dist::{self, Architecture};
 use crate::install::{self, Tool};
 use crate::release::SSH_KEYGEN;
-use crate::workspace::{Workspace, execute, join, read, write};
+use crate::workspace::{Workspace, execute, join, read, stdout, write};
 use crate::{build, chaos};
 
 const NEXTEST: Tool = Tool::conda_forge("cargo-nextest", "cargo-nextest");
 const CARGO_DENY: Tool = Tool::conda_forge("cargo-deny", "cargo-deny");
+const MMDEBSTRAP: Tool = Tool::debian("mmdebstrap", "mmdebstrap");
+const STRACE: Tool = Tool::debian("strace", "strace");
 const SYSTEMD_ANALYZE: Tool = Tool::debian("systemd-analyze", "systemd");
 
 /// Tools of both tiers. A test whose tool is missing reports a skip.
 const TOOLS: &[Tool] = &[
-    NEXTEST,
     Tool::debian("age", "age"),
     Tool::debian("chromium", "chromium"),
     Tool::debian("curl", "curl"),
@@ -35,18 +38,15 @@ const TOOLS: &[Tool] = &[
     Tool::debian("npm", "npm"),
     Tool::debian("openssl", "openssl"),
     Tool::debian("pebble", "pebble"),
-    Tool::debian("strace", "strace"),
+    STRACE,
 ];
 
-const SLOW_TIER_TOOLS: &[Tool] = &[
-    CARGO_DENY,
+const SLOW_TEST_TOOLS: &[Tool] = &[
     SSH_KEYGEN,
-    SYSTEMD_ANALYZE,
     Tool::debian("etcdctl", "etcd-client"),
     Tool::debian("javac", "default-jdk-headless"),
     Tool::conda_forge("kube-apiserver", "kubernetes-server"),
     Tool::conda_forge("minio", "minio-server"),
-    Tool::debian("mmdebstrap", "mmdebstrap"),
     Tool::debian("mvn", "maven"),
     Tool::debian("nginx", "nginx-light").probed_with(&["-v"]),
     Tool::conda_forge("prometheus", "prometheus"),
@@ -65,57 +65,86 @@ const SKIP_LOG: &str = "test-skips.txt";
 /// Name filter for the tests of the packaged binary, which run in a step of their own.
 const PACKAGED_TESTS: &str = "packaged::";
 
+/// The cargo subcommand that builds the tests, and with them the server.
+const BUILD_TESTS: [&str; 2] = ["test", "--no-run"];
+
 /// Time between the progress lines of a step, if the output is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Name filters for the slow tests that use client libraries and other software built on etcd.
+const CLIENT_TESTS: &[&str] = &[
+    "ca::clients::",
+    "ca::kubernetes::",
+    "client_libraries::",
+    "cluster::graceful_stop::",
+    "cluster::no_leader::",
+    "etcdctl::",
+    "workflows::examples::",
+];
+
+/// Name filters for the slow tests of the console and its API.
+const CONSOLE_TESTS: &[&str] = &["browser::", "console::"];
 
 type Step = (&'static str, fn(&Workspace) -> Result<()>);
 
 /// Stages run in order, and the steps of a stage side by side.
-type Tier = &'static [&'static [Step]];
-
-const FAST_TIER: Tier = &[
-    &[("format", format)],
-    &[("clippy", clippy), ("console", console_tests)],
-    &[("build", build_all)],
+const FAST_TIER: &[&[Step]] = &[
+    &[
+        ("format", format),
+        ("tools", tools),
+        ("build", build_tests),
+        ("console", console_checks),
+    ],
+    &[("clippy", clippy)],
     &[("tests", fast_tests)],
 ];
 
-const SLOW_TIER: Tier = &[
-    &[("dependencies", cargo_deny)],
-    &[("build", build_all)],
-    &[("tests", slow_tests)],
-    &[("chaos", chaos_run)],
-    &[("package", package)],
+/// The parts of the slow tier. They run in order, and none depends on another.
+const SLOW_TIER: &[Step] = &[
+    ("clients", |repo| slow_tests(repo, CLIENT_TESTS)),
+    ("browser", |repo| slow_tests(repo, CONSOLE_TESTS)),
+    ("soak", remaining_slow_tests),
+    ("chaos", chaos_run),
+    ("package", package),
+    ("dependencies", cargo_deny),
 ];
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Run the slow tier instead: soak tests, chaos, client libraries, differential tests, packaging, all browser suites
+    /// Run the slow tier instead, whose steps are clients, browser, soak, chaos, package and dependencies
     #[arg(long)]
     slow: bool,
     /// Run only this step of the tier
     #[arg(long, value_name = "STEP")]
     only: Option<String>,
+    /// Run only one step of the slow tier, which the commit determines
+    #[arg(long, requires = "slow", conflicts_with = "only")]
+    sample: bool,
+    /// Run only the tests whose names contain this text, of both tiers
+    #[arg(value_name = "NAME", conflicts_with_all = ["slow", "only"])]
+    names: Vec<String>,
 }
 
 pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
-    let tier = if options.slow { SLOW_TIER } else { FAST_TIER };
-    let is_selected = |(name, _): &&Step| options.only.as_ref().is_none_or(|only| only == name);
-    if !tier.concat().iter().any(|step| is_selected(&step)) {
-        let names: Vec<_> = tier.concat().into_iter().map(|(name, _)| name).collect();
-        bail!("unknown step: use one of {}", names.join(", "));
-    }
+    let repo = &repo.with_lints();
+    let stages = select_stages(repo, options)?;
 
-    let extra_tools = if options.slow { SLOW_TIER_TOOLS } else { &[] };
-    install::optional(repo, &[TOOLS, extra_tools].concat());
+    install::required(repo, &[build::C_COMPILER])?;
+    install::optional(repo, &[NEXTEST]);
     fs::create_dir_all(repo.target("")).context("failed to create the target directory")?;
     write(&repo.target(SKIP_LOG), "")?;
 
+    if !options.names.is_empty() {
+        let names: Vec<&str> = options.names.iter().map(String::as_str).collect();
+        prepare_tests(repo, &[])?;
+        return execute(tests(repo, &["--include-ignored"]).args(names));
+    }
+
     let mut results = Vec::new();
-    for stage in tier {
+    for stage in stages {
         thread::scope(|scope| {
-            let steps = stage.iter().filter(is_selected);
-            let running: Vec<_> = steps
+            let running: Vec<_> = stage
+                .iter()
                 .map(|step| scope.spawn(|| run_step(repo, *step)))
                 .collect();
             results.extend(running.into_iter().map(join));
@@ -123,6 +152,36 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     }
 
     summarize(repo, &results)
+}
+
+/// Returns the stages that the options select.
+fn select_stages(repo: &Workspace, options: &Options) -> Result<Vec<&'static [Step]>> {
+    let tier: Vec<&[Step]> = if options.slow {
+        SLOW_TIER.chunks(1).collect()
+    } else {
+        FAST_TIER.to_vec()
+    };
+
+    if options.sample {
+        return Ok(vec![tier[number_of_commit(repo)? % tier.len()]]);
+    }
+    let Some(only) = &options.only else {
+        return Ok(tier);
+    };
+
+    let steps = || tier.iter().flat_map(|stage| stage.iter());
+    let Some(step) = steps().find(|(name, _)| name == only) else {
+        let names: Vec<_> = steps().map(|(name, _)| *name).collect();
+        bail!("unknown step: use one of {}", names.join(", "));
+    };
+    Ok(vec![slice::from_ref(step)])
+}
+
+/// Returns a number that depends only on the content of the checked-out commit.
+fn number_of_commit(repo: &Workspace) -> Result<usize> {
+    let tree = stdout(repo.command("git").args(["rev-parse", "HEAD^{tree}"]))?;
+    let digits = tree.get(..7).context("git printed no object name")?;
+    Ok(usize::from_str_radix(digits, 16)?)
 }
 
 fn run_step(repo: &Workspace, (name, step): Step) -> (&'static str, Result<()>, Duration) {
@@ -186,37 +245,86 @@ fn format(repo: &Workspace) -> Result<()> {
     execute(&mut repo.cargo(&["fmt", "--all", "--check"]))
 }
 
-fn clippy(repo: &Workspace) -> Result<()> {
-    let arguments = ["--all-targets", "--", "--deny=warnings"];
-    let server = execute(repo.cargo(&["clippy"]).args(arguments));
-    let console = execute(console_on_host(repo, &["clippy"]).args(arguments));
-    server.and(console)
-}
-
-fn build_all(repo: &Workspace) -> Result<()> {
-    build::server(repo)?;
-    execute(&mut repo.cargo(&["test", "--no-run"]))?;
-
+/// Installs what the tests of both tiers need, and builds the etcd that they compare with.
+fn tools(repo: &Workspace) -> Result<()> {
+    install::optional(repo, TOOLS);
     install::etcd(repo)
         .map(drop)
         .or_else(|error| skip(repo, "etcd", &format!("{error:#}")))
 }
 
-/// The console's logic is in plain functions, which are tested without a browser.
-fn console_tests(repo: &Workspace) -> Result<()> {
+fn build_tests(repo: &Workspace) -> Result<()> {
+    execute(&mut repo.cargo(&BUILD_TESTS))
+}
+
+/// Builds the console, and tests its logic. That is in plain functions, which need no browser.
+fn console_checks(repo: &Workspace) -> Result<()> {
+    console::build(repo, ConsoleProfile::Dev)?;
     execute(&mut console_on_host(repo, test_runner(repo)))
+}
+
+/// Fails if clippy or rustc has warned of anything. Cargo repeats the warnings of a build that is up to date.
+fn clippy(repo: &Workspace) -> Result<()> {
+    install::rust_target(repo, console::TARGET)?;
+    let builds = [
+        repo.cargo(&BUILD_TESTS),
+        console::cargo(repo, &["build"], ConsoleProfile::Dev, console::TARGET),
+        console_on_host(repo, &BUILD_TESTS),
+    ];
+
+    let mut warnings = BTreeSet::new();
+    for mut build in builds {
+        let output = build.args(["--quiet", "--message-format=json"]).output();
+        let output = output.context("failed to start cargo")?;
+        warnings.extend(diagnostics(&String::from_utf8_lossy(&output.stdout)));
+
+        if !output.status.success() {
+            warnings.insert(String::from_utf8_lossy(&output.stderr).into_owned());
+        }
+    }
+
+    warnings.iter().for_each(|warning| eprint!("{warning}"));
+    ensure!(warnings.is_empty(), "{} warnings or errors", warnings.len());
+    Ok(())
+}
+
+/// Returns the text of each compiler message in cargo's JSON output.
+fn diagnostics(json_lines: &str) -> Vec<String> {
+    let text = |line| {
+        let line: Value = serde_json::from_str(line).ok()?;
+        Some(line["message"]["rendered"].as_str()?.to_owned())
+    };
+    json_lines.lines().filter_map(text).collect()
 }
 
 fn console_on_host(repo: &Workspace, subcommand: &[&str]) -> Command {
     console::cargo(repo, subcommand, ConsoleProfile::Dev, "host-tuple")
 }
 
+/// Brings the tools and the console up to date, for tests that run without the steps before them.
+fn prepare_tests(repo: &Workspace, extra_tools: &[Tool]) -> Result<()> {
+    install::optional(repo, extra_tools);
+    tools(repo)?;
+    console::build(repo, ConsoleProfile::Dev).map(drop)
+}
+
 fn fast_tests(repo: &Workspace) -> Result<()> {
     execute(&mut tests(repo, &[]))
 }
 
-fn slow_tests(repo: &Workspace) -> Result<()> {
-    execute(&mut tests(repo, &["--ignored", "--skip", PACKAGED_TESTS]))
+fn slow_tests(repo: &Workspace, filters: &[&str]) -> Result<()> {
+    prepare_tests(repo, SLOW_TEST_TOOLS)?;
+    execute(tests(repo, &["--ignored"]).args(filters))
+}
+
+/// Runs the slow tests that no other step selects.
+fn remaining_slow_tests(repo: &Workspace) -> Result<()> {
+    let others = [CLIENT_TESTS, CONSOLE_TESTS, &[PACKAGED_TESTS]].concat();
+    let filters: Vec<&str> = others
+        .into_iter()
+        .flat_map(|name| ["--skip", name])
+        .collect();
+    slow_tests(repo, &filters)
 }
 
 /// Runs a round on each shape of cluster, after verifying that the checks can fail.
@@ -234,6 +342,7 @@ fn chaos_run(repo: &Workspace) -> Result<()> {
 
 /// Builds the static binary, and tests it with its installer and in other distributions.
 fn package(repo: &Workspace) -> Result<()> {
+    install::optional(repo, &[MMDEBSTRAP, STRACE, SYSTEMD_ANALYZE]);
     let architecture = Architecture::of_host()?;
     if let Err(error) = architecture.install_toolchain(repo) {
         return skip(repo, "package", &format!("{error:#}"));
@@ -251,6 +360,7 @@ fn package(repo: &Workspace) -> Result<()> {
 }
 
 fn cargo_deny(repo: &Workspace) -> Result<()> {
+    install::optional(repo, &[CARGO_DENY]);
     if !CARGO_DENY.is_installed(repo) {
         return skip(repo, "cargo-deny", "it is not installed");
     }

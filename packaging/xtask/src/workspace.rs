@@ -5,16 +5,21 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread::ScopedJoinHandle;
-use std::{env, fs, panic};
+use std::{env, fs, panic, thread};
 
 use anyhow::{Context, Result, ensure};
 
+/// Cargo runs the program in this variable instead of rustc, for the crates of the workspace only.
+pub(crate) const COMPILER_WRAPPER: &str = "RUSTC_WORKSPACE_WRAPPER";
+
 /// The repository that this binary was built from.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Workspace {
     root: PathBuf,
     /// Cargo's target directory, which the user may have moved out of the repository.
     artifacts: PathBuf,
+    /// See [`with_lints`](Self::with_lints).
+    is_linting: bool,
 }
 
 impl Workspace {
@@ -29,7 +34,19 @@ impl Workspace {
         Ok(Self {
             root: root.to_owned(),
             artifacts: artifacts.to_owned(),
+            is_linting: false,
         })
+    }
+
+    /// Returns a workspace whose cargo commands compile our crates with clippy, which is rustc with more lints.
+    ///
+    /// `cargo clippy` would analyze every crate and all dependencies a second time. Cargo keeps these builds of our crates
+    /// apart from the plain ones, and shares the dependencies.
+    pub(crate) fn with_lints(&self) -> Self {
+        Self {
+            is_linting: true,
+            ..self.clone()
+        }
     }
 
     /// Returns the root directory.
@@ -87,6 +104,9 @@ impl Workspace {
     pub(crate) fn cargo(&self, arguments: &[&str]) -> Command {
         let mut cargo = self.command(env::var_os("CARGO").unwrap_or("cargo".into()));
         cargo.args(arguments);
+        if self.is_linting {
+            cargo.env(COMPILER_WRAPPER, "clippy-driver");
+        }
         cargo
     }
 }
@@ -123,6 +143,17 @@ fn command_line(command: &Command) -> String {
     let words = program.into_iter().chain(command.get_args());
     let words: Vec<_> = words.map(OsStr::to_string_lossy).collect();
     words.join(" ")
+}
+
+/// Runs two tasks side by side, and returns both results.
+pub(crate) fn both<A, B: Send>(
+    first: impl FnOnce() -> A,
+    second: impl FnOnce() -> B + Send,
+) -> (A, B) {
+    thread::scope(|scope| {
+        let second = scope.spawn(second);
+        (first(), join(second))
+    })
 }
 
 /// Waits for a thread, and passes on its panic.
