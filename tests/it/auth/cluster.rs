@@ -10,7 +10,7 @@ use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until_async;
 use tonic::{Code, Status, metadata::MetadataMap};
 
-use super::{ROOT, enable_auth, log_in, with_token};
+use super::{ROOT, add_user, enable_auth, log_in, with_token};
 use crate::cluster::lock_cluster;
 use crate::support::compare::{assert_rejected, get, put};
 
@@ -108,6 +108,54 @@ async fn check_restarts(cluster: &mut Cluster) {
                 .expect("the token is valid");
         }
     }
+}
+
+/// A member that catches up by a snapshot never applies the entries that changed users and revoked tokens.
+#[tokio::test]
+async fn snapshot_updates_users_and_revokes_tokens() {
+    let _guard = lock_cluster().await;
+    let cluster = Cluster::start_with("auth-snapshot", 3, &["--bcrypt-cost", "4"]);
+    let leader = cluster.wait_converged().await;
+    let (lagging, successor) = ((leader + 1) % 3, (leader + 2) % 3);
+    let target_id = cluster.status(successor).await.id;
+    let all = connect_all(&cluster).await;
+    enable_auth(&all[leader]).await;
+
+    let root = with_token(&log_in(&all[leader], ROOT).await);
+    let token = with_token(&log_in(&all[lagging], "user").await);
+    let found = all[lagging].with(&token, get("k")).await;
+    found.expect("the token is valid");
+
+    cluster.net.isolate(lagging, [leader, successor]);
+    add_user(&all[leader], &root, "late", &[("k", "l")]).await;
+    let delete = pb::AuthUserDeleteRequest {
+        name: "user".to_owned(),
+    };
+    all[leader].with(&root, delete).await.expect("a user");
+
+    // Only a leader keeps its log for an absent peer. A follower releases its full segments after a flush.
+    let mut revision = 0;
+    for _ in 0..8 {
+        let written = all[leader]
+            .with(&root, put("z", &"v".repeat(1 << 20)))
+            .await;
+        revision = written.expect("put").header.expect("header").revision;
+    }
+    let flush = pb::CompactionRequest {
+        revision,
+        physical: true,
+    };
+    all[successor].with(&root, flush).await.expect("compaction");
+    let transfer = all[leader].with(&root, pb::MoveLeaderRequest { target_id });
+    transfer.await.expect("the successor has all entries");
+
+    cluster.net.heal();
+    cluster.members[lagging].wait_log(|line| line.contains("installed a snapshot from a peer"));
+
+    assert_invalid_token(all[lagging].with(&token, get("k")).await);
+    let late = with_token(&log_in(&all[successor], "late").await);
+    let found = all[lagging].with(&late, get("k")).await;
+    found.expect("the member knows the new user");
 }
 
 /// Generates an RSA key pair. Returns `None` if openssl is not installed.
