@@ -1,9 +1,10 @@
 // End-to-end tour of a running member's console, without login.
 //
-//   node tests/browser/tour.mjs http://127.0.0.1:2382 target/browser [--key app/config/checkout]
+//   node tests/browser/tour.mjs http://127.0.0.1:2382 target/browser [--key app/config/checkout] [--brief]
 //
 // Requires `npm ci` in this directory and Chromium (CHROMIUM, default /usr/bin/chromium). The member needs some keys,
-// such as those from seed.sh. Writes screenshots to the output directory.
+// such as those from seed.sh. Writes screenshots to the output directory. Accessibility audits take most of the time,
+// so --brief audits only the light theme, and not the manual's longest page.
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -15,10 +16,12 @@ import { checkMembers } from "./members.mjs";
 
 const [base, out, ...flags] = process.argv.slice(2);
 if (!base || !out) {
-  console.error("usage: node tour.mjs BASE_URL OUT_DIR [--key KEY]");
+  console.error("usage: node tour.mjs BASE_URL OUT_DIR [--key KEY] [--brief]");
   process.exit(2);
 }
 const wantedKey = flags[0] === "--key" ? flags[1] : undefined;
+const isBrief = flags.includes("--brief");
+const themes = isBrief ? ["light"] : ["light", "dark"];
 mkdirSync(out, { recursive: true });
 
 const browser = await Browser.launch(base);
@@ -150,7 +153,7 @@ await check("reports an unreadable revision", async () => {
   });
 });
 
-for (const theme of ["light", "dark"]) {
+for (const theme of themes) {
   await page.goto(base);
   await page.getByRole("button", { name: theme === "light" ? "Light theme" : "Dark theme" }).click();
   for (const [name, url] of [
@@ -178,9 +181,9 @@ for (const theme of ["light", "dark"]) {
   });
 }
 
-await check("manual is linked and accessible in both themes", async () => {
+await check("manual is linked and accessible", async () => {
   const notes = [];
-  for (const theme of ["dark", "light"]) {
+  for (const theme of themes.toReversed()) {
     await page.goto(base);
     await page.getByRole("button", { name: `${theme} theme` }).click();
     await page.getByRole("link", { name: "Manual" }).click();
@@ -191,7 +194,7 @@ await check("manual is linked and accessible in both themes", async () => {
     await sidebar.getByRole("link", { name: "Settings" }).click();
     await heading("Settings").waitFor();
     await sidebar.getByRole("link", { name: "Metrics" }).waitFor();
-    notes.push(await audit(page));
+    if (!isBrief) notes.push(await audit(page));
     await page.screenshot({ path: join(out, `manual-${theme}.png`) });
   }
   return notes.join("; ");
@@ -246,7 +249,7 @@ await check("leaks no elements on repeated navigation", async () => {
     return page.evaluate(() => document.querySelectorAll("*").length);
   };
   const before = await navigate(3);
-  const after = await navigate(20);
+  const after = await navigate(isBrief ? 5 : 20);
   expect(after - before < 40, `${before} elements became ${after}`);
   return `${before} elements, then ${after}`;
 });

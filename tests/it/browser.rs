@@ -10,6 +10,7 @@ use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin, lock_tool_dir, repo_path};
 use kvorum_tests::reference;
+use kvorum_tests::scale::scaled;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 const LOGIN: &str = "--console-login=required";
@@ -29,7 +30,8 @@ fn tour() {
         .node("tour.mjs")
         .arg(url)
         .arg(screenshots())
-        .args(["--key", "app/config/checkout"]));
+        .args(["--key", "app/config/checkout"])
+        .args((scaled(1) == 1).then_some("--brief")));
 }
 
 #[test]

@@ -32,7 +32,7 @@ const KEYS_PER_GROUP: usize = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delivers_every_event_once_in_order() {
-    let seconds = scaled(10);
+    let seconds = scaled(3);
     let dir = TestDir::new("watch-fanout");
     let server = Member::plain(&dir).started();
     let mut connections = Vec::new();

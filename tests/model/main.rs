@@ -1,4 +1,4 @@
-//! Compares the core with the model: a million random operations, with every response and every watch.
+//! Compares the core with the model: many random operations, with every response and every watch.
 //!
 //! Start at `run.rs`. A failure prints the seed that reproduces it.
 
@@ -18,7 +18,7 @@ use kvorum_tests::scale::{scaled, seed_or};
 use response::Response;
 use run::{InjectedError, Run};
 
-const OPS: u64 = 1_000_000;
+const OPS: u64 = 250_000;
 const OPS_PER_SEED: u64 = 2_000;
 
 /// Runs one seed. The error says how to reproduce the failure.

@@ -85,6 +85,21 @@ const CLIENT_TESTS: &[&str] = &[
 /// Name filters for the slow tests of the console and its API.
 const CONSOLE_TESTS: &[&str] = &["browser::", "console::"];
 
+/// Name filters for the tests that the fast tier runs briefly, and the slow tier at [`SOAK_SCALE`].
+const SOAK_TESTS: &[&str] = &[
+    "browser::tour",
+    "core_matches_model",
+    "delivers_every_event_once_in_order",
+    "etcd_restores_many_keys",
+    "kills_lose_no_writes",
+    "lagging_member_catches_up",
+    "no_violations_with",
+    "same_seed_gives_same_run",
+    "stalled_watchers_lose_no_events",
+    "state_file_shrinks_after_compaction",
+];
+const SOAK_SCALE: &str = "4";
+
 type Step = (&'static str, fn(&Workspace) -> Result<()>);
 
 /// Stages run in order, and the steps of a stage side by side.
@@ -103,7 +118,8 @@ const FAST_TIER: &[&[Step]] = &[
 const SLOW_TIER: &[Step] = &[
     ("clients", |repo| slow_tests(repo, CLIENT_TESTS)),
     ("browser", |repo| slow_tests(repo, CONSOLE_TESTS)),
-    ("soak", remaining_slow_tests),
+    ("scenarios", remaining_slow_tests),
+    ("soak", soak_tests),
     ("chaos", chaos_run),
     ("package", package),
     ("dependencies", cargo_deny),
@@ -111,7 +127,7 @@ const SLOW_TIER: &[Step] = &[
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Run the slow tier instead, whose steps are clients, browser, soak, chaos, package and dependencies
+    /// Run the slow tier instead, whose steps are clients, browser, scenarios, soak, chaos, package and dependencies
     #[arg(long)]
     slow: bool,
     /// Run only this step of the tier
@@ -325,6 +341,11 @@ fn remaining_slow_tests(repo: &Workspace) -> Result<()> {
         .flat_map(|name| ["--skip", name])
         .collect();
     slow_tests(repo, &filters)
+}
+
+fn soak_tests(repo: &Workspace) -> Result<()> {
+    prepare_tests(repo, &[])?;
+    execute(tests(repo, SOAK_TESTS).env("KVORUM_TEST_SCALE", SOAK_SCALE))
 }
 
 /// Runs a round on each shape of cluster, after verifying that the checks can fail.

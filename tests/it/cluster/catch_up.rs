@@ -20,7 +20,7 @@ const BATCH: u64 = 100;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lagging_member_catches_up_under_load() {
     let _guard = lock_cluster().await;
-    let mib = scaled(96);
+    let mib = scaled(24);
     let flags: &[&str] = match server_kind() {
         ServerKind::Etcd => &["--snapshot-count=100", "--snapshot-catchup-entries=50"],
         ServerKind::Kvorum => &[],
@@ -31,7 +31,7 @@ async fn lagging_member_catches_up_under_load() {
     cluster.kill(lagging);
 
     let load = Load::start(cluster.running_urls(), LoadOptions::standard(seed().next()));
-    // Far more than the leader keeps in memory.
+    // Far more than the 4 MiB that the leader keeps in memory.
     let rpc = cluster.rpc(leader).await;
     let value = "x".repeat(64 * 1024);
     for number in 0..mib * 16 {

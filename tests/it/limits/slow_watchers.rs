@@ -149,8 +149,8 @@ struct RunStats {
     puts_per_second: f64,
 }
 
-/// Measures the readers' delays while `stalled_count` other streams are not read until all writes are done.
-async fn run(url: &str, seconds: u64, stalled_count: usize, pid: u32) -> (RunStats, Duration) {
+/// Measures the readers' delays while the other streams are not read. Those resume only after the readers have every event.
+async fn run(url: &str, seconds: u64, pid: u32) -> (RunStats, Duration) {
     let epoch = Instant::now();
     let (counts_tx, counts_rx) = tokio::sync::watch::channel(None);
     let mut readers: Vec<JoinHandle<Received>> = Vec::new();
@@ -166,7 +166,7 @@ async fn run(url: &str, seconds: u64, stalled_count: usize, pid: u32) -> (RunSta
     }
 
     let mut stalled_streams = Vec::new();
-    for number in 0..stalled_count {
+    for number in 0..STALLED {
         // Use separate connections, because unread data fills the flow-control window that a connection's streams
         // share.
         if number % 10 == 0 {
@@ -196,7 +196,7 @@ async fn run(url: &str, seconds: u64, stalled_count: usize, pid: u32) -> (RunSta
     }
 
     let resident = status_bytes(pid, "VmRSS") >> 20;
-    println!("slow watchers: {stalled_count} stalled, {resident} MiB resident after the writes");
+    println!("slow watchers: {resident} MiB resident after the writes");
     let resumed_at = Instant::now();
     let resumed: Vec<_> = stalled_streams
         .into_iter()
@@ -220,28 +220,20 @@ async fn run(url: &str, seconds: u64, stalled_count: usize, pid: u32) -> (RunSta
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stalled_watchers_lose_no_events_and_delay_no_others() {
-    let seconds = scaled(4);
+    let seconds = scaled(3);
     let dir = TestDir::new("slow-watchers");
     let server = Member::plain(&dir).started();
-    for stalled_count in [0, STALLED] {
-        let (stats, catching_up) = run(
-            &server.url(),
-            seconds,
-            stalled_count,
-            server.process().pid(),
-        )
-        .await;
-        println!(
-            "slow watchers: {READERS} reading, {stalled_count} stalled: {:.0} puts/s, {} events, delay p50 {:?} p99 {:?}; \
-             stalled streams caught up in {catching_up:.1?}; peak resident {} MiB",
-            stats.puts_per_second,
-            stats.events,
-            stats.p50,
-            stats.p99,
-            status_bytes(server.process().pid(), "VmHWM") >> 20,
-        );
-    }
+    let (stats, catching_up) = run(&server.url(), seconds, server.process().pid()).await;
 
     let peak = status_bytes(server.process().pid(), "VmHWM");
+    println!(
+        "slow watchers: {READERS} reading, {STALLED} stalled: {:.0} puts/s, {} events, delay p50 {:?} p99 {:?}; \
+         stalled streams caught up in {catching_up:.1?}; peak resident {} MiB",
+        stats.puts_per_second,
+        stats.events,
+        stats.p50,
+        stats.p99,
+        peak >> 20,
+    );
     assert!(peak < 512 << 20, "peak resident memory: {peak} bytes");
 }

@@ -9,6 +9,7 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::scale::scaled;
 
 use super::content::{hash_kv, leases, put_bytes, range_all, write_many, write_mixed};
 use super::{etcdctl, read, run_tool, save};
@@ -111,9 +112,9 @@ async fn etcd_restores_mixed_data() {
 }
 
 #[tokio::test]
-async fn etcd_restores_110k_keys() {
+async fn etcd_restores_many_keys() {
     assert_etcd_restores("restore-many", async |rpc| {
-        write_many(rpc, 110_000, 20).await
+        write_many(rpc, scaled(28_000) as usize, 20).await
     })
     .await;
 }

@@ -23,7 +23,7 @@ const INITIAL_KEYS: usize = 100_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kills_lose_no_writes_and_reuse_no_revisions() {
-    let cycles = scaled(25);
+    let cycles = scaled(7);
     let seed = seed_or(1);
     let mut random = Rng::new(seed);
     let dir = TestDir::new("kill-nine");
