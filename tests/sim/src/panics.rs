@@ -15,6 +15,7 @@ thread_local! {
     static LOCATION: RefCell<String> = const { RefCell::new(String::new()) };
     /// Number of panics that have not been caught yet.
     static UNCAUGHT: Cell<u32> = const { Cell::new(0) };
+    static IS_SIMULATING: Cell<bool> = const { Cell::new(false) };
     static SEED: Cell<u64> = const { Cell::new(0) };
     static BITS_FLIPPED: Cell<bool> = const { Cell::new(false) };
 }
@@ -28,12 +29,33 @@ pub fn on_double_panic(callback: impl Fn(u64, &str) + Send + Sync + 'static) {
     let _already = ON_DOUBLE_PANIC.set(Box::new(callback));
 }
 
+/// While this exists, the panics of its thread belong to the simulation and are not printed.
+pub(crate) struct SeedGuard(());
+
+impl Drop for SeedGuard {
+    fn drop(&mut self) {
+        IS_SIMULATING.set(false);
+    }
+}
+
 /// Installs the panic hook and resets this thread's state for a new seed.
-pub(crate) fn begin_seed(seed: u64) {
-    HOOK.call_once(|| std::panic::set_hook(Box::new(panic_hook)));
+pub(crate) fn begin_seed(seed: u64) -> SeedGuard {
+    HOOK.call_once(|| {
+        let default_hook = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |info| {
+            if IS_SIMULATING.get() {
+                panic_hook(info);
+            } else {
+                default_hook(info);
+            }
+        }));
+    });
+
+    IS_SIMULATING.set(true);
     SEED.set(seed);
     BITS_FLIPPED.set(false);
     UNCAUGHT.set(0);
+    SeedGuard(())
 }
 
 /// Records that this seed has flipped bits in a file.

@@ -39,7 +39,7 @@ pub struct SimResult {
 /// Runs one seed. With `print_trace`, its events are printed.
 #[must_use]
 pub fn run(params: SimRequest, print_trace: bool) -> SimResult {
-    panics::begin_seed(params.seed);
+    let _seed = panics::begin_seed(params.seed);
     kvorum_core::mutants::set(params.mutant);
     if params.profile == Profile::Formation {
         let (stats, hash, violation) = formation::run(params, print_trace);
