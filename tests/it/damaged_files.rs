@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use kvorum_storage::DataDir;
 use kvorum_tests::cli::{succeeded, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
@@ -344,6 +345,32 @@ fn member_that_lost_the_promotion_of_its_peer_gets_the_entries_from_it() {
     corrupt(&segment, "value-in-a-lost-frame");
     (0..2).for_each(|index| cluster.spawn(index));
 
+    assert_eq!(get(&cluster.members[0], "k"), "value-in-a-lost-frame");
+}
+
+/// A member that has applied its own removal from a cluster of two lists only the other one. If it then loses that entry,
+/// it is a member again, and must not take itself for the only one.
+#[test]
+fn removed_member_is_not_mistaken_for_the_only_one() {
+    let dir = TestDir::new("lost-removal");
+    let mut cluster = Cluster::with_ca(&dir, 2, &[]);
+    put(&cluster.members[0], "k", "value-in-a-lost-frame");
+    put(&cluster.members[0], "later", "v");
+    (0..2).for_each(|index| cluster.kill(index));
+
+    let mut files = DataDir::open(&cluster.members[0].data_dir).expect("opens");
+    let mut identity = files.identity().expect("a member").clone();
+    let own_id = identity.member_id;
+    identity.members.retain(|member| member.id != own_id);
+    assert_eq!(identity.members.len(), 1);
+    files.set_identity(identity).expect("writes");
+    drop(files);
+
+    let segment = segments(&cluster.members[0]).min().expect("a segment");
+    corrupt(&segment, "value-in-a-lost-frame");
+    (0..2).for_each(|index| cluster.spawn(index));
+
+    cluster.members[0].wait_ready();
     assert_eq!(get(&cluster.members[0], "k"), "value-in-a-lost-frame");
 }
 

@@ -157,13 +157,7 @@ impl FoundFiles {
             loss: recovered.loss,
         };
         evidence.log = FileState::Present;
-
-        // The list of a member that has applied its own removal can have one entry, which is not this member.
-        let is_alone = identity
-            .members
-            .iter()
-            .all(|member| member.id == identity.member_id);
-        evidence.has_irrecoverable_entries = start.lacks_synced_entries() && is_alone;
+        evidence.has_irrecoverable_entries = start.lacks_synced_entries() && identity.is_alone();
         self.log = Some((log, start));
         Ok(())
     }
@@ -250,9 +244,7 @@ fn open_log(
         applied: Some(restored.applied.0),
         base: state.base()?.map(|(index, term)| (index.0, term.0)),
     };
-    let is_alone = dir
-        .identity()
-        .is_none_or(|stored| stored.members.len() <= 1);
+    let is_alone = dir.identity().is_none_or(|stored| stored.is_alone());
     let may_lose = if is_alone {
         MayLose::Vote
     } else {

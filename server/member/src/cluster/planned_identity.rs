@@ -40,7 +40,7 @@ pub fn planned_identity(
         return Ok(PlannedIdentity {
             member_id: identity.member_id,
             peer_urls: own.map_or_else(Vec::new, |own| own.peer_urls.clone()),
-            is_alone: identity.members.len() <= 1,
+            is_alone: identity.is_alone(),
             has_run: true,
         });
     }

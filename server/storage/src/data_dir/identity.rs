@@ -100,6 +100,15 @@ struct Version {
 }
 
 impl StoredIdentity {
+    /// Returns `true` if this member knows no other one. The length of the list does not show that: a member that has
+    /// applied its own removal from a cluster of two lists only the other member.
+    #[must_use]
+    pub fn is_alone(&self) -> bool {
+        self.members
+            .iter()
+            .all(|member| member.id == self.member_id)
+    }
+
     pub(crate) fn load(disk: &RealDisk, name: &str) -> Result<Option<Self>, StorageError> {
         let path = disk.path(name);
         let io_error = |op, e| StorageError::io(&path, op, e);
