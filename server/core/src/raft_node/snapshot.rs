@@ -2,7 +2,7 @@
 
 use kvorum_proto::kvorumpb;
 use raft::SnapshotStatus;
-use raft::eraftpb::Snapshot;
+use raft::eraftpb::{Message, MessageType, Snapshot};
 
 use super::error::RaftStateError;
 use super::{RaftNode, Ready, convert};
@@ -89,6 +89,16 @@ impl RaftNode {
             .installing
             .take()
             .expect("a snapshot is being installed");
+
+        // Only the state store is synced so far. The log, which holds the vote and any later entries, is reset afterward,
+        // so no other held message may be sent. Raft tolerates their loss.
+        let is_covered = |message: &Message| {
+            message.msg_type == MessageType::MsgAppendResponse && message.index <= metadata.index.0
+        };
+        for (_, messages) in self.held_messages.range_mut(..=number) {
+            messages.retain(is_covered);
+        }
+
         self.on_persisted(number, ready);
         self.raw.advance_apply_to(metadata.index.0);
         metadata.term

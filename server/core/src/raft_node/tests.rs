@@ -1,7 +1,8 @@
 //! Tests of a node without peers.
 
-use kvorum_proto::kvorumpb::{Command, EntryBatch};
+use kvorum_proto::kvorumpb::{self, Command, EntryBatch, RaftMessage};
 use prost::Message;
+use raft::eraftpb::MessageType;
 
 use super::{RaftNode, RaftNodeOptions, RaftStart, Ready, encode_conf_state};
 use crate::error::Error;
@@ -215,4 +216,46 @@ fn rejects_log_gap() {
     };
     let error = RaftNode::new(options, start).expect_err("entries 5 to 8 are missing");
     assert!(error.to_string().contains("starts at entry 9"), "{error}");
+}
+
+/// A vote that is cast in the same round as a snapshot arrives is written only with the reset of the log.
+#[test]
+fn installed_snapshot_releases_no_unwritten_vote() {
+    let mut node = node(RaftStart::default());
+    let snapshot = kvorumpb::SnapshotMetadata {
+        index: 10,
+        term: 2,
+        conf_state: Some(kvorumpb::ConfState {
+            voters: vec![1, 2, ID],
+            ..Default::default()
+        }),
+    };
+    let message = |kind: MessageType, from, term| RaftMessage {
+        kind: kind as i32,
+        to: ID,
+        from,
+        term,
+        ..Default::default()
+    };
+
+    let from_leader = RaftMessage {
+        snapshot: Some(snapshot),
+        ..message(MessageType::MsgSnapshot, 1, 2)
+    };
+    node.step(from_leader).expect("a valid snapshot");
+    node.forget_leader();
+    let from_candidate = RaftMessage {
+        index: 10,
+        log_term: 2,
+        ..message(MessageType::MsgRequestVote, 2, 3)
+    };
+    node.step(from_candidate).expect("a valid request");
+
+    let mut ready = Ready::default();
+    while node.ready(&mut ready) {}
+    assert_eq!((node.hard_state().vote, ready.log_batches.len()), (2, 0));
+
+    node.on_installed(&mut ready);
+    let kinds: Vec<i32> = ready.messages.iter().map(|sent| sent.kind).collect();
+    assert_eq!(kinds, [MessageType::MsgAppendResponse as i32]);
 }
