@@ -54,7 +54,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A client certificate of user {{ $labels.user }} expires in less than 14 days"
-          action: Run "kvorum app renew" on the client's host, and reload the client.
+          action: Run "kvorum app renew" on the client's host, or issue new files and restart the client.
       - alert: KvorumWrongClock
         expr: abs(kvorum_clock_offset_seconds{job="kvorum"}) > 60
         for: 10m

@@ -118,17 +118,8 @@ await check("rotates the root CA after typed confirmation", async () => {
   await field("Confirmation").fill(domain.slice(0, 8));
   const notes = await capture("rotate", false);
   await submit.click();
-  const rotation = authority.getByRole("heading", { name: "Rotation in progress" });
-  await rotation.waitFor();
-  await capture("rotating");
-  // The rotation now waits for clients to renew, so force it.
-  await authority.locator('li[data-state="now"]').filter({ hasText: "Reissue client" }).waitFor({ timeout: 60_000 });
-  await authority.getByText("Old root CA trust ends, at the latest").waitFor();
-  await authority.getByRole("listitem").filter({ hasText: "The rotation waits until" }).first().waitFor();
-  await button("Force rotation").click();
-  await field("Confirmation").fill(domain.slice(0, 8));
-  await dialog.getByRole("button", { name: "Force rotation" }).click();
-  await rotation.waitFor({ state: "detached", timeout: 60_000 });
+  // A single member finishes the rotation within moments, so its progress may never be shown.
+  await authority.locator(`code[title="${before}"]`).waitFor({ state: "detached", timeout: 60_000 });
   const after = await authority.locator("dd code").nth(1).getAttribute("title");
   expect(after && after !== before, `the root is still ${before}`);
   return notes;

@@ -10,10 +10,12 @@ use std::{
 use kvorum_member::peer::{PeerOptions, Peers};
 use kvorum_member::{
     Member, MemberHandle, MemberOptions,
-    ca::{CaChange, CaOptions, CertificateLifetimes, CertificateManager, create_ca},
+    ca::{CaChange, CaOptions, CertificateLifetimes, CertificateManager, KeyOrigin, create_ca},
 };
 use kvorum_pki::{KeyPair, csr, secret_files};
-use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind, revocation::Subject};
+use kvorum_proto::kvorumpb::{
+    CertificateIssueRequest, CertificateKind, client_key::IssuedBy, revocation::Subject,
+};
 use kvorum_v3rpc::{ClientServer, Listener, ListenerScope, ServerOptions};
 use rustls::{
     ClientConfig, RootCertStore,
@@ -157,7 +159,12 @@ impl InProcessMember {
             ttl_s,
             ..CertificateIssueRequest::default()
         };
-        let issued = self.handle.ca().issue_certificate("test", &request).await;
+        let by = IssuedBy::Administrator("test".into());
+        let issued = self
+            .handle
+            .ca()
+            .issue_certificate(by, KeyOrigin::ThisHost, &request)
+            .await;
         let issued = issued.expect("signed");
         let key = PrivateKeyDer::try_from(key.pkcs8().to_vec()).expect("a key");
 

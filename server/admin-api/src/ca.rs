@@ -2,7 +2,8 @@
 //!
 //! Times are in Unix seconds. The only secret is the text of a newly created join token.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +27,7 @@ pub struct ClusterCaStatus {
     pub domain: String,
     /// Trusted root certificates, oldest first. More than one during a root rotation.
     pub roots: Vec<RootCertificate>,
-    /// Issued certificates: those of members first, then those of users, sorted by name.
+    /// Certificates of the members, and then the latest certificate of each user's key, sorted by name.
     pub certificates: Vec<CertificateSummary>,
     /// Join tokens, newest first. Includes recently used and expired ones.
     pub tokens: Vec<JoinTokenSummary>,
@@ -89,7 +90,7 @@ pub enum RootState {
     /// New certificates are issued under this root.
     #[default]
     Active,
-    /// Trusted only for the listed certificates, until the rotation ends.
+    /// Trusted only for the members' current keys, until the rotation ends.
     Retired,
     /// Retired by the lockout of a stolen host. Clients must not trust it.
     Compromised,
@@ -123,22 +124,60 @@ pub struct CertificateSummary {
     pub member_id: Option<String>,
     /// Expiry time.
     pub not_after_unix_s: i64,
-    /// Administrator who requested the certificate; empty for members, which request their own.
-    pub issued_by: String,
-    /// False if the certificate was issued under a root that is being replaced.
-    pub is_from_latest_root: bool,
+    /// Time until which its key is accepted, with this or an earlier certificate, unless it is renewed or revoked.
+    pub access_ends_unix_s: i64,
+    /// Who requested the key's first certificate.
+    pub issued_by: CertificateIssuer,
+    /// Member on whose host a user's key was generated, or the address of another host.
+    pub key_origin: String,
     /// Whether the certificate is accepted.
     pub state: CertificateState,
-    /// Serial number of the first certificate in its series of renewals.
+    /// Serial number of the first certificate in its series of renewals, by which all of them are revoked.
     pub series: String,
-    /// Serial numbers of the certificates that it has replaced.
-    pub replaces: Vec<String>,
+    /// Serial numbers of the key's first certificate and of its last few ones, without `serial`.
+    pub earlier_serials: Vec<String>,
     /// Lifetime of a user's certificate, in seconds.
     pub lifetime_s: i64,
     /// True if its holder cannot renew it.
     pub no_renewal: bool,
     /// True if a member renews it in a directory of its host.
     pub is_managed: bool,
+}
+
+impl CertificateSummary {
+    /// Returns `true` if this or an earlier certificate of the key has this serial number.
+    #[must_use]
+    pub fn has_serial(&self, serial: &str) -> bool {
+        self.serial == serial || self.earlier_serials.iter().any(|earlier| earlier == serial)
+    }
+}
+
+/// Who requested a certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum CertificateIssuer {
+    /// The administrator of this name.
+    Administrator(String),
+    /// The holder of the join token with this ID.
+    Token(String),
+    /// The configuration file, which declares the application.
+    Configuration,
+    /// A member, for a key on its own host.
+    #[default]
+    Member,
+}
+
+/// An administrator's name is quoted, because a thief can choose one that reads like another issuer.
+impl fmt::Display for CertificateIssuer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Administrator(name) => write!(f, "user {name:?}"),
+            Self::Token(id) => write!(f, "token {id}"),
+            Self::Configuration => f.write_str("the configuration file"),
+            Self::Member => f.write_str("the member"),
+        }
+    }
 }
 
 /// Whether a certificate is accepted, or why not.
@@ -149,11 +188,11 @@ pub enum CertificateState {
     /// Accepted.
     #[default]
     Valid,
-    /// Accepted, but a newer certificate has replaced it.
+    /// Accepted, but its holder has a new key.
     Replaced,
-    /// Expired.
+    /// Its access has ended.
     Expired,
-    /// Issued under a root that has been removed.
+    /// A member's certificate under a root that has been removed.
     RootRemoved,
     /// The certificate or its user is revoked.
     Revoked,
@@ -253,8 +292,8 @@ pub struct Revocation {
     pub target: RevocationTarget,
     /// Time of the revocation.
     pub since_unix_s: i64,
-    /// Administrator who revoked it.
-    pub revoked_by: String,
+    /// Administrator who revoked it; `None` if the removal of a member has revoked that member's own certificate.
+    pub revoked_by: Option<String>,
 }
 
 /// Single certificate, or all certificates of a user. Request body of `POST /admin/v1/ca/unrevoke`.
@@ -279,7 +318,7 @@ impl Default for RevocationTarget {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct RevokeRequest {
-    /// Serial number of a certificate, in hexadecimal. The certificates that it has replaced are revoked too.
+    /// Serial number of a certificate, in hexadecimal. All certificates of its series are revoked.
     pub serial: Option<String>,
     /// User, all of whose certificates are revoked.
     pub user: Option<String>,
@@ -306,7 +345,8 @@ impl RevokeRequest {
 /// Index that tells which certificates a revocation affects.
 #[derive(Debug)]
 pub struct RevocationScopes<'a> {
-    by_serial: BTreeMap<&'a str, &'a CertificateSummary>,
+    /// Series of each known serial number.
+    series: BTreeMap<&'a str, &'a str>,
     by_series: BTreeMap<&'a str, Vec<&'a CertificateSummary>>,
 }
 
@@ -314,45 +354,30 @@ impl<'a> RevocationScopes<'a> {
     /// Indexes all listed certificates.
     #[must_use]
     pub fn new(certificates: &'a [CertificateSummary]) -> Self {
-        let mut by_serial = BTreeMap::new();
+        let mut series = BTreeMap::new();
         let mut by_series = BTreeMap::<_, Vec<_>>::new();
-        for certificate in certificates {
-            by_serial.insert(&*certificate.serial, certificate);
-            let series = by_series.entry(&*certificate.series).or_default();
-            series.push(certificate);
+        for listed in certificates {
+            let serials = listed.earlier_serials.iter().chain([&listed.serial]);
+            series.extend(serials.map(|serial| (&**serial, &*listed.series)));
+            by_series.entry(&*listed.series).or_default().push(listed);
         }
-        Self {
-            by_serial,
-            by_series,
-        }
+        Self { series, by_series }
     }
 
-    /// Returns the accepted certificates that a revocation ends: those of a user, or a series of renewals and all series
-    /// that it has replaced.
+    /// Returns the accepted certificates that a revocation ends: those of a user, or a series of renewals.
     #[must_use]
     pub fn affected(&self, target: &RevocationTarget) -> Vec<&'a CertificateSummary> {
-        let mut affected: Vec<&CertificateSummary> = Vec::new();
-        match target {
+        let mut affected: Vec<&CertificateSummary> = match target {
             RevocationTarget::User(user) => {
-                let all = self.by_serial.values();
+                let all = self.by_series.values().flatten().copied();
                 let of_users = all.filter(|listed| listed.kind != CertificateKind::Member);
-                affected.extend(of_users.filter(|listed| listed.subject == *user));
+                of_users.filter(|listed| listed.subject == *user).collect()
             }
             RevocationTarget::Serial(serial) => {
-                let mut visited = BTreeSet::new();
-                let mut pending = vec![self.series_of(serial)];
-                while let Some(series) = pending.pop() {
-                    let unvisited = self
-                        .by_series
-                        .get(series)
-                        .filter(|_| visited.insert(series));
-                    for listed in unvisited.into_iter().flatten() {
-                        affected.push(listed);
-                        pending.extend(listed.replaces.iter().map(|old| self.series_of(old)));
-                    }
-                }
+                let series = self.by_series.get(self.series_of(serial));
+                series.cloned().unwrap_or_default()
             }
-        }
+        };
 
         affected.retain(|listed| {
             matches!(
@@ -372,8 +397,7 @@ impl<'a> RevocationScopes<'a> {
 
     /// The first certificate of a series may no longer be listed.
     fn series_of<'b>(&'b self, serial: &'b str) -> &'b str {
-        let listed = self.by_serial.get(serial);
-        listed.map_or(serial, |listed| &listed.series)
+        self.series.get(serial).unwrap_or(&serial)
     }
 }
 
@@ -389,8 +413,6 @@ pub enum RotationStage {
     SwitchIssuer,
     /// Members get new certificates under the new root.
     ReissueMembers,
-    /// Clients get new certificates, until the grace period ends.
-    ClientGracePeriod,
     /// The old root is removed.
     RemoveOldRoot,
 }
@@ -409,24 +431,6 @@ pub struct RotationStatus {
     pub pending_members: Vec<String>,
     /// Names of members that are currently unreachable. The old root is not removed while there are any.
     pub unreachable_members: Vec<String>,
-    /// Latest end of the grace period; 0 before it starts.
-    pub grace_until_unix_s: i64,
-    /// Certificates of the old root that delay the end of the rotation.
-    pub old_certificates: Vec<OldCertificate>,
-}
-
-/// Certificate of the old root that delays the end of a rotation.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct OldCertificate {
-    /// The certificate.
-    pub certificate: CertificateSummary,
-    /// Why the rotation waits for it, and what to do.
-    pub next_step: String,
-    /// Time of its last use since it was replaced.
-    pub last_used_unix_s: Option<i64>,
-    /// Time until which the rotation waits for it, extended by each use; `None` if it has not been replaced.
-    pub wait_until_unix_s: Option<i64>,
 }
 
 /// Status of the console's public certificate, obtained by ACME.
@@ -493,15 +497,9 @@ pub struct RevokeJoinTokenRequest {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RotateCaRequest {
-    /// Grace period of a new rotation, in seconds. 0 keeps the old root while a valid certificate depends on it.
-    #[serde(default)]
-    pub grace_s: i64,
     /// Continues the current rotation without unreachable members.
     #[serde(default)]
     pub skip_unreachable: bool,
-    /// Ends the grace period of the current rotation. Rejected before that period has begun.
-    #[serde(default)]
-    pub end_grace: bool,
     /// Trust domain, entered by the user as a confirmation.
     pub confirm: String,
 }
@@ -518,7 +516,8 @@ pub struct IssueCertificateRequest {
     /// True for an administrator certificate.
     #[serde(default)]
     pub is_admin: bool,
-    /// Lifetime, in seconds. 0 selects the cluster's default.
+    /// Lifetime, in seconds. 0 selects ten years for an application's certificate that is neither managed nor barred from
+    /// renewal, and the setting `client-cert-ttl` for all others.
     #[serde(default)]
     pub ttl_s: i64,
     /// Forbids the holder to renew the certificate.

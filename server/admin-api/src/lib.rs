@@ -48,12 +48,12 @@ pub use bulk::{
 };
 pub use byte_string::ByteString;
 pub use ca::{
-    BrowserCertificate, CaResponse, CertificateKind, CertificateState, CertificateSummary,
-    ClusterCaStatus, CreateJoinTokenRequest, CreateJoinTokenResponse, IssueCertificateRequest,
-    IssuedCertificate, JoinTokenRole, JoinTokenSummary, OldCertificate, PublicCertificateStatus,
-    Revocation, RevocationList, RevocationScopes, RevocationTarget, RevokeJoinTokenRequest,
-    RevokeRequest, RootCertificate, RootState, RotateCaRequest, RotationStage, RotationStatus,
-    TokenState,
+    BrowserCertificate, CaResponse, CertificateIssuer, CertificateKind, CertificateState,
+    CertificateSummary, ClusterCaStatus, CreateJoinTokenRequest, CreateJoinTokenResponse,
+    IssueCertificateRequest, IssuedCertificate, JoinTokenRole, JoinTokenSummary,
+    PublicCertificateStatus, Revocation, RevocationList, RevocationScopes, RevocationTarget,
+    RevokeJoinTokenRequest, RevokeRequest, RootCertificate, RootState, RotateCaRequest,
+    RotationStage, RotationStatus, TokenState,
 };
 pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;

@@ -50,6 +50,10 @@ pub struct AccessItem {
 pub enum AccessGroup {
     /// Its private key is on the stolen host, so it cannot be confirmed.
     Stolen,
+    /// Key with an administrator's rights that was generated on the stolen host. Rejected by default.
+    ExposedAdministrator,
+    /// Application's key that was generated on the stolen host. Kept by default, and then a task until it is revoked.
+    ExposedApplication,
     /// Receives the new keys.
     Member,
     /// Administrator certificate, or user with the role `root`.
@@ -65,8 +69,16 @@ pub enum AccessGroup {
 
 impl AccessGroup {
     /// All sections with their headings, in order.
-    pub const ALL: [(Self, &str); 6] = [
+    pub const ALL: [(Self, &str); 8] = [
         (Self::Stolen, "On the stolen host; always locked out"),
+        (
+            Self::ExposedAdministrator,
+            "Administrators' keys that were generated on the stolen host; locked out unless you keep them",
+        ),
+        (
+            Self::ExposedApplication,
+            "Applications' keys that were generated on the stolen host; the thief can use them until you replace them",
+        ),
         (Self::Member, "Members that receive the new keys"),
         (Self::Administrator, "Administrators"),
         (
@@ -93,6 +105,12 @@ impl LockoutReview {
     pub fn unlisted(&self) -> usize {
         let is_unlisted = |item: &&AccessItem| item.group == AccessGroup::Other && !item.is_recent;
         self.items.iter().filter(is_unlisted).count()
+    }
+
+    /// Returns the IDs of the items that are rejected unless an administrator keeps them.
+    pub fn rejected_by_default(&self) -> impl Iterator<Item = &String> {
+        let items = self.section(AccessGroup::ExposedAdministrator);
+        items.map(|item| &item.id)
     }
 
     /// Returns the request that confirms all items except those with the `rejected` IDs.

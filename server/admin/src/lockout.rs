@@ -182,7 +182,7 @@ fn tasks(admin: &Admin) -> Vec<String> {
             .recovery_public_key(&view)
             .is_some();
 
-    let mut tasks = Vec::new();
+    let mut tasks = Vec::from_iter(exposed_keys_task(admin));
     if is_unchanged || is_from_file {
         tasks.push(
             "Replace the recovery key now, with `kvorum backup setup --recovery-key NEW_FILE`: until then, the thief can \
@@ -212,19 +212,53 @@ fn tasks(admin: &Admin) -> Vec<String> {
         "Give all clients and browsers the new CA certificate from `kvorum ca export`, and restart them; until then, the \
          thief can pose as a server."
             .to_owned(),
-        "Replace all other keys that were on that host: client keys issued there, the console's public certificate, a JWT \
-         signing key, and credentials in its configuration."
+        "Replace all other keys that were on that host: client keys that were copied to it, the console's public \
+         certificate, and credentials in its configuration."
             .to_owned(),
     ]);
     tasks
 }
 
-/// Returns the check that stays from the start of a lockout until its tasks are dismissed.
+/// Returns the task to replace the applications' keys that were generated on a stolen host, while any has access.
+fn exposed_keys_task(admin: &Admin) -> Option<String> {
+    let ca_state = admin.member.ca().state();
+    let exposed = ca_state.exposed_keys(admin.member.time().now_s());
+    let revocations: BTreeSet<_> = exposed
+        .map(|key| {
+            format!(
+                "{} (`kvorum cert revoke {:x} --with-renewals`)",
+                key.user, key.series
+            )
+        })
+        .collect();
+
+    (!revocations.is_empty()).then(|| {
+        format!(
+            "A thief may have the keys of these applications, which were generated on a stolen host. Give each one new \
+             files from `kvorum app add NAME --out-dir DIR`, and then revoke its old key; a renewal does not help, because \
+             the thief can renew too: {}.",
+            Vec::from_iter(revocations).join(", ")
+        )
+    })
+}
+
+/// Returns the check that stays from the start of a lockout until its tasks are dismissed, and the exposed keys of
+/// applications are revoked.
 pub(crate) fn health_check(admin: &Admin) -> Option<HealthCheck> {
     let member = &admin.member;
     let name = CheckName::CompromisedHost;
     let ca_state = member.ca().state();
-    let stolen = &ca_state.lockout()?.member_name;
+    let Some(lockout) = ca_state.lockout() else {
+        let detail = exposed_keys_task(admin)?;
+        return Some(HealthCheck::new(
+            name,
+            CheckSeverity::Warning,
+            "Compromised host",
+            detail,
+        ));
+    };
+
+    let stolen = &lockout.member_name;
     if ca_state.is_locking_out() {
         let detail = format!(
             "{stolen} is being locked out, and may still have access. This needs a quorum."

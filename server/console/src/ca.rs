@@ -10,7 +10,8 @@ use kvorum_admin_api::{
     PublicCertificateStatus, RevocationTarget, RevokeJoinTokenRequest, RevokeRequest,
     RotateCaRequest,
 };
-use kvorum_member::Administrator;
+use kvorum_member::ca::KeyOrigin;
+use kvorum_member::{Administrator, ConnectionInfo};
 use kvorum_pki::acme::AcmeStatus;
 use serde::Deserialize;
 
@@ -78,17 +79,23 @@ pub(crate) async fn rotate(
 pub(crate) async fn issue(
     Acting(admin, actor): Acting,
     Extension(caller): Extension<Caller>,
+    Extension(peer): Extension<ConnectionInfo>,
     JsonBody(request): JsonBody<IssueCertificateRequest>,
 ) -> Result<Response, ApiError> {
+    let is_socket = matches!(caller, Caller::Administrator(Administrator::Local, _));
+
     // The member would write to a path that a remote caller chose.
-    if request.managed_dir.is_some()
-        && !matches!(caller, Caller::Administrator(Administrator::Local, _))
-    {
+    if request.managed_dir.is_some() && !is_socket {
         let message = "a managed certificate requires the member's Unix socket: run this on its host, without --endpoints";
         return Err(ApiError::new(ErrorCode::Forbidden, message));
     }
 
-    respond(ca::issue(admin, actor, request).await)
+    let origin = if is_socket || peer.local_address == Some(peer.address) {
+        KeyOrigin::ThisHost
+    } else {
+        KeyOrigin::Address(peer.address)
+    };
+    respond(ca::issue(admin, actor, origin, request).await)
 }
 
 /// Parameters of `/admin/v1/ca/crl`.

@@ -36,6 +36,12 @@ pub enum CaError {
     /// The revocation cannot be undone, as the certificate was issued by a removed member for itself.
     #[error("this certificate is permanently revoked because its member was removed")]
     MemberRemoved,
+    /// The key, or the one whose holder requests a renewal, was revoked or locked out.
+    #[error("this key was revoked; generate a new one")]
+    KeyRevoked,
+    /// The key is on record for another user, type or series.
+    #[error("this key already has a certificate of another holder; generate a new one")]
+    KeyInUse,
     /// Another rotation is in progress.
     #[error("a rotation is already in progress")]
     RotationInProgress,
@@ -45,8 +51,8 @@ pub enum CaError {
     /// The user is revoked.
     #[error("this user was revoked; to undo that, run `kvorum cert unrevoke --user NAME`")]
     UserRevoked,
-    /// Members or clients still need the old root.
-    #[error("the rotation is still waiting for members or clients")]
+    /// Members still need the old root.
+    #[error("the rotation is still waiting for members")]
     RotationNotReady,
     /// Nothing is granted while a stolen host is being locked out.
     #[error("a compromised member is being locked out; try again in a few seconds")]

@@ -4,16 +4,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_core::Error;
-use kvorum_core::ca::{CaError, CaState, ISSUING_KEY_AAD, ROOT_KEY_AAD};
+use kvorum_core::ca::{CaError, CaState, ISSUING_KEY_AAD, ROOT_KEY_AAD, access_end};
 use kvorum_pki::age_keys::{PrivateKey, PublicKey};
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_pki::secret_files::SecretFileError;
 use kvorum_pki::{
-    CertificateChain, CertificateSubject, IssuingCa, KeyPair, KeyPairChain, PkiError, RetiredRoots,
-    RootCa, Serial, TrustDomain, TrustStore, Validity, csr, spki_sha256,
+    CertificateChain, CertificateSubject, IdentityKind, IssuingCa, KeyPair, KeyPairChain,
+    KeyRecord, PkiError, RetiredRoots, RootCa, Serial, TrustDomain, TrustStore, Validity, csr,
+    spki_sha256,
 };
 use kvorum_proto::kvorumpb::{
-    ClusterKeyUpdate, IssuingCaRecord, JoinErrorCode, revocation::Subject,
+    CertificateKind, ClientKey, ClusterKeyUpdate, IssuingCaRecord, JoinErrorCode, KeyRenewal,
+    revocation::Subject,
 };
 use rustls_pki_types::CertificateDer;
 
@@ -87,20 +89,29 @@ pub(crate) fn key_digest(chain: &CertificateChain) -> Bytes {
     digest.to_vec().into()
 }
 
-/// Returns the retired roots with the record of their certificates.
+/// Returns the retired roots with the keys of the members.
 fn retired_roots(ca_state: &CaState) -> RetiredRoots {
     // The record does not depend on the issuer's switch, which a restarted member may know only from its own chain.
     let roots = ca_state.roots.values();
     let roots = roots.filter(|root| ca_state.is_retired(root.id));
-    let certificates = ca_state.certificates.keys();
-    let certificates = certificates.filter_map(|serial| ca_state.old_root_certificate(serial));
     let statuses = ca_state.member_statuses.values();
     RetiredRoots {
         roots: roots.map(|root| der(&root.der)).collect(),
-        client_certificates: certificates.map(|entry| entry.sha256.to_vec()).collect(),
         member_keys: statuses
             .map(|status| (status.member_id, status.key_sha256.to_vec()))
             .collect(),
+    }
+}
+
+fn key_record(key: &ClientKey) -> KeyRecord {
+    KeyRecord {
+        kind: match key.kind() {
+            CertificateKind::Admin => IdentityKind::Admin(key.user.clone()),
+            _ => IdentityKind::Client(key.user.clone()),
+        },
+        series: Serial::from_bytes(&key.series),
+        end_unix: access_end(key),
+        is_renewed: key.renewal() != KeyRenewal::None && key.replaced_unix_s == 0,
     }
 }
 
@@ -125,7 +136,6 @@ pub(crate) fn sealed_issuer(
         sealed_key: sealed.into(),
         root,
         cross_der: to_bytes(&issuer.cross),
-        since_unix_s: 0,
     })
 }
 
@@ -154,7 +164,7 @@ pub(crate) fn received(key: KeyPair, chain_der: &[Bytes]) -> Result<KeyPairChain
 pub struct CertificateLifetimes {
     /// Member certificates.
     pub node: Duration,
-    /// Client and administrator certificates, unless the request has another lifetime.
+    /// Certificates of administrators, and those of applications that are renewed automatically or must not be renewed.
     pub client: Duration,
     /// Console certificates.
     pub console: Duration,
@@ -261,6 +271,17 @@ impl CaKeyStore {
         let roots = roots.filter(|root| !ca_state.is_retired(root.id));
         let mut store = TrustStore::new(self.domain, roots.map(|root| der(&root.der)).collect());
         store.retired = retired_roots(ca_state);
+        let keys = ca_state.client_keys.values();
+        store.client_keys = keys
+            .map(|key| (key.sha256.to_vec(), key_record(key)))
+            .collect();
+
+        let cross_signed = ca_state
+            .issuer()
+            .map_or(&[][..], |issuer| &issuer.cross_der);
+        let first_root = Some(ca_state.first_root()).filter(|root| !root.is_empty());
+        let former_roots = first_root.into_iter().chain(cross_signed.iter().rev());
+        store.former_roots = former_roots.map(der).collect();
 
         for subject in revoked.filter_map(|revocation| revocation.subject.as_ref()) {
             match subject {

@@ -41,6 +41,9 @@ pub enum CertificateError {
          with `kvorum app add NAME`, or for a member with `kvorum member rejoin TOKEN`"
     )]
     NotOnRecord,
+    /// The key is on record, and the certificate names another holder.
+    #[error("the certificate names another user or type than the cluster has recorded for its key")]
+    WrongHolder,
     /// The certificate has expired.
     #[error(
         "the certificate expired at {} (current time {}): renew it, with `kvorum app renew` if this cluster issued it; \

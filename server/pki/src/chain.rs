@@ -46,12 +46,6 @@ impl CertificateChain {
         certificates_to_pem(&self.certificates)
     }
 
-    /// Returns the SHA-256 of the leaf certificate.
-    #[must_use]
-    pub fn leaf_sha256(&self) -> [u8; 32] {
-        sha256(self.leaf())
-    }
-
     /// Returns the leaf certificate.
     #[must_use]
     pub fn leaf(&self) -> &CertificateDer<'static> {

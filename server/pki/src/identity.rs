@@ -5,6 +5,7 @@ use rustls_pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{X509Certificate, X509Error};
 
+use crate::chain::sha256;
 use crate::der::parsed;
 use crate::{CertificateError, PkiError, Serial, TrustDomain};
 
@@ -82,10 +83,12 @@ pub fn check_subject_name(name: &str) -> Result<(), PkiError> {
 pub struct CertificateIdentity {
     /// Type and name of the holder.
     pub kind: IdentityKind,
-    /// Serial number, for revocations.
+    /// Serial number by which it is revoked: that of the certificate or, for a client's key on record, of its series.
     pub serial: Serial,
-    /// Expiry time of the certificate, as a Unix timestamp.
+    /// Expiry time of the certificate or, for a client's key on record, the end of its access. A Unix timestamp.
     pub not_after_unix: i64,
+    /// SHA-256 of the public key.
+    pub key_sha256: [u8; 32],
 }
 
 impl CertificateIdentity {
@@ -120,6 +123,7 @@ impl CertificateIdentity {
             kind: kind.map_err(CertificateError::NoIdentity)?,
             serial: Serial::from_bytes(leaf.raw_serial()),
             not_after_unix: leaf.validity().not_after.timestamp(),
+            key_sha256: sha256(leaf.public_key().raw),
         })
     }
 

@@ -55,5 +55,5 @@ pub use shell_quote::{is_terminal_control, shell_quote};
 pub use subject::CertificateSubject;
 pub use tls::ReloadableTls;
 pub use trust_domain::TrustDomain;
-pub use trust_store::{CertificatePurpose, RetiredRoots, TrustStore};
+pub use trust_store::{CertificatePurpose, KeyRecord, RetiredRoots, TrustStore};
 pub use validity::{MEMBER_CERT_LIFETIME_S, Validity};

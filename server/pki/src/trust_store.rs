@@ -1,4 +1,6 @@
 //! Trusted roots, revocations, and the verification of certificate chains.
+//!
+//! A client whose key is on record is judged by that record alone. All other certificates need a chain to a trusted root.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,7 +9,6 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 use x509_parser::prelude::X509Certificate;
 
-use crate::chain::sha256;
 use crate::crypto_provider::provider;
 use crate::der::parsed;
 use crate::{
@@ -16,7 +17,7 @@ use crate::{
 };
 
 /// Maximum length of a chain. Those of the cluster CA have a leaf, an issuing CA and up to eight cross-signed roots; the
-/// join listener adds two roots.
+/// join listener adds up to two roots.
 const CHAIN_MAX: usize = 12;
 /// Maximum number of certificates in a chain that have the same name, as a cross-signed one has.
 const SAME_NAME_MAX: usize = 3;
@@ -41,6 +42,11 @@ pub struct TrustStore {
     pub roots: Vec<CertificateDer<'static>>,
     /// Roots that no longer issue certificates.
     pub retired: RetiredRoots,
+    /// Certificates with the names and keys of the cluster's earlier roots, oldest first. They verify nothing, but join
+    /// tokens and browsers refer to them.
+    pub former_roots: Vec<CertificateDer<'static>>,
+    /// Keys of applications and administrators, by the SHA-256 of the public key.
+    pub client_keys: BTreeMap<Vec<u8>, KeyRecord>,
     /// Known issuing CAs, for peers that omit them from their chain.
     pub intermediates: Vec<CertificateDer<'static>>,
     /// Serial numbers of revoked certificates.
@@ -54,30 +60,37 @@ pub struct TrustStore {
     pub revoked_members: BTreeSet<u64>,
 }
 
-/// Roots that no longer issue certificates, and the record of what they have issued. Nothing else is accepted under them,
-/// so a stolen CA key is useless from the moment its root is retired, while real clients and members keep working.
+/// Roots that no longer issue certificates, and the members that may still have one of theirs. Nothing else is accepted
+/// under them, so a stolen CA key is useless from the moment its root is retired.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetiredRoots {
     /// Root certificates.
     pub roots: Vec<CertificateDer<'static>>,
-    /// SHA-256 of each client's certificate. A public key would not suffice: its holder could get it signed with another
-    /// user name, or with a serial number that is not revoked.
-    pub client_certificates: BTreeSet<Vec<u8>>,
     /// SHA-256 of each member's public key, by member ID. A member renews its certificate for the same key, also while it
     /// cannot report that.
     pub member_keys: BTreeMap<u64, Vec<u8>>,
 }
 
 impl RetiredRoots {
-    fn is_on_record(&self, leaf: &X509Certificate<'_>, der: &[u8], member_id: Option<u64>) -> bool {
-        match member_id {
-            Some(id) => {
-                let key = sha256(leaf.public_key().raw);
-                self.member_keys.get(&id).is_some_and(|known| *known == key)
-            }
-            None => self.client_certificates.contains(&sha256(der)[..]),
-        }
+    fn is_on_record(&self, identity: &CertificateIdentity) -> bool {
+        let known = identity
+            .member_id()
+            .and_then(|id| self.member_keys.get(&id));
+        known.is_some_and(|known| *known == identity.key_sha256)
     }
+}
+
+/// What the cluster has granted to the holder of a client's key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyRecord {
+    /// Type and name of the holder.
+    pub kind: IdentityKind,
+    /// Serial number by which the key is revoked.
+    pub series: Serial,
+    /// Last second in which the key is accepted, as a Unix timestamp.
+    pub end_unix: i64,
+    /// False if no certificate of the key is meant to be accepted after that time.
+    pub is_renewed: bool,
 }
 
 impl TrustStore {
@@ -88,6 +101,8 @@ impl TrustStore {
             domain,
             roots,
             retired: RetiredRoots::default(),
+            former_roots: Vec::new(),
+            client_keys: BTreeMap::new(),
             intermediates: Vec::new(),
             revoked_serials: BTreeSet::new(),
             permanently_revoked_serials: BTreeSet::new(),
@@ -122,7 +137,7 @@ impl TrustStore {
         [&self.retired.roots[..], &self.roots].concat()
     }
 
-    /// Verifies the chain of a client as [`TrustStore::verify_chain`] does, and that its certificate has not expired.
+    /// Verifies the chain of a client as [`TrustStore::verify_chain`] does, and that its access has not ended.
     pub fn verify_client(
         &self,
         chain: &[CertificateDer<'_>],
@@ -165,6 +180,15 @@ impl TrustStore {
         // webpki needs a time. The chain was valid when its leaf was signed.
         let signed_unix = Validity::of(&leaf).not_before_unix;
         let verify = |roots| self.verify_path(roots, first, rest, purpose, signed_unix);
+        let claimed = identity.as_ref().ok();
+        let client = claimed
+            .filter(|claimed| purpose == CertificatePurpose::Client && claimed.user().is_some());
+        let record = client.and_then(|client| self.client_keys.get(&client.key_sha256[..]));
+        if let Some((claimed, record)) = client.zip(record) {
+            check_key_is_unambiguous(first, &leaf)?;
+            return self.verify_by_record(claimed, record, || verify(&self.roots).is_ok());
+        }
+
         let is_retired = match verify(&self.roots) {
             Ok(()) => false,
             Err(_) if verify(&self.retired.roots).is_ok() => true,
@@ -172,14 +196,46 @@ impl TrustStore {
         };
 
         let identity = identity?;
-        if is_retired
-            && !self
-                .retired
-                .is_on_record(&leaf, first, identity.member_id())
-        {
+        if is_retired && !self.retired.is_on_record(&identity) {
             return Err(CertificateError::NotOnRecord);
         }
 
+        self.check_not_revoked(&identity)?;
+        check_purpose(&identity, &leaf, purpose).map(|()| identity)
+    }
+
+    /// Returns the identity of a client whose key is on record.
+    ///
+    /// The handshake proves possession of the key, and the signature on the certificate would add nothing: its root may
+    /// be gone, or in the hands of a thief. So what the certificate claims can only get it rejected. The exception is a
+    /// renewal that the record lacks, as after a restore, which counts if `has_trusted_signature` confirms it.
+    fn verify_by_record(
+        &self,
+        claimed: &CertificateIdentity,
+        record: &KeyRecord,
+        has_trusted_signature: impl FnOnce() -> bool,
+    ) -> Result<CertificateIdentity, CertificateError> {
+        if claimed.kind != record.kind {
+            return Err(CertificateError::WrongHolder);
+        }
+
+        let mut identity = CertificateIdentity {
+            kind: record.kind.clone(),
+            serial: record.series.clone(),
+            not_after_unix: record.end_unix,
+            key_sha256: claimed.key_sha256,
+        };
+        self.check_not_revoked(&identity)?;
+        self.check_not_revoked(claimed)?;
+
+        if record.is_renewed && claimed.not_after_unix > record.end_unix && has_trusted_signature()
+        {
+            identity.not_after_unix = claimed.not_after_unix;
+        }
+        Ok(identity)
+    }
+
+    fn check_not_revoked(&self, identity: &CertificateIdentity) -> Result<(), CertificateError> {
         let serial = &identity.serial;
         if self.permanently_revoked_serials.contains(serial) {
             return Err(CertificateError::IssuerRemoved(serial.clone()));
@@ -198,7 +254,7 @@ impl TrustStore {
             return Err(CertificateError::UserRevoked(user.to_owned()));
         }
 
-        check_purpose(&identity, &leaf, purpose).map(|()| identity)
+        Ok(())
     }
 
     /// Verifies the path from the leaf certificate to one of `roots`.
@@ -242,6 +298,21 @@ impl TrustStore {
             Some(&is_revoked),
         );
         path.map(drop).map_err(convert)
+    }
+}
+
+/// Checks that both parsers find the same public key. webpki verifies the handshake and x509-parser selects the record,
+/// and anyone can craft the certificate: if they disagreed, one key would pass for another.
+fn check_key_is_unambiguous(
+    der: &CertificateDer<'_>,
+    leaf: &X509Certificate<'_>,
+) -> Result<(), CertificateError> {
+    let verified = EndEntityCert::try_from(der);
+    let verified = verified.map_err(|error| CertificateError::Unreadable(error.to_string()))?;
+    if *verified.subject_public_key_info() == *leaf.public_key().raw {
+        Ok(())
+    } else {
+        Err(CertificateError::Unreadable("ambiguous public key".into()))
     }
 }
 

@@ -169,7 +169,7 @@ settings! {
         MEMBER_CERT_TTL "member-cert-ttl" long_duration(seconds(30), days(3650))
             "Member certificate lifetime; the certificate is renewed after two thirds of it"
             .default("30d");
-        CLIENT_CERT_TTL "client-cert-ttl" long_duration(seconds(30), days(3650)) "Default client certificate lifetime"
+        CLIENT_CERT_TTL "client-cert-ttl" long_duration(seconds(30), days(3650)) "Lifetime of administrator certificates, and of client certificates that are renewed automatically"
             .default("90d");
         // Browsers reject longer lifetimes.
         CONSOLE_CERT_TTL "console-cert-ttl" long_duration(seconds(30), days(397)) "Console certificate lifetime"

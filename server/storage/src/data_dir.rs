@@ -36,8 +36,8 @@ use crate::disk::{Disk, RealDisk};
 use crate::error::StorageError;
 use crate::raft_log::is_development_segment;
 
-/// Format version that this build reads and writes. Development builds wrote version 1.
-pub const FORMAT: u32 = 2;
+/// Format version that this build reads and writes. Development builds wrote lower ones.
+pub const FORMAT: u32 = 3;
 
 pub(crate) const LOCK: &str = "lock";
 pub(crate) const LOG: &str = "log";

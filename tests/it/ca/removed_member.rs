@@ -4,7 +4,7 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use kvorum_pki::Serial;
 use kvorum_proto::etcdserverpb as pb;
@@ -102,29 +102,22 @@ async fn wait_for_ca_status(member: &Member, part: &str) -> String {
 }
 
 /// Removes the third member and returns its ID.
-async fn remove_third(cluster: &Cluster) -> String {
-    let own = cluster.members[2].run_cli(&["member", "list"]);
-    let own = text(&own);
-    let line = own.lines().find(|line| line.contains(" c "));
-    let id = line.and_then(|line| line.split(' ').next());
-    let id = id.unwrap_or_else(|| panic!("{own}")).to_owned();
-
+async fn remove_third(cluster: &Cluster) {
     // Retry: a member that has just started does not count as healthy yet.
     until_async(async || {
         let output = cluster.members[0].run_cli(&["member", "remove", "c"]);
         output.status.success().then_some(()).ok_or(text(&output))
     })
     .await;
-    id
 }
 
 /// Asserts that the certificate is listed as revoked and cannot be unrevoked.
-fn assert_permanently_revoked(cluster: &Cluster, serial: &str, id: &str) {
+fn assert_permanently_revoked(cluster: &Cluster, serial: &str) {
     let list = cluster.members[1].run_ok(&["cert", "list"]);
     let line = list.lines().find(|line| line.starts_with(serial));
     let line = line.unwrap_or_else(|| panic!("{list}"));
     assert!(line.contains("its member was removed"), "{line}");
-    assert!(list.contains(&format!("member {id}")), "{list}");
+    assert!(line.contains("the member"), "{list}");
 
     let output = cluster.members[0].run_cli(&["cert", "unrevoke", serial]);
     assert!(
@@ -132,18 +125,6 @@ fn assert_permanently_revoked(cluster: &Cluster, serial: &str, id: &str) {
         "{}",
         text(&output)
     );
-}
-
-/// A root rotation waits for certificates that may still be used, but not for this one.
-async fn rotate_root_ignoring(cluster: &Cluster, serial: &str) {
-    cluster.members[0].run_ok(&["ca", "rotate", "--grace", "1h"]);
-    // Wait until the members have renewed their own certificates.
-    let output = wait_for_ca_status(&cluster.members[0], "replaced and not seen in use").await;
-    assert!(output.contains("step 4 of 5"), "{output}");
-    assert!(!output.contains(serial), "{output}");
-    assert!(output.contains("--end-grace"), "{output}");
-    cluster.members[1].run_ok(&["ca", "rotate", "--end-grace"]);
-    wait_for_ca_status(&cluster.members[0], "no rotation in progress").await;
 }
 
 /// Adds the user named in admin certificates, which the console login requires.
@@ -192,7 +173,7 @@ async fn removal_revokes_admin_certificate() {
         );
     }
 
-    let id = remove_third(&cluster).await;
+    remove_third(&cluster).await;
     let removed = Instant::now();
     let mut ended = Vec::new();
     for (watch_task, rpc) in open {
@@ -240,61 +221,10 @@ async fn removal_revokes_admin_certificate() {
     let part = "rejected connection on client endpoint";
     cluster.members[1].wait_log(|line| line.contains(part));
 
-    assert_permanently_revoked(&cluster, &serial, &id);
-    rotate_root_ignoring(&cluster, &serial).await;
-}
+    assert_permanently_revoked(&cluster, &serial);
 
-/// A copied admin certificate stays valid during the grace period while it is in use. Once it is idle, the rotation
-/// does not wait for it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow tier"]
-async fn copied_admin_certificate_survives_rotation_while_used() {
-    // The idle timeout is a tenth of this. It must remain well above one second, the resolution of the last use.
-    const GRACE: Duration = Duration::from_secs(50);
-
-    let dir = TestDir::new("copied-admin");
-    let member = Member::with_ca(&dir, "a").started();
-    let copy = copy_admin_files(&member, &dir.path().join("laptop"));
-    let own = member.admin_files();
-    let at = member.address();
-
-    let started = Instant::now();
-    member.run_ok(&["ca", "rotate", &format!("--grace={}s", GRACE.as_secs())]);
-    wait_for_ca_status(&member, "step 4 of 5").await;
-
-    let laptop = Files {
-        // The client has fetched the current roots from the cluster.
-        roots: own.roots.clone(),
-        ..copy
-    };
-    let used = Instant::now();
-
-    // Twice the idle timeout.
-    while used.elapsed() < GRACE / 5 {
-        let rpc = laptop
-            .connect(at)
-            .await
-            .expect("accepted during the grace period");
-        rpc.call(get("k"))
-            .await
-            .expect("served during the grace period");
-        tokio::time::sleep(Duration::from_millis(500)).await;
-    }
-
-    let output = wait_for_ca_status(&member, "step 4 of 5").await;
-    assert!(output.contains("last used at"), "{output}");
-
-    // The copy is idle from here on.
-    wait_for_ca_status(&member, "no rotation in progress").await;
-    assert!(
-        started.elapsed() < GRACE,
-        "the rotation waited for the copy"
-    );
-
-    wait_until_rejected(at, &laptop).await;
-    let rpc = own
-        .connect(at)
-        .await
-        .expect("the member's own certificate was renewed");
-    rpc.call(get("k")).await.expect("served");
+    // The key's record outlives its root, and so must the revocation.
+    cluster.members[0].run_ok(&["ca", "rotate"]);
+    wait_for_ca_status(&cluster.members[0], "no rotation in progress").await;
+    wait_until_rejected(cluster.members[0].address(), &copy).await;
 }

@@ -34,7 +34,7 @@ async fn renewal_under_load_fails_no_request() {
     let cluster = Cluster::with_ca(&dir, 3, &flags);
 
     let out = dir.path().join("client");
-    let files = cluster.members[0].issue(&out, "app", &["--all-keys"]);
+    let files = cluster.members[0].issue(&out, "app", &["--all-keys", "--ttl", &lifetime]);
     let addresses: Vec<_> = cluster.members.iter().map(Member::address).collect();
     let before = term(&files, &cluster).await;
     let load = Load::start(&addresses, &files, 2);

@@ -3,6 +3,7 @@
 //!
 //! Times are measured and printed. The test fails only if the order is wrong or a rejection is missing.
 
+use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -372,12 +373,17 @@ fn revocation_names_its_certificates_and_spares_a_renewal_unless_confirmed() {
     assert!(!member.run_ok(&["cert", "list"]).contains("revoked"));
 
     let output = member.run_ok(&["cert", "revoke", &second, "--with-renewals"]);
-    assert_eq!(output.matches("no longer accepted").count(), 3, "{output}");
+    assert_eq!(output.matches("no longer accepted").count(), 1, "{output}");
+    assert!(output.contains(&format!("accepted: {third}")), "{output}");
     let list = member.run_ok(&["cert", "list"]);
-    assert_eq!(list.matches("revoked").count(), 3, "{list}");
-    for serial in [first, second, third] {
-        assert!(output.contains(&format!("accepted: {serial}")), "{output}");
-    }
+    assert_eq!(list.matches("revoked").count(), 1, "{list}");
+
+    let crl = member.run_ok(&["ca", "crl"]);
+    let (_, crl) = x509_parser::pem::parse_x509_pem(crl.as_bytes()).expect("PEM");
+    let (_, crl) = x509_parser::parse_x509_crl(&crl.contents).expect("a CRL");
+    let listed = crl.iter_revoked_certificates();
+    let listed = listed.map(|entry| kvorum_pki::Serial::from_bytes(entry.raw_serial()).to_string());
+    assert_eq!(BTreeSet::from_iter(listed), [first, second, third].into());
 
     // The key may have been stolen, so not even an administrator's renewal certifies it again.
     let renewal = member.run_cli(&["app", "renew", "app", "--out-dir", &out.to_string_lossy()]);

@@ -38,9 +38,7 @@ async fn openssl_verifies_chain_after_rotation() {
     for _ in 0..3 {
         let before = member.run_ok(&["ca", "export"]);
         earlier.push(before.clone());
-        // The grace period counts whole seconds. With 1s, it could end while this command still uses the old
-        // certificate.
-        member.run_ok(&["ca", "rotate", "--grace", "2s"]);
+        member.run_ok(&["ca", "rotate"]);
         until(|| {
             let exported = member.run_ok(&["ca", "export"]);
             let is_done = member

@@ -13,7 +13,8 @@ use kvorum_core::ca::ISSUING_KEY_AAD;
 use kvorum_pki::age_keys::PrivateKey;
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_pki::{
-    CertificateSubject, IssuingCa, KeyPair, KeyPairChain, TrustDomain, TrustStore, Validity, tls,
+    CertificateSubject, IssuingCa, KeyPair, KeyPairChain, Serial, TrustDomain, TrustStore,
+    Validity, tls,
 };
 use kvorum_storage::{RealDisk, StateStore, StateStoreOptions};
 use kvorum_tests::cli::{output, run_cli, succeeded, text, token_of};
@@ -151,6 +152,8 @@ struct Loot {
     managed: Files,
     /// Administrator certificate and join token that the thief has had issued.
     planted: Files,
+    /// Administrator whose key was generated on the stolen host, and never deleted there.
+    left_behind: Files,
     token: String,
 }
 
@@ -161,7 +164,7 @@ fn attack(
     member: &Member,
     console: SocketAddr,
     scratch: &Path,
-) -> [(&'static str, bool); 9] {
+) -> [(&'static str, bool); 10] {
     let at = member.address();
     let (root, app) = ("root".to_owned(), "app".to_owned());
     let known_id = thief
@@ -238,6 +241,10 @@ fn attack(
             "planted administrator",
             is_served(at, &loot.planted, "/admin/v1/ca"),
         ),
+        (
+            "administrator's key from the host",
+            is_served(at, &loot.left_behind, "/admin/v1/ca"),
+        ),
         ("open token", enrolled.status.success()),
         ("CA key in a later snapshot", restored.status.success()),
     ]
@@ -287,6 +294,7 @@ fn stolen_disk_opens_nothing_after_a_lockout() {
     first.run_ok(&["admin", "login-link"]);
     first.issue(&dir.path().join("app"), "app", &["--prefix", "steady/"]);
     let managed = stolen.issue(&dir.path().join("managed"), "till", &["--managed"]);
+    let left_behind = stolen.issue(&dir.path().join("ada"), "ada", &["--admin"]);
     let endpoints = [0, 1, 3]
         .map(|index| cluster.members[index].url())
         .join(",");
@@ -298,6 +306,7 @@ fn stolen_disk_opens_nothing_after_a_lockout() {
     let new_token = || token_of(&first.run_ok(&["admin", "add", "mallory", "--remote"])).to_owned();
     let mut loot = Loot {
         managed,
+        left_behind,
         planted: first.issue(&dir.path().join("planted"), "mallory", &["--admin"]),
         token: new_token(),
     };
@@ -365,6 +374,94 @@ fn stolen_disk_opens_nothing_after_a_lockout() {
     let first = &cluster.members[0];
     first.run_ok(&["member", "remove", "c", "--compromised", "--done"]);
     cluster.wait_output(0, &["status"], |status| status.starts_with("Healthy"));
+}
+
+#[test]
+fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
+    let dir = TestDir::new("theft-keys");
+    let mut cluster = Cluster::joined(["a", "b", "c"].map(|name| Member::with_ca(&dir, name)));
+    let issue = |index: usize, user: &str, flags: &[&str]| {
+        cluster.members[index].issue(&dir.path().join(user), user, flags)
+    };
+    let ada = issue(2, "ada", &["--admin"]);
+    let kept = issue(2, "kept", &["--admin"]);
+    let root_role = issue(2, "root", &[]);
+    let billing = issue(2, "billing", &["--prefix", "/billing/"]);
+    let elsewhere = issue(1, "bob", &["--admin"]);
+    issue(1, "shop", &["--prefix", "/shop/"]);
+    cluster.stop(2);
+
+    // The thief hides behind keys of their own, before and after the lockout.
+    let first = &cluster.members[0];
+    let renew = |command: &str, user: &str| {
+        let mut renew = first.host.kvorum(&[
+            command,
+            "renew",
+            user,
+            "--new-key",
+            "--endpoints",
+            &first.url(),
+        ]);
+        renew.arg("--out-dir").arg(dir.path().join(user));
+        until(|| succeeded(&output(&mut renew)));
+    };
+    renew("admin", "ada");
+
+    let serial = Serial::from_certificate(&certificates(&kept.cert)[0]).expect("valid");
+    let keep = format!("--keep=certificate/{serial}");
+    let args = [
+        "member",
+        "remove",
+        "c",
+        "--compromised",
+        "--since=1s",
+        &keep,
+    ];
+    let report = until(|| {
+        let review = succeeded(&first.run_cli(&args)).expect_err("needs a confirmation");
+        assert!(
+            review.contains("for billing, key generated on c,"),
+            "{review}"
+        );
+        assert_eq!(review.matches("REJECTED").count(), 3, "{review}");
+        let code = review
+            .split_whitespace()
+            .last()
+            .expect("ends with the code");
+        succeeded(&first.run_cli(&[&args[..], &["--confirm", code]].concat()))
+    });
+    assert!(!report.contains("shop ("), "{report}");
+
+    let served = [&ada, &root_role, &kept, &elsewhere, &billing];
+    let served = served.map(|files| is_served(first.address(), files, "/version"));
+    assert_eq!(served, [false, false, true, true, true]);
+
+    renew("app", "billing");
+    let replacement = first.issue(
+        &dir.path().join("new"),
+        "billing",
+        &["--prefix", "/billing/"],
+    );
+    first.run_ok(&["member", "remove", "c", "--compromised", "--done"]);
+    let status = until(|| {
+        let status = text(&first.run_cli(&["status"]));
+        if status.contains("is locked out") {
+            Err(status)
+        } else {
+            Ok(status)
+        }
+    });
+    let (_, advice) = status
+        .split_once("billing (`kvorum ")
+        .unwrap_or_else(|| panic!("{status}"));
+    let (command, _) = advice.split_once('`').expect("quoted");
+
+    first.run_ok(&command.split(' ').collect::<Vec<_>>());
+    assert!(!is_served(first.address(), &billing, "/version"));
+    assert!(is_served(first.address(), &replacement, "/version"));
+    cluster.wait_output(0, &["status"], |status| {
+        !status.contains("Compromised host")
+    });
 }
 
 #[test]

@@ -166,21 +166,12 @@ fn admin_certificate_logs_in_until_revoked() {
 }
 
 fn wait_for_new_root(member: &Member, cookie: &str, ca: &Value) {
-    let mut forced = false;
     until(|| {
         // Skip verification, because the root changes while polling.
         let browser = super::https::insecure_client(&address(member));
         let now = authority(&browser, cookie);
         if now["rotation"].is_null() && now["roots"] != ca["roots"] {
             return Ok(());
-        }
-
-        // Otherwise the rotation waits for possible copies of the admin certificate.
-        if now["rotation"]["stage"] == "client_grace_period" && !forced {
-            let force = json!({"confirm": ca["domain"], "end_grace": true});
-            let response = post(&browser, "/admin/v1/ca/rotate", cookie, &force);
-            assert_eq!(response.status, 200, "{}", response.body);
-            forced = true;
         }
 
         Err(now)

@@ -31,7 +31,7 @@ pub struct Application {
     pub has_user: bool,
     /// True if its user has a password.
     pub has_password: bool,
-    /// Expiry of its latest certificate that is not revoked, in Unix seconds.
+    /// Latest end of access among its keys that are not revoked, in Unix seconds.
     pub expires_unix_s: Option<i64>,
     /// Place in this member's configuration file that declares it.
     pub declared_in: Option<String>,
@@ -106,7 +106,7 @@ pub struct CreateApplicationRequest {
     /// True to deny writes.
     #[serde(default)]
     pub read_only: bool,
-    /// Certificate lifetime in seconds, up to ten years; the setting `client-cert-ttl` by default.
+    /// Certificate lifetime in seconds, up to the default of ten years.
     pub ttl_s: Option<i64>,
     /// True to also turn on authentication.
     #[serde(default)]
@@ -120,7 +120,7 @@ pub struct CreateApplicationRequest {
 pub struct ReissueCredentialsRequest {
     /// Name of the application.
     pub name: String,
-    /// Certificate lifetime in seconds, up to ten years; the setting `client-cert-ttl` by default.
+    /// Certificate lifetime in seconds, up to the default of ten years.
     pub ttl_s: Option<i64>,
 }
 

@@ -1,22 +1,21 @@
 //! Cluster CA: status, join tokens, revocation and root CA rotation. Every attempted change is audited.
 
-mod next_step;
 mod status;
 
 use bytes::Bytes;
 use kvorum_admin_api::{
     BrowserCertificate, CreateJoinTokenRequest, CreateJoinTokenResponse, ErrorCode,
     IssueCertificateRequest, IssuedCertificate, RevocationList, RevocationScopes, RevocationTarget,
-    RevokeRequest, RotateCaRequest, RotationStage, Secret, base64,
+    RevokeRequest, RotateCaRequest, Secret, base64,
 };
 use kvorum_core::ca::CaError;
 use kvorum_member::Error;
-use kvorum_member::ca::{CaChange, CaRequestError};
+use kvorum_member::ca::{CaChange, CaRequestError, KeyOrigin};
 use kvorum_pki::Serial;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
     CertificateIssueRequest, CertificateKind, TokenCreateRequest, TokenCreateResponse,
-    revocation::Subject,
+    client_key::IssuedBy, revocation::Subject,
 };
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
@@ -24,6 +23,7 @@ use crate::context::Admin;
 use crate::error::AdminError;
 use crate::members::parse_id;
 
+pub(crate) use status::issuer;
 pub use status::status;
 
 /// Creates a join token. Its text cannot be retrieved again.
@@ -83,7 +83,7 @@ async fn check_not_renewed(admin: &Admin, serial: &str) -> Result<(), AdminError
     };
 
     let message = format!(
-        "this would also revoke the renewal {}, which user {:?} may be using; nothing was revoked. A replaced \
+        "this would also revoke the renewal {}, which user {:?} may be using; nothing was revoked. An earlier \
          certificate needs no revocation unless its key was exposed. In that case, run `kvorum cert revoke {serial} \
          --with-renewals` and issue a new certificate",
         renewal.serial, renewal.subject
@@ -120,6 +120,7 @@ fn parse_serial(hex: &str) -> Result<Bytes, AdminError> {
 pub async fn issue(
     admin: Admin,
     actor: Actor,
+    origin: KeyOrigin,
     request: IssueCertificateRequest,
 ) -> Result<IssuedCertificate, AdminError> {
     let csr = base64::decode(&request.csr)
@@ -138,7 +139,6 @@ pub async fn issue(
         kind: kind.into(),
         user: request.user,
         ttl_s: request.ttl_s,
-        replaces: Bytes::new(),
         no_renewal: request.no_renewal,
         managed_dir: request.managed_dir.unwrap_or_default(),
     };
@@ -147,7 +147,11 @@ pub async fn issue(
         let issued = admin
             .member
             .ca()
-            .issue_certificate(&actor.name, &request)
+            .issue_certificate(
+                IssuedBy::Administrator(actor.name.clone()),
+                origin,
+                &request,
+            )
             .await;
         actor.record(&admin.member, attempt, &issued).await;
 
@@ -185,37 +189,13 @@ pub async fn rotate(
             "confirm must be this cluster's trust domain; this prevents rotating the wrong cluster's root CA",
         ));
     }
-    if let Some(rotation) = status.rotation.filter(|_| request.end_grace) {
-        check_can_end_grace(rotation.stage)?;
-    }
 
-    let rotation = if request.skip_unreachable || request.end_grace {
-        CaChange::ForceRotation {
-            without_members: request.skip_unreachable,
-            end_grace: request.end_grace,
-        }
+    let rotation = if request.skip_unreachable {
+        CaChange::SkipUnreachable
     } else {
-        CaChange::Rotate {
-            grace_s: request.grace_s,
-        }
+        CaChange::Rotate
     };
     change(admin, actor, rotation).await.map(drop)
-}
-
-/// Rejects ending the grace period before it has begun. Clients cannot renew until then, so all would be locked out.
-fn check_can_end_grace(stage: RotationStage) -> Result<(), AdminError> {
-    let step = match stage {
-        RotationStage::DistributeRoot => 1,
-        RotationStage::SwitchIssuer => 2,
-        RotationStage::ReissueMembers => 3,
-        RotationStage::ClientGracePeriod | RotationStage::RemoveOldRoot => return Ok(()),
-    };
-    let message = format!(
-        "cannot end the grace period: the rotation is in step {step} of 5, but clients can only renew their certificates \
-         in step 4, so all of them would be rejected; nothing was changed. Retry once `kvorum ca status` shows step 4. If \
-         the rotation is waiting for unreachable members, run `kvorum ca rotate --skip-unreachable`"
-    );
-    Err(AdminError::new(ErrorCode::Conflict, message))
 }
 
 /// Applies a change and audits the result. Returns the join token, if one was created.

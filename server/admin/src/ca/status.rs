@@ -1,21 +1,21 @@
 //! Status of the cluster CA.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use kvorum_admin_api::{
-    CertificateKind, CertificateState, CertificateSummary, ClusterCaStatus, JoinTokenRole,
-    JoinTokenSummary, OldCertificate, Revocation, RevocationTarget, RootCertificate, RootState,
+    CertificateIssuer, CertificateKind, CertificateState, CertificateSummary, ClusterCaStatus,
+    JoinTokenRole, JoinTokenSummary, Revocation, RevocationTarget, RootCertificate, RootState,
     RotationStage, RotationStatus, TokenState,
 };
 use kvorum_core::ca::{self, CaState};
 use kvorum_member::MemberHandle;
 use kvorum_pki::{Serial, Validity, certificates_to_pem, fingerprint};
 use kvorum_proto::etcdserverpb::Member;
-use kvorum_proto::kvorumpb::{self, JoinToken, RootCaRecord, TokenRole, revocation::Subject};
+use kvorum_proto::kvorumpb::{
+    self, ClientKey, JoinToken, KeyRenewal, RootCaRecord, TokenRole, client_key::IssuedBy,
+    revocation::Subject,
+};
 use rustls::pki_types::CertificateDer;
 
-use super::next_step::next_step;
 use crate::context::Admin;
 use crate::time::unix_s;
 
@@ -74,7 +74,7 @@ fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> Cluste
         roots: roots(ca_state),
         tokens: tokens.into_iter().map(token).collect(),
         revocations: revocations.into_iter().filter_map(revocation).collect(),
-        rotation: rotation(handle, ca_state, &members, &certificates),
+        rotation: rotation(handle, ca_state, &members),
         certificates,
         members_missing_roots: missing_roots
             .map(|status| format!("{:x}", status.member_id))
@@ -117,75 +117,91 @@ fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
 }
 
 fn certificates(ca_state: &CaState, members: &[Member], now_s: i64) -> Vec<CertificateSummary> {
-    let new_root = ca_state.rotation().map(|rotation| rotation.new_root);
-    let replaced: BTreeSet<&Bytes> = ca_state
-        .certificates
-        .values()
-        .flat_map(|entry| &entry.replaces)
-        .collect();
-    let revoked_by: BTreeMap<&Bytes, &str> = ca_state
-        .revoked_serials()
-        .filter_map(|revocation| match revocation.subject.as_ref()? {
-            Subject::Serial(serial) => Some((serial, &*revocation.revoked_by)),
-            Subject::User(_) => None,
-        })
-        .collect();
-    let state = |serial: &Bytes, root: u64, not_after_unix_s: i64| match revoked_by.get(serial) {
-        Some(&ca::REVOKED_BY_REMOVAL) => CertificateState::MemberRemoved,
-        Some(_) => CertificateState::Revoked,
-        None if not_after_unix_s <= now_s => CertificateState::Expired,
-        // The root is 0 for a member that has not reported its certificate.
-        None if root != 0 && !ca_state.roots.contains_key(&root) => CertificateState::RootRemoved,
-        None if replaced.contains(serial) => CertificateState::Replaced,
-        None => CertificateState::Valid,
-    };
-    let summary = |serial: &Bytes, root: u64, not_after_unix_s| CertificateSummary {
-        serial: Serial::from_bytes(serial).to_string(),
-        series: Serial::from_bytes(serial).to_string(),
-        state: state(serial, root, not_after_unix_s),
-        not_after_unix_s,
-        is_from_latest_root: new_root.is_none_or(|new_root| new_root == root),
-        ..CertificateSummary::default()
-    };
+    let member_certificates = ca_state.member_statuses.values().map(|status| {
+        let state = if ca_state.is_serial_revoked(&status.serial) {
+            CertificateState::Revoked
+        } else if status.not_after_unix_s <= now_s {
+            CertificateState::Expired
+        } else if status.root != 0 && !ca_state.roots.contains_key(&status.root) {
+            // The root is 0 for a member that has not reported its certificate.
+            CertificateState::RootRemoved
+        } else {
+            CertificateState::Valid
+        };
 
-    let member_certificates = ca_state
-        .member_statuses
-        .values()
-        .map(|status| CertificateSummary {
+        CertificateSummary {
+            serial: hex(&status.serial),
+            series: hex(&status.serial),
             kind: CertificateKind::Member,
             subject: member_name(members, status.member_id),
             member_id: Some(format!("{:x}", status.member_id)),
-            ..summary(&status.serial, status.root, status.not_after_unix_s)
-        });
-
-    let mut listed: Vec<_> = ca_state.certificates.values().collect();
-    listed.sort_by_key(|certificate| (&certificate.subject, certificate.not_after_unix_s));
-    let user_certificates = listed.into_iter().map(|entry| {
-        let summary = summary(&entry.serial, entry.root, entry.not_after_unix_s);
-        CertificateSummary {
-            // Member certificates never appear in this list; members report their own.
-            kind: match entry.kind() {
-                kvorumpb::CertificateKind::Admin => CertificateKind::Admin,
-                _ => CertificateKind::Client,
-            },
-            subject: entry.subject.clone(),
-            issued_by: entry.issued_by.clone(),
-            lifetime_s: entry.not_after_unix_s.saturating_sub(entry.issued_unix_s),
-            no_renewal: entry.no_renewal,
-            is_managed: !entry.host.is_empty(),
-            series: Serial::from_bytes(&ca::first_serial(entry)).to_string(),
-            replaces: (entry.replaces.iter())
-                .map(|old| Serial::from_bytes(old).to_string())
-                .collect(),
-            state: if ca_state.is_user_revoked(&entry.subject) {
-                CertificateState::Revoked
-            } else {
-                summary.state
-            },
-            ..summary
+            not_after_unix_s: status.not_after_unix_s,
+            access_ends_unix_s: status.not_after_unix_s,
+            state,
+            ..CertificateSummary::default()
         }
     });
+
+    let mut keys: Vec<_> = ca_state.client_keys.values().collect();
+    keys.sort_by_key(|key| (&key.user, key.not_after_unix_s));
+    let user_certificates = keys
+        .into_iter()
+        .map(|key| key_summary(ca_state, key, now_s));
     member_certificates.chain(user_certificates).collect()
+}
+
+fn key_summary(ca_state: &CaState, key: &ClientKey, now_s: i64) -> CertificateSummary {
+    let state = if ca_state.is_issued_by_removed_member(&key.series) {
+        CertificateState::MemberRemoved
+    } else if ca_state.is_key_revoked(key) {
+        CertificateState::Revoked
+    } else if ca::access_end(key) < now_s {
+        CertificateState::Expired
+    } else if key.replaced_unix_s != 0 {
+        CertificateState::Replaced
+    } else {
+        CertificateState::Valid
+    };
+    let earlier = ca::serials(key).filter(|serial| **serial != key.serial);
+    let origin = if key.host.is_empty() {
+        &key.address
+    } else {
+        &key.host
+    };
+
+    CertificateSummary {
+        serial: hex(&key.serial),
+        kind: match key.kind() {
+            kvorumpb::CertificateKind::Admin => CertificateKind::Admin,
+            _ => CertificateKind::Client,
+        },
+        subject: key.user.clone(),
+        member_id: None,
+        not_after_unix_s: key.not_after_unix_s,
+        access_ends_unix_s: ca::access_end(key),
+        issued_by: issuer(key),
+        key_origin: origin.clone(),
+        state,
+        series: hex(&key.series),
+        earlier_serials: earlier.map(hex).collect(),
+        lifetime_s: key.not_after_unix_s.saturating_sub(key.issued_unix_s),
+        no_renewal: key.renewal() == KeyRenewal::None,
+        is_managed: key.renewal() == KeyRenewal::Managed,
+    }
+}
+
+pub(crate) fn issuer(key: &ClientKey) -> CertificateIssuer {
+    match key.issued_by.clone() {
+        Some(IssuedBy::Administrator(name)) => CertificateIssuer::Administrator(name),
+        Some(IssuedBy::Token(id)) => CertificateIssuer::Token(id),
+        Some(IssuedBy::Configuration(_)) => CertificateIssuer::Configuration,
+        // A member records a managed key again without its issuer.
+        Some(IssuedBy::Member(_)) | None => CertificateIssuer::Member,
+    }
+}
+
+fn hex(serial: &Bytes) -> String {
+    Serial::from_bytes(serial).to_string()
 }
 
 fn token(token: &JoinToken) -> JoinTokenSummary {
@@ -212,13 +228,13 @@ fn token(token: &JoinToken) -> JoinTokenSummary {
 
 fn revocation(revocation: &kvorumpb::Revocation) -> Option<Revocation> {
     let target = match revocation.subject.as_ref()? {
-        Subject::Serial(serial) => RevocationTarget::Serial(Serial::from_bytes(serial).to_string()),
+        Subject::Serial(serial) => RevocationTarget::Serial(hex(serial)),
         Subject::User(user) => RevocationTarget::User(user.clone()),
     };
     Some(Revocation {
         target,
         since_unix_s: revocation.since_unix_s,
-        revoked_by: revocation.revoked_by.clone(),
+        revoked_by: (!revocation.is_by_removal).then(|| revocation.revoked_by.clone()),
     })
 }
 
@@ -226,7 +242,6 @@ fn rotation(
     handle: &MemberHandle,
     ca_state: &CaState,
     members: &[Member],
-    certificates: &[CertificateSummary],
 ) -> Option<RotationStatus> {
     let rotation = ca_state.rotation()?;
     let progress = handle.ca().rotation_progress();
@@ -236,7 +251,6 @@ fn rotation(
         ca::RotationStage::DistributeRoot => RotationStage::DistributeRoot,
         ca::RotationStage::SwitchIssuer => RotationStage::SwitchIssuer,
         ca::RotationStage::ReissueMembers => RotationStage::ReissueMembers,
-        ca::RotationStage::ClientGracePeriod => RotationStage::ClientGracePeriod,
         ca::RotationStage::RemoveOldRoot => RotationStage::RemoveOldRoot,
     };
 
@@ -249,27 +263,11 @@ fn rotation(
     let unreachable_members =
         unreachable_members.filter(|id| !rotation.without_members.contains(id));
 
-    let old_certificates = progress.old_certificates.iter().filter_map(|old| {
-        let entry = old.certificate.as_ref()?;
-        let serial = Serial::from_bytes(&entry.serial).to_string();
-        Some(OldCertificate {
-            certificate: certificates
-                .iter()
-                .find(|listed| listed.serial == serial)?
-                .clone(),
-            next_step: next_step(entry, old.until_unix_s, stage),
-            last_used_unix_s: Some(entry.seen_unix_s).filter(|time| *time > 0),
-            wait_until_unix_s: Some(old.until_unix_s).filter(|time| *time > 0),
-        })
-    });
-
     Some(RotationStatus {
-        old_certificates: old_certificates.collect(),
         stage,
         started_by: rotation.started_by.clone(),
         started_unix_s: rotation.started_unix_s,
         pending_members: names(&progress.waiting_members),
         unreachable_members: names(&unreachable_members.collect::<Vec<_>>()),
-        grace_until_unix_s: progress.grace_until_unix_s,
     })
 }

@@ -6,15 +6,19 @@ use data_encoding::HEXLOWER;
 use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview};
 use kvorum_admin_api::{AuditEvent, ErrorCode, format, parse_hex_id};
 use kvorum_core::MemberId;
-use kvorum_core::auth::{AuthStore, ROOT_ROLE};
-use kvorum_core::ca::{CaState, certificate_fingerprint, self_issuer};
+use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
+use kvorum_core::ca::{CaState, key_fingerprint, self_issuer};
 use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerprint};
 use kvorum_member::console_changes::digest;
+use kvorum_pki::shell_quote;
 use kvorum_proto::etcdserverpb::Member;
-use kvorum_proto::kvorumpb::{CertificateKind, ClusterSetting, cluster_setting::Value};
+use kvorum_proto::kvorumpb::{
+    CertificateKind, ClientKey, ClusterSetting, KeyRenewal, cluster_setting::Value,
+};
 use kvorum_settings::{BACKUP_KEY, SettingTopic, cluster_setting};
 
 use crate::audit::api_event;
+use crate::ca::issuer;
 use crate::context::Admin;
 use crate::error::AdminError;
 
@@ -62,8 +66,13 @@ pub async fn review(
         .iter()
         .map(|member| member_item(&ca, member, &stolen, since_unix_ms))
         .collect();
-    items.extend(certificate_items(&ca, &stolen, since_unix_ms));
-    items.extend(account_items(&handle.auth().store(), &events));
+
+    // The keys of a revoked user are listed, because that revocation can be lifted.
+    let auth = handle.auth().store();
+    let keys = ca.client_keys.values();
+    let keys = keys.filter(|key| !ca.is_serial_revoked(&key.series));
+    items.extend(keys.map(|key| key_item(key, &auth, &stolen, since_unix_ms)));
+    items.extend(account_items(&auth, &events));
     items.extend(
         console
             .settings()
@@ -196,41 +205,51 @@ fn member_item(
     )
 }
 
-fn certificate_items(ca: &CaState, stolen: &StolenHost, since_unix_ms: i64) -> Vec<AccessItem> {
-    // Those of a revoked user are listed, because the revocation can be lifted.
-    let entries = ca
-        .certificates
-        .values()
-        .filter(|entry| !ca.is_serial_revoked(&entry.serial));
-    let items = entries.map(|entry| {
-        let is_own = self_issuer(entry) == Some(MemberId(stolen.id));
-        let group = match entry.kind() {
-            _ if is_own || entry.host == stolen.name => AccessGroup::Stolen,
-            CertificateKind::Admin => AccessGroup::Administrator,
-            _ => AccessGroup::Other,
-        };
+fn key_item(
+    key: &ClientKey,
+    auth: &AuthStore,
+    stolen: &StolenHost,
+    since_unix_ms: i64,
+) -> AccessItem {
+    let is_administrator =
+        key.kind() == CertificateKind::Admin || key.user == ROOT_USER || auth.is_root(&key.user);
+    let is_from_stolen = key.host == stolen.name;
+    let group = match self_issuer(key) {
+        Some(member) if member.0 == stolen.id => AccessGroup::Stolen,
+        // A member that has taken over the name has generated a key of its own.
+        Some(_) => AccessGroup::Administrator,
+        None if is_from_stolen && key.renewal() == KeyRenewal::Managed => AccessGroup::Stolen,
+        None if is_from_stolen && is_administrator => AccessGroup::ExposedAdministrator,
+        None if is_from_stolen => AccessGroup::ExposedApplication,
+        None if is_administrator => AccessGroup::Administrator,
+        None => AccessGroup::Other,
+    };
 
-        let issued_ms = entry.issued_unix_s.saturating_mul(1000);
-        let host = match &*entry.host {
-            "" => String::new(),
-            name => format!(" on {name}"),
-        };
-        let detail = format!(
-            "for {}{host}, issued {} ({})",
-            entry.subject,
-            format::moment(issued_ms),
-            entry.issued_by
-        );
-        let id = format!("certificate/{:x}", entry.serial);
-        item(
-            id,
-            &certificate_fingerprint(entry),
-            detail,
-            group,
-            issued_ms >= since_unix_ms,
+    let created_ms = key.created_unix_s.saturating_mul(1000);
+    let origin = if key.host.is_empty() {
+        &key.address
+    } else {
+        &key.host
+    };
+    let detail = if key.id == key.series {
+        format!(
+            "key generated on {origin}, issued {} by {}",
+            format::moment(created_ms),
+            issuer(key)
         )
-    });
-    items.collect()
+    } else {
+        format!(
+            "new key of {}, chosen by the holder of a key from {origin}",
+            format::moment(created_ms)
+        )
+    };
+    item(
+        format!("certificate/{:x}", key.id),
+        &key_fingerprint(key),
+        format!("for {}, {detail}", shell_quote(&key.user)),
+        group,
+        created_ms >= since_unix_ms,
+    )
 }
 
 /// Returns the users and roles. They have no timestamps, so one counts as recent if a recent event names it.

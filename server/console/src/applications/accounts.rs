@@ -1,18 +1,20 @@
 //! Users and roles of applications.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use kvorum_admin::{Admin, AdminError};
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::applications::{Application, KeyScope};
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
-use kvorum_core::ca::CaState;
+use kvorum_core::ca::{CaState, access_end};
 use kvorum_member::ca::CaChange;
 use kvorum_member::{AuthInfo, MemberHandle};
 use kvorum_pki::is_terminal_control;
 use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::kvorumpb::{
-    AuthEnable, CertificateEntry, RoleGrant, TokenRole, UserAdd, UserPassword, UserRole,
-    auth_op::Op, revocation::Subject,
+    AuthEnable, ClientKey, RoleGrant, TokenRole, UserAdd, UserPassword, UserRole, auth_op::Op,
+    revocation::Subject,
 };
 use kvorum_proto::prefix_range_end;
 
@@ -94,17 +96,10 @@ fn prefix_end(prefix: &str) -> Result<Vec<u8>, ApiError> {
     })
 }
 
-/// Returns the certificates of a user that are not revoked, including expired ones, which can still be renewed.
-pub(super) fn certificates<'a>(
-    ca_state: &'a CaState,
-    user: &'a str,
-) -> impl Iterator<Item = &'a CertificateEntry> {
-    let entries = ca_state.certificates.values();
-    entries.filter(move |entry| {
-        entry.subject == user
-            && !ca_state.is_serial_revoked(&entry.serial)
-            && !ca_state.is_user_revoked(user)
-    })
+/// Returns the keys of a user that are not revoked, including expired ones, which can still be renewed.
+fn keys<'a>(ca_state: &'a CaState, user: &'a str) -> impl Iterator<Item = &'a ClientKey> {
+    let keys = ca_state.client_keys.values();
+    keys.filter(move |key| key.user == user && !ca_state.is_key_revoked(key))
 }
 
 /// Returns all applications, sorted by name.
@@ -122,9 +117,7 @@ pub(super) fn list(store: &AuthStore, ca_state: &CaState) -> Vec<Application> {
             permissions: permissions.filter_map(users::summary).collect(),
             has_user: user.is_some(),
             has_password: user.is_some_and(|user| !user.password.is_empty()),
-            expires_unix_s: certificates(ca_state, name)
-                .map(|entry| entry.not_after_unix_s)
-                .max(),
+            expires_unix_s: keys(ca_state, name).map(access_end).max(),
             declared_in: None,
         })
     });
@@ -206,7 +199,7 @@ impl Accounts<'_> {
                 && token.key_sha256.is_empty()
                 && token.expires_unix_s > now_s
         });
-        if !has_open_token && certificates(&ca_state, name).next().is_none() {
+        if !has_open_token && keys(&ca_state, name).next().is_none() {
             return Ok(());
         }
 
@@ -305,18 +298,15 @@ impl Accounts<'_> {
         let user = store.user(name);
         if application.has_user || user.is_none_or(|user| user.roles.is_empty()) {
             let ca_state = self.member.ca().state();
-            let serials: Vec<Bytes> = certificates(&ca_state, name)
-                .map(|entry| entry.serial.clone())
+            let all: BTreeSet<_> = keys(&ca_state, name)
+                .map(|key| key.series.clone())
                 .collect();
-            for serial in serials {
-                // Revoking a certificate also revokes those that it replaced.
-                if !self.member.ca().state().is_serial_revoked(&serial) {
-                    let revoked = self
-                        .member
-                        .ca()
-                        .change(by, CaChange::Revoke(Subject::Serial(serial)));
-                    revoked.await.map_err(AdminError::from)?;
-                }
+            for series in all {
+                let revoked = self
+                    .member
+                    .ca()
+                    .change(by, CaChange::Revoke(Subject::Serial(series)));
+                revoked.await.map_err(AdminError::from)?;
             }
             if user.is_some() {
                 self.change(Op::UserDelete(name.to_owned())).await?;

@@ -6,12 +6,12 @@ use kvorum_admin::AdminError;
 use kvorum_admin_api::applications::{ApplicationCredentials, CredentialFile, Snippet};
 use kvorum_admin_api::{ErrorCode, Secret, base64, format};
 use kvorum_member::MemberHandle;
+use kvorum_member::ca::KeyOrigin;
 use kvorum_pki::secret_files::{PUBLIC_MODE, SECRET_MODE};
 use kvorum_pki::{KeyPair, certificates_to_pem, csr};
-use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind};
+use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind, client_key::IssuedBy};
 use rustls::pki_types::CertificateDer;
 
-use super::accounts;
 use super::snippets::{self, Connection};
 use crate::error::ApiError;
 
@@ -42,8 +42,7 @@ fn to_pem<'a>(certificates: impl IntoIterator<Item = &'a Bytes>) -> String {
     certificates_to_pem(&certificates.collect::<Vec<_>>())
 }
 
-/// Generates a key and has the cluster CA certify it. The application's latest certificate counts as replaced, so it
-/// stays valid but can no longer be renewed.
+/// Generates a key and has the cluster CA certify it. The application's other keys stay valid.
 pub(super) async fn issue_certificate(
     member: &MemberHandle,
     name: &str,
@@ -51,20 +50,19 @@ pub(super) async fn issue_certificate(
     by: &str,
 ) -> Result<Issued, ApiError> {
     let key = KeyPair::generate().map_err(internal)?;
-    let ca_state = member.ca().state();
-    let latest = accounts::certificates(&ca_state, name)
-        .filter(|entry| entry.kind() == CertificateKind::Client)
-        .max_by_key(|entry| entry.issued_unix_s);
     let request = CertificateIssueRequest {
         user: name.to_owned(),
         kind: CertificateKind::Client.into(),
         csr_der: csr::create(&key).map_err(internal)?.into(),
         ttl_s,
-        replaces: latest.map(|entry| entry.serial.clone()).unwrap_or_default(),
         ..CertificateIssueRequest::default()
     };
 
-    let issued = member.ca().issue_certificate(by, &request).await;
+    let by = IssuedBy::Administrator(by.to_owned());
+    let issued = member
+        .ca()
+        .issue_certificate(by, KeyOrigin::ThisHost, &request)
+        .await;
     let issued = issued.map_err(AdminError::from)?;
     Ok(Issued {
         files: vec![
@@ -72,9 +70,8 @@ pub(super) async fn issue_certificate(
             file(format!("{name}.crt"), to_pem(&issued.chain_der), false),
         ],
         renewal: format!(
-            "The certificate expires {}. To renew it automatically, run `kvorum app renew` daily in the directory of the \
-             files; the package has a timer for that. Without kvorum on that host, reissue the credentials before they \
-             expire, and when the root CA is rotated.",
+            "The certificate is valid until {}, also through rotations of the root CA. `kvorum app renew` in the directory of \
+             the files extends that, and the application needs no restart.",
             format::moment(issued.not_after_unix_s.saturating_mul(1000))
         ),
     })

@@ -58,10 +58,9 @@ pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
 pub(crate) async fn setup_progress(State(console): ConsoleStateExt) -> Response {
     let member = &console.member;
     let ca_state = member.ca().state();
-    let mut certificates = ca_state.certificates.values();
-    let has_certificate = certificates.any(|entry| {
-        entry.kind() == CertificateKind::Client && !ca_state.is_serial_revoked(&entry.serial)
-    });
+    let mut keys = ca_state.client_keys.values();
+    let has_certificate =
+        keys.any(|key| key.kind() == CertificateKind::Client && !ca_state.is_key_revoked(key));
     let voters = member
         .members()
         .into_iter()
@@ -243,7 +242,7 @@ async fn endpoints(console: &ConsoleState) -> Result<Endpoints, ApiError> {
     Ok(endpoints)
 }
 
-/// Returns the lifetime to request from the CA, where 0 selects `client-cert-ttl`.
+/// Returns the lifetime to request from the CA, where 0 selects the default.
 fn lifetime_s(requested: Option<i64>) -> Result<i64, ApiError> {
     match requested {
         None => Ok(0),

@@ -8,7 +8,6 @@ use kvorum_admin_api::{
     AuditPage, CaResponse, ClusterCaStatus, CreateJoinTokenResponse, ErrorCode, JoinTokenRole,
     RevocationTarget,
 };
-use kvorum_core::ca::RotationStage;
 use kvorum_member::ca::{CaOptions, CertificateLifetimes, CertificateManager, create_ca};
 use kvorum_member::peer::{PeerListener, PeerOptions};
 use kvorum_member::{AuthInfo, MemberOptions, WallClock, planned_identity};
@@ -127,8 +126,8 @@ async fn applies_and_audits_ca_changes() {
     .await;
     let revocation = &ca.revocations[0];
     assert_eq!(
-        (&revocation.target, &*revocation.revoked_by),
-        (&RevocationTarget::User("eve".into()), "ada")
+        (&revocation.target, revocation.revoked_by.as_deref()),
+        (&RevocationTarget::User("eve".into()), Some("ada"))
     );
     change(
         "/admin/v1/ca/unrevoke",
@@ -149,17 +148,8 @@ async fn applies_and_audits_ca_changes() {
     let ca = change(ROTATE, json!({"confirm": domain}), StatusCode::OK).await;
     assert_eq!(ca.rotation.expect("a rotation").started_by, "ada");
 
-    // No client could renew yet, so all of them would be locked out.
-    let end_grace = json!({"confirm": domain, "end_grace": true});
-    change(ROTATE, end_grace.clone(), StatusCode::CONFLICT).await;
-
     let skip = json!({"confirm": domain, "skip_unreachable": true});
     change(ROTATE, skip, StatusCode::OK).await;
-    wait_until("the grace period begins", async || {
-        console.member.handle.ca().rotation_progress().stage() == RotationStage::ClientGracePeriod
-    })
-    .await;
-    change(ROTATE, end_grace, StatusCode::OK).await;
     wait_until("the rotation finishes", async || {
         console.member.handle.ca().state().rotation().is_none()
     })

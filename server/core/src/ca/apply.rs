@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    CaInit, CaOp, CertificateEntry, IssuerChange, IssuingCaRecord, MemberCaStatus, Revocation,
-    RotationStage, ca_op::Op, revocation::Subject,
+    CaInit, CaOp, IssuerChange, IssuingCaRecord, MemberCaStatus, Revocation, RotationStage,
+    ca_op::Op, revocation::Subject,
 };
 use prost::Message as _;
 
@@ -17,13 +17,10 @@ use crate::membership::ClusterMembership;
 use crate::types::MemberId;
 
 const DOMAIN_BYTES: usize = 16;
-const DIGEST_BYTES: usize = 32;
 /// Maximum length of a serial number, in bytes. (RFC 5280, 4.1.2.2)
 const SERIAL_BYTES: usize = 20;
-/// Maximum number of stored client certificates. The same limit applies to revocations.
+/// Maximum number of stored client keys. The same limit applies to revocations.
 pub(super) const ROWS_MAX: usize = 1 << 16;
-/// Maximum number of certificates that one new certificate replaces.
-const REPLACES_MAX: usize = 64;
 
 impl CaState {
     /// Applies a change. Appends the metadata writes to persist to `writes`; a rejected change has none.
@@ -71,20 +68,17 @@ impl CaState {
             Op::TokenRedeemed(issued) => self.record_issued(issued)?,
             Op::Revoke(revocation) => self.revoke(revocation, now_unix_s)?,
             Op::Unrevoke(revocation) => self.undo_revocation(revocation)?,
-            Op::CertificateIssued(certificate) => self.add_certificate(certificate, now_unix_s)?,
-            Op::IssuerChange(change) => self.change_issuer(change, members, now_unix_s)?,
+            Op::CertificateIssued(issued) => self.record_certificate(issued, now_unix_s)?,
+            Op::IssuerChange(change) => self.change_issuer(change, members)?,
             // The new root would be sealed with a key that a discarded disk has.
             Op::RotationBegin(_) if self.key_step(members) == Some(KeyStep::Replace) => {
                 return Err(CaError::VersionMismatch);
             }
             Op::RotationBegin(begin) => self.begin_rotation(begin, now_unix_s)?,
             Op::RotationForce(force) => self.force_rotation(force)?,
-            Op::RotationFinish(drop) => {
-                self.drop_old_root(drop.expected_version, members, now_unix_s)?;
-            }
+            Op::RotationFinish(finish) => self.drop_old_root(finish.expected_version, members)?,
             Op::MemberStatus(status) => self.store_member_status(status, members),
             Op::PurgeExpired(purge) => self.purge_expired(*purge, now_unix_s),
-            Op::CertificatesSeen(seen) => self.record_seen(seen, now_unix_s)?,
             Op::ClusterKeyUpdate(update) => self.update_cluster_key(update, members, now_unix_s)?,
             Op::LockoutBegin(request) => self.begin_lockout(request, members, now_unix_s)?,
             Op::LockoutAdvance(advance) => self.advance_lockout(advance, members, now_unix_s)?,
@@ -114,12 +108,12 @@ impl CaState {
         let issuer = init.issuer.as_ref().filter(|issuer| is_issuer(issuer));
         let issuer = issuer.filter(|_| is_valid).ok_or(CaError::Malformed)?;
         self.metadata.domain = init.domain.clone();
+        self.metadata.first_root_der = init.root_der.clone();
         self.set_holders(init.holder.as_slice(), now_unix_s);
 
         let root = self.add_root(&init.root_der, &init.sealed_root_key, now_unix_s);
         self.metadata.issuer = Some(IssuingCaRecord {
             root,
-            since_unix_s: now_unix_s,
             ..issuer.clone()
         });
         Ok(())
@@ -129,12 +123,11 @@ impl CaState {
         &mut self,
         change: &IssuerChange,
         members: &ClusterMembership,
-        now_unix_s: i64,
     ) -> Result<(), CaError> {
         self.check_version(change.expected_version)?;
         let issuer = change.issuer.as_ref().filter(|issuer| is_issuer(issuer));
         let issuer = issuer.ok_or(CaError::Malformed)?;
-        let stage = self.rotation_progress(members, now_unix_s).stage();
+        let stage = self.rotation_progress(members).stage();
 
         // The issuer moves to the new root only after all members trust that root, and never back.
         let new_root = self.rotation().map(|rotation| rotation.new_root);
@@ -142,10 +135,7 @@ impl CaState {
             return Err(CaError::RotationNotReady);
         }
 
-        self.metadata.issuer = Some(IssuingCaRecord {
-            since_unix_s: now_unix_s,
-            ..issuer.clone()
-        });
+        self.metadata.issuer = Some(issuer.clone());
         Ok(())
     }
 
@@ -154,7 +144,8 @@ impl CaState {
             return Err(CaError::TooMany);
         }
 
-        let (row, not_after_unix_s) = match &revocation.subject {
+        let subject = self.revoked_subject(revocation);
+        let (row, not_after_unix_s) = match &subject {
             Some(Subject::Serial(serial)) if is_serial(serial) => {
                 let not_after_unix_s = self.not_after(serial, now_unix_s);
                 (CaTableKey::RevokedSerial(serial), not_after_unix_s)
@@ -169,6 +160,7 @@ impl CaState {
         }
 
         let revocation = Revocation {
+            subject: subject.clone(),
             since_unix_s: now_unix_s,
             not_after_unix_s,
             ..revocation.clone()
@@ -178,8 +170,19 @@ impl CaState {
         Ok(())
     }
 
+    /// Returns the subject under which a revocation is stored: any certificate of a client stands for its series.
+    fn revoked_subject(&self, revocation: &Revocation) -> Option<Subject> {
+        let key = match &revocation.subject {
+            Some(Subject::Serial(serial)) => self.key_with_serial(serial),
+            _ => None,
+        };
+        let series = key.map(|key| Subject::Serial(key.series.clone()));
+        series.or_else(|| revocation.subject.clone())
+    }
+
     fn undo_revocation(&mut self, revocation: &Revocation) -> Result<(), CaError> {
-        let row = match &revocation.subject {
+        let subject = self.revoked_subject(revocation);
+        let row = match &subject {
             Some(Subject::Serial(serial)) if self.is_issued_by_removed_member(serial) => {
                 return Err(CaError::MemberRemoved);
             }
@@ -192,42 +195,6 @@ impl CaState {
             None => return Err(CaError::Malformed),
         };
         self.writes.push(row.ok_or(CaError::NotRevoked)?.delete());
-        Ok(())
-    }
-
-    fn add_certificate(
-        &mut self,
-        certificate: &CertificateEntry,
-        now_unix_s: i64,
-    ) -> Result<(), CaError> {
-        let is_valid = is_serial(&certificate.serial)
-            && certificate.sha256.len() <= DIGEST_BYTES
-            && certificate.subject.len() <= NAME_BYTES
-            && certificate.issued_by.len() <= NAME_BYTES
-            && certificate.not_after_unix_s > now_unix_s
-            && certificate.replaces.len() <= REPLACES_MAX
-            && certificate.replaces.iter().all(is_serial)
-            && certificate.host.len() <= NAME_BYTES
-            && !self.is_compromised(certificate.root)
-            && self.roots.contains_key(&certificate.root);
-        if !is_valid {
-            return Err(CaError::Malformed);
-        }
-        if self.certificates.len() >= ROWS_MAX {
-            return Err(CaError::TooMany);
-        }
-
-        let certificate = CertificateEntry {
-            issued_unix_s: now_unix_s,
-            seen_unix_s: 0,
-            ..certificate.clone()
-        };
-        self.writes
-            .push(CaTableKey::Certificate(&certificate.serial).put(&certificate));
-
-        let serial = certificate.serial.clone();
-        self.certificates.insert(serial, certificate);
-        self.update_removal_revocations();
         Ok(())
     }
 
@@ -251,6 +218,6 @@ impl CaState {
     }
 }
 
-fn is_serial(serial: &Bytes) -> bool {
+pub(super) fn is_serial(serial: &Bytes) -> bool {
     (1..=SERIAL_BYTES).contains(&serial.len())
 }

@@ -3,77 +3,104 @@
 //! The leader proposes the purge as a separate operation, using its settled time. Other changes delete nothing, because
 //! they carry the proposer's current time, which may be ahead.
 
-use kvorum_proto::kvorumpb::{JoinToken, PurgeExpired};
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use kvorum_proto::kvorumpb::{ClientKey, JoinToken, PurgeExpired};
 
 use super::CaState;
 use super::apply::ROWS_MAX;
+use super::client_keys::{APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, access_end};
 use super::persistence::CaTableKey;
-use super::renewal::RENEWAL_GRACE_S;
 
-/// Time for which certificates and revocations are kept after they expire, in seconds.
+/// Time for which keys and revocations are kept after they expire, in seconds.
 const RETENTION_S: i64 = 24 * 3600;
 /// Time for which tokens are kept after they expire, in seconds.
 const TOKEN_RETENTION_S: i64 = 7 * 24 * 3600;
-/// Assumed maximum lifetime of a certificate that is not listed, in seconds. Its issuing certificate is valid for one
-/// year.
-const CERTIFICATE_LIFETIME_MAX_S: i64 = 400 * 24 * 3600;
 
 fn is_old(expired_unix_s: i64, retention_s: i64, now_unix_s: i64) -> bool {
     now_unix_s.saturating_sub(expired_unix_s) >= retention_s
 }
 
 impl CaState {
-    /// Returns when the certificate with this serial number expires, or the latest possible time if it is not known.
+    /// Returns when the last certificate with this serial number or series expires, or the latest possible time if it is
+    /// not known.
     pub(super) fn not_after(&self, serial: &[u8], now_unix_s: i64) -> i64 {
-        let recorded = self.certificates.get(serial).map(|c| c.not_after_unix_s);
+        let series = self.client_keys.values().filter(|key| key.series == serial);
+        let recorded = series.map(|key| key.certified_until_unix_s);
         let statuses = self.member_statuses.values();
         let presented = statuses.filter(|status| status.serial == serial);
         let presented = presented.map(|status| status.not_after_unix_s);
-        let known = recorded.into_iter().chain(presented).next();
-        known.unwrap_or_else(|| now_unix_s.saturating_add(CERTIFICATE_LIFETIME_MAX_S))
+
+        let known = recorded.chain(presented).max();
+        known.unwrap_or_else(|| now_unix_s.saturating_add(APPLICATION_LIFETIME_S))
     }
 
     /// Returns the purge that is due, if any, and the time to put in its proposal. Unless their table is half full,
-    /// certificates are kept while they can be renewed, and revocations are kept permanently.
+    /// keys are kept while they can be renewed, and revocations are kept permanently.
     #[must_use]
     pub fn due_purge(&self, settled_unix_s: i64) -> Option<(PurgeExpired, i64)> {
         let is_half_full = |rows: usize| rows > ROWS_MAX / 2;
         let keep_revocations = !is_half_full(self.revoked_serials.len());
-        let unix_s = if is_half_full(self.certificates.len()) {
+        let unix_s = if is_half_full(self.client_keys.len()) {
             settled_unix_s
         } else {
             settled_unix_s.saturating_sub(RENEWAL_GRACE_S)
         };
 
-        let is_old = |expired, retention_s| is_old(expired, retention_s, unix_s);
-        let mut revocations = self.revoked_serials.values();
-        let is_due = (self.tokens.values())
-            .any(|row| is_old(row.expires_unix_s, TOKEN_RETENTION_S))
-            || (self.certificates.values()).any(|row| is_old(row.not_after_unix_s, RETENTION_S))
-            || !keep_revocations
-                && revocations.any(|row| is_old(row.not_after_unix_s, RETENTION_S));
+        let mut tokens = self.tokens.values();
+        let is_due = tokens.any(|token| is_old(token.expires_unix_s, TOKEN_RETENTION_S, unix_s))
+            || !self.expired_keys(unix_s).is_empty()
+            || !keep_revocations && !self.expired_revocations(unix_s).is_empty();
         is_due.then_some((PurgeExpired { keep_revocations }, unix_s))
     }
 
-    /// Deletes expired tokens, certificates and revocations after their retention time. Revocations of users never
-    /// expire.
-    pub(super) fn purge_expired(&mut self, purge: PurgeExpired, now_unix_s: i64) {
-        let is_old = |expired, retention_s| is_old(expired, retention_s, now_unix_s);
-        let tokens = &mut self.tokens;
-        let tokens = tokens.extract_if(.., |_, t| is_old(t.expires_unix_s, TOKEN_RETENTION_S));
-        let tokens = tokens.map(|(id, _)| CaTableKey::Token(&id).delete());
-        let certificates = &mut self.certificates;
-        let certificates =
-            certificates.extract_if(.., |_, row| is_old(row.not_after_unix_s, RETENTION_S));
-        let certificates = certificates.map(|(id, _)| CaTableKey::Certificate(&id).delete());
-        let revocations = &mut self.revoked_serials;
-        let revocations = revocations.extract_if(.., |_, row| {
-            !purge.keep_revocations && is_old(row.not_after_unix_s, RETENTION_S)
+    /// Returns the digests of the keys whose record no longer matters. Without a record, a certificate of the current
+    /// root is accepted by its dates, so the record of a revoked or replaced key must outlive its certificates.
+    fn expired_keys(&self, now_unix_s: i64) -> Vec<Bytes> {
+        let matters_until = |key: &ClientKey| {
+            if self.is_serial_revoked(&key.series) {
+                key.certified_until_unix_s
+            } else {
+                key.certified_until_unix_s.max(access_end(key))
+            }
+        };
+
+        let keys = self.client_keys.values();
+        let expired = keys.filter(|key| is_old(matters_until(key), RETENTION_S, now_unix_s));
+        expired.map(|key| key.sha256.clone()).collect()
+    }
+
+    /// Returns the revoked serial numbers whose certificates have expired, and to which no key on record belongs.
+    fn expired_revocations(&self, now_unix_s: i64) -> Vec<Bytes> {
+        let series: BTreeSet<_> = self.client_keys.values().map(|key| &key.series).collect();
+        let expired = self.revoked_serials.iter().filter(|(serial, revocation)| {
+            is_old(revocation.not_after_unix_s, RETENTION_S, now_unix_s) && !series.contains(serial)
         });
-        let revocations = revocations.map(|(id, _)| CaTableKey::RevokedSerial(&id).delete());
-        let deletions = tokens.chain(certificates).chain(revocations);
-        self.writes.extend(deletions);
+        expired.map(|(serial, _)| serial.clone()).collect()
+    }
+
+    /// Deletes expired tokens, keys and revocations after their retention time. Revocations of users never expire.
+    pub(super) fn purge_expired(&mut self, purge: PurgeExpired, now_unix_s: i64) {
+        let tokens = self.tokens.extract_if(.., |_, token| {
+            is_old(token.expires_unix_s, TOKEN_RETENTION_S, now_unix_s)
+        });
+        self.writes
+            .extend(tokens.map(|(id, _)| CaTableKey::Token(&id).delete()));
+
+        for digest in self.expired_keys(now_unix_s) {
+            self.client_keys.remove(&digest);
+            self.writes.push(CaTableKey::ClientKey(&digest).delete());
+        }
         self.update_removal_revocations();
+
+        if !purge.keep_revocations {
+            for serial in self.expired_revocations(now_unix_s) {
+                self.revoked_serials.remove(&serial);
+                self.writes
+                    .push(CaTableKey::RevokedSerial(&serial).delete());
+            }
+        }
     }
 
     /// Deletes one token that can no longer be redeemed: the one that expired first, else a used one.
@@ -94,9 +121,8 @@ impl CaState {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use kvorum_proto::kvorumpb::{
-        CaInit, CaOp, CertificateEntry, CertificateKind, IssuingCaRecord, Revocation, TokenRedeem,
+        CaInit, CaOp, CertificateIssued, CertificateKind, IssuingCaRecord, Revocation, TokenRedeem,
         TokenRole, ca_op::Op, revocation::Subject,
     };
 
@@ -159,13 +185,18 @@ mod tests {
     }
 
     fn issue(byte: u8, not_after_unix_s: i64) -> Op {
-        Op::CertificateIssued(CertificateEntry {
+        let key = ClientKey {
+            sha256: vec![byte; 32].into(),
             serial: serial(byte),
             kind: CertificateKind::Client.into(),
-            subject: "ann".into(),
+            user: "ann".into(),
             not_after_unix_s,
             root: 1,
-            ..CertificateEntry::default()
+            ..ClientKey::default()
+        };
+        Op::CertificateIssued(CertificateIssued {
+            key: Some(key),
+            renews: Bytes::new(),
         })
     }
 
@@ -198,7 +229,7 @@ mod tests {
         let ahead = NOW + 1000 * DAY;
         run(&mut ca, ahead, revoke(Subject::User("bob".into()))).expect("revoked");
         run(&mut ca, ahead, Op::TokenCreate(token(1, ahead))).expect("token created");
-        assert_eq!(ca.certificates.len(), 1);
+        assert_eq!(ca.client_keys.len(), 1);
         assert!(ca.is_serial_revoked(&serial(1)));
         assert_eq!(
             ca.due_purge(NOW + 120 * DAY),
@@ -207,10 +238,10 @@ mod tests {
         );
 
         run(&mut ca, NOW + 90 * DAY, purge_op()).expect("purged");
-        assert_eq!(ca.certificates.len(), 1);
+        assert_eq!(ca.client_keys.len(), 1);
         let (purge, unix_s) = ca.due_purge(NOW + 121 * DAY).expect("due");
         run(&mut ca, unix_s, Op::PurgeExpired(purge)).expect("purged");
-        assert_eq!(ca.certificates.len(), 0);
+        assert_eq!(ca.client_keys.len(), 0);
         assert!(ca.is_serial_revoked(&serial(1)));
         assert_eq!(ca.due_purge(NOW + 500 * DAY), None);
     }
@@ -230,8 +261,8 @@ mod tests {
         for (days, known, unknown) in [
             (90, true, true),
             (91, false, true),
-            (400, false, true),
-            (401, false, false),
+            (3650, false, true),
+            (3651, false, false),
         ] {
             run(&mut ca, NOW + days * DAY, purge_op()).expect("purged");
             assert_eq!(ca.is_serial_revoked(&serial(1)), known, "{days}");

@@ -5,23 +5,20 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    CaRotation, CertificateEntry, IssuingCaRecord, Lockout, LockoutAdvance, LockoutStage,
-    ReplacedKeys, ca_op::Op,
+    CaRotation, CertificateKind, ClientKey, IssuingCaRecord, KeyRenewal, Lockout, LockoutAdvance,
+    LockoutStage, ReplacedKeys, ca_op::Op,
 };
 use prost::Message as _;
 
+use super::client_keys::{access_end, self_issuer};
 use super::join_tokens::NAME_BYTES;
 use super::persistence::{CaTableKey, METADATA_KEY};
-use super::removed_members::self_issuer;
 use super::rotation::{is_der, is_issuer};
 use super::{CaError, CaState};
 use crate::backend::MetadataWrite;
 use crate::fingerprint::{FINGERPRINT_BYTES, fingerprint};
 use crate::membership::ClusterMembership;
 use crate::types::MemberId;
-
-/// Grace period from which the time is derived after which a replaced certificate counts as unused.
-const GRACE_S: i64 = 90 * 24 * 3600;
 
 /// Next step of a lockout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,20 +31,20 @@ pub enum LockoutStep {
     Finish,
 }
 
-/// Returns the fingerprint by which an administrator confirms a certificate.
+/// Returns the fingerprint by which an administrator confirms a client's key. A renewal does not change it.
 #[must_use]
-pub fn certificate_fingerprint(entry: &CertificateEntry) -> Bytes {
-    // A renewal takes the user and the kind from the record, not from the certificate.
-    let kind = entry.kind.to_be_bytes();
-    fingerprint(
-        "certificate",
-        &[
-            &entry.serial,
-            &entry.sha256,
-            entry.subject.as_bytes(),
-            &kind,
-        ],
-    )
+pub fn key_fingerprint(key: &ClientKey) -> Bytes {
+    let grant = ClientKey {
+        sha256: key.sha256.clone(),
+        series: key.series.clone(),
+        kind: key.kind,
+        user: key.user.clone(),
+        issued_by: key.issued_by.clone(),
+        renewal: key.renewal,
+        host: key.host.clone(),
+        ..ClientKey::default()
+    };
+    fingerprint("client key", &[&grant.encode_to_vec()])
 }
 
 impl CaState {
@@ -149,14 +146,16 @@ impl CaState {
         let is_allowed = match op {
             _ if stage == LockoutStage::Finished => true,
             // Their private keys are on the hosts of members.
-            Op::CertificateIssued(entry) => self_issuer(entry).is_some() || !entry.host.is_empty(),
+            Op::CertificateIssued(issued) => issued.key.as_ref().is_some_and(|key| {
+                let is_local = self_issuer(key).is_some() || key.renewal() == KeyRenewal::Managed;
+                is_local && issued.renews.is_empty()
+            }),
             // The way out if a member cannot be removed.
             Op::LockoutBegin(_) => stage == LockoutStage::Removing,
             Op::LockoutAdvance(_)
             | Op::MemberStatus(_)
             | Op::Revoke(_)
             | Op::TokenRevoke(_)
-            | Op::CertificatesSeen(_)
             | Op::PurgeExpired(_) => true,
             _ => false,
         };
@@ -216,6 +215,7 @@ impl CaState {
             (LockoutStage::Removing, Some(keys)) => {
                 self.replace_keys(keys, &lockout.started_by, members, now_unix_s)?;
                 self.forget_unconfirmed(&mut lockout);
+                self.mark_exposed(&lockout.member_name);
                 let ids = members
                     .iter()
                     .map(|member| kept_member(MemberId(member.id)));
@@ -259,42 +259,59 @@ impl CaState {
         self.metadata.first_safe_root = new_root;
         self.metadata.issuer = Some(IssuingCaRecord {
             root: new_root,
-            since_unix_s: now_unix_s,
             ..issuer.clone()
         });
         self.metadata.rotation = Some(CaRotation {
             old_root,
             new_root,
             started_unix_s: now_unix_s,
-            grace_s: GRACE_S,
             started_by: by.to_owned(),
-            waits_for_clients: true,
             ..CaRotation::default()
         });
         Ok(())
     }
 
-    /// Deletes all tokens, and the records of unconfirmed certificates. That rejects them under a retired root. A
-    /// revocation would also end the series of a real client in which the thief has obtained a renewal.
+    /// Deletes all tokens, and the records of unconfirmed keys. That rejects them, because their root is retired. A
+    /// revocation would also end the series of a real client in which the thief has obtained a new key.
     fn forget_unconfirmed(&mut self, lockout: &mut Lockout) {
         let tokens = std::mem::take(&mut self.tokens).into_keys();
         self.writes
             .extend(tokens.map(|id| CaTableKey::Token(&id).delete()));
 
         let confirmed: BTreeSet<Bytes> = lockout.confirmed.iter().cloned().collect();
-        let is_unconfirmed = |_: &Bytes, entry: &mut CertificateEntry| {
-            !confirmed.contains(&certificate_fingerprint(entry))
-        };
-        let forgotten: Vec<_> = self.certificates.extract_if(.., is_unconfirmed).collect();
-        for (serial, entry) in forgotten {
-            self.writes.push(CaTableKey::Certificate(&serial).delete());
-            if !self.revoked_serials.contains_key(&serial) {
-                lockout
-                    .withdrawn
-                    .push(format!("certificate/{serial:x} of {}", entry.subject));
+        let is_unconfirmed =
+            |_: &Bytes, key: &mut ClientKey| !confirmed.contains(&key_fingerprint(key));
+        let forgotten: Vec<_> = self.client_keys.extract_if(.., is_unconfirmed).collect();
+        for (digest, key) in forgotten {
+            self.writes.push(CaTableKey::ClientKey(&digest).delete());
+            if !self.revoked_serials.contains_key(&key.series) {
+                let item = format!("certificate/{:x} of {}", key.id, key.user);
+                lockout.withdrawn.push(item);
             }
         }
         self.update_removal_revocations();
+    }
+
+    /// Marks the applications' keys that were generated on the stolen host. They were confirmed, because rejecting them
+    /// would stop applications on other hosts.
+    fn mark_exposed(&mut self, host: &str) {
+        for key in self.client_keys.values_mut() {
+            if key.host == host && key.kind() == CertificateKind::Client {
+                key.is_exposed = true;
+                self.writes
+                    .push(CaTableKey::ClientKey(&key.sha256).put(key));
+            }
+        }
+    }
+
+    /// Returns the keys that a thief may have, and that are accepted or can be renewed. Those of a revoked user are
+    /// included, because giving the application a new key lifts that revocation.
+    pub fn exposed_keys(&self, now_unix_s: i64) -> impl Iterator<Item = &ClientKey> {
+        self.client_keys.values().filter(move |key| {
+            key.is_exposed
+                && !self.is_serial_revoked(&key.series)
+                && access_end(key).saturating_add(super::RENEWAL_GRACE_S) >= now_unix_s
+        })
     }
 
     /// Adds what the other tables have withdrawn, and what they hold that the thief knows.

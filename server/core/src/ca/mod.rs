@@ -1,4 +1,4 @@
-//! Replicated state of the cluster CA: roots, issuing CA, join tokens, revocations, issued certificates, root
+//! Replicated state of the cluster CA: roots, issuing CA, join tokens, revocations, the keys of clients, root
 //! rotation, the holders of the cluster key, and the lockout of a stolen host.
 //!
 //! Nothing here parses certificates or generates keys. The member that proposes a change supplies them, with private
@@ -8,14 +8,13 @@
 
 mod admission;
 mod apply;
+mod client_keys;
 mod cluster_key;
 mod garbage_collection;
 mod join_tokens;
 mod lockout;
-mod old_root_usage;
 mod persistence;
 mod removed_members;
-mod renewal;
 mod rotation;
 mod timelines;
 
@@ -26,21 +25,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    AdmissionRecord, CaMetadata, CertificateEntry, ClusterKeyRecord, IssuingCaRecord, JoinToken,
-    Lockout, MemberCaStatus, Revocation, RootCaRecord,
+    AdmissionRecord, CaMetadata, ClientKey, ClusterKeyRecord, IssuingCaRecord, JoinToken, Lockout,
+    MemberCaStatus, Revocation, RootCaRecord,
 };
 
 use crate::backend::MetadataWrite;
 use crate::types::MemberId;
 
 pub use crate::ca_error::CaError;
+pub use client_keys::{
+    APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, RenewalError, access_end, self_issuer, serials,
+};
 pub use cluster_key::KeyStep;
 pub use join_tokens::TOKEN_LIFETIME_MAX_S;
 pub use kvorum_proto::kvorumpb::RotationStage;
-pub use lockout::{LockoutStep, certificate_fingerprint};
-pub use old_root_usage::SEEN_CERTIFICATES_MAX;
-pub use removed_members::{REVOKED_BY_REMOVAL, member_issuer_name, self_issuer};
-pub use renewal::{RENEWAL_GRACE_S, RenewalError, first_serial, renewal_issuer_name};
+pub use lockout::{LockoutStep, key_fingerprint};
 pub use rotation::CROSS_SIGNED_MAX;
 pub use timelines::{MergedCa, merge_timelines};
 
@@ -63,8 +62,8 @@ pub struct CaState {
     revoked_serials: BTreeMap<Bytes, Revocation>,
     /// Revocations by user name.
     pub revoked_users: BTreeMap<String, Revocation>,
-    /// Certificates issued to clients by serial number, including recently expired ones.
-    pub certificates: BTreeMap<Bytes, CertificateEntry>,
+    /// Keys of applications and administrators by their SHA-256, including those whose access has ended recently.
+    pub client_keys: BTreeMap<Bytes, ClientKey>,
     /// Latest certificate status reported by each member.
     pub member_statuses: BTreeMap<MemberId, MemberCaStatus>,
     /// Copy of the removed member IDs in `ClusterMembership`; not stored with the CA state.
@@ -100,6 +99,12 @@ impl CaState {
         self.metadata.bundle_version
     }
 
+    /// Returns the cluster's first root certificate (DER), whether or not it is still trusted.
+    #[must_use]
+    pub const fn first_root(&self) -> &Bytes {
+        &self.metadata.first_root_der
+    }
+
     /// Returns the issuing CA that signs new certificates.
     #[must_use]
     pub fn issuer(&self) -> Option<&IssuingCaRecord> {
@@ -114,7 +119,7 @@ impl CaState {
         recorded.chain(derived.map(|(_, revocation)| revocation))
     }
 
-    /// Returns `true` if the certificate with this serial number is revoked.
+    /// Returns `true` if this serial number is revoked. For a client, that is the serial number of its series.
     #[must_use]
     pub fn is_serial_revoked(&self, serial: &[u8]) -> bool {
         self.revoked_serials.contains_key(serial) || self.is_issued_by_removed_member(serial)

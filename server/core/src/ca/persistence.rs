@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    AdmissionRecord, CaMetadata, CertificateEntry, JoinToken, MemberCaStatus, Revocation,
-    RootCaRecord,
+    AdmissionRecord, CaMetadata, ClientKey, JoinToken, MemberCaStatus, Revocation, RootCaRecord,
 };
 use prost::Message;
 
 use super::CaState;
-use super::removed_members::self_issuer;
+use super::client_keys::self_issuer;
 use crate::backend::MetadataWrite;
 use crate::types::MemberId;
 
@@ -27,7 +26,7 @@ pub(super) enum CaTableKey<'a> {
     Token(&'a str),
     RevokedSerial(&'a Bytes),
     RevokedUser(&'a str),
-    Certificate(&'a Bytes),
+    ClientKey(&'a Bytes),
     MemberStatus(MemberId),
 }
 
@@ -41,7 +40,7 @@ impl CaTableKey<'_> {
             Self::Token(id) => format!("{PREFIX}token/{id}"),
             Self::RevokedSerial(serial) => format!("{PREFIX}revoked-serial/{serial:x}"),
             Self::RevokedUser(user) => format!("{PREFIX}revoked-user/{user}"),
-            Self::Certificate(serial) => format!("{PREFIX}certificate/{serial:x}"),
+            Self::ClientKey(digest) => format!("{PREFIX}client-key/{digest:x}"),
             Self::MemberStatus(id) => format!("{PREFIX}member/{:016x}", id.0),
         }
     }
@@ -77,9 +76,9 @@ impl CaState {
                 let row = JoinToken::decode(value);
                 self.tokens.extend(row.map(|row| (row.id.clone(), row)));
             }
-            "certificate" => {
-                let row = CertificateEntry::decode(value);
-                (self.certificates).extend(row.map(|row| (row.serial.clone(), row)));
+            "client-key" => {
+                let row = ClientKey::decode(value);
+                (self.client_keys).extend(row.map(|row| (row.sha256.clone(), row)));
             }
             "member" => {
                 let row = MemberCaStatus::decode(value);
@@ -110,9 +109,9 @@ impl CaState {
         writes.extend(self.roots.iter().map(|(id, row)| Key::Root(*id).put(row)));
         writes.extend(self.tokens.iter().map(|(id, row)| Key::Token(id).put(row)));
 
-        let certificates = self.certificates.iter();
+        let keys = self.client_keys.iter();
         let members = self.member_statuses.iter();
-        writes.extend(certificates.map(|(serial, row)| Key::Certificate(serial).put(row)));
+        writes.extend(keys.map(|(digest, row)| Key::ClientKey(digest).put(row)));
         writes.extend(members.map(|(id, row)| Key::MemberStatus(*id).put(row)));
 
         let serials = self.revoked_serials.iter();
@@ -135,7 +134,7 @@ impl CaState {
         next.lockout.take_if(|_| self.is_locking_out());
 
         // A restore removes all members. The new cluster does not know them, so their revocations must be stored.
-        next.set_removed_members(&self.certificates.values().filter_map(self_issuer).collect());
+        next.set_removed_members(&self.client_keys.values().filter_map(self_issuer).collect());
         for revocation in Vec::from_iter(next.revoked_serials().cloned()) {
             next.insert_revocation(revocation);
         }

@@ -1,5 +1,8 @@
 //! Rotation of the root CA. The stage is computed from replicated state, so a new leader continues where the previous
 //! one stopped.
+//!
+//! A rotation waits only for members. Clients are accepted by the records of their keys, and verify the members through
+//! cross-signed roots, so none of them needs the old root.
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
@@ -18,8 +21,6 @@ pub(super) const DER_BYTES: usize = 16 << 10;
 /// Maximum number of cross-signed roots in a server's chain. With the leaf and the issuing CA, it then has ten
 /// certificates; Java rejects longer chains, whichever root it trusts.
 pub const CROSS_SIGNED_MAX: usize = 8;
-/// Maximum grace period, in seconds.
-const GRACE_MAX_S: i64 = 366 * 24 * 3600;
 
 /// Returns `true` if the length is valid for a certificate or sealed key.
 pub(super) fn is_der(der: &Bytes) -> bool {
@@ -40,8 +41,8 @@ impl CaState {
         self.metadata.rotation.as_ref()
     }
 
-    /// Returns `true` if a later root has taken over issuance. A retired root is trusted only for the certificates and
-    /// member keys that this state records.
+    /// Returns `true` if a later root has taken over issuance. A retired root is trusted only for the member
+    /// keys that this state records.
     #[must_use]
     pub fn is_retired(&self, root: u64) -> bool {
         self.issuer().is_some_and(|issuer| root < issuer.root)
@@ -49,11 +50,7 @@ impl CaState {
 
     /// Computes the progress of the rotation.
     #[must_use]
-    pub fn rotation_progress(
-        &self,
-        members: &ClusterMembership,
-        now_unix_s: i64,
-    ) -> RotationProgress {
+    pub fn rotation_progress(&self, members: &ClusterMembership) -> RotationProgress {
         let Some(rotation) = self.rotation() else {
             return RotationProgress::default();
         };
@@ -66,48 +63,22 @@ impl CaState {
             required.filter(is_pending).collect()
         };
 
-        let progress = |stage: RotationStage, waiting_members| RotationProgress {
+        let has_switched = self.is_retired(rotation.old_root);
+        let waiting_members = if has_switched {
+            pending(&|status| status.root == rotation.new_root)
+        } else {
+            pending(&|status| status.bundle_version >= self.bundle_version())
+        };
+
+        let stage = match (has_switched, waiting_members.is_empty()) {
+            (false, false) => RotationStage::DistributeRoot,
+            (false, true) => RotationStage::SwitchIssuer,
+            (true, false) => RotationStage::ReissueMembers,
+            (true, true) => RotationStage::RemoveOldRoot,
+        };
+        RotationProgress {
             stage: stage.into(),
             waiting_members,
-            ..RotationProgress::default()
-        };
-        let issuer = self.issuer().filter(|i| i.root == rotation.new_root);
-        let Some(issuer) = issuer else {
-            let pending = pending(&|status| status.bundle_version >= self.bundle_version());
-            return if pending.is_empty() {
-                progress(RotationStage::SwitchIssuer, pending)
-            } else {
-                progress(RotationStage::DistributeRoot, pending)
-            };
-        };
-
-        let pending = pending(&|status| status.root == rotation.new_root);
-        if !pending.is_empty() {
-            return progress(RotationStage::ReissueMembers, pending);
-        }
-
-        let old_certificates =
-            self.old_certificates_in_use(rotation, issuer.since_unix_s, now_unix_s);
-        let certificates = old_certificates.iter().flat_map(|old| &old.certificate);
-        let last_expiry = certificates
-            .map(|certificate| certificate.not_after_unix_s)
-            .max();
-        let grace_until_unix_s = match last_expiry.filter(|_| rotation.waits_for_clients) {
-            Some(last_expiry) => last_expiry,
-            None => issuer.since_unix_s.saturating_add(rotation.grace_s),
-        };
-
-        let is_over = rotation.end_grace || now_unix_s >= grace_until_unix_s;
-        let stage = if is_over || old_certificates.is_empty() {
-            RotationStage::RemoveOldRoot
-        } else {
-            RotationStage::ClientGracePeriod
-        };
-
-        RotationProgress {
-            old_certificates,
-            grace_until_unix_s,
-            ..progress(stage, Vec::new())
         }
     }
 
@@ -123,7 +94,6 @@ impl CaState {
         self.check_version(begin.expected_version)?;
         let is_valid = is_der(&begin.root_der)
             && is_der(&begin.sealed_root_key)
-            && (0..=GRACE_MAX_S).contains(&begin.grace_s)
             && begin.started_by.len() <= NAME_BYTES;
         if !is_valid {
             return Err(CaError::Malformed);
@@ -135,9 +105,7 @@ impl CaState {
             old_root,
             new_root,
             started_unix_s: now_unix_s,
-            grace_s: begin.grace_s,
             started_by: begin.started_by.clone(),
-            waits_for_clients: begin.waits_for_clients,
             ..CaRotation::default()
         });
         Ok(())
@@ -153,7 +121,6 @@ impl CaState {
             }
         }
 
-        rotation.end_grace |= force.end_grace;
         rotation.skip_unreachable |= force.skip_unreachable;
         rotation.skip_unreachable &= !force.unreachable_listed;
         Ok(())
@@ -163,11 +130,10 @@ impl CaState {
         &mut self,
         expected_version: u64,
         members: &ClusterMembership,
-        now_unix_s: i64,
     ) -> Result<(), CaError> {
         let rotation = self.rotation().ok_or(CaError::NoRotation)?.clone();
         self.check_version(expected_version)?;
-        if self.rotation_progress(members, now_unix_s).stage() != RotationStage::RemoveOldRoot {
+        if self.rotation_progress(members).stage() != RotationStage::RemoveOldRoot {
             return Err(CaError::RotationNotReady);
         }
 

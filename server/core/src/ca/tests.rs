@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    CaInit, CaOp, CertificateEntry, CertificateKind, IssuerChange, IssuingCaRecord, JoinToken,
-    MemberCaStatus, Revocation, RotationBegin, RotationFinish, RotationForce, TokenRedeem,
-    TokenRedeemed, TokenRole, ca_op::Op, revocation::Subject,
+    CaInit, CaOp, CertificateIssued, CertificateKind, ClientKey, IssuerChange, IssuingCaRecord,
+    JoinToken, MemberCaStatus, Revocation, RotationBegin, RotationFinish, RotationForce,
+    TokenRedeem, TokenRedeemed, TokenRole, ca_op::Op, revocation::Subject,
 };
 
 use super::{CaError, CaState, RotationStage, TOKEN_LIFETIME_MAX_S};
@@ -16,6 +16,7 @@ use crate::command_result::CommandResult;
 use crate::membership::ClusterMembership;
 use crate::types::MemberId;
 
+mod client_keys;
 mod rotation;
 
 const NOW: i64 = 1_800_000_000;
@@ -66,25 +67,19 @@ fn redeem(id: u8, csr: u8) -> TokenRedeem {
 }
 
 fn certificate(serial: u8, user: &str, root: u64) -> Op {
-    Op::CertificateIssued(CertificateEntry {
+    let key = ClientKey {
+        sha256: bytes(serial, 32),
         serial: bytes(serial, 16),
         kind: CertificateKind::Client.into(),
-        subject: user.into(),
+        user: user.into(),
         not_after_unix_s: NOW + 90 * DAY,
         root,
-        ..CertificateEntry::default()
+        ..ClientKey::default()
+    };
+    Op::CertificateIssued(CertificateIssued {
+        key: Some(key),
+        renews: Bytes::new(),
     })
-}
-
-/// Certificate of the second root that replaces another one.
-fn renewed(serial: u8, old: u8, user: &str) -> Op {
-    match certificate(serial, user, 2) {
-        Op::CertificateIssued(issued) => Op::CertificateIssued(CertificateEntry {
-            replaces: vec![bytes(old, 16)],
-            ..issued
-        }),
-        other => other,
-    }
 }
 
 fn ack(member_id: u64, bundle_version: u64, root: u64) -> Op {
@@ -171,17 +166,15 @@ impl Cluster {
     }
 
     fn stage(&self) -> RotationStage {
-        self.ca.rotation_progress(&self.members, self.now).stage()
+        self.ca.rotation_progress(&self.members).stage()
     }
 
-    fn start_rotation(&mut self, grace_s: i64) -> Result<CommandResult, CaError> {
+    fn start_rotation(&mut self) -> Result<CommandResult, CaError> {
         let expected_version = self.ca.version();
         self.apply(Op::RotationBegin(RotationBegin {
-            waits_for_clients: false,
             expected_version,
             root_der: bytes(11, 300),
             sealed_root_key: bytes(12, 80),
-            grace_s,
             started_by: "root".into(),
         }))
     }
@@ -303,7 +296,7 @@ fn invalid_tokens_are_rejected() {
 #[test]
 fn only_one_of_two_concurrent_ca_changes_succeeds() {
     let mut cluster = Cluster::ready(&[1]);
-    cluster.start_rotation(0).expect("allowed");
+    cluster.start_rotation().expect("allowed");
     cluster.ack_all(1);
 
     let expected_version = cluster.ca.version();
@@ -325,7 +318,7 @@ fn only_one_of_two_concurrent_ca_changes_succeeds() {
 fn rotation_ignores_removed_members() {
     let mut cluster = Cluster::ready(&[1, 2]);
     cluster.ack_all(1);
-    cluster.start_rotation(0).expect("allowed");
+    cluster.start_rotation().expect("allowed");
     let bundle_version = cluster.ca.bundle_version();
     cluster.must_apply(ack(1, bundle_version, 1));
     assert_eq!(cluster.stage(), RotationStage::DistributeRoot);
@@ -380,11 +373,9 @@ impl Rng {
                 issuer: Some(issuer(self.below(4))),
             }),
             9 => Op::RotationBegin(RotationBegin {
-                waits_for_clients: false,
                 expected_version,
                 root_der: bytes(11, 300),
                 sealed_root_key: bytes(12, 80),
-                grace_s: self.below(2000).cast_signed(),
                 started_by: user,
             }),
             10 => Op::RotationFinish(RotationFinish { expected_version }),
@@ -449,7 +440,6 @@ fn restore_keeps_revocations_and_drops_tokens() {
     cluster.must_apply(ack(1, 1, 1));
 
     let start_rotation = RotationBegin {
-        waits_for_clients: false,
         expected_version: cluster.ca.version(),
         root_der: bytes(1, 300),
         sealed_root_key: bytes(2, 80),
@@ -459,7 +449,6 @@ fn restore_keeps_revocations_and_drops_tokens() {
     cluster.must_apply(Op::RotationForce(RotationForce {
         expected_version: cluster.ca.version(),
         without_members: vec![2],
-        end_grace: false,
         skip_unreachable: true,
         ..RotationForce::default()
     }));
@@ -480,7 +469,7 @@ fn restore_keeps_revocations_and_drops_tokens() {
     assert_eq!((next.tokens.len(), next.member_statuses.len()), (0, 0));
     assert_eq!(next.trust_domain(), cluster.ca.trust_domain());
     assert_eq!(next.roots.len(), 2);
-    assert_eq!(next.certificates.len(), 1);
+    assert_eq!(next.client_keys.len(), 1);
 
     let denied = (next.revoked_users.len(), next.revoked_serials().count());
     assert_eq!(denied, (1, 1));

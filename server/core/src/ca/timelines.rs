@@ -7,8 +7,7 @@
 use kvorum_proto::kvorumpb::{Revocation, revocation::Subject};
 
 use super::CaState;
-use super::removed_members::REVOKED_BY_REMOVAL;
-use super::renewal::first_serial;
+use super::client_keys::serials;
 
 /// The CA to restore. Timelines are given by their index.
 #[derive(Clone, Debug)]
@@ -48,13 +47,19 @@ pub fn merge_timelines(timelines: &[CaState], chosen: usize) -> MergedCa {
         }
     }
 
-    // A certificate that one timeline has revoked can have been renewed in another.
-    for renewal in related.flat_map(|other| other.certificates.values()) {
-        if let Some(first) = ca.revoked_serials.get(&first_serial(renewal)).cloned() {
+    // A key that one timeline has revoked can have been replaced in another. Without a record of the new key, its
+    // certificates are told only by their serial numbers.
+    for key in related.flat_map(|other| other.client_keys.values()) {
+        let series = ca.revoked_serials.get(&key.series).cloned();
+        let Some(series) = series.filter(|_| !ca.client_keys.contains_key(&key.sha256)) else {
+            continue;
+        };
+
+        for serial in serials(key) {
             has_added_revocations |= ca.adopt_revocation(Revocation {
-                subject: Some(Subject::Serial(renewal.serial.clone())),
-                not_after_unix_s: renewal.not_after_unix_s,
-                ..first
+                subject: Some(Subject::Serial(serial.clone())),
+                not_after_unix_s: key.certified_until_unix_s,
+                ..series.clone()
             });
         }
     }
@@ -87,7 +92,7 @@ impl CaState {
             Some(Subject::Serial(serial)) => !self.is_serial_revoked(serial),
             None => false,
         };
-        let is_manual = revocation.revoked_by != REVOKED_BY_REMOVAL;
+        let is_manual = !revocation.is_by_removal;
 
         if is_new {
             self.insert_revocation(revocation);
@@ -99,10 +104,9 @@ impl CaState {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use kvorum_proto::kvorumpb::CertificateEntry;
+    use kvorum_proto::kvorumpb::ClientKey;
 
     use super::*;
-    use crate::ca::renewal_issuer_name;
 
     const FIRST: &[u8] = b"first";
     const RENEWAL: &[u8] = b"renewal";
@@ -123,12 +127,14 @@ mod tests {
         if kind & 2 != 0 {
             ca.insert_revocation(revocation(Subject::Serial(FIRST.into())));
         } else {
-            let renewal = CertificateEntry {
+            let renewal = ClientKey {
+                sha256: RENEWAL.into(),
+                id: RENEWAL.into(),
                 serial: RENEWAL.into(),
-                issued_by: renewal_issuer_name(&Bytes::from(FIRST)),
-                ..CertificateEntry::default()
+                series: FIRST.into(),
+                ..ClientKey::default()
             };
-            ca.certificates.insert(RENEWAL.into(), renewal);
+            ca.client_keys.insert(RENEWAL.into(), renewal);
         }
         ca
     }
@@ -157,8 +163,12 @@ mod tests {
                 let ca = &merged.ca;
                 assert_eq!(ca.is_user_revoked("thief"), is_user_revoked, "{case}");
                 assert_eq!(ca.is_serial_revoked(FIRST), is_revoked, "{case}");
-                if all.iter().any(|ca| ca.certificates.contains_key(RENEWAL)) {
-                    assert_eq!(ca.is_serial_revoked(RENEWAL), is_revoked, "{case}");
+                if all.iter().any(|ca| ca.client_keys.contains_key(RENEWAL)) {
+                    let is_rejected = match ca.client_keys.get(RENEWAL) {
+                        Some(key) => ca.is_key_revoked(key),
+                        None => ca.is_serial_revoked(RENEWAL),
+                    };
+                    assert_eq!(is_rejected, is_revoked, "{case}");
                 }
 
                 assert!(

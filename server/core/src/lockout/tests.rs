@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kvorum_proto::kvorumpb::{
-    AuthOp, CaInit, CaOp, CertificateEntry, ClusterKeyUpdate, Command, HostAdmission,
+    AuthOp, CaInit, CaOp, CertificateIssued, ClientKey, ClusterKeyUpdate, Command, HostAdmission,
     IssuingCaRecord, JoinToken, Lockout, LockoutAdvance, MemberCaStatus, MemberChange, MemberOp,
     NewMember, ReplacedKeys, RotationBegin, TokenRole, UserAdd, UserPassword, UserRole, auth_op,
     ca_op, command, member_op,
@@ -11,7 +11,7 @@ use kvorum_proto::kvorumpb::{
 
 use super::*;
 use crate::backend::RecoveredState;
-use crate::ca::{KeyStep, LockoutStep, certificate_fingerprint};
+use crate::ca::{KeyStep, LockoutStep, key_fingerprint};
 use crate::formation::{ListedHost, plan_admission};
 use crate::mvcc::MvccStore;
 use crate::mvcc::tests::EmptyReader;
@@ -185,12 +185,22 @@ impl Cluster {
 
     fn issue(&mut self, user: &str) {
         let root = 1 + self.below(self.machine.ca().roots.len() as u64);
-        self.ca(ca_op::Op::CertificateIssued(CertificateEntry {
+        let key = ClientKey {
+            sha256: self.index.to_be_bytes().repeat(4).into(),
             serial: self.index.to_be_bytes().to_vec().into(),
-            subject: user.to_owned(),
+            user: user.to_owned(),
             not_after_unix_s: NOW + 1000,
             root,
-            ..CertificateEntry::default()
+            ..ClientKey::default()
+        };
+
+        // A thief can also renew the key of a real client, with a key of their own.
+        let is_renewal = !["root", "app"].contains(&user) && self.below(2) == 0;
+        let real = self.machine.ca().client_keys.keys().next();
+        let renews = real.filter(|_| is_renewal).cloned().unwrap_or_default();
+        self.ca(ca_op::Op::CertificateIssued(CertificateIssued {
+            key: Some(key),
+            renews,
         }));
     }
 
@@ -215,7 +225,7 @@ impl Cluster {
     fn access(&self) -> Vec<Bytes> {
         let (ca, auth) = (self.machine.ca(), self.machine.auth());
         let mut all: Vec<_> = HONEST.map(|id| ca.member_fingerprint(MemberId(id))).into();
-        all.extend(ca.certificates.values().map(certificate_fingerprint));
+        all.extend(ca.client_keys.values().map(key_fingerprint));
         all.extend(auth.users().map(user_fingerprint));
         all.extend(
             self.machine
@@ -352,11 +362,7 @@ fn only_what_was_confirmed_keeps_access() {
         );
 
         let members: Vec<_> = restarted.members().iter().map(|member| member.id).collect();
-        let subjects: Vec<_> = ca
-            .certificates
-            .values()
-            .map(|entry| &*entry.subject)
-            .collect();
+        let subjects: Vec<_> = ca.client_keys.values().map(|key| &*key.user).collect();
         let users: Vec<_> = auth.users().map(|user| name(&user.name)).collect();
         let issuing = ca.issuer().and_then(|issuer| ca.roots.get(&issuer.root));
         assert_eq!(

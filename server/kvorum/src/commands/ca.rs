@@ -26,9 +26,9 @@ use crate::data_dir::owner;
 use crate::member_pki;
 
 const ROTATE_HELP: &str = "\
-A rotation has five steps: members trust the new root, the CA switches to it, member certificates
-are reissued, clients renew theirs during the grace period, and the old root is removed. A rotation
-resumes after a crash. Use `kvorum ca status` to follow its progress.";
+A rotation has four steps: members trust the new root, the CA switches to it, member certificates
+are reissued, and the old root is removed. Clients keep their access, and need neither a renewal nor
+a restart. A rotation resumes after a crash. Use `kvorum ca status` to follow its progress.";
 
 const CRL_HELP: &str = "\
 The CRL is for external verifiers; revocations reach all members immediately without it. It lists
@@ -69,16 +69,9 @@ pub(crate) enum CaCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct RotateArgs {
-    /// Grace period after which certificates from the old root are rejected [default: keep the old root while a valid
-    /// certificate depends on it]
-    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = time::parse_lifetime)]
-    grace: Option<i64>,
     /// Continue a rotation without unreachable members; they need `kvorum member rejoin` afterward
     #[arg(long)]
     skip_unreachable: bool,
-    /// End the grace period (step 4) now; clients with a certificate from the old root are rejected
-    #[arg(long)]
-    end_grace: bool,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -171,14 +164,12 @@ fn revocation_list(args: &CrlArgs) -> Result<String> {
 fn rotate(args: &RotateArgs) -> Result<String> {
     let client = args.cluster.client()?;
     let request = RotateCaRequest {
-        grace_s: args.grace.unwrap_or_default(),
         skip_unreachable: args.skip_unreachable,
-        end_grace: args.end_grace,
         confirm: ca_status(&client)?.domain,
     };
     let Empty {} = client.post("/admin/v1/ca/rotate", &request)?;
 
-    // Ending the grace period may lock out this command's own certificate, which does not make it a failure.
+    // The rotation has started, so a failure of this request does not make the command one.
     Ok(match ca_status(&client) {
         Ok(status) => rotation_status::format_status(status.rotation.as_ref()),
         Err(error) => format!("request accepted; failed to get the progress: {error}\n"),
@@ -192,10 +183,10 @@ fn format_status(status: &ClusterCaStatus) -> String {
             RootState::New => "new, issues no certificates yet".to_owned(),
             RootState::Active => time::format_expiry(root.not_after_unix_s),
             RootState::Retired => {
-                "retired, trusted only for listed certificates until the rotation ends".to_owned()
+                "retired, trusted only for the members' keys until the rotation ends".to_owned()
             }
             RootState::Compromised => {
-                "compromised, not exported; trusted only for listed certificates until the rotation ends".to_owned()
+                "compromised, not exported; trusted only for the members' keys until the rotation ends".to_owned()
             }
         };
         lines += &format!("root, {state}\n");

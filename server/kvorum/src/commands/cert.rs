@@ -18,7 +18,7 @@ use super::output::time;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertCommand {
-    /// List certificates and revoked users
+    /// List the latest certificate of each key, and revoked users
     List {
         #[command(flatten)]
         json: JsonFlag,
@@ -76,7 +76,7 @@ fn list(client: &AdminClient, is_json: bool) -> Result<String> {
             RevocationTarget::User(user) => Some((
                 user,
                 time::format_utc(entry.since_unix_s),
-                &entry.revoked_by,
+                entry.revoked_by.as_deref().unwrap_or_default(),
             )),
             RevocationTarget::Serial(_) => None,
         });
@@ -96,6 +96,8 @@ fn list(client: &AdminClient, is_json: bool) -> Result<String> {
         "SUBJECT",
         "STATUS",
         "EXPIRES",
+        "ACCESS ENDS",
+        "KEY FROM",
         "ISSUED BY",
     ];
     let mut text = table(header, entries.map(entry_row));
@@ -133,14 +135,16 @@ fn subject(certificate: &CertificateSummary) -> &str {
         .unwrap_or(&certificate.subject)
 }
 
-fn entry_row(certificate: &CertificateSummary) -> [String; 6] {
+fn entry_row(certificate: &CertificateSummary) -> [String; 8] {
     [
         certificate.serial.clone(),
         kind_name(certificate).to_owned(),
         subject(certificate).to_owned(),
         state_name(certificate).to_owned(),
         time::format_utc(certificate.not_after_unix_s),
-        certificate.issued_by.clone(),
+        time::format_utc(certificate.access_ends_unix_s),
+        certificate.key_origin.clone(),
+        certificate.issued_by.to_string(),
     ]
 }
 
@@ -151,6 +155,8 @@ fn entry_json(certificate: &CertificateSummary) -> Value {
         "subject": subject(certificate),
         "status": state_name(certificate),
         "expires": time::format_utc(certificate.not_after_unix_s),
+        "access_ends": time::format_utc(certificate.access_ends_unix_s),
+        "key_origin": certificate.key_origin,
         "issued_by": certificate.issued_by,
     })
 }

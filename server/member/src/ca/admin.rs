@@ -7,22 +7,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_admin_api::BrowserCertificate;
 use kvorum_core::Error;
-use kvorum_core::ca::{CaError, CaState};
+use kvorum_core::ca::{CaError, CaState, serials};
 use kvorum_core::membership::PeerUrl;
 use kvorum_pki::{CertificateChain, JoinToken, RootPin, Serial, Validity, certificates_to_pem};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    CertificateEntry, CertificateIssueRequest, CertificateIssueResponse, CertificateKind,
-    JoinToken as StoredToken, ManagedCertificate, Revocation, RotationForce, RotationProgress,
-    TokenCreateRequest, TokenCreateResponse, TokenRole, ca_op::Op, revocation::Subject,
+    CertificateIssueRequest, CertificateIssueResponse, CertificateKind, ClientKey,
+    JoinToken as StoredToken, KeyRenewal, ManagedCertificate, Revocation, RotationForce,
+    RotationProgress, TokenCreateRequest, TokenCreateResponse, TokenRole, ca_op::Op,
+    client_key::IssuedBy, revocation::Subject,
 };
 use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
 
-use super::issue::ClientCertificateOrder;
-use super::managed::{MANAGED_ISSUER, Managed, blocking};
-use super::options::{ROOT_USER, seconds};
+use super::issue::{ClientCertificateOrder, KeyOrigin, default_lifetime_s};
+use super::managed::{Managed, blocking};
+use super::options::ROOT_USER;
 use super::pki_dir::{PKI, PkiDir};
 use super::{rotation, validate};
 use crate::ca_key_store::{CaKeyStore, CaRequestError, der, to_bytes};
@@ -55,17 +56,9 @@ pub enum CaChange {
     /// Undo a revocation.
     Unrevoke(Subject),
     /// Start a root CA rotation, which the leader then drives to completion.
-    Rotate {
-        /// Grace period for clients; 0 to wait until no valid certificate needs the old root.
-        grace_s: i64,
-    },
-    /// Force a blocked rotation to continue.
-    ForceRotation {
-        /// Skip the members that the leader cannot reach.
-        without_members: bool,
-        /// Skip the rest of the grace period.
-        end_grace: bool,
-    },
+    Rotate,
+    /// Continue a rotation without the members that the leader cannot reach.
+    SkipUnreachable,
 }
 
 impl CaChange {
@@ -83,20 +76,11 @@ impl CaChange {
             Self::RevokeToken(id) => (AuditOperation::JoinTokenRevoked, id.clone()),
             Self::Revoke(subject) => (AuditOperation::CertificateRevoked, describe(subject)),
             Self::Unrevoke(subject) => (AuditOperation::RevocationRemoved, describe(subject)),
-            Self::Rotate { .. } => (AuditOperation::RootCaRotationStarted, String::new()),
-            Self::ForceRotation {
-                without_members,
-                end_grace,
-            } => {
-                let without = [
-                    (*without_members, "unreachable members"),
-                    (*end_grace, "the rest of the grace period"),
-                ];
-                let without = without.iter().filter(|(is_skipped, _)| *is_skipped);
-                let without = without.map(|(_, operation)| *operation).collect::<Vec<_>>();
-                let detail = format!("without {}", without.join(" and "));
-                (AuditOperation::RootCaRotationForced, detail)
-            }
+            Self::Rotate => (AuditOperation::RootCaRotationStarted, String::new()),
+            Self::SkipUnreachable => (
+                AuditOperation::RootCaRotationForced,
+                "without unreachable members".to_owned(),
+            ),
         }
     }
 }
@@ -142,66 +126,21 @@ impl CaHandle<'_> {
                         .into(),
                 ));
             }
-            CaChange::Revoke(Subject::Serial(serial)) => {
-                return self.revoke_series(&serial, revocation).await.map(|()| None);
-            }
-            CaChange::Unrevoke(Subject::Serial(serial)) => {
-                let ca_state = self.latest_state().await?;
-                let others = ca_state.series(&serial).into_iter().rev();
-                for other in
-                    others.filter(|other| *other != serial && ca_state.is_serial_revoked(other))
-                {
-                    self.propose_ca_change(Op::Unrevoke(revocation(Subject::Serial(other))))
-                        .await?;
-                }
-                Op::Unrevoke(revocation(Subject::Serial(serial)))
-            }
             CaChange::Revoke(subject) => Op::Revoke(revocation(subject)),
             CaChange::Unrevoke(subject) => Op::Unrevoke(revocation(subject)),
-            CaChange::Rotate { grace_s } => {
+            CaChange::Rotate => {
                 self.replace_exposed_cluster_key().await?;
                 let (keys, ca_state) = self.keys_and_state().await?;
-                let grace_s = (grace_s != 0).then_some(grace_s);
-                rotation::start_op(&keys, &ca_state, grace_s, by)?
+                rotation::start_op(&keys, &ca_state, by)?
             }
-            CaChange::ForceRotation {
-                without_members,
-                end_grace,
-            } => Op::RotationForce(RotationForce {
+            CaChange::SkipUnreachable => Op::RotationForce(RotationForce {
                 expected_version: self.latest_state().await?.version(),
-                skip_unreachable: without_members,
-                end_grace,
+                skip_unreachable: true,
                 ..RotationForce::default()
             }),
         };
         self.propose_ca_change(op).await?;
         Ok(None)
-    }
-
-    /// Revokes a certificate, its renewal series, and any series that it replaced.
-    ///
-    /// Revoking the first certificate of a series stops further renewals, so the state read afterward lists all of
-    /// them.
-    async fn revoke_series(
-        self,
-        serial: &Bytes,
-        revocation: impl Fn(Subject) -> Revocation,
-    ) -> Result<(), CaRequestError> {
-        let revoke =
-            |serial| self.propose_ca_change(Op::Revoke(revocation(Subject::Serial(serial))));
-        let lineage = self.latest_state().await?.lineage(serial);
-
-        for first in lineage {
-            revoke(first.clone()).await?;
-            let ca_state = self.state();
-            for renewal in ca_state.series(&first) {
-                if !ca_state.is_serial_revoked(&renewal) {
-                    revoke(renewal).await?;
-                }
-            }
-        }
-
-        Ok(())
     }
 
     async fn create_join_token(
@@ -329,43 +268,39 @@ impl CaHandle<'_> {
         Ok((self.keys().await?, self.latest_state().await?))
     }
 
-    /// Issues a client certificate. A replaced certificate must belong to the same user and determines the kind.
+    /// Issues the first certificate of a client's key.
     pub async fn issue_certificate(
         self,
-        by: &str,
+        by: IssuedBy,
+        origin: KeyOrigin,
         request: &CertificateIssueRequest,
     ) -> Result<CertificateIssueResponse, CaRequestError> {
         let (keys, ca_state) = self.keys_and_state().await?;
         validate::user(&ca_state, &request.user)?;
-        let mut kind = request.kind();
-        let replaced = ca_state.certificates.get(&request.replaces);
-        if let Some(old) = replaced {
-            let is_same_kind = kind == CertificateKind::Unspecified || kind == old.kind();
-            if old.subject != request.user || !is_same_kind {
-                return Err(CaError::Malformed.into());
-            }
-            kind = old.kind();
-        }
 
-        let lifetime_s = match request.ttl_s {
-            ..=0 => replaced.map_or_else(
-                || seconds(keys.lifetimes.client),
-                |old| old.not_after_unix_s - old.issued_unix_s,
-            ),
-            requested => requested,
+        let renewal = if request.no_renewal {
+            KeyRenewal::None
+        } else if request.managed_dir.is_empty() {
+            KeyRenewal::Holder
+        } else {
+            KeyRenewal::Managed
+        };
+        let key = ClientKey {
+            kind: request.kind,
+            user: request.user.clone(),
+            issued_by: Some(by),
+            renewal: renewal.into(),
+            ..self.key_from(origin)
         };
 
         let order = ClientCertificateOrder {
             csr_der: request.csr_der.clone(),
-            lifetime_s,
-            entry: CertificateEntry {
-                kind: kind.into(),
-                subject: request.user.clone(),
-                issued_by: by.to_owned(),
-                replaces: replaced.map(|old| old.serial.clone()).into_iter().collect(),
-                no_renewal: request.no_renewal || replaced.is_some_and(|old| old.no_renewal),
-                ..CertificateEntry::default()
+            lifetime_s: match request.ttl_s {
+                ..=0 => default_lifetime_s(&key, keys.lifetimes),
+                requested => requested,
             },
+            key,
+            renews: Bytes::new(),
         };
         let chain = match request.managed_dir.as_str() {
             "" => self.issue_to_client(&keys, &ca_state, order).await?,
@@ -385,26 +320,24 @@ impl CaHandle<'_> {
         self,
         keys: &CaKeyStore,
         ca_state: &Arc<CaState>,
-        mut order: ClientCertificateOrder,
+        order: ClientCertificateOrder,
         dir: &str,
     ) -> Result<CertificateChain, CaRequestError> {
-        if !dir.starts_with('/') || order.entry.subject.contains('/') {
+        if !dir.starts_with('/') || order.key.user.contains('/') {
             return Err(CaError::Malformed.into());
         }
 
-        order.entry.issued_by = MANAGED_ISSUER.to_owned();
-        order.entry.host.clone_from(&self.handle.identity().name);
         let mut managed = Managed(ManagedCertificate {
             dir: dir.to_owned(),
-            user: order.entry.subject.clone(),
-            kind: order.entry.kind,
+            user: order.key.user.clone(),
+            kind: order.key.kind,
             lifetime_s: order.lifetime_s,
             csr_der: order.csr_der.clone(),
-            first_serial: Bytes::new(),
+            key_id: Bytes::new(),
         });
 
         let chain = self.issue_to_client(keys, ca_state, order).await?;
-        managed.0.first_serial = chain.serial.as_bytes().to_vec().into();
+        managed.0.key_id = chain.serial.as_bytes().to_vec().into();
 
         let installed = chain.clone();
         let ca_state = ca_state.clone();
@@ -446,10 +379,8 @@ impl CaHandle<'_> {
     /// Returns the progress of a root CA rotation.
     #[must_use]
     pub fn rotation_progress(self) -> RotationProgress {
-        self.state().rotation_progress(
-            &self.handle.cluster().member_table(),
-            self.handle.time().settled_s(),
-        )
+        self.state()
+            .rotation_progress(&self.handle.cluster().member_table())
     }
 
     /// Returns the current revocation list (X.509 CRL) as PEM, for verifiers outside of the cluster; members use the
@@ -482,20 +413,19 @@ fn revoked(ca_state: &CaState) -> Vec<(Serial, i64)> {
         .values()
         .chain(ca_state.revoked_serials())
     {
-        let since = revocation.since_unix_s;
-        match &revocation.subject {
-            Some(Subject::Serial(serial)) => drop(all.insert(Serial::from_bytes(serial), since)),
-            Some(Subject::User(user)) => {
-                let user_certificates = ca_state
-                    .certificates
-                    .values()
-                    .filter(|certificate| certificate.subject == *user);
-                all.extend(
-                    user_certificates
-                        .map(|certificate| (Serial::from_bytes(&certificate.serial), since)),
-                );
-            }
-            None => {}
+        let keys = ca_state.client_keys.values();
+        let keys = keys.filter(|key| match &revocation.subject {
+            Some(Subject::Serial(series)) => key.series == series,
+            Some(Subject::User(user)) => key.user == *user,
+            None => false,
+        });
+        let named = match &revocation.subject {
+            Some(Subject::Serial(serial)) => Some(serial),
+            _ => None,
+        };
+
+        for serial in keys.flat_map(serials).chain(named) {
+            all.insert(Serial::from_bytes(serial), revocation.since_unix_s);
         }
     }
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_core::ca::{CaError, CaState, member_issuer_name, self_issuer};
+use kvorum_core::ca::{CaError, CaState};
 use kvorum_core::{Error, MemberId};
 use kvorum_pki::secret_files::{CLUSTER_KEY, PENDING_CA};
 use kvorum_pki::{CertificateChain, TrustStore};
 use kvorum_proto::kvorumpb::{
-    CaInit, CertificateEntry, CertificateKind, MemberCaStatus, ca_op::Op,
+    CaInit, CertificateKind, ClientKey, KeyRenewal, MemberCaStatus, ca_op::Op, client_key::IssuedBy,
 };
 use prost::Message as _;
 use tokio::sync::mpsc;
@@ -96,7 +96,7 @@ impl CertificateManager {
         handle.shared.peers.serve_joins(join_sender);
         self.publish_validity(&handle);
 
-        // The files have neither revocations nor the record of a retired root, and the first reconciliation waits for
+        // The files have neither revocations nor the keys of clients, and the first reconciliation waits for
         // the cluster.
         let ca_state = handle.ca().state();
         if ca_state.trust_domain()[..] == self.keys.domain.0 {
@@ -123,7 +123,7 @@ impl CertificateManager {
         let client_expiry = gauges(
             handle.registry(),
             "kvorum_client_certificate_expiry_timestamp_seconds",
-            "Earliest expiry time of the certificates that a user presented to this member in the last day, in seconds since the Unix epoch.",
+            "Earliest end of access among the certificates with which a user connected to this member in the last day, in seconds since the Unix epoch.",
             &["user"],
         );
         tokio::spawn(managed::renewal_loop(
@@ -145,9 +145,9 @@ impl CertificateManager {
             }
 
             self.certs.report_expiry(&expiry, &self.options);
-            let seen = &self.listeners.authenticator.seen;
+            let in_use = &self.listeners.authenticator.in_use;
             let expiring =
-                seen.report_expiry(&handle.ca().state(), handle.time().now_s(), &client_expiry);
+                in_use.report_expiry(&handle.ca().state(), handle.time().now_s(), &client_expiry);
             handle
                 .notices()
                 .set(NoticeKind::ClientCertificates, expiring);
@@ -333,7 +333,7 @@ impl CertificateManager {
         Ok(())
     }
 
-    /// Returns the reports not yet in the CA state: the roots and certificates that this member and its clients use.
+    /// Returns the reports not yet in the CA state: the roots and certificates that this member uses.
     pub(super) fn reports(&self, view: &ClusterView<'_>) -> Vec<Op> {
         // Do not report an outdated CA state.
         if !view.is_current {
@@ -362,8 +362,7 @@ impl CertificateManager {
         let is_new = ca_state.member_statuses.get(&self.options.member_id) != Some(&status);
 
         let status = is_new.then_some(Op::MemberStatus(status));
-        let seen = self.listeners.authenticator.seen.report_old_root(ca_state);
-        [status, self.admin_certificate_record(view), seen]
+        [status, self.admin_certificate_record(view)]
             .into_iter()
             .flatten()
             .collect()
@@ -373,23 +372,21 @@ impl CertificateManager {
     fn admin_certificate_record(&self, view: &ClusterView<'_>) -> Option<Op> {
         let ca_state = view.ca_state;
         let chain = &self.certs.get(CertUse::Admin)?.chain;
-        let is_listed = ca_state.certificates.contains_key(chain.serial.as_bytes());
+        let is_listed = ca_state.client_keys.contains_key(&key_digest(chain));
         if is_listed || chain.validity.not_after_unix <= view.time.now_s() {
             return None;
         }
 
-        let member_id = self.options.member_id;
-        let previous = ca_state.certificates.values();
-        let previous = previous.filter(|c| self_issuer(c) == Some(member_id));
-        let entry = CertificateEntry {
+        let key = ClientKey {
             kind: CertificateKind::Admin.into(),
-            subject: ROOT_USER.to_owned(),
+            user: ROOT_USER.to_owned(),
+            issued_by: Some(IssuedBy::Member(self.options.member_id.0)),
+            renewal: KeyRenewal::None.into(),
+            host: view.member_name.to_owned(),
             root: root_of(ca_state, chain),
-            replaces: previous.map(|c| c.serial.clone()).take(64).collect(),
-            issued_by: member_issuer_name(member_id),
-            ..CertificateEntry::default()
+            ..ClientKey::default()
         };
-        Some(record_op(chain, entry))
+        Some(record_op(chain, key, Bytes::new()))
     }
 }
 

@@ -1,25 +1,29 @@
 //! Client certificate authentication, at the handshake and for the lifetime of the connection.
 
-use std::net::SocketAddr;
+use std::cell::Cell;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use kvorum_core::ca::CaState;
-use kvorum_pki::{CertificateError, CertificateIdentity, TrustStore, Validity};
+use kvorum_pki::{CertificateError, CertificateIdentity, Serial, TrustStore, Validity};
 use rustls_pki_types::CertificateDer;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::StartHandshake;
 
-use super::seen_certificates::SeenCertificates;
+use super::keys_in_use::{KeysInUse, OpenConnection};
 use crate::clocks::wall::WallClock;
 use crate::handle::CaHandle;
 use crate::net::connection_info::AdminIdentity;
 
 /// Client identified by a certificate from the cluster CA.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct VerifiedClient {
     identity: CertificateIdentity,
     chain: Vec<CertificateDer<'static>>,
+    /// End of its access as of the last verification, in Unix seconds. A renewal moves it.
+    end_unix: Cell<i64>,
+    _connection: OpenConnection,
 }
 
 impl VerifiedClient {
@@ -43,7 +47,11 @@ impl VerifiedClient {
     /// same error once its trust store is updated; either may be checked first.
     #[must_use]
     pub fn revocation_error(&self, replicated: &CaState) -> Option<CertificateError> {
-        let serial = &self.identity.serial;
+        // The trust store may not have had the key's record yet.
+        let record = replicated.client_keys.get(&self.identity.key_sha256[..]);
+        let series = record.map(|key| Serial::from_bytes(&key.series));
+        let serial = series.as_ref().unwrap_or(&self.identity.serial);
+
         if replicated.is_issued_by_removed_member(serial.as_bytes()) {
             return Some(CertificateError::IssuerRemoved(serial.clone()));
         }
@@ -71,36 +79,45 @@ pub enum ClientCertError {
     MemberCertificate(String),
 }
 
+impl ClientCertError {
+    /// Returns `true` if the client's access has ended by date, rather than by a revocation or a lockout.
+    #[must_use]
+    pub const fn is_expiry(&self) -> bool {
+        matches!(self, Self::Invalid(CertificateError::Expired { .. }))
+    }
+}
+
 /// Verifies client certificates at the handshake and again while the connection is open.
 #[derive(Clone, Debug)]
 pub struct ClientCertAuthenticator {
     pub(super) trust: watch::Receiver<Arc<TrustStore>>,
-    pub(super) seen: SeenCertificates,
+    pub(super) in_use: KeysInUse,
     pub(super) clock: WallClock,
 }
 
 impl ClientCertAuthenticator {
-    /// Records that a client still uses this certificate, and returns the reason if it has expired.
-    pub fn check_expiry(&self, client: &VerifiedClient) -> Option<&'static str> {
-        let now_s = self.clock.time().now_s();
-        self.seen
-            .note_connection(client.identity.serial.as_bytes(), now_s);
-        (client.identity.not_after_unix < now_s)
-            .then_some("the certificate of this connection expired")
-    }
-
-    /// Verifies the certificate chain from a handshake and returns the client.
+    /// Verifies the certificate chain from a handshake with `address`, and returns the client.
     pub fn identify(
         &self,
         chain: &[CertificateDer<'static>],
+        address: IpAddr,
     ) -> Result<VerifiedClient, ClientCertError> {
-        let client = self.verify(chain)?;
-        self.seen
-            .note_handshake(client.identity.serial.as_bytes(), self.clock.time().now_s());
-        Ok(client)
+        let identity = self.verify(chain)?;
+        let now_s = self.clock.time().now_s();
+        let address = address.to_canonical();
+
+        Ok(VerifiedClient {
+            _connection: self.in_use.connect(identity.key_sha256, address, now_s),
+            end_unix: Cell::new(identity.not_after_unix),
+            chain: chain.to_vec(),
+            identity,
+        })
     }
 
-    fn verify(&self, chain: &[CertificateDer<'static>]) -> Result<VerifiedClient, ClientCertError> {
+    fn verify(
+        &self,
+        chain: &[CertificateDer<'static>],
+    ) -> Result<CertificateIdentity, ClientCertError> {
         let trust = self.trust.borrow().clone();
         let identity = trust.verify_client(chain, self.clock.time().now_s())?;
         if identity.member_id().is_some() {
@@ -108,15 +125,20 @@ impl ClientCertAuthenticator {
             return Err(ClientCertError::MemberCertificate(identity.describe()));
         }
 
-        Ok(VerifiedClient {
-            identity,
-            chain: chain.to_vec(),
-        })
+        Ok(identity)
     }
 
-    /// Re-verifies the certificate of an open connection.
+    /// Verifies the client of an open connection again.
     pub fn check(&self, client: &VerifiedClient) -> Result<(), ClientCertError> {
-        self.verify(&client.chain).map(drop)
+        let identity = self.verify(&client.chain)?;
+        client.end_unix.set(identity.not_after_unix);
+        Ok(())
+    }
+
+    /// Returns `true` if the client's access has ended since it was last verified, unless it was extended meanwhile.
+    #[must_use]
+    pub fn is_past_its_end(&self, client: &VerifiedClient) -> bool {
+        client.end_unix.get() < self.clock.time().now_s()
     }
 
     /// Waits for the trust store to change. Returns `false` if the certificate manager has stopped.

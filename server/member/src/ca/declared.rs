@@ -7,9 +7,12 @@ use std::path::Path;
 
 use kvorum_core::ca::CaState;
 use kvorum_pki::{KeyPair, csr, secret_files};
-use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind, ManagedCertificate};
+use kvorum_proto::kvorumpb::{
+    CertificateIssueRequest, CertificateKind, ManagedCertificate, client_key::IssuedBy,
+};
 
-use super::managed::{MANAGED_ISSUER, Managed, blocking};
+use super::issue::KeyOrigin;
+use super::managed::{Managed, blocking};
 use super::pki_dir::{PKI, PkiDir};
 use crate::ca_key_store::{CaRequestError, MemberCertError};
 use crate::handle::CaHandle;
@@ -40,7 +43,8 @@ impl CaHandle<'_> {
             managed_dir: dir.to_owned(),
             ..CertificateIssueRequest::default()
         };
-        self.issue_certificate(MANAGED_ISSUER, &request).await?;
+        self.issue_certificate(IssuedBy::Configuration(true), KeyOrigin::ThisHost, &request)
+            .await?;
         Ok(true)
     }
 }

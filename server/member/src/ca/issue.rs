@@ -1,13 +1,29 @@
 //! Client certificate issuance and renewal. Every certificate is recorded in the CA state before it is returned, so
 //! that it can be revoked.
 
-use bytes::Bytes;
-use kvorum_core::ca::{CaError, CaState, RenewalError, first_serial, renewal_issuer_name};
-use kvorum_pki::{CertificateChain, CertificateSubject, Validity};
-use kvorum_proto::kvorumpb::{CertificateEntry, CertificateKind, ca_op::Op};
+use std::net::IpAddr;
 
-use crate::ca_key_store::{CaKeyStore, CaRequestError};
+use bytes::Bytes;
+use kvorum_core::ca::{APPLICATION_LIFETIME_S, CaError, CaState, RenewalError};
+use kvorum_core::membership::PeerUrl;
+use kvorum_pki::{CertificateChain, CertificateSubject, Validity};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::{
+    CertificateIssued, CertificateKind, ClientKey, KeyRenewal, ca_op::Op,
+};
+
+use super::options::seconds;
+use crate::ca_key_store::{CaKeyStore, CaRequestError, CertificateLifetimes, key_digest};
 use crate::handle::CaHandle;
+
+/// Where a client's key was generated. A lockout needs it to tell which keys the thief of a host has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyOrigin {
+    /// On this member's host.
+    ThisHost,
+    /// On the host that has sent the request from this address.
+    Address(IpAddr),
+}
 
 /// Client certificate to be issued.
 #[derive(Debug)]
@@ -15,26 +31,13 @@ pub(super) struct ClientCertificateOrder {
     /// Signing request with the public key.
     pub(super) csr_der: Bytes,
     pub(super) lifetime_s: i64,
-    /// Record for the CA state, without the fields that are derived from the certificate.
-    pub(super) entry: CertificateEntry,
+    /// Grant and origin of the key.
+    pub(super) key: ClientKey,
+    /// Digest of the key whose holder requests a renewal; otherwise empty.
+    pub(super) renews: Bytes,
 }
 
 impl ClientCertificateOrder {
-    /// Returns the order for the next certificate in the series of `old`.
-    pub(super) fn renewal(old: &CertificateEntry, csr_der: Bytes) -> Self {
-        Self {
-            csr_der,
-            lifetime_s: old.not_after_unix_s - old.issued_unix_s,
-            entry: CertificateEntry {
-                kind: old.kind,
-                subject: old.subject.clone(),
-                issued_by: renewal_issuer_name(&first_serial(old)),
-                replaces: vec![old.serial.clone()],
-                ..CertificateEntry::default()
-            },
-        }
-    }
-
     /// Signs the certificate and returns it with the operation that records it.
     pub(super) fn sign(
         self,
@@ -42,8 +45,8 @@ impl ClientCertificateOrder {
         ca_state: &CaState,
         now_s: i64,
     ) -> Result<(CertificateChain, Op), CaRequestError> {
-        let user = self.entry.subject.clone();
-        let subject = match self.entry.kind() {
+        let user = self.key.user.clone();
+        let subject = match self.key.kind() {
             CertificateKind::Client => CertificateSubject::Client { user },
             CertificateKind::Admin => CertificateSubject::Admin { user },
             _ => return Err(CaError::Malformed.into()),
@@ -51,22 +54,64 @@ impl ClientCertificateOrder {
 
         let validity = Validity::from_now(now_s, self.lifetime_s);
         let (chain, root) = keys.sign(ca_state, &self.csr_der, &subject, validity)?;
-        let op = record_op(&chain, CertificateEntry { root, ..self.entry });
+        let op = record_op(&chain, ClientKey { root, ..self.key }, self.renews);
         Ok((chain, op))
     }
 }
 
-/// Returns the operation that records a certificate. `entry` supplies the fields that the certificate lacks.
-pub(super) fn record_op(chain: &CertificateChain, entry: CertificateEntry) -> Op {
-    Op::CertificateIssued(CertificateEntry {
+/// Returns the lifetime of a key's first certificate unless an administrator chooses one, in seconds.
+pub(super) fn default_lifetime_s(key: &ClientKey, lifetimes: CertificateLifetimes) -> i64 {
+    match (key.kind(), key.renewal()) {
+        // Files that are copied to an application's host are usually never touched again.
+        (CertificateKind::Client, KeyRenewal::Holder) => APPLICATION_LIFETIME_S,
+        _ => seconds(lifetimes.client),
+    }
+}
+
+/// Returns the operation that records a certificate. `key` supplies the fields that the certificate lacks.
+pub(super) fn record_op(chain: &CertificateChain, key: ClientKey, renews: Bytes) -> Op {
+    let key = ClientKey {
+        sha256: key_digest(chain),
         serial: chain.serial.as_bytes().to_vec().into(),
         not_after_unix_s: chain.validity.not_after_unix,
-        sha256: chain.leaf_sha256().to_vec().into(),
-        ..entry
+        ..key
+    };
+    Op::CertificateIssued(CertificateIssued {
+        key: Some(key),
+        renews,
     })
 }
 
+/// Returns `true` if one of the member's URLs has this IP address.
+fn advertises(member: &pb::Member, address: IpAddr) -> bool {
+    let urls = member.peer_ur_ls.iter().chain(&member.client_ur_ls);
+    let mut urls = urls.filter_map(|url| PeerUrl::parse(url).ok());
+    urls.any(|url| url.host.parse() == Ok(address))
+}
+
 impl CaHandle<'_> {
+    /// Returns a record that has only the origin of a key.
+    pub(super) fn key_from(self, origin: KeyOrigin) -> ClientKey {
+        let own = self.handle.identity();
+        let KeyOrigin::Address(address) = origin else {
+            return ClientKey {
+                host: own.name.clone(),
+                ..ClientKey::default()
+            };
+        };
+
+        // Members that share a host also share its address. This member then stands for all of them.
+        let address = address.to_canonical();
+        let members = self.handle.members().into_iter();
+        let at_address = members.filter(|member| advertises(member, address));
+        let member = at_address.max_by_key(|member| member.id == own.member_id.0);
+        ClientKey {
+            host: member.map(|member| member.name).unwrap_or_default(),
+            address: address.to_string(),
+            ..ClientKey::default()
+        }
+    }
+
     /// Signs and records a client or administrator certificate.
     pub(super) async fn issue_to_client(
         self,
@@ -78,18 +123,7 @@ impl CaHandle<'_> {
         let now_s = self.handle.time().now_s();
         let (chain, op) = order.sign(keys, ca_state, now_s)?;
         self.propose_ca_op(super::rotation::at(now_s, op)).await?;
-
-        // A concurrent revocation of the series may have been applied first and missed this certificate.
-        let ca_state = self.state();
-        let series = ca_state.series(&chain.serial.as_bytes().to_vec().into());
-        if series
-            .iter()
-            .any(|serial| ca_state.is_serial_revoked(serial))
-        {
-            Err(RenewalError::Revoked.into())
-        } else {
-            Ok(chain)
-        }
+        Ok(chain)
     }
 }
 

@@ -208,7 +208,7 @@ fn get_certificate(
         Some(_) => TokenRole::Rejoin,
         None => TokenRole::Voter,
     };
-    let (domain, accepted) = request_certificate(token, &key, options, role)?;
+    let (domain, accepted) = request_certificate(token, &key, options, request_for(role))?;
     if let Some(own) = own {
         let token_member_id = accepted.member_id;
         let id = own.member_id.0;
@@ -256,12 +256,14 @@ fn joining_key(files: &PkiDir) -> Result<KeyPair, MemberCertError> {
     Ok(key)
 }
 
-/// Gets a client certificate for a token. If `user` is not empty, the token must be for this user. A retry after a lost
-/// response must use the same key. Also returns the cluster's response, which names the user. Blocks.
+/// Gets a client certificate for a token. If `user` is not empty, the token must be for this user. `has_no_timer` says
+/// that nothing will renew it. A retry after a lost response
+/// must use the same key. Also returns the cluster's response, which names the user. Blocks.
 pub fn enroll(
     token: &JoinToken,
     key: KeyPair,
     user: &str,
+    has_no_timer: bool,
     retry_timeout: Duration,
 ) -> Result<(KeyPairChain, JoinAccepted), JoinError> {
     let options = JoinOptions {
@@ -271,27 +273,38 @@ pub fn enroll(
         retry_timeout,
         on_retry: |_| {},
     };
-    let (_, accepted) = request_certificate(token, &key, &options, TokenRole::Client)?;
+    let request = JoinRequest {
+        has_no_timer,
+        ..request_for(TokenRole::Client)
+    };
+    let (_, accepted) = request_certificate(token, &key, &options, request)?;
     let bundle = received(key, &accepted.chain_der).map_err(invalid_response)?;
     Ok((bundle, accepted))
 }
 
-/// Tries each address in turn until a member responds or the timeout expires. Also returns the cluster's trust domain.
+fn request_for(role: TokenRole) -> JoinRequest {
+    JoinRequest {
+        role: role.into(),
+        ..JoinRequest::default()
+    }
+}
+
+/// Completes the request, and tries each address in turn until a member responds or the timeout expires. Also
+/// returns the cluster's trust domain.
 fn request_certificate(
     token: &JoinToken,
     key: &KeyPair,
     options: &JoinOptions,
-    role: TokenRole,
+    request: JoinRequest,
 ) -> Result<(TrustDomain, JoinAccepted), JoinError> {
     let request = JoinRequest {
         token_id: token.id.clone(),
         csr_der: csr::create(key).map_err(MemberCertError::from)?.into(),
         secret: token.secret.to_vec().into(),
-        role: role.into(),
         name: options.name.clone(),
         peer_urls: options.peer_urls.clone(),
         server_version: env!("CARGO_PKG_VERSION").into(),
-        renewal: Renewal::None.into(),
+        ..request
     };
 
     let runtime = runtime()?;

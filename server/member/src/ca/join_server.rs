@@ -1,7 +1,7 @@
 //! Server side of joining with a token. The token is redeemed through the Raft log before anything is signed.
 
+use bytes::Bytes;
 use kvorum_core::auth::AuthInfo;
-use kvorum_core::ca::RenewalError;
 use kvorum_core::ca::{CaError, CaState, TOKEN_LIFETIME_MAX_S};
 use kvorum_core::command_result::CommandResult;
 use kvorum_core::membership::Role;
@@ -11,15 +11,15 @@ use kvorum_pki::{CertificateChain, csr};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    AuditEvent, CertificateEntry, CertificateKind, JoinAccepted, JoinErrorCode, JoinFailure,
-    JoinRequest, JoinToken, MemberCaStatus, MemberOp, NewMember, Renewal, TokenRedeem,
-    TokenRedeemed, TokenRole, ca_op::Op, join_response::Result as JoinResult, member_op,
+    AuditEvent, CertificateKind, ClientKey, JoinAccepted, JoinErrorCode, JoinFailure, JoinRequest,
+    JoinToken, KeyRenewal, MemberCaStatus, MemberOp, NewMember, Renewal, TokenRedeem,
+    TokenRedeemed, TokenRole, ca_op::Op, client_key::IssuedBy, join_response::Result as JoinResult,
+    member_op,
 };
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
-use super::issue::ClientCertificateOrder;
-use super::options::seconds;
+use super::issue::{ClientCertificateOrder, KeyOrigin, default_lifetime_s};
 use super::validate;
 use crate::ca_key_store::{CaRequestError, der, key_digest, to_bytes};
 use crate::cluster::identity::u64_prefix;
@@ -40,7 +40,9 @@ pub(super) fn rejected(reason: JoinErrorCode, text: String) -> CaRequestError {
 pub(super) fn reason(error: &CaRequestError) -> JoinErrorCode {
     match error {
         CaRequestError::Join(reason, _) => *reason,
-        CaRequestError::Rejected(Error::Ca(CaError::TokenUnknown)) => JoinErrorCode::TokenUnknown,
+        CaRequestError::Rejected(Error::Ca(CaError::TokenUnknown | CaError::KeyRevoked)) => {
+            JoinErrorCode::TokenUnknown
+        }
         CaRequestError::Rejected(Error::Ca(CaError::TokenExpired)) => JoinErrorCode::TokenExpired,
         CaRequestError::Rejected(Error::Ca(CaError::TokenUsed)) => JoinErrorCode::TokenUsed,
         CaRequestError::Rejected(Error::Ca(CaError::TokenRole)) => JoinErrorCode::TokenRole,
@@ -59,12 +61,7 @@ pub(super) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin
     }
 
     let remote = join_request.from.address;
-    let joined = join(
-        &handle,
-        &join_request.request,
-        join_request.from.is_client_port,
-    )
-    .await;
+    let joined = join(&handle, &join_request).await;
     let ca_state = handle.ca().state();
     let token = ca_state.tokens.get(&join_request.request.token_id);
 
@@ -162,40 +159,32 @@ async fn renew(
     let presented = kvorum_pki::CertificateChain::new(vec![presented])?;
     let (keys, ca_state) = handle.ca().keys_and_state().await?;
     let time = handle.time();
-    let old = ca_state.renewable(
-        &presented.serial.as_bytes().to_vec().into(),
-        time.now_s(),
-        time.settled_s(),
-    )?;
-
-    // Whoever has the CA's key can copy a serial number, and the renewal would put the forgery on record.
-    if old.sha256[..] != presented.leaf_sha256()[..] {
-        return Err(RenewalError::Unlisted.into());
-    }
-    // The renewal would not say that its key is on a member's host, and survive that host's lockout.
-    if !old.host.is_empty() {
-        return Err(RenewalError::NotRenewable.into());
-    }
+    let old = ca_state.renewable(&key_digest(&presented), time.now_s(), time.settled_s())?;
 
     let mut chain_der = Vec::new();
     if join_request.request.renewal() == Renewal::Now
-        || ca_state.is_due_for_renewal(old, time.now_s())
+        || ca_state.is_due_for_renewal(old, presented.serial.as_bytes(), time.now_s())
     {
-        let order = ClientCertificateOrder::renewal(old, join_request.request.csr_der.clone());
-        chain_der = to_bytes(
-            &handle
-                .ca()
-                .issue_to_client(&keys, &ca_state, order)
-                .await?
-                .certificates,
-        );
+        let origin = KeyOrigin::Address(join_request.from.address.ip());
+        let order = ClientCertificateOrder {
+            csr_der: join_request.request.csr_der.clone(),
+            lifetime_s: old.not_after_unix_s - old.issued_unix_s,
+            key: ClientKey {
+                kind: old.kind,
+                user: old.user.clone(),
+                ..handle.ca().key_from(origin)
+            },
+            renews: old.sha256.clone(),
+        };
+        let chain = handle.ca().issue_to_client(&keys, &ca_state, order).await?;
+        chain_der = to_bytes(&chain.certificates);
     }
 
     Ok(JoinAccepted {
         chain_der,
         bundle_der: ca_state.root_bundle().cloned().collect(),
         domain: keys.domain.0.to_vec().into(),
-        name: old.subject.clone(),
+        name: old.user.clone(),
         members: handle.members(),
         ..JoinAccepted::default()
     })
@@ -224,9 +213,9 @@ async fn record(handle: &MemberHandle, event: AuditEvent) {
 
 async fn join(
     handle: &MemberHandle,
-    request: &JoinRequest,
-    is_client_port: bool,
+    incoming: &IncomingJoin,
 ) -> Result<JoinAccepted, CaRequestError> {
+    let request = &incoming.request;
     if request.name.len() > NAME_BYTES_MAX || request.peer_urls.len() > URLS_MAX {
         return Err(CaError::Malformed.into());
     }
@@ -241,7 +230,8 @@ async fn join(
     check_secret(token, &request.secret)?;
     check_role(&ca_state, token, request)?;
 
-    if is_client_port && !matches!(token.role(), TokenRole::Client | TokenRole::Admin) {
+    if incoming.from.is_client_port && !matches!(token.role(), TokenRole::Client | TokenRole::Admin)
+    {
         return Err(rejected(
             JoinErrorCode::TokenRole,
             "members join on the peer port".into(),
@@ -268,19 +258,18 @@ async fn join(
         return Err(Error::Stopped.into());
     };
 
-    check_not_revoked(&handle.ca().state(), &token)?;
     match member_role(&token) {
         Some(role) => {
             let joined = add_member(handle, id, &request.peer_urls, role).await;
             let members =
                 joined.map_err(|error| describe_conflict(handle, &request.peer_urls, error))?;
-            sign(handle, request, &token, id, members).await
+            sign(handle, incoming, &token, id, members).await
         }
         // Rejoin tokens name an existing member; for client tokens the ID is unused.
         None => {
             sign(
                 handle,
-                request,
+                incoming,
                 &token,
                 MemberId(token.member_id),
                 handle.members(),
@@ -370,28 +359,6 @@ fn check_role(
     };
     let text = format!("wrong role: this token is for {purpose}");
     Err(rejected(JoinErrorCode::TokenRole, text))
-}
-
-/// Returns `issued_by` of the client certificates for this token.
-fn issuer_name(token: &JoinToken) -> String {
-    format!("token {}", token.id)
-}
-
-/// Rejects a retry from a client whose certificate was revoked; otherwise its key would get a new certificate.
-fn check_not_revoked(ca_state: &CaState, token: &JoinToken) -> Result<(), CaRequestError> {
-    let issuer = issuer_name(token);
-    let mut issued = ca_state
-        .certificates
-        .values()
-        .filter(|certificate| certificate.issued_by == issuer);
-    if issued.any(|certificate| ca_state.is_serial_revoked(&certificate.serial)) {
-        Err(rejected(
-            JoinErrorCode::TokenUnknown,
-            "the certificate for this token was revoked: create another token with `kvorum token create`".into(),
-        ))
-    } else {
-        Ok(())
-    }
 }
 
 /// Rejects a duplicate member name before the token is redeemed. The token's name overrides the requested one.
@@ -505,7 +472,7 @@ fn describe_owner(members: &[pb::Member], peer_urls: &[String]) -> Option<String
 /// Signs a member certificate, or a client certificate if the token is for a user.
 async fn sign(
     handle: &MemberHandle,
-    request: &JoinRequest,
+    incoming: &IncomingJoin,
     token: &JoinToken,
     id: MemberId,
     members: Vec<pb::Member>,
@@ -513,6 +480,7 @@ async fn sign(
     // The state includes the redemption of the token.
     let keys = handle.ca().keys().await?;
     let ca_state = handle.ca().state();
+    let request = &incoming.request;
     let csr_der = &request.csr_der;
     let accepted = JoinAccepted {
         name: token.name.clone(),
@@ -525,17 +493,25 @@ async fn sign(
         _ => None,
     };
     if let Some(kind) = kind {
-        let entry = CertificateEntry {
+        let renewal = if request.has_no_timer {
+            KeyRenewal::Holder
+        } else {
+            KeyRenewal::Timer
+        };
+        let origin = KeyOrigin::Address(incoming.from.address.ip());
+        let key = ClientKey {
             kind: kind.into(),
-            subject: token.name.clone(),
-            issued_by: issuer_name(token),
-            ..CertificateEntry::default()
+            user: token.name.clone(),
+            issued_by: Some(IssuedBy::Token(token.id.clone())),
+            renewal: renewal.into(),
+            ..handle.ca().key_from(origin)
         };
 
         let order = ClientCertificateOrder {
             csr_der: csr_der.clone(),
-            lifetime_s: seconds(keys.lifetimes.client),
-            entry,
+            lifetime_s: default_lifetime_s(&key, keys.lifetimes),
+            key,
+            renews: Bytes::new(),
         };
         let signed = handle.ca().issue_to_client(&keys, &ca_state, order);
         return Ok(JoinAccepted {

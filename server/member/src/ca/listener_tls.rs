@@ -7,9 +7,9 @@ use rustls::ServerConfig;
 use tokio::sync::watch;
 
 use super::client_auth::ClientCertAuthenticator;
+use super::keys_in_use::KeysInUse;
 use super::options::{CaOptions, CertUse};
 use super::renewal::MemberCerts;
-use super::seen_certificates::SeenCertificates;
 use crate::peer::{PeerTls, PeerTlsConfig, TrustedPeers};
 
 /// ALPN protocols of the console.
@@ -43,7 +43,7 @@ impl ListenerTlsConfigs {
             peer: PeerTls::default(),
             authenticator: ClientCertAuthenticator {
                 trust: trust.subscribe(),
-                seen: SeenCertificates::default(),
+                in_use: KeysInUse::default(),
                 clock: options.clock.clone(),
             },
             trust,

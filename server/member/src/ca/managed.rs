@@ -9,10 +9,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_core::ca::{CaState, renewal_issuer_name};
+use bytes::Bytes;
+use kvorum_core::ca::CaState;
 use kvorum_pki::secret_files::{self, PUBLIC_MODE};
-use kvorum_pki::{CertificateChain, certificates_to_pem};
-use kvorum_proto::kvorumpb::{CertificateEntry, ManagedCertificate};
+use kvorum_pki::{CertificateChain, certificates_to_pem, csr};
+use kvorum_proto::kvorumpb::{ClientKey, KeyRenewal, ManagedCertificate};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
@@ -24,8 +25,6 @@ use crate::cluster::identity::u64_prefix;
 use crate::handle::MemberHandle;
 use crate::inspect::notices::NoticeKind;
 
-/// Issuer name of the first certificate of a managed series.
-pub(super) const MANAGED_ISSUER: &str = "managed";
 /// Prefix of the files in `pki/`, one for each managed certificate.
 const PREFIX: &str = "managed-";
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -96,7 +95,7 @@ impl Managed {
         let user = &self.0.user;
         let key = dir.join(format!("{user}.key")).symlink_metadata();
         let is_revoked =
-            ca_state.is_serial_revoked(&self.0.first_serial) || ca_state.is_user_revoked(user);
+            ca_state.is_serial_revoked(&self.0.key_id) || ca_state.is_user_revoked(user);
         if is_revoked || key.is_err_and(|error| error.kind() == ErrorKind::NotFound) {
             return Ok(None);
         }
@@ -107,25 +106,25 @@ impl Managed {
         // due.
         let pem = secret_files::read_public(dir, &format!("{user}.crt")).unwrap_or_default();
         let current = CertificateChain::from_pem(&pem).ok();
-        let current = current.and_then(|chain| ca_state.certificates.get(chain.serial.as_bytes()));
-        let current = current.filter(|entry| entry.subject == *user);
-        if current.is_some_and(|entry| !ca_state.is_due_for_renewal(entry, now_s)) {
-            return Ok(None);
-        }
+        let record = ca_state
+            .client_keys
+            .get(&csr::key_sha256(&self.0.csr_der)?[..]);
+        let is_due = current.zip(record).is_none_or(|(chain, record)| {
+            ca_state.is_due_for_renewal(record, chain.serial.as_bytes(), now_s)
+        });
 
-        Ok(Some(ClientCertificateOrder {
+        // The grant is needed if the cluster has lost the record, as after a restore.
+        Ok(is_due.then(|| ClientCertificateOrder {
             csr_der: self.0.csr_der.clone(),
             lifetime_s: self.0.lifetime_s,
-            entry: CertificateEntry {
+            key: ClientKey {
+                id: self.0.key_id.clone(),
                 kind: self.0.kind,
-                subject: user.clone(),
-                issued_by: renewal_issuer_name(&self.0.first_serial),
-                replaces: current
-                    .map(|entry| entry.serial.clone())
-                    .into_iter()
-                    .collect(),
-                ..CertificateEntry::default()
+                user: user.clone(),
+                renewal: KeyRenewal::Managed.into(),
+                ..ClientKey::default()
             },
+            renews: Bytes::new(),
         }))
     }
 }
@@ -185,7 +184,7 @@ async fn renew(
     let Some(mut order) = blocking(move || checked.check(&state, now_s)).await? else {
         return Ok(());
     };
-    order.entry.host.clone_from(&handle.identity().name);
+    order.key.host.clone_from(&handle.identity().name);
 
     let chain = handle.ca().issue_to_client(keys, &ca_state, order).await?;
     let user = managed.0.user.clone();

@@ -17,6 +17,7 @@ mod issue;
 mod join;
 mod join_server;
 mod key_changes;
+mod keys_in_use;
 mod listener_tls;
 mod managed;
 mod new_member;
@@ -25,7 +26,6 @@ mod pki_dir;
 mod renewal;
 mod replacement;
 mod rotation;
-mod seen_certificates;
 #[cfg(test)]
 mod ten_years;
 mod validate;
@@ -35,6 +35,7 @@ pub use admin::CaChange;
 pub use certificate_manager::CertificateManager;
 pub use client_auth::{ClientCertAuthenticator, ClientCertError, VerifiedClient};
 pub use formation::{FormationProgress, WaitingHost};
+pub use issue::KeyOrigin;
 pub use join::{JoinError, JoinOptions, JoinedMember, enroll, join, rejoin, renew};
 /// Describes why a handshake failed and what to do.
 pub use kvorum_pki::tls::describe_io_error as explain_tls;

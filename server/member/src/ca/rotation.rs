@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use kvorum_core::auth::AuthInfo;
-use kvorum_core::ca::{CROSS_SIGNED_MAX, CaState, REVOKED_BY_REMOVAL, RotationStage};
+use kvorum_core::ca::{CROSS_SIGNED_MAX, CaState, RotationStage};
 use kvorum_core::command_result::CommandResult;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::{Error, MemberId};
@@ -17,10 +17,6 @@ use kvorum_proto::kvorumpb::{
 use super::renewal::ClusterView;
 use crate::ca_key_store::{CaKeyStore, MemberCertError, sealed_issuer, sealed_root};
 use crate::handle::{CaHandle, ClusterHandle, MemberHandle};
-
-const DAY_S: i64 = 24 * 3600;
-/// Default grace period of a root CA rotation.
-const GRACE_S: i64 = 90 * DAY_S;
 
 impl MemberHandle {
     pub(crate) fn is_leader(&self) -> bool {
@@ -70,12 +66,10 @@ pub(super) fn at(now_unix_s: i64, op: Op) -> CaOp {
     }
 }
 
-/// Returns the operation that starts a root CA rotation. Without `grace_s`, the old root is kept while any client needs
-/// it.
+/// Returns the operation that starts a root CA rotation.
 pub(super) fn start_op(
     keys: &CaKeyStore,
     ca_state: &CaState,
-    grace_s: Option<i64>,
     by: &str,
 ) -> Result<Op, MemberCertError> {
     let root = RootCa::generate(&keys.domain, Validity::UNLIMITED)?;
@@ -84,9 +78,7 @@ pub(super) fn start_op(
         expected_version: ca_state.version(),
         root_der,
         sealed_root_key,
-        grace_s: grace_s.unwrap_or(GRACE_S),
         started_by: by.to_owned(),
-        waits_for_clients: grace_s.is_none(),
     }))
 }
 
@@ -144,7 +136,7 @@ impl Leader<'_> {
             subject: Some(Subject::Serial(
                 ca_state.next_unrecorded_revocation()?.clone(),
             )),
-            revoked_by: REVOKED_BY_REMOVAL.to_owned(),
+            is_by_removal: true,
             ..Revocation::default()
         };
         self.step_now(
@@ -173,8 +165,7 @@ impl Leader<'_> {
         }
 
         let members = ClusterMembership::initial(self.view.members.to_vec());
-        let settled_s = self.view.time.settled_s();
-        match ca_state.rotation_progress(&members, settled_s).stage() {
+        match ca_state.rotation_progress(&members).stage() {
             RotationStage::SwitchIssuer => {
                 let root = keys.root(ca_state, rotation.new_root)?;
                 let issuer = successor_issuer(keys, ca_state, &root)?;
@@ -201,7 +192,7 @@ impl Leader<'_> {
                 }
 
                 let finish = Op::RotationFinish(RotationFinish { expected_version });
-                Ok(Some((at(settled_s, finish), "removed the old root")))
+                Ok(self.step_now(finish, "removed the old root"))
             }
             _ => Ok(None),
         }

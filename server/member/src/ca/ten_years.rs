@@ -10,29 +10,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_core::MemberId;
-use kvorum_core::ca::CaState;
+use kvorum_core::ca::{APPLICATION_LIFETIME_S, CaState};
 use kvorum_core::cluster_time::{ClusterTime, TimeEstimator};
 use kvorum_core::membership::ClusterMembership;
 use kvorum_pki::secret_files::PENDING_CA;
 use kvorum_pki::{CertificateChain, CertificatePurpose, KeyPair, certificates_from_pem, csr};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    CaInit, CaOp, CertificateEntry, CertificateKind, ManagedCertificate, Revocation, ca_op::Op,
-    revocation::Subject,
+    CaInit, CaOp, CertificateKind, ClientKey, KeyRenewal, ManagedCertificate, Revocation,
+    ca_op::Op, revocation::Subject,
 };
 use kvorum_tests::scale::{scaled, seed_or};
 use prost::Message as _;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls_pki_types::{ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::issue::ClientCertificateOrder;
 use super::key_changes::cluster_key_update;
-use super::managed::{MANAGED_ISSUER, Managed};
+use super::managed::Managed;
 use super::options::{CaOptions, CertUse};
 use super::renewal::ClusterView;
 use super::rotation::{Leader, at, start_op};
 use super::{CertificateLifetimes, CertificateManager, create_ca, migrate_ca, saved_cluster_key};
+use crate::ca_key_store::der;
 use crate::clocks::monotonic::system_unix_ms;
 use crate::clocks::wall::WallClock;
 
@@ -83,6 +84,10 @@ struct Simulation {
     ca_state: CaState,
     /// Renewed by the first host.
     managed: Option<Managed>,
+    /// Certificates that applications loaded on the first day: a managed one, and one that nothing renews.
+    loaded_once: Vec<CertificateChain>,
+    /// The roots that they loaded.
+    first_roots: Vec<CertificateDer<'static>>,
     /// Client certificates that must never be accepted again.
     rejected: Vec<CertificateChain>,
 }
@@ -110,6 +115,8 @@ impl Simulation {
             members: Vec::new(),
             ca_state: CaState::default(),
             managed: None,
+            loaded_once: Vec::new(),
+            first_roots: Vec::new(),
             rejected: Vec::new(),
         };
         fs::create_dir_all(sim.dir.join("app")).expect("creates");
@@ -130,7 +137,7 @@ impl Simulation {
                 .clone(),
         );
 
-        let (_, revoked) = sim.issue("thief", 20 * YEAR_S);
+        let (_, revoked) = sim.issue("thief", 20 * YEAR_S, KeyRenewal::Holder);
         let revocation = Revocation {
             subject: Some(Subject::Serial(revoked.serial.as_bytes().to_vec().into())),
             ..Revocation::default()
@@ -138,10 +145,14 @@ impl Simulation {
         sim.apply(&at(sim.now_s, Op::Revoke(revocation)));
         sim.rejected.push(revoked);
 
-        let (managed, chain) = sim.issue("app", 90 * DAY_S);
+        let (managed, chain) = sim.issue("app", 90 * DAY_S, KeyRenewal::Managed);
         fs::write(sim.dir.join("app/app.key"), "").expect("writes");
         managed.install(&chain).expect("writes");
         sim.managed = Some(managed);
+
+        let (_, copied) = sim.issue("copied", APPLICATION_LIFETIME_S, KeyRenewal::Holder);
+        sim.loaded_once = vec![chain, copied];
+        sim.first_roots = sim.ca_state.root_bundle().map(der).collect();
         sim.settle();
         sim
     }
@@ -199,21 +210,27 @@ impl Simulation {
         });
     }
 
-    fn issue(&mut self, user: &str, lifetime_s: i64) -> (Managed, CertificateChain) {
+    fn issue(
+        &mut self,
+        user: &str,
+        lifetime_s: i64,
+        renewal: KeyRenewal,
+    ) -> (Managed, CertificateChain) {
         let csr_der =
             bytes::Bytes::from(csr::create(&KeyPair::generate().expect("random")).expect("signs"));
-        let entry = CertificateEntry {
+        let key = ClientKey {
             kind: CertificateKind::Client.into(),
-            subject: user.to_owned(),
-            issued_by: MANAGED_ISSUER.to_owned(),
-            ..CertificateEntry::default()
+            user: user.to_owned(),
+            renewal: renewal.into(),
+            ..ClientKey::default()
         };
 
         let chain = self.sign(
             ClientCertificateOrder {
                 csr_der: csr_der.clone(),
                 lifetime_s,
-                entry,
+                key,
+                renews: bytes::Bytes::new(),
             },
             self.now_s,
         );
@@ -224,7 +241,7 @@ impl Simulation {
             kind: CertificateKind::Client.into(),
             lifetime_s,
             csr_der,
-            first_serial: chain.serial.as_bytes().to_vec().into(),
+            key_id: chain.serial.as_bytes().to_vec().into(),
         };
         (Managed(managed), chain)
     }
@@ -437,14 +454,17 @@ impl Simulation {
 
     /// Checks the cluster from the perspective of members and of clients with correct clocks.
     fn check(&self) -> Result<(), Box<dyn std::error::Error>> {
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add_parsable_certificates(certificates_from_pem(&fs::read(
-            self.dir.join("app/ca.crt"),
-        )?)?);
-
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let client =
-            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build()?;
+        let verifier = |certificates: Vec<CertificateDer<'static>>| {
+            let mut roots = rustls::RootCertStore::empty();
+            roots.add_parsable_certificates(certificates);
+            let provider = Arc::new(rustls::crypto::ring::default_provider());
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build()
+        };
+        let current_roots = certificates_from_pem(&fs::read(self.dir.join("app/ca.crt"))?)?;
+        let clients = [
+            verifier(current_roots)?,
+            verifier(self.first_roots.clone())?,
+        ];
         let app = CertificateChain::from_pem(&fs::read(self.dir.join("app/app.crt"))?)?;
         let now = UnixTime::since_unix_epoch(Duration::from_secs(self.now_s.unsigned_abs()));
 
@@ -457,7 +477,9 @@ impl Simulation {
 
             let node = &host.manager().certs.node().chain;
             let name = ServerName::from(std::net::IpAddr::V4(host.address));
-            client.verify_server_cert(node.leaf(), &node.certificates[1..], &name, &[], now)?;
+            for client in &clients {
+                client.verify_server_cert(node.leaf(), &node.certificates[1..], &name, &[], now)?;
+            }
 
             let trusted = host.manager().listeners.trust.borrow();
             let admin = &host
@@ -468,6 +490,19 @@ impl Simulation {
                 .chain;
             trusted.verify_client(&app.certificates, self.now_s)?;
             trusted.verify_client(&admin.certificates, self.now_s)?;
+
+            let [managed, copied] = &self.loaded_once[..] else {
+                unreachable!("set at the start");
+            };
+            trusted.verify_client(&managed.certificates, self.now_s)?;
+            let is_accepted = trusted
+                .verify_client(&copied.certificates, self.now_s)
+                .is_ok();
+            if is_accepted != (self.now_s <= copied.validity.not_after_unix) {
+                return Err(
+                    format!("host {index} ignores the end of the copied certificate").into(),
+                );
+            }
 
             // Ignore validity periods, because a member's clock may show any time.
             let is_accepted = |chain: &CertificateChain| {
@@ -487,14 +522,17 @@ impl Simulation {
 fn simulate(seed: u64) {
     let mut sim = Simulation::new(seed);
     let end_s = sim.now_s + 10 * YEAR_S;
-    let mut rotation_s = Some(sim.now_s + sim.random_below(8 * YEAR_S));
-    let first_root = *sim.ca_state.roots.keys().next().expect("one root");
+    let mut rotations_s = [0; 3]
+        .map(|_| sim.now_s + sim.random_below(8 * YEAR_S))
+        .to_vec();
+    rotations_s.sort_unstable_by(|a, b| b.cmp(a));
 
     let mut steps = Vec::new();
-    while sim.now_s < end_s || rotation_s.is_some() {
-        if rotation_s.take_if(|at_s| *at_s <= sim.now_s).is_some() {
+    while sim.now_s < end_s || !rotations_s.is_empty() {
+        let is_idle = sim.ca_state.rotation().is_none();
+        if is_idle && rotations_s.pop_if(|at_s| *at_s <= sim.now_s).is_some() {
             let keys = &sim.hosts[0].manager().keys;
-            let op = start_op(keys, &sim.ca_state, None, "test").expect("generates");
+            let op = start_op(keys, &sim.ca_state, "test").expect("generates");
             sim.apply(&at(sim.now_s, op));
             steps.push("root rotation".to_owned());
         }
@@ -506,15 +544,10 @@ fn simulate(seed: u64) {
         }
     }
 
-    // The settled time may lag by ten years, which takes 400 days to catch up.
-    for _ in 0..60 {
-        if sim.ca_state.rotation().is_some() {
-            sim.run(8 * DAY_S);
-        }
-    }
-
+    sim.settle();
+    sim.settle();
     assert!(
-        !sim.ca_state.roots.contains_key(&first_root),
+        sim.ca_state.roots.keys().eq([&4]),
         "seed {seed}: the rotation does not end"
     );
 }

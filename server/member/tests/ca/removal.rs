@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use kvorum_core::MemberId;
-use kvorum_core::ca::member_issuer_name;
+use kvorum_core::ca::self_issuer;
 use kvorum_member::ca::{CaChange, CaOptions, CertificateLifetimes, CertificateManager};
 use kvorum_member::peer::{
     LocalMember, PeerEvent, PeerIdentity, PeerOptions, PeerRequestError, Peers,
@@ -105,9 +105,9 @@ async fn evict(hosts: &mut [TestHost; 3]) -> MemberHandle {
     let removed_id = hosts[2].member_id;
     let handle = hosts[0].handle().clone();
     let admin_serial = |ca_state: &kvorum_core::ca::CaState| {
-        let mut listed = ca_state.certificates.values();
-        let own = listed.find(|c| c.issued_by == member_issuer_name(removed_id));
-        own.map(|c| c.serial.clone())
+        let mut listed = ca_state.client_keys.values();
+        let own = listed.find(|key| self_issuer(key) == Some(removed_id));
+        own.map(|key| key.serial.clone())
     };
     until("its administrator's certificate is listed", || {
         admin_serial(&handle.ca().state()).is_some()

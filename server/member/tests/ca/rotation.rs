@@ -8,8 +8,6 @@ use kvorum_proto::kvorumpb::TokenRole;
 
 use crate::host::{TestHost, three_member_cluster, until};
 
-const ROTATE: CaChange = CaChange::Rotate { grace_s: 1 };
-
 const LIFETIME: Duration = Duration::from_secs(3600);
 
 fn roots(host: &TestHost) -> Vec<u64> {
@@ -55,7 +53,7 @@ async fn rotation_survives_restarts_at_every_stage() {
         RotationStage::DistributeRoot,
         RotationStage::SwitchIssuer,
         RotationStage::ReissueMembers,
-        RotationStage::ClientGracePeriod,
+        RotationStage::RemoveOldRoot,
     ];
     for (number, stage) in stages.into_iter().cycle().take(8).enumerate() {
         let leader = wait_for_leader(&hosts[0]).await;
@@ -65,7 +63,11 @@ async fn rotation_survives_restarts_at_every_stage() {
             .position(|h| (h.member_id.0 == leader) == is_leader)
             .expect("there is one");
         let other = (at + 1) % 3;
-        let started = hosts[other].handle().ca().change("test", ROTATE).await;
+        let started = hosts[other]
+            .handle()
+            .ca()
+            .change("test", CaChange::Rotate)
+            .await;
         started.expect("started");
         new_root += 1;
 
@@ -94,12 +96,29 @@ async fn rotation_survives_restarts_at_every_stage() {
 }
 
 #[tokio::test]
+async fn token_outlives_the_root_that_it_pins() {
+    let hosts = three_member_cluster(LIFETIME).await;
+    let token = hosts[0].token(TokenRole::Learner, 0).await;
+
+    let started = hosts[0]
+        .handle()
+        .ca()
+        .change("test", CaChange::Rotate)
+        .await;
+    started.expect("started");
+    wait_for_rotation(&hosts, 2).await;
+
+    let joined = TestHost::new("d", LIFETIME).join(&token).await;
+    joined.expect("the first root is still sent");
+}
+
+#[tokio::test]
 async fn old_root_is_kept_while_member_is_down_unless_forced() {
     let mut hosts = three_member_cluster(LIFETIME).await;
     let id = hosts[2].member_id;
     hosts[2].stop().await;
     let handle = hosts[0].handle().clone();
-    let started = handle.ca().change("test", ROTATE).await;
+    let started = handle.ca().change("test", CaChange::Rotate).await;
     started.expect("started");
     until("the others trust it", || {
         handle.ca().rotation_progress().waiting_members == [id.0]
@@ -111,11 +130,7 @@ async fn old_root_is_kept_while_member_is_down_unless_forced() {
     );
     assert_eq!(roots(&hosts[0]), [1, 2]);
 
-    let without = CaChange::ForceRotation {
-        without_members: true,
-        end_grace: false,
-    };
-    let forced = handle.ca().change("test", without).await;
+    let forced = handle.ca().change("test", CaChange::SkipUnreachable).await;
     forced.expect("the leader names the unreachable members");
     wait_for_rotation(&hosts[..2], 2).await;
     hosts[0].put("without it").await.expect("served");

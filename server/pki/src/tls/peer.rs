@@ -85,13 +85,17 @@ pub fn peer_tls_configs(
     Ok(PeerTlsConfigs::new(server, client))
 }
 
-/// Returns the configuration of the join protocol. The server's chain includes the roots, so that a joining host finds
-/// the one that its token pins. A client that renews its certificate presents it, even if it has expired.
+/// Returns the configuration of the join protocol. The server's chain includes the first root, and has the later ones
+/// cross-signed, so that a joining host finds the one that its token pins. A client that renews its certificate presents it, even if it has expired.
 pub fn join_server_config(
     own: &KeyPairChain,
     trust_store: Arc<TrustStore>,
 ) -> Result<ServerConfig, rustls::Error> {
-    let chain = [&own.chain.certificates[..], &trust_store.all_roots()].concat();
+    let roots = match trust_store.former_roots.first() {
+        Some(first_root) => vec![first_root.clone()],
+        None => trust_store.all_roots(),
+    };
+    let chain = [&own.chain.certificates[..], &roots].concat();
     let mut verifier = ChainVerifier::of(trust_store, CertificatePurpose::Client);
     verifier.is_mandatory = false;
 

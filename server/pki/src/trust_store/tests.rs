@@ -8,6 +8,8 @@ use super::*;
 use crate::ca::tests::{Cluster, DAY, NOW, admin, client, cluster, cluster_valid, member_subject};
 use crate::{CertificateSubject, KeyPair, RootCa, parse_identity};
 
+mod recorded_keys;
+
 fn rejection(
     trust_store: &TrustStore,
     chain: &[CertificateDer<'_>],
@@ -439,13 +441,11 @@ fn retired_root_vouches_only_for_what_is_on_record() {
     let old = cluster();
     let new = old.rotated();
     let validity = Validity::from_now(NOW, DAY);
-    let alice = old.issue(&client("alice"), validity);
     let member = old.issue(&member_subject(7), validity);
     let member_key = crate::spki_sha256(member.chain.leaf()).expect("valid");
     let mut trust_store = new.trust_store();
     trust_store.retired = RetiredRoots {
         roots: vec![old.root.certificate.clone()],
-        client_certificates: [alice.chain.leaf_sha256().to_vec()].into(),
         member_keys: [(7, member_key.to_vec())].into(),
     };
     let sign = |key: &KeyPair, subject| {
@@ -456,7 +456,6 @@ fn retired_root_vouches_only_for_what_is_on_record() {
     };
 
     for (chain, purpose) in [
-        (alice.chain.certificates.clone(), Client),
         (sign(&member.key, member_subject(7)), Peer),
         (new.chain(&client("bob")), Client),
         (new.chain(&member_subject(8)), Peer),
@@ -466,8 +465,6 @@ fn retired_root_vouches_only_for_what_is_on_record() {
 
     for (chain, purpose) in [
         (old.chain(&client("alice")), Client),
-        (sign(&alice.key, client("alice")), Client),
-        (sign(&alice.key, admin("alice")), Client),
         (sign(&member.key, admin("root")), Client),
         (old.chain(&member_subject(7)), Peer),
         (sign(&member.key, member_subject(8)), Peer),

@@ -2,18 +2,22 @@
 //! state changes, and its connection is closed once it is no longer accepted.
 //!
 //! Revocations take effect as soon as this member has applied them: no later request is served. Other changes, such as
-//! the removal of a root, follow when the member has reloaded its trust store.
+//! a lockout or a renewal, follow when the member has reloaded its trust store.
 
 use std::{
     cell::RefCell,
     error::Error,
+    net::IpAddr,
     rc::{Rc, Weak},
     sync::Arc,
     time::Duration,
 };
 
 use kvorum_core::ca::CaState;
-use kvorum_member::{MemberHandle, ca::ClientCertAuthenticator};
+use kvorum_member::{
+    MemberHandle,
+    ca::{ClientCertAuthenticator, VerifiedClient},
+};
 use rustls_pki_types::CertificateDer;
 use tokio::{sync::watch, time::interval};
 
@@ -21,7 +25,7 @@ use crate::access::client_identity::{ClientCertificate, ClientIdentity};
 use crate::error::{Code, Status};
 use crate::options::ServerOptions;
 
-/// Interval of the check for expired certificates.
+/// Interval of the check for clients whose access has ended.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Connections of one I/O thread with cluster certificates.
@@ -51,12 +55,13 @@ impl CertConnections {
     pub(crate) fn identify(
         &self,
         verified: Option<&[CertificateDer<'static>]>,
+        address: IpAddr,
     ) -> Result<ClientIdentity, Box<dyn Error + Send + Sync>> {
         let (Some(authenticator), Some(chain @ [_, ..])) = (&self.authenticator, verified) else {
             return Ok(ClientIdentity::from_chain(verified));
         };
 
-        let client = authenticator.identify(chain)?;
+        let client = authenticator.identify(chain, address)?;
         self.close_revoked();
         if let Some(reason) = client.revocation_error(&self.ca_state.borrow().borrow()) {
             return Err(reason.into());
@@ -87,9 +92,10 @@ impl CertConnections {
         }
         let state = Arc::clone(&ca_state.borrow_and_update());
         for certificate in self.open_certificates() {
-            certificate.revoke_if(Code::PermissionDenied, |client| {
-                client.revocation_error(&state)
-            });
+            let client = certificate.cluster_client();
+            if let Some(reason) = client.and_then(|client| client.revocation_error(&state)) {
+                certificate.revoke(Code::PermissionDenied, &reason.to_string());
+            }
         }
     }
 
@@ -118,32 +124,41 @@ impl CertConnections {
                     if !changed {
                         return;
                     }
-                    self.close_expired(&authenticator);
-                    self.reverify_all(&authenticator).await;
+                    self.reverify(&authenticator, |_| true).await;
                 }
-                _ = expiry_timer.tick() => self.close_expired(&authenticator),
+                _ = expiry_timer.tick() => {
+                    self.reverify(&authenticator, |client| authenticator.is_past_its_end(client)).await;
+                }
             }
         }
     }
 
-    /// Re-verifies all certificate chains. Yields after each, because verification is expensive.
-    async fn reverify_all(&self, authenticator: &ClientCertAuthenticator) {
+    /// Verifies the selected clients again, and closes the connections of those that are no longer accepted.
+    async fn reverify(
+        &self,
+        authenticator: &ClientCertAuthenticator,
+        is_selected: impl Fn(&VerifiedClient) -> bool,
+    ) {
         for certificate in self.open_certificates() {
-            certificate.revoke_if(Code::PermissionDenied, |client| {
-                authenticator.check(client).err()
-            });
-            tokio::task::yield_now().await;
-        }
-    }
+            let Some(client) = certificate
+                .cluster_client()
+                .filter(|client| is_selected(client))
+            else {
+                continue;
+            };
 
-    /// Closes the connections of expired certificates, and records that the others are still used.
-    fn close_expired(&self, authenticator: &ClientCertAuthenticator) {
-        for certificate in self.open_certificates() {
-            // A connection outlives the renewal of its certificate. etcd's clients resume a watch after this code, on a
-            // new connection, but give it up after `PermissionDenied`.
-            certificate.revoke_if(Code::Unavailable, |client| {
-                authenticator.check_expiry(client)
-            });
+            match authenticator.check(client) {
+                Ok(()) => {}
+                // The client may have new files. etcd's clients resume a watch after this code, on a new connection, but
+                // give it up after `PermissionDenied`.
+                Err(error) if error.is_expiry() => {
+                    certificate.revoke(Code::Unavailable, &error.to_string())
+                }
+                Err(error) => certificate.revoke(Code::PermissionDenied, &error.to_string()),
+            }
+
+            // There can be thousands of connections.
+            tokio::task::yield_now().await;
         }
     }
 }

@@ -48,16 +48,9 @@ impl ClientCertificate {
         }
     }
 
-    /// Closes the connection if the cluster CA issued its certificate and `reason` returns a reason to reject it. Its
-    /// calls end with `code`.
-    pub(crate) fn revoke_if<R: ToString>(
-        &self,
-        code: Code,
-        reason: impl FnOnce(&VerifiedClient) -> Option<R>,
-    ) {
-        if let Some(reason) = self.cluster_client.as_ref().and_then(reason) {
-            self.revoke(code, &reason.to_string());
-        }
+    /// Returns the client if the cluster CA has issued the certificate.
+    pub(crate) const fn cluster_client(&self) -> Option<&VerifiedClient> {
+        self.cluster_client.as_ref()
     }
 
     /// Marks the certificate as no longer accepted. This closes its connection.

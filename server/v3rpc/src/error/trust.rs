@@ -13,6 +13,8 @@ impl From<CaError> for Status {
             CaError::TokenExpired
             | CaError::TokenUsed
             | CaError::TokenRole
+            | CaError::KeyRevoked
+            | CaError::KeyInUse
             | CaError::UserRevoked => Code::PermissionDenied,
             CaError::TooMany => Code::ResourceExhausted,
             CaError::NotInitialized

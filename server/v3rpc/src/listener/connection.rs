@@ -181,7 +181,7 @@ async fn serve_socket(
                 .await
                 .map_err(handshake_error)?;
             let chain = stream.get_ref().1.peer_certificates();
-            let identified = cx.cert_connections.identify(chain);
+            let identified = cx.cert_connections.identify(chain, remote.ip());
             client.identity =
                 identified.map_err(|reason| reject(cx, config, remote, &reason.to_string()))?;
             serve_protocol(cx, config, client, stream, stop).await

@@ -13,15 +13,15 @@ use crate::text::bytes::shell_word;
 
 /// Certificate lifetimes in days. The first is the default.
 const LIFETIMES: [(&str, &str); 4] = [
-    ("", "Cluster default"),
-    ("365", "1 year"),
+    ("", "10 years"),
     ("1095", "3 years"),
-    ("3650", "10 years"),
+    ("365", "1 year"),
+    ("90", "90 days"),
 ];
 
 fn lifetime_field() -> FormField {
     FormField::select("days", "Certificate lifetime", &LIFETIMES)
-        .hint("The default is 90 days, unless client-cert-ttl is set. Choose more only if the host cannot renew it.")
+        .hint("Access ends after this time, unless the certificate is renewed. You can revoke it at any time.")
 }
 
 fn ttl_s(values: &FormValues) -> Option<i64> {

@@ -27,8 +27,8 @@ pub(super) enum CaAction {
     RevokeToken(String),
     /// Start a root CA rotation in this trust domain.
     Rotate(String),
-    /// Continue the rotation without unreachable members. The flag also ends the grace period.
-    Force(String, bool),
+    /// Continue the rotation without unreachable members.
+    Force(String),
 }
 
 impl CaAction {
@@ -58,15 +58,11 @@ impl CaAction {
                 "The token can no longer be used. Hosts that have already joined with it are not affected."
             }
             Self::Rotate(_) => {
-                "Members add a new root CA, reissue their certificates, and remove the old root once no valid \
-                 certificate depends on it, including client certificates. Running clients need no restart."
+                "Members add a new root CA, reissue their certificates, and remove the old root. Clients keep their \
+                 access, and need no restart."
             }
-            Self::Force(_, false) => {
+            Self::Force(_) => {
                 "The rotation skips unreachable members. They will need new certificates to rejoin the cluster."
-            }
-            Self::Force(_, true) => {
-                "The rotation skips unreachable members and ends the grace period. Those members and all listed \
-                 clients will need new certificates."
             }
         }
     }
@@ -98,15 +94,14 @@ impl CaAction {
             }
             Self::RevokeToken(id) => format!("kvorum token revoke {id}"),
             Self::Rotate(_) => "kvorum ca rotate".to_owned(),
-            Self::Force(_, false) => "kvorum ca rotate --skip-unreachable".to_owned(),
-            Self::Force(_, true) => "kvorum ca rotate --skip-unreachable --end-grace".to_owned(),
+            Self::Force(_) => "kvorum ca rotate --skip-unreachable".to_owned(),
         }
     }
 
     /// Returns the text that must be typed, if any.
     fn required_text(&self) -> Option<String> {
         match self {
-            Self::Rotate(domain) | Self::Force(domain, _) => {
+            Self::Rotate(domain) | Self::Force(domain) => {
                 Some(domain.chars().take(CHALLENGE_LEN).collect())
             }
             _ => None,
@@ -132,12 +127,10 @@ impl CaAction {
                 };
                 api::rotate(&request).await
             }
-            Self::Force(confirm, end_grace) => {
+            Self::Force(confirm) => {
                 let request = RotateCaRequest {
                     confirm,
                     skip_unreachable: true,
-                    end_grace,
-                    grace_s: 0,
                 };
                 api::rotate(&request).await
             }

@@ -2,8 +2,8 @@
 
 use kvorum_admin_api::format;
 use kvorum_admin_api::{
-    CertificateKind, CertificateState, CertificateSummary, ClusterCaStatus, Revocation,
-    RevocationScopes, RevocationTarget,
+    CertificateKind, CertificateState, CertificateSummary, Revocation, RevocationScopes,
+    RevocationTarget,
 };
 use leptos::prelude::*;
 
@@ -27,7 +27,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
 
         let now_ms = api::now_ms();
         let scopes = RevocationScopes::new(&ca.certificates);
-        let row = |certificate| certificate_row(certificate, &ca, &scopes, now_ms);
+        let row = |certificate| certificate_row(certificate, &scopes, now_ms);
         let mut tables = vec![DataTable {
             title: "Certificates".to_owned(),
             columns: &[
@@ -35,7 +35,8 @@ pub(super) fn fetch(_: String) -> TablesFuture {
                 "Type",
                 "Status",
                 "Serial number",
-                "Expires",
+                "Access ends",
+                "Key from",
                 "Issued by",
             ],
             rows: ca.certificates.iter().map(row).collect(),
@@ -57,28 +58,25 @@ pub(super) fn fetch(_: String) -> TablesFuture {
 
 fn certificate_row(
     certificate: &CertificateSummary,
-    ca: &ClusterCaStatus,
     scopes: &RevocationScopes<'_>,
     now_ms: u64,
 ) -> TableRow {
     let CertificateSummary {
         serial, subject, ..
     } = certificate;
-    let is_member = certificate.kind == CertificateKind::Member;
     let kind = match certificate.kind {
         CertificateKind::Member => "member",
         CertificateKind::Client => "client",
         CertificateKind::Admin => "administrator",
     };
 
-    let unix_ms = certificate.not_after_unix_s.saturating_mul(1000);
+    let unix_ms = certificate.access_ends_unix_s.saturating_mul(1000);
     let left_ms = unix_ms.unsigned_abs().saturating_sub(now_ms);
     let (level, status) = match left_ms {
         _ if certificate.state.is_revoked() => ("critical", "Revoked"),
         0 => ("critical", "Expired"),
         _ if certificate.state == CertificateState::RootRemoved => ("critical", "Root removed"),
         _ if certificate.state == CertificateState::Replaced => ("good", "Replaced"),
-        _ if ca.rotation.is_some() && !certificate.is_from_latest_root => ("warning", "Old root"),
         1..EXPIRY_WARNING_MS => ("warning", "Expires soon"),
         _ => ("good", "Valid"),
     };
@@ -99,11 +97,8 @@ fn certificate_row(
             Cell::Badge(level, status.to_owned(), String::new()),
             Cell::Abbreviated(abbreviate(serial), serial.clone()),
             expires,
-            Cell::text(if is_member {
-                "automatic"
-            } else {
-                &certificate.issued_by
-            }),
+            Cell::text(certificate.key_origin.clone()),
+            Cell::text(certificate.issued_by.to_string()),
         ],
         actions: if certificate.state.is_revoked() {
             Vec::new()
@@ -148,7 +143,12 @@ fn revocation_row(revocation: &Revocation) -> TableRow {
         cells: vec![
             Cell::text(name.clone()),
             Cell::Time(revocation.since_unix_s.saturating_mul(1000).unsigned_abs()),
-            Cell::text(revocation.revoked_by.clone()),
+            Cell::text(
+                revocation
+                    .revoked_by
+                    .as_deref()
+                    .unwrap_or("removal of its member"),
+            ),
         ],
         actions: vec![(
             "Reinstate",

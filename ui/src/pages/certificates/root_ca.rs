@@ -1,6 +1,6 @@
 //! Root CA and the progress of its rotation.
 
-use kvorum_admin_api::{OldCertificate, RootCertificate, RootState, RotationStage, RotationStatus};
+use kvorum_admin_api::{RootCertificate, RootState, RotationStage, RotationStatus};
 use leptos::prelude::*;
 
 use super::confirm::CaAction;
@@ -21,9 +21,6 @@ pub(super) fn RootCaCard(
     confirm: ConfirmContext,
 ) -> impl IntoView {
     let copied = domain.clone();
-    let grace_until_unix_s = rotation
-        .as_ref()
-        .map_or(0, |rotation| rotation.grace_until_unix_s);
     let rotation_domain = domain.clone();
     let rotation_view = match rotation {
         Some(rotation) => view! { <Progress rotation domain=rotation_domain confirm/> }.into_any(),
@@ -45,7 +42,7 @@ pub(super) fn RootCaCard(
                         <CopyButton text=Signal::derive(move || copied.clone()) subject="trust domain"/>
                     </dd>
                 </div>
-                {roots.into_iter().map(|row| root(row, grace_until_unix_s)).collect_view()}
+                {roots.into_iter().map(root).collect_view()}
             </dl>
             {note.map(|note| view! { <p class="muted small">{note}</p> })}
             {rotation_view}
@@ -53,7 +50,7 @@ pub(super) fn RootCaCard(
     }
 }
 
-fn root(row: RootCertificate, grace_until_unix_s: i64) -> impl IntoView {
+fn root(row: RootCertificate) -> impl IntoView {
     let date = |unix_s| view! { <ExpiryTime unix_s/> }.into_any();
     let (label, end_label, end) = match row.state {
         RootState::New => (
@@ -62,11 +59,6 @@ fn root(row: RootCertificate, grace_until_unix_s: i64) -> impl IntoView {
             date(row.not_after_unix_s),
         ),
         RootState::Active => ("Root CA", "Root CA expires", date(row.not_after_unix_s)),
-        RootState::Retired | RootState::Compromised if grace_until_unix_s > 0 => (
-            "Old root CA",
-            "Old root CA trust ends, at the latest",
-            date(grace_until_unix_s),
-        ),
         RootState::Retired | RootState::Compromised => (
             "Old root CA",
             "Old root CA trust ends",
@@ -92,14 +84,10 @@ fn root(row: RootCertificate, grace_until_unix_s: i64) -> impl IntoView {
     }
 }
 
-const STAGES: [(RotationStage, &str); 5] = [
+const STAGES: [(RotationStage, &str); 4] = [
     (RotationStage::DistributeRoot, "Distribute new root CA"),
     (RotationStage::SwitchIssuer, "Switch issuing CA"),
     (RotationStage::ReissueMembers, "Reissue member certificates"),
-    (
-        RotationStage::ClientGracePeriod,
-        "Reissue client certificates",
-    ),
     (RotationStage::RemoveOldRoot, "Remove old root CA"),
 ];
 
@@ -115,17 +103,11 @@ fn Progress(rotation: RotationStatus, domain: String, confirm: ConfirmContext) -
         view! { <li data-state=state>{text}<span class="sr-only">{status}</span></li> }
     };
 
-    let end_grace = current >= RotationStage::ClientGracePeriod;
-    let force = move |_| confirm.open(CaAction::Force(domain.clone(), end_grace));
+    let force = move |_| confirm.open(CaAction::Force(domain.clone()));
     let list = |label: &'static str, names: &[String]| {
         let names = names.join(", ");
         (!names.is_empty()).then(|| view! { <div><dt>{label}</dt><dd>{names}</dd></div> })
     };
-    let old = &rotation.old_certificates;
-    let certificates = (!old.is_empty()).then(|| {
-        let items = old.iter().map(old_certificate).collect_view();
-        view! { <h3>"Certificates of the old root"</h3><ul>{items}</ul> }
-    });
     let started_by = format!("Started by {}", rotation.started_by);
 
     view! {
@@ -135,26 +117,8 @@ fn Progress(rotation: RotationStatus, domain: String, confirm: ConfirmContext) -
             {list("Waiting for", &rotation.pending_members)}
             {list("Unreachable", &rotation.unreachable_members)}
         </dl>
-        {certificates}
         <p class="muted small">{started_by} " " <RelativeTime unix_ms=rotation.started_unix_s.saturating_mul(1000)/></p>
         <p class="pager"><button on:click=force>"Force rotation"</button></p>
-    }
-}
-
-fn old_certificate(old: &OldCertificate) -> impl IntoView + use<> {
-    let certificate = &old.certificate;
-    // The advice marks commands with backticks.
-    let parts = old.next_step.split('`').map(str::to_owned).enumerate();
-    let parts = parts.map(|(index, part)| match index % 2 {
-        0 => part.into_any(),
-        _ => view! { <code>{part}</code> }.into_any(),
-    });
-    view! {
-        <li>
-            <strong title=certificate.serial.clone()>{certificate.subject.clone()}</strong>
-            ": "
-            {parts.collect_view()}
-        </li>
     }
 }
 

@@ -22,7 +22,8 @@ pub(super) fn LockoutSteps(id: String, confirm: ConfirmContext) -> impl IntoView
             .map_or(0, |overview| overview.now.unix_ms)
     });
     let days = RwSignal::new(REVIEW_DAYS);
-    let rejected = RwSignal::new(Vec::new());
+    // IDs of the items whose box differs from its default.
+    let toggled = RwSignal::new(Vec::new());
     let refresh = RwSignal::new(0);
     let since = Memo::new(move |_| {
         (
@@ -43,7 +44,7 @@ pub(super) fn LockoutSteps(id: String, confirm: ConfirmContext) -> impl IntoView
             (_, Some(failure)) => {
                 view! { <ErrorView failure=failure.clone() refresh latest=""/> }.into_any()
             }
-            (Some(review), None) => review_view(review, rejected, confirm),
+            (Some(review), None) => review_view(review, toggled, confirm),
             (None, None) => view! { <Skeleton lines=5/> }.into_any(),
         })
     };
@@ -66,13 +67,13 @@ pub(super) fn LockoutSteps(id: String, confirm: ConfirmContext) -> impl IntoView
 
 fn review_view(
     review: &LockoutReview,
-    rejected: RwSignal<Vec<String>>,
+    toggled: RwSignal<Vec<String>>,
     confirm: ConfirmContext,
 ) -> AnyView {
     let section = |(group, heading): (AccessGroup, &'static str)| {
         let items: Vec<_> = review
             .section(group)
-            .map(|item| item_view(item, rejected))
+            .map(|item| item_view(item, toggled))
             .collect();
         let none = items
             .is_empty()
@@ -86,7 +87,7 @@ fn review_view(
 
     let review = StoredValue::new(review.clone());
     let on_click = move |_| {
-        confirm.open(review.with_value(|review| confirmation(review, &rejected.get_untracked())))
+        confirm.open(review.with_value(|review| confirmation(review, &toggled.get_untracked())))
     };
     view! {
         {sections}
@@ -98,15 +99,19 @@ fn review_view(
     .into_any()
 }
 
-fn item_view(item: &AccessItem, rejected: RwSignal<Vec<String>>) -> AnyView {
+fn item_view(item: &AccessItem, toggled: RwSignal<Vec<String>>) -> AnyView {
     let id = StoredValue::new(item.id.clone());
     let is_stolen = item.group == AccessGroup::Stolen;
-    let is_kept =
-        move || !is_stolen && !rejected.with(|rejected| id.with_value(|id| rejected.contains(id)));
+    let is_kept_by_default = !is_stolen && item.group != AccessGroup::ExposedAdministrator;
+    let is_kept = move || {
+        is_kept_by_default != toggled.with(|toggled| id.with_value(|id| toggled.contains(id)))
+    };
     let toggle = move |event| {
-        rejected.update(|rejected| {
-            rejected.retain(|other| *other != id.get_value());
-            rejected.extend((!event_target_checked(&event)).then(|| id.get_value()));
+        toggled.update(|toggled| {
+            toggled.retain(|other| *other != id.get_value());
+            toggled.extend(
+                (event_target_checked(&event) != is_kept_by_default).then(|| id.get_value()),
+            );
         });
     };
 
@@ -122,16 +127,24 @@ fn item_view(item: &AccessItem, rejected: RwSignal<Vec<String>>) -> AnyView {
     .into_any()
 }
 
-fn confirmation(review: &LockoutReview, rejected: &[String]) -> Confirmation {
+fn confirmation(review: &LockoutReview, toggled: &[String]) -> Confirmation {
     let name = &review.member_name;
-    let flags: String = rejected
-        .iter()
-        .flat_map(|id| [" --reject ".to_owned(), shell_word(id.as_bytes())])
-        .collect();
-    let text = "This removes the member, and replaces the CA and the cluster key. Clients on other hosts keep working. All \
+    let mut rejected: Vec<String> = review.rejected_by_default().cloned().collect();
+    let mut flags = String::new();
+    for id in toggled {
+        if rejected.extract_if(.., |other| other == id).count() > 0 {
+            flags += " --keep ";
+        } else {
+            flags += " --reject ";
+            rejected.push(id.clone());
+        }
+        flags += &shell_word(id.as_bytes());
+    }
+
+    let text = "This removes the member, and replaces the CA and the cluster key. Applications on other hosts keep working. All \
                 sessions end, so sign in again afterward; the Overview then lists what remains to be done.";
 
-    let request = review.confirm(rejected);
+    let request = review.confirm(&rejected);
     let run = move || {
         let request = request.clone();
         async move { api::lock_out(&request).await.map(drop) }

@@ -30,7 +30,7 @@ For this host, renewed by the member:
   kvorum app add shop --prefix /shop/ --managed --owner shop --out-dir /etc/kvorum/clients/shop
 For another host, renewed there by a timer:
   kvorum app add shop --prefix /shop/ --remote
-As files to copy, which `kvorum app renew` renews:
+As files to copy, valid for ten years:
   kvorum app add shop --prefix /shop/
 
 Without the cluster CA, the application gets a password instead, and its prefix is enforced only

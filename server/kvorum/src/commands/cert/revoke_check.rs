@@ -6,7 +6,9 @@ use kvorum_admin_api::{CertificateKind, CertificateSummary, RevocationTarget};
 /// Fails unless `subject` matches a listed certificate.
 pub(super) fn check(subject: &RevocationTarget, listed: &[CertificateSummary]) -> Result<()> {
     let is_match = |certificate: &CertificateSummary| match subject {
-        RevocationTarget::Serial(serial) => certificate.serial == *serial,
+        RevocationTarget::Serial(serial) => {
+            certificate.has_serial(serial) || certificate.series == *serial
+        }
         RevocationTarget::User(user) => {
             certificate.kind != CertificateKind::Member && certificate.subject == *user
         }

@@ -34,9 +34,9 @@ pub(super) use output_files::{absolute, write_public};
 use usage_hint::usage_hint;
 
 pub(super) const RENEW_HELP: &str = "\
-A certificate authorizes its own renewal, up to 30 days after it expires, and keeps its type and
-lifetime. To change those, or after a revocation, issue a new one with `add`. Files are replaced
-atomically, so clients that reload them need no restart.";
+A certificate authorizes its own renewal, up to 30 days after its access has ended, and keeps its type
+and lifetime. To change those, or after a revocation, issue a new one with `add`. Clients need no
+restart: the members accept earlier certificates of the same key too.";
 
 const TOKEN_TTL_MAX_S: i64 = 24 * 3600;
 
@@ -76,7 +76,12 @@ pub(crate) struct IssueArgs {
     /// Token from --remote, instead of an administrator's rights; - reads it from standard input
     #[arg(long, conflicts_with_all = ["remote", "ttl", "managed", "no_renewal", "owner"])]
     pub(super) token: Option<String>,
-    /// Certificate lifetime [default: the setting client-cert-ttl]
+    /// The files will be copied to where nothing renews them: enable no timer, and give an application's certificate the
+    /// lifetime of ten years
+    #[arg(long, requires = "token")]
+    no_timer: bool,
+    /// Certificate lifetime; with --managed, only the period of its renewal [default: 3650d for an application; the
+    /// setting client-cert-ttl for an administrator, with --managed and with --no-renewal]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = time::parse_lifetime)]
     ttl: Option<i64>,
     /// Forbid renewal, so that access ends when the certificate expires
@@ -142,7 +147,7 @@ impl IssueArgs {
         let dir = self.out_dir();
         match existing::enrolled(&token, &dir, &self.name) {
             Some(output) => existing::confirm_enrolled(&self.cluster, &output),
-            None => enroll::enroll(&token, &dir, &self.name, &endpoints, holder),
+            None => enroll::enroll(&token, &dir, &self.name, &endpoints, self.no_timer, holder),
         }
     }
 
@@ -195,7 +200,12 @@ impl IssueArgs {
             String::new()
         } else {
             output.write_endpoints(&addresses)?;
-            renew::timer_hint(&output.dir, H::COMMAND)
+            let is_long_lived = H::ROLE == JoinTokenRole::Client && self.ttl.is_none();
+            if is_long_lived {
+                String::new()
+            } else {
+                renew::timer_hint(&output.dir, H::COMMAND)
+            }
         };
 
         if let Some(owner) = owner {
@@ -216,7 +226,8 @@ pub(crate) struct RenewArgs {
     /// Directory of the files [default: NAME if that exists, or else the current directory]
     #[arg(long, value_name = "DIR")]
     out_dir: Option<PathBuf>,
-    /// Also generate a new private key; key and certificate briefly mismatch while they are replaced
+    /// Also generate a new private key. Restart the clients: the old key is accepted until its certificate expires, and
+    /// for 90 days at most
     #[arg(long)]
     new_key: bool,
     #[command(flatten)]

@@ -15,7 +15,8 @@ use crate::commands::{confirm, print};
 pub(super) const HELP: &str = "\
 With --compromised, the command first shows the members, the administrators, the backup settings and
 all recent changes. Only what you confirm keeps its access. It then removes the member, replaces the
-CA and the cluster key, and ends all sessions and tokens. Clients on other hosts keep working.";
+CA and the cluster key, and ends all sessions and tokens. Applications on other hosts keep working.
+Administrators' keys that were generated on the stolen host are locked out unless you --keep them.";
 
 #[derive(Debug, Args)]
 pub(crate) struct LockoutArgs {
@@ -28,11 +29,14 @@ pub(crate) struct LockoutArgs {
     /// Also lock out this item of the review, such as user/mallory; may be repeated
     #[arg(long, value_name = "ITEM", requires = "compromised")]
     reject: Vec<String>,
+    /// Keep an administrator's key that was generated on that host, if you are sure that it was no longer there
+    #[arg(long, value_name = "ITEM", requires = "compromised")]
+    keep: Vec<String>,
     /// Confirm the review that printed this code, instead of asking
     #[arg(long, value_name = "CODE", requires = "compromised")]
     confirm: Option<String>,
-    /// Confirm that the tasks after the lockout are done, which ends its health check
-    #[arg(long, requires = "compromised", conflicts_with_all = ["since", "reject", "confirm"])]
+    /// Confirm that the tasks after the lockout are done, which ends its health check once no exposed key has access
+    #[arg(long, requires = "compromised", conflicts_with_all = ["since", "reject", "keep", "confirm"])]
     done: bool,
 }
 
@@ -63,16 +67,10 @@ impl LockoutArgs {
         let review: LockoutReview = client.get(&format!(
             "/admin/v1/members/lockout/review?member={member}&since_unix_ms={since}"
         ))?;
-        if let Some(unknown) = self
-            .reject
-            .iter()
-            .find(|id| review.items.iter().all(|item| item.id != **id))
-        {
-            bail!("--reject: the review has no item {unknown:?}; nothing was changed");
-        }
+        let rejected = self.rejected(&review)?;
 
         if self.confirm.as_ref() != Some(&review.code) {
-            print(&describe_review(&review, &self.reject)?);
+            print(&describe_review(&review, &rejected)?);
             if self.confirm.is_some() || !confirm("Keep what is listed, and replace all keys?")? {
                 let changed = if self.confirm.is_some() {
                     "the cluster has changed since that review; "
@@ -87,8 +85,26 @@ impl LockoutArgs {
             }
         }
 
-        let report = client.post("/admin/v1/members/lockout", &review.confirm(&self.reject))?;
+        let report = client.post("/admin/v1/members/lockout", &review.confirm(&rejected))?;
         describe_report(&review.member_name, &report)
+    }
+
+    /// Returns the IDs of the items that lose their access.
+    fn rejected(&self, review: &LockoutReview) -> Result<Vec<String>> {
+        let is_unknown = |id: &&String| review.items.iter().all(|item| item.id != **id);
+        if let Some(unknown) = self.reject.iter().find(is_unknown) {
+            bail!("--reject: the review has no item {unknown:?}; nothing was changed");
+        }
+
+        let by_default: Vec<_> = review.rejected_by_default().collect();
+        if let Some(other) = self.keep.iter().find(|id| !by_default.contains(id)) {
+            bail!(
+                "--keep: {other:?} is not an administrator's key from that host; nothing was changed"
+            );
+        }
+
+        let unkept = by_default.into_iter().filter(|id| !self.keep.contains(id));
+        Ok(unkept.chain(&self.reject).cloned().collect())
     }
 }
 

@@ -1,0 +1,102 @@
+//! Attacks on the rule that a client whose key is on record is judged by that record.
+
+use super::*;
+use crate::spki_sha256;
+
+const END: i64 = NOW + 100 * DAY;
+
+fn record(is_renewed: bool) -> KeyRecord {
+    KeyRecord {
+        kind: IdentityKind::Client("shop".into()),
+        series: Serial::from_bytes(&[7]),
+        end_unix: END,
+        is_renewed,
+    }
+}
+
+/// Tries every combination of signer, key, claimed holder, expiry, revocation and time.
+#[test]
+fn certificate_adds_no_right_to_a_recorded_key() {
+    let removed = cluster();
+    let retired = removed.rotated();
+    let current = retired.rotated();
+    let foreign = cluster();
+    let shop = removed.issue(&client("shop"), Validity::from_now(NOW, DAY));
+    let digest = spki_sha256(shop.chain.leaf()).expect("valid").to_vec();
+    let thief = KeyPair::generate().expect("random");
+
+    // Each chain, with whether it claims what the record says.
+    let mut chains = Vec::new();
+    for (signer, key) in [
+        (&removed, &shop.key),
+        (&retired, &shop.key),
+        (&foreign, &shop.key),
+        (&removed, &thief),
+        (&retired, &thief),
+        (&foreign, &thief),
+    ] {
+        for subject in [
+            client("shop"),
+            client("root"),
+            admin("shop"),
+            member_subject(1),
+        ] {
+            for (domain, days) in [
+                (current.domain, 1),
+                (current.domain, 9999),
+                (TrustDomain([9; 16]), 1),
+            ] {
+                let validity = Validity::from_now(NOW, days * DAY);
+                let chain = signer
+                    .issuer
+                    .sign(key.signing(), &subject, &domain, validity);
+                let is_true = std::ptr::eq(key, &shop.key)
+                    && subject == client("shop")
+                    && domain == current.domain;
+                chains.push((chain.expect("signed").certificates, is_true));
+            }
+        }
+    }
+
+    for situation in ["on record", "key revoked", "user revoked", "locked out"] {
+        let mut store = current.trust_store();
+        store.retired.roots = vec![retired.root.certificate.clone()];
+        store.former_roots = vec![removed.root.certificate.clone()];
+        store.client_keys.insert(digest.clone(), record(true));
+        match situation {
+            "key revoked" => store.revoked_serials = [record(true).series].into(),
+            "user revoked" => store.revoked_users = ["shop".into()].into(),
+            "locked out" => store.client_keys.clear(),
+            _ => {}
+        }
+
+        for (index, (chain, is_true)) in chains.iter().enumerate() {
+            let granted = store.verify_client(chain, END).ok();
+            let granted = granted.map(|identity| (identity.kind, identity.serial));
+            let expected = (*is_true && situation == "on record")
+                .then(|| (record(true).kind, record(true).series));
+            assert_eq!(granted, expected, "{situation}, chain {index}");
+
+            store
+                .verify_client(chain, END + 1)
+                .expect_err("its access has ended");
+            store
+                .verify_chain(chain, CertificatePurpose::Peer)
+                .expect_err("not a member");
+        }
+    }
+}
+
+#[test]
+fn renewal_that_the_record_lacks_counts_only_if_the_key_is_renewed() {
+    let cluster = cluster();
+    let shop = cluster.issue(&client("shop"), Validity::from_now(NOW, 200 * DAY));
+    let digest = spki_sha256(shop.chain.leaf()).expect("valid").to_vec();
+
+    for is_renewed in [true, false] {
+        let mut store = cluster.trust_store();
+        store.client_keys.insert(digest.clone(), record(is_renewed));
+        let verified = store.verify_client(&shop.chain.certificates, END + 1);
+        assert_eq!(verified.is_ok(), is_renewed, "{verified:?}");
+    }
+}
