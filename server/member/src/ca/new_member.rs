@@ -13,7 +13,7 @@ use prost::Message as _;
 use zeroize::Zeroizing;
 
 use super::options::{CaOptions, CertUse};
-use super::pki_dir::{PkiDir, member_key_credential, parse_member_key};
+use super::pki_dir::{PkiDir, parse_member_key};
 use super::replacement::member_subject;
 use crate::ca_key_store::{
     CaKeyStore, CertificateLifetimes, MemberCertError, der, sealed_issuer, sealed_root,
@@ -134,10 +134,7 @@ fn saved_keys(dir: &Path) -> Result<CaKeyStore, MemberCertError> {
         let text = std::fs::read(dir.join(name)).map(Zeroizing::new);
         text.map_err(|error| MemberCertError(format!("{name}: {error}")))
     };
-    let member_key = match read(on_disk::MEMBER_KEY) {
-        Ok(text) => parse_member_key(&text)?,
-        Err(error) => member_key_credential()?.ok_or(error)?,
-    };
+    let member_key = parse_member_key(&read(on_disk::MEMBER_KEY)?)?;
     let envelope = read(on_disk::CLUSTER_KEY).unwrap_or_default();
 
     Ok(CaKeyStore {

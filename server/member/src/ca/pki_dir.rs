@@ -1,6 +1,5 @@
 //! Access to the `pki/` directory. Each file is written atomically.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use kvorum_pki::age_keys::PrivateKey;
@@ -14,8 +13,6 @@ use crate::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertError};
 
 /// Name of the directory in a data directory.
 pub(crate) const PKI: &str = "pki";
-/// Environment variable with the service's credentials directory; see systemd.exec(5).
-const CREDENTIALS: &str = "CREDENTIALS_DIRECTORY";
 
 /// Path of the `pki/` directory.
 #[derive(Clone, Debug)]
@@ -40,24 +37,6 @@ pub(super) fn parse_member_key(text: &[u8]) -> Result<PrivateKey, PkiError> {
     let keys = PrivateKey::parse_file(std::str::from_utf8(text).unwrap_or_default());
     let key = keys.ok().and_then(|mut keys| keys.pop());
     key.ok_or_else(|| PkiError::Key("not an age private key".to_owned()))
-}
-
-/// Loads this member's key from the service's systemd credential, if it has one.
-pub(super) fn member_key_credential() -> Result<Option<PrivateKey>, MemberCertError> {
-    let Some(credentials) = std::env::var_os(CREDENTIALS) else {
-        return Ok(None);
-    };
-
-    let path = Path::new(&credentials).join(on_disk::MEMBER_KEY);
-    let unusable =
-        |error: &dyn std::fmt::Display| MemberCertError(format!("{}: {error}", path.display()));
-    match std::fs::read(&path).map(Zeroizing::new) {
-        Ok(text) => parse_member_key(&text)
-            .map(Some)
-            .map_err(|error| unusable(&error)),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(unusable(&error)),
-    }
 }
 
 impl PkiDir {
@@ -126,9 +105,7 @@ impl PkiDir {
         &self,
         lifetimes: CertificateLifetimes,
     ) -> Result<CaKeyStore, MemberCertError> {
-        let member_key = self.parse(on_disk::MEMBER_KEY, parse_member_key)?;
-        let member_key = member_key.map_or_else(member_key_credential, |key| Ok(Some(key)))?;
-        let member_key = member_key.ok_or_else(|| self.unusable(on_disk::MEMBER_KEY, "missing"))?;
+        let member_key = self.require(on_disk::MEMBER_KEY, parse_member_key)?;
         let envelope = self.read(on_disk::CLUSTER_KEY)?.unwrap_or_default();
 
         Ok(CaKeyStore {
