@@ -193,7 +193,7 @@ settings! {
     }
     Auth {
         AUTH_TOKEN "auth-token" text("TYPE")
-            "Auth token type: `simple`, or `jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m`"
+            "Auth token type: `simple`, or without the cluster CA `jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m`"
             .default("simple");
         AUTH_TOKEN_TTL "auth-token-ttl" whole_seconds(1, days(365).as_secs())
             "Idle time in seconds after which a simple token expires"

@@ -279,30 +279,19 @@ fn search(canaries: &LeakCheck, outputs: &Outputs, kind: &str) {
     assert!(hits.is_empty(), "{hits:#?}");
 }
 
-async fn assert_no_leaks(jwt: bool) {
-    let dir = TestDir::new(&format!("canaries-{jwt}"));
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_leaks_with_simple_tokens() {
+    let dir = TestDir::new("canaries");
     let mut outputs = Outputs::default();
     let mut canaries = LeakCheck::default();
-    let key = dir.path().join("jwt.key");
-    kvorum_tests::process::write_private(&key, JWT_SECRET);
 
-    let token_setting = format!("jwt,priv-key={},sign-method=HS256", key.display());
-    let extra_flags = if jwt {
-        vec!["--auth-token", &*token_setting]
-    } else {
-        Vec::new()
-    };
-
-    let mut first = with_debug_log(&dir, "a").flags(&extra_flags).started();
-    let mut second = with_debug_log(&dir, "b").flags(&extra_flags);
+    let mut first = with_debug_log(&dir, "a").started();
+    let mut second = with_debug_log(&dir, "b");
     use_tools(&first, &dir, &second, &mut canaries, &mut outputs);
 
     second.start();
     let admin = first.admin_files().connect(first.address()).await;
     use_passwords(&admin.expect("accepted"), &mut canaries, &mut outputs).await;
-    if jwt {
-        canaries.add("the JWT key", String::from_utf8_lossy(JWT_SECRET));
-    }
 
     use_pages(&first, &mut outputs);
     for member in [&first, &second] {
@@ -322,19 +311,26 @@ async fn assert_no_leaks(jwt: bool) {
         outputs.add_files(&member.data_dir);
     }
 
-    search(
-        &canaries,
-        &outputs,
-        if jwt { "JWT" } else { "simple tokens" },
+    search(&canaries, &outputs, "simple tokens");
+}
+
+#[test]
+fn jwt_is_rejected_with_the_cluster_ca() {
+    let dir = TestDir::new("jwt-with-ca");
+    let key = dir.path().join("jwt.key");
+    kvorum_tests::process::write_private(&key, JWT_SECRET);
+
+    let setting = format!(
+        "--auth-token=jwt,priv-key={},sign-method=HS256",
+        key.display()
     );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_leaks_with_simple_tokens() {
-    assert_no_leaks(false).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_leaks_with_jwt() {
-    assert_no_leaks(true).await;
+    let (_, log) = Member::with_ca(&dir, "a").flag(setting).start_failing();
+    assert!(
+        log.contains("jwt is not supported with the cluster CA"),
+        "{log}"
+    );
+    assert!(
+        !log.contains(&*String::from_utf8_lossy(JWT_SECRET)),
+        "{log}"
+    );
 }

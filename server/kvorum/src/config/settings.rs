@@ -227,7 +227,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
     let backup = backup::read(parser, data_dir.as_deref());
     let backup_allowed_paths = backup::allowed_paths(parser, data_dir.as_deref());
     let access = http_access::read(parser);
-    let auth = auth::read(parser);
+    let auth = auth::read(parser, trust.as_ref().is_some_and(CaConfig::is_enabled));
     let timing = timing(parser);
     let io_threads = io_threads(parser);
     let metrics = parser.choice(catalog::METRICS);
