@@ -187,23 +187,18 @@ impl Channels {
 
     /// Adds or replaces a channel. Adding an identical one again changes nothing.
     ///
-    /// # Errors
-    /// Returns an error if the request is invalid. The channels are then unchanged.
-    pub fn save(&mut self, request: SaveChannelRequest) -> Result<(), ChannelError> {
-        self.save_with(request, false)
-    }
-
-    /// Like [`save`](Self::save). With `is_url_secret`, even a webhook URL without a query is never shown.
+    /// Any URL can hold a secret: those of Discord and Mattermost have it in the path. So it is sealed whenever `can_seal`
+    /// says that the cluster can store credentials.
     ///
     /// # Errors
     /// Returns an error if the request is invalid. The channels are then unchanged.
-    pub fn save_with(
+    pub fn save(
         &mut self,
         request: SaveChannelRequest,
-        is_url_secret: bool,
+        can_seal: bool,
     ) -> Result<(), ChannelError> {
         let old = match (self.find(&request.name), request.replace) {
-            (Ok(_), false) if self.contains(&request) => return Ok(()),
+            (Ok(_), false) if self.contains(&request, can_seal) => return Ok(()),
             (Ok(_), false) => return Err(ChannelError::Exists(request.name)),
             (Err(_), false) if self.list.len() >= CHANNELS_MAX => {
                 return Err(ChannelError::TooMany);
@@ -230,9 +225,10 @@ impl Channels {
                 return Err(ChannelError::Url("it must end with the name of the topic"));
             }
 
-            // Anyone who knows a Slack or ntfy URL can post to it, and a query usually holds a key.
+            // Slack and ntfy URLs always are credentials, and a query usually holds one. Without a way to seal them, the
+            // caller rejects the channel.
             channel.is_url_sealed =
-                is_url_secret || channel.kind != ChannelKind::Webhook || uri.query().is_some();
+                can_seal || channel.kind != ChannelKind::Webhook || uri.query().is_some();
             channel.url = if channel.is_url_sealed {
                 origin(&uri)
             } else {
@@ -265,9 +261,9 @@ impl Channels {
     }
 
     /// Returns `true` if the channel that `request` would add exists, with the same credentials.
-    fn contains(&self, request: &SaveChannelRequest) -> bool {
+    fn contains(&self, request: &SaveChannelRequest, can_seal: bool) -> bool {
         let mut requested = Self::default();
-        requested.save(request.clone()).is_ok()
+        requested.save(request.clone(), can_seal).is_ok()
             && requested.target(&request.name) == self.target(&request.name)
     }
 
@@ -440,6 +436,7 @@ mod tests {
         for (kind, url, token) in [
             (ChannelKind::Slack, "https://a.example/s3cret", None),
             (ChannelKind::Ntfy, "https://a.example/s3cret", None),
+            (ChannelKind::Webhook, "https://a.example/hooks/s3cret", None),
             (ChannelKind::Webhook, "https://a.example/?key=s3cret", None),
             (
                 ChannelKind::Webhook,
@@ -449,7 +446,7 @@ mod tests {
         ] {
             let mut channels = Channels::default();
             channels
-                .save(request(kind, url, token))
+                .save(request(kind, url, token), true)
                 .expect("the channel is valid");
             let (list, secrets) = (channels.channels_setting(), channels.secrets_setting());
             assert!(
@@ -466,7 +463,7 @@ mod tests {
 
         let mut channels = Channels::default();
         let plain = request(ChannelKind::Webhook, "http://[::1]:80/hook", None);
-        channels.save(plain).expect("the channel is valid");
+        channels.save(plain, false).expect("the channel is valid");
         assert_eq!(channels.secrets_setting(), None);
     }
 
@@ -474,7 +471,7 @@ mod tests {
     fn token_is_never_sent_to_another_server() {
         let mut channels = Channels::default();
         let first = request(ChannelKind::Webhook, "https://a.example/1", Some("token"));
-        channels.save(first).expect("the channel is valid");
+        channels.save(first, false).expect("the channel is valid");
         let edit = |url| SaveChannelRequest {
             replace: true,
             ..request(ChannelKind::Webhook, url, None)
@@ -485,10 +482,13 @@ mod tests {
             "http://a.example/1",
             "https://a.example:444/1",
         ] {
-            assert_eq!(channels.save(edit(url)), Err(ChannelError::ServerChanged));
+            assert_eq!(
+                channels.save(edit(url), false),
+                Err(ChannelError::ServerChanged)
+            );
         }
         channels
-            .save(edit("https://a.example/2"))
+            .save(edit("https://a.example/2"), false)
             .expect("the server is the same");
         assert!(
             channels
@@ -522,7 +522,7 @@ mod tests {
             "http:///x",
             "http://a b",
         ] {
-            let saved = Channels::default().save(request(ChannelKind::Webhook, url, None));
+            let saved = Channels::default().save(request(ChannelKind::Webhook, url, None), false);
             assert!(matches!(saved, Err(ChannelError::Url(_))), "{url}");
         }
     }

@@ -75,7 +75,8 @@ pub async fn save(
     actor: &Actor,
     request: SaveChannelRequest,
 ) -> Result<SavedChannel, AdminError> {
-    let is_changed = change(admin, actor, |channels| channels.save(request)).await?;
+    let can_seal = admin.member.settings().can_store_secrets();
+    let is_changed = change(admin, actor, |channels| channels.save(request, can_seal)).await?;
     Ok(SavedChannel { is_changed })
 }
 
@@ -155,7 +156,7 @@ pub async fn test_draft(
     run_to_completion(async move {
         let name = request.name.clone();
         let mut channels = context::channels(&admin.member.settings().view())?;
-        channels.save(request)?;
+        channels.save(request, true)?;
         send_test(&admin, &actor, &channels, &name).await?.1
     })
     .await

@@ -116,7 +116,6 @@ pub(super) fn channels(parser: &mut ConfigParser) -> (Channels, Vec<String>) {
             }
         };
 
-        let is_url_secret = secret_url.is_some();
         let email = table.smtp_host.map(|host| EmailSettings {
             host,
             port: table
@@ -135,9 +134,7 @@ pub(super) fn channels(parser: &mut ConfigParser) -> (Channels, Vec<String>) {
             secret,
             email,
         };
-        channels
-            .save_with(request, is_url_secret)
-            .map_err(InvalidValue::new)
+        channels.save(request, true).map_err(InvalidValue::new)
     });
     parser.warnings.extend_from_slice(&unreadable);
     (channels, unreadable)

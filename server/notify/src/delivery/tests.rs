@@ -19,7 +19,7 @@ async fn converse(
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let mut channels = Channels::default();
     channels
-        .save(request(listener.local_addr().expect("bound").port()))
+        .save(request(listener.local_addr().expect("bound").port()), true)
         .expect("the channel is valid");
     let target = channels.target("ops").expect("the channel exists");
 
