@@ -27,6 +27,7 @@ mod rotation;
 mod secret_leaks;
 mod secrets;
 mod self_replacement;
+mod shared_name;
 mod strict_chain;
 pub(crate) mod theft;
 

@@ -166,6 +166,9 @@ settings! {
             .defaults_to("any").example("node1.example");
         PEER_ALLOW_PLAINTEXT "peer-allow-plaintext" boolean() "Allow `http://` peer URLs"
             .default("false");
+        TLS_SAN "tls-san" text("NAMES")
+            "Additional DNS names or addresses in this member's certificates, such as one name for all members"
+            .example("kvorum.example.com");
         MEMBER_CERT_TTL "member-cert-ttl" long_duration(seconds(30), days(3650))
             "Member certificate lifetime; the certificate is renewed after two thirds of it"
             .default("30d");

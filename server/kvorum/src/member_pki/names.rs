@@ -23,6 +23,7 @@ pub(crate) fn certificate_names(settings: &Config, urls: &AdvertisedUrls) -> Vec
         .chain(bound)
         .filter_map(|url| host(url))
         .collect();
+    names.extend(settings.trust.extra_names.iter().cloned());
     names.extend(LOCAL.map(str::to_owned));
     names.extend(is_dns_name(&host_name).then_some(host_name));
     names.into_iter().collect()

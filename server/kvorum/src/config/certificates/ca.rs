@@ -2,10 +2,12 @@
 
 use kvorum_member::ca::CertificateLifetimes;
 use kvorum_settings as catalog;
+use rustls::pki_types::ServerName;
 
 use super::tls;
 use crate::config::cluster::ClusterSettings;
-use crate::config::parser::ConfigParser;
+use crate::config::error::InvalidValue;
+use crate::config::parser::{ConfigParser, split};
 use crate::config::url::{ListenUrl, ListenUrls, Scheme};
 
 /// Which listeners use the cluster CA, and how.
@@ -20,6 +22,8 @@ pub(crate) struct CaConfig {
     /// Clients must present a certificate; otherwise it is optional.
     pub(crate) client_cert_auth: bool,
     pub(crate) lifetimes: CertificateLifetimes,
+    /// DNS names and addresses for the certificates, besides those of the URLs.
+    pub(crate) extra_names: Vec<String>,
 }
 
 impl CaConfig {
@@ -60,7 +64,14 @@ pub(crate) fn read(
         console: client_files.is_none() && listen.console.as_ref().is_some_and(secure),
         client_cert_auth,
         lifetimes,
+        extra_names: extra_names(parser)?,
     };
+    if !settings.extra_names.is_empty() && !settings.is_enabled() {
+        parser.add_warning(
+            catalog::TLS_SAN,
+            "has no effect, because no listener uses the cluster CA",
+        );
+    }
 
     let is_static_bootstrap =
         cluster.is_some_and(|cluster| cluster.is_initial_cluster() && cluster.initial.len() > 1);
@@ -81,6 +92,20 @@ pub(crate) fn read(
     }
 
     Some(settings)
+}
+
+fn extra_names(parser: &mut ConfigParser) -> Option<Vec<String>> {
+    if !parser.is_set(catalog::TLS_SAN) {
+        return Some(Vec::new());
+    }
+
+    let parse = |name: &str| match ServerName::try_from(name) {
+        Ok(_) => Ok(name.to_ascii_lowercase()),
+        Err(_) => Err(InvalidValue::new(format!(
+            "{name:?} is not a DNS name or IP address; omit any scheme and port"
+        ))),
+    };
+    parser.read(catalog::TLS_SAN, |text| split(text).map(parse).collect())
 }
 
 /// Returns whether clients must present a certificate. With certificate files, `trusted-ca-file` determines this, and
