@@ -9,6 +9,7 @@ mod lifetimes;
 mod lock_waiters;
 mod matrix;
 mod requests;
+mod verifiers;
 
 use kvorum_proto::{authpb, etcdserverpb as pb};
 use kvorum_tests::member::Member;

@@ -1,4 +1,7 @@
-//! TLS with the operator's certificate files, for clients and between members. It accepts what etcd accepts.
+//! TLS with the operator's certificate files, for clients and between members. It accepts what etcd accepts, except
+//! for a few unusual certificates that the manual lists.
+
+mod go_rules;
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -13,10 +16,9 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
 use webpki::EndEntityCert;
-use x509_parser::prelude::{
-    CertificateRevocationList, ExtendedKeyUsage, FromDer, X509Certificate, X509Version,
-};
+use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
+use self::go_rules::{Side, Verification};
 use super::policy::TlsPolicy;
 use super::server_config::{finish, versions};
 use super::verifier::ChainVerifier;
@@ -24,7 +26,7 @@ use super::{CLIENT_PROTOCOLS, PeerTlsConfigs};
 use crate::crypto_provider::provider;
 use crate::der::parsed;
 use crate::trust_store::{check_size, unix_time};
-use crate::{CertificateError, Validity, certificates_from_pem, certificates_to_pem};
+use crate::{CertificateError, certificates_from_pem, certificates_to_pem};
 
 /// Unusable certificate file.
 #[derive(Debug, thiserror::Error)]
@@ -268,12 +270,14 @@ impl PeerCheck {
         let (leaf, rest) = chain
             .split_first()
             .ok_or(rustls::Error::NoCertificatesPresented)?;
-        let verifier = self.clients.as_ref().ok_or_else(unknown_issuer)?;
-
-        match verifier.verify_client_cert(leaf, rest, unix_time(now_unix)) {
-            Err(_) if self.is_accepted_by_go(leaf, now_unix, |usage| usage.client_auth) => Ok(()),
-            verified => verified.map(drop),
+        if self.accepts(Side::Client, leaf, rest, now_unix) {
+            return Ok(());
         }
+
+        // rustls tells the reason, unless only Go's rules reject the chain.
+        let verifier = self.clients.as_ref().ok_or_else(unknown_issuer)?;
+        verifier.verify_client_cert(leaf, rest, unix_time(now_unix))?;
+        Err(unfit_issuer())
     }
 
     fn verify_server(
@@ -284,39 +288,30 @@ impl PeerCheck {
         let (leaf, rest) = chain
             .split_first()
             .ok_or(rustls::Error::NoCertificatesPresented)?;
+        if self.accepts(Side::Server, leaf, rest, now_unix) {
+            return Ok(());
+        }
+
         let parsed = ParsedCertificate::try_from(leaf)?;
         let algorithms = provider().signature_verification_algorithms.all;
         let now = unix_time(now_unix);
-
-        match verify_server_cert_signed_by_trust_anchor(&parsed, &self.store, rest, now, algorithms)
-        {
-            Err(_) if self.is_accepted_by_go(leaf, now_unix, |usage| usage.server_auth) => Ok(()),
-            verified => verified,
-        }
+        verify_server_cert_signed_by_trust_anchor(&parsed, &self.store, rest, now, algorithms)?;
+        Err(unfit_issuer())
     }
 
-    /// Returns `true` for certificates that Go accepts and webpki does not: those that are trusted themselves, and
-    /// X.509 version 1 and CA certificates that a trusted root has signed. The latter is safe because the holder of a CA
-    /// key could issue any certificate anyway.
-    fn is_accepted_by_go(
+    fn accepts(
         &self,
-        der: &CertificateDer<'_>,
+        side: Side,
+        leaf: &CertificateDer<'_>,
+        rest: &[CertificateDer<'_>],
         now_unix: i64,
-        has_purpose: fn(&ExtendedKeyUsage<'_>) -> bool,
     ) -> bool {
-        let Ok(certificate) = parsed(der) else {
-            return false;
+        let verification = Verification {
+            roots: &self.roots,
+            side,
+            now_unix,
         };
-
-        let is_usable = certificate.extended_key_usage().is_ok_and(|usage| {
-            usage.is_none_or(|usage| has_purpose(usage.value) || usage.value.any)
-        });
-        let is_unusual = certificate.is_ca() || certificate.version() == X509Version::V1;
-        let is_trusted = self
-            .roots
-            .iter()
-            .any(|root| root == der || (is_unusual && has_signed(root, &certificate)));
-        is_usable && is_trusted && Validity::of(&certificate).contains(now_unix)
+        verification.accepts(leaf, rest)
     }
 }
 
@@ -333,6 +328,12 @@ pub fn server_verifier(
 
 fn unknown_issuer() -> rustls::Error {
     rustls::CertificateError::UnknownIssuer.into()
+}
+
+fn unfit_issuer() -> rustls::Error {
+    let reason = "its issuer may not sign it: that certificate has expired or is not valid yet, is not a CA (CA:TRUE and \
+                  keyCertSign), or has a path length, extended key usage or critical extension that forbids it";
+    CertificateError::BrokenChain(reason.to_owned()).into_tls()
 }
 
 fn certified_key(
@@ -384,25 +385,6 @@ fn revoked_serials(file: &[u8]) -> Result<BTreeSet<Vec<u8>>, CertificateFileErro
     }
 
     Ok(serials)
-}
-
-fn has_signed(root: &CertificateDer<'_>, certificate: &X509Certificate<'_>) -> bool {
-    let Ok(root) = parsed(root) else {
-        return false;
-    };
-
-    let key = &root.public_key().subject_public_key.data;
-    let content = &certificate.tbs_certificate;
-    let signature = &certificate.signature_value;
-    let algorithms = provider().signature_verification_algorithms.all;
-
-    // A root with name constraints is left to webpki, which enforces them.
-    root.subject().as_raw() == certificate.issuer().as_raw()
-        && matches!(root.name_constraints(), Ok(None))
-        && algorithms.iter().any(|algorithm| {
-            let verified = algorithm.verify_signature(key, content.as_ref(), &signature.data);
-            verified.is_ok()
-        })
 }
 
 #[cfg(test)]
