@@ -57,6 +57,7 @@ operations! {
     RoleRevoked "role revoked",
     PermissionGranted "permission granted",
     PermissionRevoked "permission revoked",
+    ApplicationAccessChanged "application access changed",
     ApplicationCreated "application created",
     ApplicationCredentialsReissued "application credentials reissued",
     ApplicationDeleted "application deleted",

@@ -1,6 +1,7 @@
 //! Guided tasks whose printed commands must work as printed: the demo, connecting an application, recovering from
 //! quorum loss, upgrading, and collecting a support bundle.
 
+mod access;
 mod applications;
 mod demo;
 mod examples;

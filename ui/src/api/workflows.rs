@@ -3,7 +3,7 @@
 use kvorum_admin_api::Empty;
 use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
-    DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress,
+    DeleteApplicationRequest, ReissueCredentialsRequest, SetupProgress, UpdateAccessRequest,
 };
 use kvorum_admin_api::recovery::RecoveryPlan;
 
@@ -25,6 +25,12 @@ pub(crate) async fn reissue_credentials(
     request: &ReissueCredentialsRequest,
 ) -> Result<ApplicationCredentials, ApiError> {
     post("/admin/v1/applications/credentials", request).await
+}
+
+pub(crate) async fn update_application_access(
+    request: &UpdateAccessRequest,
+) -> Result<Empty, ApiError> {
+    post("/admin/v1/applications/access", request).await
 }
 
 pub(crate) async fn delete_application(name: String) -> Result<Empty, ApiError> {

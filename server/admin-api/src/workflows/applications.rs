@@ -1,8 +1,8 @@
-//! Applications: users whose role grants access to one key prefix or to all keys, and their credentials.
+//! Applications: users whose role grants access to key prefixes or to all keys, and their credentials.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{KeyPermission, KeyRange, Secret};
+use crate::{ByteString, GrantedAccess, KeyPermission, KeyRange, Secret};
 
 /// Longest lifetime of a client certificate, in seconds.
 pub const CERTIFICATE_TTL_MAX_S: i64 = 3650 * 24 * 3600;
@@ -27,6 +27,8 @@ pub struct Application {
     pub name: String,
     /// Permissions of its role.
     pub permissions: Vec<KeyPermission>,
+    /// Other roles of its user, which add to its access.
+    pub other_roles: Vec<OtherRole>,
     /// False if its user is missing or lacks the role.
     pub has_user: bool,
     /// True if its user has a password.
@@ -37,41 +39,144 @@ pub struct Application {
     pub declared_in: Option<String>,
 }
 
+impl Application {
+    /// Returns all that its user may access: the keys for a person to read, and the type of access.
+    #[must_use]
+    pub fn effective_access(&self) -> Vec<(String, GrantedAccess)> {
+        let own = self.permissions.iter();
+        let mut all: Vec<_> = own
+            .map(|own| (describe_keys(&own.keys), own.access))
+            .collect();
+
+        for OtherRole {
+            name,
+            is_root,
+            permissions,
+        } in &self.other_roles
+        {
+            if *is_root {
+                all.push((format!("all keys (role {name})"), GrantedAccess::ReadWrite));
+            }
+            for KeyPermission { keys, access } in permissions {
+                all.push((format!("{} (role {name})", describe_keys(keys)), *access));
+            }
+        }
+        all
+    }
+
+    /// Returns `true` if its own role allows no writes.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        let mut own = self.permissions.iter();
+        own.len() > 0 && own.all(|permission| permission.access == GrantedAccess::Read)
+    }
+}
+
+/// Role of an application's user, other than its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct OtherRole {
+    /// Name of the role.
+    pub name: String,
+    /// True for the role `root`, which allows everything.
+    pub is_root: bool,
+    /// Its permissions.
+    pub permissions: Vec<KeyPermission>,
+}
+
+/// Returns the prefix whose keys are exactly this range; an empty one for all keys.
+fn prefix_of(keys: &KeyRange) -> Option<Vec<u8>> {
+    let (key, end) = (keys.key.bytes(), keys.range_end.as_ref()?.bytes());
+    if end == [0] {
+        return (key.is_empty() || key == [0]).then(Vec::new);
+    }
+
+    let ((key_last, key_head), (end_last, end_head)) = key.split_last().zip(end.split_last())?;
+    (key_head == end_head && key_last.checked_add(1) == Some(*end_last)).then_some(key)
+}
+
+/// Describes a range as a prefix, as `all keys`, or by its bounds.
+#[must_use]
+pub fn describe_keys(keys: &KeyRange) -> String {
+    let text = |bytes: Vec<u8>| {
+        String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().escape_ascii().to_string())
+    };
+    let key = text(keys.key.bytes());
+
+    match (
+        prefix_of(keys),
+        keys.range_end.as_ref().map(ByteString::bytes),
+    ) {
+        (Some(prefix), _) if prefix.is_empty() => "all keys".to_owned(),
+        (Some(_), _) => key,
+        (None, None) => format!("key {key}"),
+        (None, Some(end)) if end == [0] => format!("keys from {key}"),
+        (None, Some(end)) => format!("keys from {key} to {}", text(end)),
+    }
+}
+
 /// Keys that an application may access.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum KeyScope {
-    /// The keys with this prefix, which must not be empty.
-    Prefix(String),
+    /// The keys with one of these prefixes, which must not be empty.
+    Prefix(Prefixes),
     /// All keys.
     All,
 }
 
+/// One prefix, or a list of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(untagged, expecting = "expected a prefix, or a list of prefixes")]
+pub enum Prefixes {
+    /// One prefix.
+    One(String),
+    /// Any number of prefixes.
+    Many(Vec<String>),
+}
+
 impl KeyScope {
-    /// Returns the scope of a permission in an application's role.
+    /// Returns the scope that these permissions grant, without those for single keys and other ranges.
     #[must_use]
-    pub fn of(keys: &KeyRange) -> Self {
-        let key = keys.key.bytes();
-        let is_unbounded = keys
-            .range_end
-            .as_ref()
-            .is_some_and(|end| *end.bytes() == [0]);
-        if *key == [0] && is_unbounded {
+    pub fn of(permissions: &[KeyPermission]) -> Self {
+        let prefixes = permissions
+            .iter()
+            .filter_map(|permission| prefix_of(&permission.keys));
+        let prefixes: Vec<_> = prefixes
+            .filter_map(|prefix| String::from_utf8(prefix).ok())
+            .collect();
+        if prefixes.iter().any(String::is_empty) {
             Self::All
         } else {
-            Self::Prefix(String::from_utf8_lossy(&key).into_owned())
+            Self::Prefix(Prefixes::Many(prefixes))
         }
     }
 
-    /// Returns the prefix, or `all keys`.
+    /// Returns the prefixes; `None` for all keys.
     #[must_use]
-    pub fn label(&self) -> &str {
+    pub fn prefixes(&self) -> Option<&[String]> {
         match self {
-            Self::Prefix(prefix) => prefix,
-            Self::All => "all keys",
+            Self::Prefix(Prefixes::One(prefix)) => Some(std::slice::from_ref(prefix)),
+            Self::Prefix(Prefixes::Many(prefixes)) => Some(prefixes),
+            Self::All => None,
         }
     }
+}
+
+/// Request body of `POST /admin/v1/applications/access`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct UpdateAccessRequest {
+    /// Name of the application.
+    pub name: String,
+    /// Keys that it may access from now on, instead of the present ones.
+    pub keys: KeyScope,
+    /// True to deny writes, false to allow them; `None` to leave that as it is.
+    #[serde(default)]
+    pub read_only: Option<bool>,
 }
 
 /// Request body of `POST /admin/v1/applications/grant`.

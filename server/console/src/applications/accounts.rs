@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use kvorum_admin::text::quote;
 use kvorum_admin::{Admin, AdminError};
 use kvorum_admin_api::ErrorCode;
-use kvorum_admin_api::applications::{Application, KeyScope};
+use kvorum_admin_api::applications::{Application, KeyScope, OtherRole};
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, access_end};
 use kvorum_member::ca::CaChange;
@@ -13,10 +14,10 @@ use kvorum_member::{AuthInfo, MemberHandle};
 use kvorum_pki::is_terminal_control;
 use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::kvorumpb::{
-    AuthEnable, ClientKey, RoleGrant, TokenRole, UserAdd, UserPassword, UserRole, auth_op::Op,
-    revocation::Subject,
+    AuthEnable, ClientKey, RoleGrant, RoleInterval, TokenRole, UserAdd, UserPassword, UserRole,
+    auth_op::Op, revocation::Subject,
 };
-use kvorum_proto::prefix_range_end;
+use kvorum_proto::{AuditOperation, prefix_range_end};
 
 use crate::error::ApiError;
 use crate::users;
@@ -24,6 +25,7 @@ use crate::users;
 const ROLE_PREFIX: &str = "app:";
 const NAME_BYTES_MAX: usize = 63;
 const PREFIX_BYTES_MAX: usize = 256;
+const PREFIXES_MAX: usize = 32;
 /// Names that would be mistaken for an administrator or a part of the cluster. `ca` would overwrite `ca.crt`.
 const RESERVED_NAMES: [&str; 7] = [
     ROOT_USER,
@@ -64,23 +66,83 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Returns the only permission of an application's role.
-pub(super) fn permission(keys: &KeyScope, is_read_only: bool) -> Result<Permission, ApiError> {
-    let (key, range_end) = match keys {
-        KeyScope::Prefix(prefix) => (prefix.as_bytes().to_vec(), prefix_end(prefix)?),
-        // etcd's notation for the whole keyspace.
-        KeyScope::All => (vec![0], vec![0]),
-    };
+/// Returns the permissions of an application's role, sorted by key.
+pub(super) fn permissions(
+    keys: &KeyScope,
+    is_read_only: bool,
+) -> Result<Vec<Permission>, ApiError> {
     let access = if is_read_only {
         Type::Read
     } else {
         Type::Readwrite
     };
-    Ok(Permission {
+    let permission = |key: Vec<u8>, range_end: Vec<u8>| Permission {
         perm_type: access.into(),
         key: key.into(),
         range_end: range_end.into(),
-    })
+    };
+
+    let Some(prefixes) = keys.prefixes() else {
+        // etcd's notation for the whole keyspace.
+        return Ok(vec![permission(vec![0], vec![0])]);
+    };
+    if !(1..=PREFIXES_MAX).contains(&prefixes.len()) {
+        return Err(ApiError::unprocessable(format!(
+            "specify 1 to {PREFIXES_MAX} prefixes"
+        )));
+    }
+
+    let prefixes: BTreeSet<_> = prefixes.iter().collect();
+    let prefixes = prefixes.into_iter();
+    prefixes
+        .map(|prefix| Ok(permission(prefix.clone().into(), prefix_end(prefix)?)))
+        .collect()
+}
+
+/// Returns the next change that takes a role from the `granted` permissions to the `wanted` ones. Grants come first, so
+/// that a key that both cover is never denied in between.
+pub(super) fn permission_step(
+    role: &str,
+    granted: &[Permission],
+    wanted: &[Permission],
+) -> Option<(Op, AuditOperation)> {
+    let role = role.to_owned();
+    if let Some(missing) = wanted.iter().find(|wanted| !granted.contains(wanted)) {
+        let permission = Some(missing.clone());
+        return Some((
+            Op::RoleGrantPermission(RoleGrant { role, permission }),
+            AuditOperation::PermissionGranted,
+        ));
+    }
+
+    let surplus = granted.iter().find(|granted| !wanted.contains(granted));
+    let Permission { key, range_end, .. } = surplus?.clone();
+    let interval = RoleInterval {
+        role,
+        key,
+        range_end,
+    };
+    Some((
+        Op::RoleRevokePermission(interval),
+        AuditOperation::PermissionRevoked,
+    ))
+}
+
+/// Describes an application's access for the audit log.
+pub(super) fn describe_access(keys: &KeyScope, is_read_only: bool) -> String {
+    let access = if is_read_only {
+        "read"
+    } else {
+        "read and write"
+    };
+    let keys = keys.prefixes().map(|prefixes| {
+        let quoted = prefixes
+            .iter()
+            .take(PREFIXES_MAX)
+            .map(|prefix| quote(prefix.as_bytes()));
+        quoted.collect::<Vec<_>>().join(", ")
+    });
+    format!("{access} {}", keys.as_deref().unwrap_or("all keys"))
 }
 
 fn prefix_end(prefix: &str) -> Result<Vec<u8>, ApiError> {
@@ -111,10 +173,26 @@ pub(super) fn list(store: &AuthStore, ca_state: &CaState) -> Vec<Application> {
 
         let user = store.user(name);
         let user = user.filter(|user| user.roles.iter().any(|role| role == role_name));
-        let permissions = role.key_permission.iter();
+        let summaries = |name: &str| {
+            let permissions = store
+                .role(name)
+                .into_iter()
+                .flat_map(|role| &role.key_permission);
+            permissions.filter_map(users::summary).collect()
+        };
+        let roles = user.iter().flat_map(|user| &user.roles);
+        let other_roles = roles
+            .filter(|other| *other != role_name)
+            .map(|other| OtherRole {
+                name: other.clone(),
+                is_root: other == ROOT_ROLE,
+                permissions: summaries(other),
+            });
+
         Some(Application {
             name: name.to_owned(),
-            permissions: permissions.filter_map(users::summary).collect(),
+            permissions: summaries(role_name),
+            other_roles: other_roles.collect(),
             has_user: user.is_some(),
             has_password: user.is_some_and(|user| !user.password.is_empty()),
             expires_unix_s: keys(ca_state, name).map(access_end).max(),
@@ -162,20 +240,49 @@ impl Accounts<'_> {
         })
     }
 
-    /// Returns `true` if the application exists and has exactly this permission.
-    pub(super) fn exists_with(&self, name: &str, permission: &Permission) -> bool {
+    /// Returns `true` if the application exists and has exactly these permissions.
+    pub(super) fn exists_with(&self, name: &str, wanted: &[Permission]) -> bool {
         let store = self.member.auth().store();
         let role = role_name(name);
         let has_only_role = store.user(name).is_some_and(|user| user.roles == [&*role]);
-        let permissions = store.role(&role).map(|role| &role.key_permission[..]);
-        has_only_role && permissions == Some(std::slice::from_ref(permission))
+        let granted = store.role(&role).map(|role| &role.key_permission);
+        has_only_role
+            && granted.is_some_and(|granted| permission_step(&role, granted, wanted).is_none())
+    }
+
+    /// Replaces the permissions of an application's role. Can be repeated after a failure.
+    pub(super) async fn set_permissions(
+        &self,
+        name: &str,
+        wanted: &[Permission],
+    ) -> Result<(), ApiError> {
+        let role = role_name(name);
+        let next_step = || {
+            let store = self.member.auth().store();
+            permission_step(&role, &store.role(&role)?.key_permission, wanted)
+        };
+
+        // Two concurrent updates would undo each other's steps forever.
+        for _ in 0..4 * PREFIXES_MAX {
+            let Some((op, _)) = next_step() else {
+                return Ok(());
+            };
+            self.change(op).await?;
+        }
+
+        let text =
+            "the role is being changed by someone else too: check `kvorum app list`, and try again";
+        Err(ApiError::new(ErrorCode::Conflict, text))
     }
 
     /// Rejects the name of an existing application or user, or of a revoked one.
     pub(super) fn check_no_user(&self, name: &str) -> Result<(), ApiError> {
         let store = self.member.auth().store();
         let problem = if store.role(&role_name(name)).is_some() {
-            format!("application {name} already exists: remove it to change its access")
+            format!(
+                "application {name} already exists: change its access with `kvorum app update`, add a certificate with `kvorum app \
+                 add {name}` and no flags for the access"
+            )
         } else if store.user(name).is_some() {
             format!("user {name} already exists: manage it on the Users page")
         } else if self.member.ca().state().is_user_revoked(name) {
@@ -216,15 +323,15 @@ impl Accounts<'_> {
     pub(crate) async fn create<T>(
         &self,
         name: &str,
-        permission: Permission,
+        permissions: Vec<Permission>,
         password_hash: Option<Bytes>,
         finish: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
         let role = role_name(name);
-        let grant = RoleGrant {
+        let grants = permissions.into_iter().map(|permission| RoleGrant {
             role: role.clone(),
             permission: Some(permission),
-        };
+        });
         let user = UserAdd {
             name: name.to_owned(),
             no_password: password_hash.is_none(),
@@ -234,12 +341,13 @@ impl Accounts<'_> {
             user: name.to_owned(),
             role: role.clone(),
         };
-        let steps = [
-            (Op::RoleAdd(role.clone()), Some(Op::RoleDelete(role))),
-            (Op::RoleGrantPermission(grant), None),
-            (Op::UserAdd(user), Some(Op::UserDelete(name.to_owned()))),
-            (Op::UserGrantRole(membership), None),
-        ];
+        let mut steps = vec![(
+            Op::RoleAdd(role.clone()),
+            Some(Op::RoleDelete(role.clone())),
+        )];
+        steps.extend(grants.map(|grant| (Op::RoleGrantPermission(grant), None)));
+        steps.push((Op::UserAdd(user), Some(Op::UserDelete(name.to_owned()))));
+        steps.push((Op::UserGrantRole(membership), None));
 
         let mut undo = Vec::new();
         let created = async {

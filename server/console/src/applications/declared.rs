@@ -10,9 +10,9 @@ use kvorum_core::auth::AuthStore;
 use kvorum_member::{AuthInfo, MemberHandle, NoticeKind};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::authpb::Permission;
-use kvorum_proto::kvorumpb::{RoleGrant, RoleInterval, UserAdd, UserRole, auth_op::Op};
+use kvorum_proto::kvorumpb::{UserAdd, UserRole, auth_op::Op};
 
-use super::accounts::{check_name, permission, role_name};
+use super::accounts::{check_name, describe_access, permission_step, permissions, role_name};
 use crate::error::ApiError;
 use crate::users;
 
@@ -22,11 +22,11 @@ const FAILURES_MIN: u32 = 3;
 /// The interval doubles with each failure up to this exponent, because an attempt may add a certificate to the CA state.
 const BACKOFF_EXPONENT_MAX: u32 = 8;
 
-/// Validates the name and the prefix of a declaration.
+/// Validates the name and the prefixes of a declaration.
 pub fn check_declared(application: &DeclaredApplication) -> Result<(), AdminError> {
     let access = &application.access;
     let checked =
-        check_name(&access.name).and_then(|()| permission(&access.keys, access.read_only));
+        check_name(&access.name).and_then(|()| permissions(&access.keys, access.read_only));
     checked
         .map(drop)
         .map_err(|ApiError { code, message, .. }| AdminError { code, message })
@@ -92,7 +92,7 @@ async fn reconcile(
 ) -> Result<(), ApiError> {
     let access = &application.access;
     let name = &access.name;
-    let permission = permission(&access.keys, access.read_only)?;
+    let wanted = permissions(&access.keys, access.read_only)?;
     let actor = Actor {
         name: "configuration file".to_owned(),
         source: member.identity().name.clone(),
@@ -109,8 +109,7 @@ async fn reconcile(
     };
 
     let is_leader = || member.leader() == member.identity().member_id.0;
-    while let Some((op, operation)) =
-        next_step(&member.auth().store(), name, &permission, is_leader())?
+    while let Some((op, operation)) = next_step(&member.auth().store(), name, &wanted, is_leader())?
     {
         member
             .auth()
@@ -119,7 +118,10 @@ async fn reconcile(
             .map_err(users::api_error)?;
         record(
             operation,
-            format!("application {name}, declared for {}", access.keys.label()),
+            format!(
+                "application {name}, declared to {}",
+                describe_access(&access.keys, access.read_only)
+            ),
         )
         .await;
     }
@@ -141,11 +143,11 @@ async fn reconcile(
     Ok(())
 }
 
-/// Returns the next change toward a user `name` whose role has exactly `permission`.
+/// Returns the next change toward a user `name` whose role has exactly the `wanted` permissions.
 fn next_step(
     store: &AuthStore,
     name: &str,
-    permission: &Permission,
+    wanted: &[Permission],
     is_leader: bool,
 ) -> Result<Option<(Op, AuditOperation)>, ApiError> {
     let role = role_name(name);
@@ -163,26 +165,11 @@ fn next_step(
     let Some(granted) = store.role(&role).map(|role| &role.key_permission) else {
         return Ok(Some((Op::RoleAdd(role), AuditOperation::RoleAdded)));
     };
-    let surplus = granted
-        .iter()
-        .find(|other| *other != permission)
-        .filter(|_| is_leader);
+    let change =
+        permission_step(&role, granted, wanted).filter(|_| is_leader || granted.is_empty());
 
-    let step = if granted.is_empty() || (is_leader && !granted.contains(permission)) {
-        let permission = Some(permission.clone());
-        (
-            Op::RoleGrantPermission(RoleGrant { role, permission }),
-            AuditOperation::PermissionGranted,
-        )
-    } else if let Some(Permission { key, range_end, .. }) = surplus.cloned() {
-        (
-            Op::RoleRevokePermission(RoleInterval {
-                role,
-                key,
-                range_end,
-            }),
-            AuditOperation::PermissionRevoked,
-        )
+    let step = if let Some(change) = change {
+        change
     } else if user.is_none() {
         let user = UserAdd {
             name: name.to_owned(),

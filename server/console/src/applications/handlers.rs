@@ -1,4 +1,4 @@
-//! Routes that list, create and delete applications and reissue their credentials. Every attempted change is recorded in
+//! Routes that list, create, change and delete applications and reissue their credentials. Every attempted change is recorded in
 //! the audit log, without the credentials.
 
 use axum::Extension;
@@ -9,15 +9,15 @@ use kvorum_admin::text::quote;
 use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_MAX_S, CreateApplicationRequest,
     DeleteApplicationRequest, GrantAccessRequest, KeyScope, ReissueCredentialsRequest,
-    SetupProgress,
+    SetupProgress, UpdateAccessRequest,
 };
-use kvorum_admin_api::{Empty, ErrorCode, GrantedAccess};
+use kvorum_admin_api::{Empty, ErrorCode};
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::CertificateKind;
 use kvorum_settings::{BACKUP_TARGET, NOTIFICATION_CHANNELS};
 
-use super::accounts::{self, Accounts, permission};
+use super::accounts::{self, Accounts, describe_access, permissions};
 use super::credentials::{generate_password, issue_certificate};
 use super::declared;
 use super::endpoints::Endpoints;
@@ -143,19 +143,60 @@ async fn enable_auth(
 }
 
 fn creation_record(name: &str, keys: &KeyScope, is_read_only: bool) -> AuditRecord {
-    let access = if is_read_only {
-        "read"
-    } else {
-        "read and write"
-    };
-    let keys = match keys {
-        KeyScope::Prefix(prefix) => quote(prefix.as_bytes()),
-        KeyScope::All => keys.label().to_owned(),
-    };
     AuditRecord {
         operation: AuditOperation::ApplicationCreated,
-        detail: format!("{}, {access} {keys}", quote(name.as_bytes())),
+        detail: format!(
+            "{}, {}",
+            quote(name.as_bytes()),
+            describe_access(keys, is_read_only)
+        ),
     }
+}
+
+/// Changes the keys that an application may access. Its credentials stay the same.
+pub(crate) async fn update_access(
+    (State(console), Extension(peer), Extension(caller)): RequestContext,
+    JsonBody(request): JsonBody<UpdateAccessRequest>,
+) -> Result<Response, ApiError> {
+    run_to_completion(async move {
+        let UpdateAccessRequest {
+            name,
+            keys,
+            read_only,
+        } = request;
+        let mut is_read_only = read_only.unwrap_or_default();
+        let updated = async {
+            check_not_declared(&console, &name, "change")?;
+            catch_up(&console).await?;
+
+            let accounts = accounts(&console, &caller);
+            is_read_only = read_only.unwrap_or(accounts.find(&name)?.is_read_only());
+            accounts
+                .set_permissions(&name, &permissions(&keys, is_read_only)?)
+                .await
+        };
+        let updated = updated.await;
+
+        let attempt = AuditRecord {
+            operation: AuditOperation::ApplicationAccessChanged,
+            ..creation_record(&name, &keys, is_read_only)
+        };
+        record(&console.gate, &caller, &peer, attempt, &updated).await?;
+        updated.map(|()| json_response(&Empty {}))
+    })
+    .await
+}
+
+/// Rejects a change that the configuration file would undo.
+fn check_not_declared(console: &ConsoleState, name: &str, verb: &str) -> Result<(), ApiError> {
+    let Some(source) = declared::source(&console.admin, name) else {
+        return Ok(());
+    };
+
+    let text = format!(
+        "{name} is declared in {source}: first {verb} it there on all hosts, and reload the service"
+    );
+    Err(ApiError::new(ErrorCode::Conflict, text))
 }
 
 pub(crate) async fn reissue(
@@ -180,11 +221,7 @@ pub(crate) async fn delete(
 ) -> Result<Response, ApiError> {
     run_to_completion(async move {
         let deleted = async {
-            if let Some(source) = declared::source(&console.admin, &name) {
-                let text = format!("{name} is declared in {source}: first remove it there on all hosts, and reload the service");
-                return Err(ApiError::new(ErrorCode::Conflict, text));
-            }
-
+            check_not_declared(&console, &name, "remove")?;
             catch_up(&console).await?;
             accounts(&console, &caller)
                 .delete(&name, caller.user().unwrap_or_default())
@@ -261,11 +298,11 @@ async fn grant_access(
 ) -> Result<bool, ApiError> {
     let name = request.name.as_str();
     accounts::check_name(name)?;
-    let permission = permission(&request.keys, request.read_only)?;
+    let permissions = permissions(&request.keys, request.read_only)?;
 
     catch_up(console).await?;
     let accounts = accounts(console, caller);
-    if accounts.exists_with(name, &permission) {
+    if accounts.exists_with(name, &permissions) {
         return Ok(false);
     }
 
@@ -275,7 +312,7 @@ async fn grant_access(
     }
 
     accounts
-        .create(name, permission, None, async { Ok(true) })
+        .create(name, permissions, None, async { Ok(true) })
         .await
 }
 
@@ -286,7 +323,7 @@ async fn create_application(
 ) -> Result<ApplicationCredentials, ApiError> {
     let name = request.name.as_str();
     accounts::check_name(name)?;
-    let permission = permission(&request.keys, request.read_only)?;
+    let permissions = permissions(&request.keys, request.read_only)?;
     let ttl_s = lifetime_s(request.ttl_s)?;
 
     let member = &console.member;
@@ -299,12 +336,14 @@ async fn create_application(
     let issued = if has_password {
         let (issued, hash) = generate_password(member, name).await?;
         accounts
-            .create(name, permission, Some(hash), async { Ok(issued) })
+            .create(name, permissions, Some(hash), async { Ok(issued) })
             .await?
     } else {
         let by = caller.user().unwrap_or_default().to_owned();
         let certificate = issue_certificate(member, name, ttl_s, &by);
-        accounts.create(name, permission, None, certificate).await?
+        accounts
+            .create(name, permissions, None, certificate)
+            .await?
     };
 
     let connection = Connection {
@@ -331,12 +370,12 @@ async fn reissue_credentials(
 
     let is_usable =
         application.has_user && (application.has_password || endpoints.accept_certificates());
-    let Some(permission) = application.permissions.first().filter(|_| is_usable) else {
+    if !is_usable || application.permissions.is_empty() {
         let text = format!(
             "application {name} has no usable user or permission: remove it and add it again"
         );
         return Err(ApiError::new(ErrorCode::Conflict, text));
-    };
+    }
 
     let issued = if application.has_password {
         let (issued, hash) = generate_password(member, name).await?;
@@ -348,8 +387,8 @@ async fn reissue_credentials(
 
     let connection = Connection {
         name,
-        keys: &KeyScope::of(&permission.keys),
-        is_read_only: permission.access == GrantedAccess::Read,
+        keys: &KeyScope::of(&application.permissions),
+        is_read_only: application.is_read_only(),
         has_password: application.has_password,
         endpoints: &endpoints,
     };

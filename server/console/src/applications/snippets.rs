@@ -23,12 +23,10 @@ impl Connection<'_> {
         self.endpoints.has_tls() && (!self.has_password || self.endpoints.tls.requires_certificate)
     }
 
-    /// Returns the prefix; empty for all keys.
+    /// Returns the first prefix; empty for all keys.
     fn prefix(&self) -> &str {
-        match self.keys {
-            KeyScope::Prefix(prefix) => prefix,
-            KeyScope::All => "",
-        }
+        let first = self.keys.prefixes().and_then(<[String]>::first);
+        first.map_or("", String::as_str)
     }
 
     fn example_key(&self) -> String {

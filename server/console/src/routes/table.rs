@@ -9,6 +9,7 @@ use axum::routing::{get, post};
 use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
     DeleteApplicationRequest, GrantAccessRequest, ReissueCredentialsRequest, SetupProgress,
+    UpdateAccessRequest,
 };
 use kvorum_admin_api::backups::{
     BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
@@ -807,6 +808,15 @@ pub(crate) const RULES: &[RouteRule] = &[
                 "Creates an application without credentials, unless it exists with the same access",
             )
             .body::<GrantAccessRequest>()
+        },
+    ),
+    changes(
+        "/admin/v1/applications/access",
+        Root,
+        || post(applications::update_access),
+        || {
+            json::<Empty>("Changes the keys that an application may access")
+                .body::<UpdateAccessRequest>()
         },
     ),
     changes(

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use kvorum_admin::DeclaredApplication;
 use kvorum_admin_api::Secret;
-use kvorum_admin_api::applications::{GrantAccessRequest, KeyScope};
+use kvorum_admin_api::applications::{GrantAccessRequest, KeyScope, Prefixes};
 use kvorum_admin_api::notifications::{
     ChannelKind, EmailSettings, SaveChannelRequest, SmtpSecurity,
 };
@@ -22,7 +22,7 @@ use super::sources::{APPLICATIONS, NOTIFICATIONS};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct ApplicationTable {
-    prefix: Option<String>,
+    prefix: Option<Prefixes>,
     #[serde(default)]
     all_keys: bool,
     #[serde(default)]

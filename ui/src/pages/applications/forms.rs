@@ -2,13 +2,13 @@
 
 use kvorum_admin_api::UserChange;
 use kvorum_admin_api::applications::{
-    Application, ApplicationsResponse, CreateApplicationRequest, KeyScope,
-    ReissueCredentialsRequest,
+    Application, ApplicationsResponse, CreateApplicationRequest, KeyScope, Prefixes,
+    ReissueCredentialsRequest, UpdateAccessRequest,
 };
 
 use super::credentials;
 use crate::api;
-use crate::components::{Confirmation, Form, FormField, FormValues};
+use crate::components::{Confirmation, Form, FormField, FormOutcome, FormValues};
 use crate::text::bytes::shell_word;
 
 /// Certificate lifetimes in days. The first is the default.
@@ -36,24 +36,85 @@ fn ttl_flag(values: &FormValues) -> String {
     }
 }
 
-pub(super) fn create(state: &ApplicationsResponse) -> Form {
-    let mut fields = vec![
-        FormField::text("name", "Name").placeholder("billing"),
+/// Returns the fields for the keys and the type of access, with these initial values.
+fn access_fields(keys: &KeyScope, is_read_only: bool) -> [FormField; 3] {
+    let prefixes = keys.prefixes();
+    [
         FormField::select(
             "keys",
             "Keys",
-            &[("prefix", "One prefix"), ("all", "All keys")],
-        ),
-        FormField::text("prefix", "Key prefix")
+            &[("prefix", "By prefix"), ("all", "All keys")],
+        )
+        .value(if prefixes.is_some() { "prefix" } else { "all" }),
+        FormField::multiline("prefix", "Key prefix")
             .placeholder("/billing/")
-            .hint("End it with a slash: /app would also match /apple.")
+            .value(&prefixes.unwrap_or_default().join("\n"))
+            .hint("One per line. /app also matches /apple, so end each one with a slash.")
             .shown_if("keys", &["prefix"]),
         FormField::select(
             "access",
             "Access",
             &[("write", "Read and write"), ("read", "Read only")],
-        ),
-    ];
+        )
+        .value(if is_read_only { "read" } else { "write" }),
+    ]
+}
+
+fn scope(values: &FormValues) -> KeyScope {
+    if values.get("keys") == "all" {
+        return KeyScope::All;
+    }
+
+    let prefixes = values.get("prefix").trim().split('\n');
+    KeyScope::Prefix(Prefixes::Many(
+        prefixes.map(|prefix| prefix.trim().to_owned()).collect(),
+    ))
+}
+
+fn word(text: &str, placeholder: &str) -> String {
+    shell_word(if text.is_empty() { placeholder } else { text }.as_bytes())
+}
+
+fn scope_flags(keys: &KeyScope) -> String {
+    let Some(prefixes) = keys.prefixes() else {
+        return "--all-keys".to_owned();
+    };
+
+    let flags = prefixes
+        .iter()
+        .map(|prefix| format!("--prefix {}", word(prefix, "PREFIX")));
+    flags.collect::<Vec<_>>().join(" ")
+}
+
+pub(super) fn change_access(application: &Application) -> Form {
+    let fields = access_fields(
+        &KeyScope::of(&application.permissions),
+        application.is_read_only(),
+    );
+    let name = application.name.clone();
+    let command = format!("kvorum app update {name}");
+
+    Form::new(&format!("Change access of {name}"), "Save", fields.into(), move |values| {
+        let request = UpdateAccessRequest {
+            name: name.clone(),
+            keys: scope(&values),
+            read_only: Some(values.get("access") == "read"),
+        };
+        async move { api::update_application_access(&request).await.map(|_| FormOutcome::Close) }
+    })
+    .text("Replaces the permissions of its role. The application keeps its credentials, and needs no restart.")
+    .command(move |values| {
+        let access = if values.get("access") == "read" { "--read-only" } else { "--read-write" };
+        format!("{command} {} {access}", scope_flags(&scope(values)))
+    })
+}
+
+pub(super) fn create(state: &ApplicationsResponse) -> Form {
+    let mut fields = vec![FormField::text("name", "Name").placeholder("billing")];
+    fields.extend(access_fields(
+        &KeyScope::Prefix(Prefixes::Many(Vec::new())),
+        false,
+    ));
     if state.uses_certificates {
         fields.push(lifetime_field());
     }
@@ -79,10 +140,7 @@ pub(super) fn create(state: &ApplicationsResponse) -> Form {
 fn request(values: &FormValues) -> CreateApplicationRequest {
     CreateApplicationRequest {
         name: values.get("name").trim().to_owned(),
-        keys: match values.get("keys") {
-            "all" => KeyScope::All,
-            _ => KeyScope::Prefix(values.get("prefix").trim().to_owned()),
-        },
+        keys: scope(values),
         read_only: values.get("access") == "read",
         ttl_s: ttl_s(values),
         enable_auth: values.is_checked("auth"),
@@ -91,13 +149,7 @@ fn request(values: &FormValues) -> CreateApplicationRequest {
 
 fn create_command(values: &FormValues) -> String {
     let request = request(values);
-    let word = |text: &str, placeholder: &str| {
-        shell_word(if text.is_empty() { placeholder } else { text }.as_bytes())
-    };
-    let keys = match &request.keys {
-        KeyScope::Prefix(prefix) => format!("--prefix {}", word(prefix, "PREFIX")),
-        KeyScope::All => "--all-keys".to_owned(),
-    };
+    let keys = scope_flags(&request.keys);
     format!(
         "kvorum app add {} {keys}{}{}{}",
         word(&request.name, "NAME"),

@@ -1,7 +1,7 @@
 //! Table of applications.
 
-use kvorum_admin_api::applications::{Application, KeyScope};
-use kvorum_admin_api::{GrantedAccess, KeyPermission};
+use kvorum_admin_api::GrantedAccess;
+use kvorum_admin_api::applications::Application;
 
 use super::forms;
 use crate::api;
@@ -17,7 +17,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
         Ok(vec![DataTable {
             title: "Applications".to_owned(),
             notes: Vec::new(),
-            columns: &["Name", "Prefix", "Access", "Credentials"],
+            columns: &["Name", "Keys", "Access", "Credentials"],
             rows: applications.iter().map(|application| row(application, now_ms)).collect(),
             empty: "No applications yet. Each one gets a user, a role, credentials to download and example code."
                 .to_owned(),
@@ -26,16 +26,16 @@ pub(super) fn fetch(_: String) -> TablesFuture {
 }
 
 fn row(application: &Application, now_ms: i64) -> TableRow {
-    let list = |describe: fn(&KeyPermission) -> String| {
-        let texts: Vec<String> = application.permissions.iter().map(describe).collect();
-        texts.join(", ")
-    };
-    let prefixes = list(|permission| KeyScope::of(&permission.keys).label().to_owned());
-    let access = list(|permission| match permission.access {
-        GrantedAccess::Read => "Read only".to_owned(),
-        GrantedAccess::Write => "Write only".to_owned(),
-        GrantedAccess::ReadWrite => "Read and write".to_owned(),
+    let effective = application.effective_access().into_iter();
+    let described = effective.map(|(keys, access)| match access {
+        GrantedAccess::Read => (keys, "Read only"),
+        GrantedAccess::Write => (keys, "Write only"),
+        GrantedAccess::ReadWrite => (keys, "Read and write"),
     });
+    let (keys, mut access): (Vec<_>, Vec<_>) = described.unzip();
+    if access.iter().all(|other| *other == access[0]) {
+        access.truncate(1);
+    }
 
     let mut actions = Vec::new();
     if application.has_user {
@@ -44,6 +44,7 @@ fn row(application: &Application, now_ms: i64) -> TableRow {
     let name = if let Some(source) = &application.declared_in {
         Cell::Text(application.name.clone(), format!("declared in {source}"))
     } else {
+        actions.push(("Change access", forms::change_access(application).into()));
         actions.push(("Delete", forms::delete(&application.name)));
         Cell::Code(application.name.clone())
     };
@@ -52,8 +53,8 @@ fn row(application: &Application, now_ms: i64) -> TableRow {
         id: application.name.clone(),
         cells: vec![
             name,
-            Cell::Code(prefixes),
-            Cell::text(access),
+            Cell::Code(keys.join(", ")),
+            Cell::text(access.join(", ")),
             credentials(application, now_ms),
         ],
         actions,

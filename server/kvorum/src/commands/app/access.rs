@@ -1,21 +1,25 @@
 //! Flags that give an application access to keys.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args};
-use kvorum_admin_api::applications::{GrantAccessRequest, KeyScope};
+use kvorum_admin_api::applications::{
+    GrantAccessRequest, KeyScope, Prefixes, UpdateAccessRequest, describe_keys,
+};
 use kvorum_admin_api::{Empty, GrantedAccess, JoinTokenRole, UsersResponse};
 use kvorum_core::auth::{ROOT_ROLE, ROOT_USER};
 
 use super::{APPLICATIONS, find, warn_if_unenforced};
-use crate::commands::client::AdminClient;
+use crate::commands::client::{AdminClient, EndpointArgs};
 use crate::commands::credentials::Holder;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("keys").args(["prefix", "all_keys"]).conflicts_with("token")))]
 pub(super) struct AccessArgs {
-    /// Grant access to the keys that start with this prefix
+    /// Grant access to the keys that start with this prefix; may be repeated
     #[arg(long)]
-    prefix: Option<String>,
+    prefix: Vec<String>,
     /// Grant access to all keys, including compaction, as kube-apiserver needs it
     #[arg(long)]
     all_keys: bool,
@@ -36,8 +40,52 @@ pub(super) struct AccessArgs {
 
 impl AccessArgs {
     pub(super) fn keys(&self) -> Option<KeyScope> {
-        let prefix = self.prefix.clone().map(KeyScope::Prefix);
-        prefix.or(self.all_keys.then_some(KeyScope::All))
+        scope(&self.prefix, self.all_keys)
+    }
+}
+
+fn scope(prefixes: &[String], all_keys: bool) -> Option<KeyScope> {
+    if prefixes.is_empty() {
+        all_keys.then_some(KeyScope::All)
+    } else {
+        Some(KeyScope::Prefix(Prefixes::Many(prefixes.to_vec())))
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("keys").args(["prefix", "all_keys"]).required(true)))]
+pub(crate) struct UpdateArgs {
+    /// Name of the application
+    name: String,
+    /// Prefix that it may access; repeat this for each one, also for those that it keeps
+    #[arg(long)]
+    prefix: Vec<String>,
+    /// Grant access to all keys
+    #[arg(long)]
+    all_keys: bool,
+    /// Deny writes from now on
+    #[arg(long)]
+    read_only: bool,
+    /// Allow writes from now on
+    #[arg(long, conflicts_with = "read_only")]
+    read_write: bool,
+    #[command(flatten)]
+    cluster: EndpointArgs,
+}
+
+impl UpdateArgs {
+    pub(super) fn run(self) -> Result<String> {
+        let request = UpdateAccessRequest {
+            keys: scope(&self.prefix, self.all_keys).expect("clap requires one of the flags"),
+            read_only: (self.read_only || self.read_write).then_some(self.read_only),
+            name: self.name,
+        };
+
+        let client = self.cluster.client()?;
+        let Empty {} = client.post(&format!("{APPLICATIONS}/access"), &request)?;
+        Ok(super::applications_table(
+            find(&client, &request.name)?.as_slice(),
+        ))
     }
 }
 
@@ -92,10 +140,22 @@ impl Holder for AccessArgs {
 
         let found = find(client, name)?.filter(|application| application.has_user);
         let granted = found.iter().flat_map(|found| &found.permissions);
-        let granted = granted.map(|permission| (KeyScope::of(&permission.keys), permission.access));
+        let all_keys = ["all keys".to_owned()];
+        let wanted: BTreeSet<_> = keys
+            .prefixes()
+            .unwrap_or(&all_keys)
+            .iter()
+            .cloned()
+            .collect();
+        let described = granted
+            .clone()
+            .map(|permission| describe_keys(&permission.keys));
         ensure!(
-            granted.eq([(keys, access)]),
-            "the application is missing or has different access; see `kvorum app list`"
+            described.collect::<BTreeSet<_>>() == wanted
+                && granted
+                    .into_iter()
+                    .all(|permission| permission.access == access),
+            "the application is missing or has different access; see `kvorum app list`, and change it with `kvorum app update`"
         );
 
         if self.enable_auth {
@@ -109,6 +169,6 @@ impl Holder for AccessArgs {
     }
 
     fn suits_kubernetes(&self) -> bool {
-        self.prefix.is_none() && !self.read_only && !self.certificate_only
+        self.prefix.is_empty() && !self.read_only && !self.certificate_only
     }
 }

@@ -8,9 +8,7 @@ mod password_files;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use kvorum_admin_api::applications::{
-    Application, ApplicationsResponse, DeleteApplicationRequest, KeyScope,
-};
+use kvorum_admin_api::applications::{Application, ApplicationsResponse, DeleteApplicationRequest};
 use kvorum_admin_api::{Empty, GrantedAccess};
 
 use super::client::{AdminClient, EndpointArgs};
@@ -18,7 +16,7 @@ use super::credentials::{Holder as _, IssueArgs, RENEW_HELP, RenewArgs};
 use super::output::escape::escape_for_terminal;
 use super::output::report::{JsonFlag, table};
 use super::output::time;
-use access::AccessArgs;
+use access::{AccessArgs, UpdateArgs};
 
 const APPLICATIONS: &str = "/admin/v1/applications";
 
@@ -48,6 +46,8 @@ pub(crate) enum AppCommand {
         #[command(flatten)]
         cluster: EndpointArgs,
     },
+    /// Change the keys that an application may access; it needs no new credentials
+    Update(UpdateArgs),
     /// Renew the certificates in a directory, or replace a password
     #[command(after_help = RENEW_HELP)]
     Renew(RenewArgs),
@@ -76,10 +76,10 @@ impl AppCommand {
                 let response = cluster.client()?.get(APPLICATIONS)?;
                 warn_if_unenforced(&response);
                 json.render(&response.applications, |applications| {
-                    let header = ["NAME", "ACCESS", "KEYS", "CREDENTIALS"];
-                    table(header, applications.iter().map(row))
+                    applications_table(applications)
                 })
             }
+            Self::Update(args) => args.run(),
             Self::Renew(args) => renew(args),
             Self::Remove { name, cluster } => {
                 let request = DeleteApplicationRequest { name };
@@ -141,16 +141,27 @@ fn warn_if_unenforced(response: &ApplicationsResponse) {
     }
 }
 
+fn applications_table(applications: &[Application]) -> String {
+    let header = ["NAME", "ACCESS", "KEYS", "CREDENTIALS"];
+    table(header, applications.iter().map(row))
+}
+
+const fn access_name(access: GrantedAccess) -> &'static str {
+    match access {
+        GrantedAccess::Read => "read",
+        GrantedAccess::Write => "write",
+        GrantedAccess::ReadWrite => "readwrite",
+    }
+}
+
 fn row(application: &Application) -> [String; 4] {
-    let permissions = application.permissions.iter().map(|permission| {
-        let access = match permission.access {
-            GrantedAccess::Read => "read",
-            GrantedAccess::Write => "write",
-            GrantedAccess::ReadWrite => "readwrite",
-        };
-        (access, KeyScope::of(&permission.keys).label().to_owned())
-    });
-    let (access, keys): (Vec<_>, Vec<_>) = permissions.unzip();
+    let effective = application.effective_access().into_iter();
+    let (keys, mut access): (Vec<_>, Vec<_>) = effective
+        .map(|(keys, access)| (keys, access_name(access)))
+        .unzip();
+    if access.iter().all(|other| *other == access[0]) {
+        access.truncate(1);
+    }
 
     let credentials = match application.expires_unix_s {
         _ if !application.has_user => "incomplete".to_owned(),
@@ -160,8 +171,8 @@ fn row(application: &Application) -> [String; 4] {
     };
     [
         application.name.clone(),
-        access.join(","),
-        keys.join(","),
+        access.join(", "),
+        keys.join(", "),
         credentials,
     ]
 }

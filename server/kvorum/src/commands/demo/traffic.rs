@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use kvorum_admin_api::applications::{ApplicationCredentials, KeyScope};
+use kvorum_admin_api::applications::ApplicationCredentials;
 use kvorum_ctl::{Client, EndpointOptions};
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{
@@ -69,7 +69,7 @@ impl Application {
     /// Creates an application that connects to the member in `data_dir`. Its files are written beside that directory.
     pub(super) fn create(data_dir: &Path, name: &'static str) -> Result<Self> {
         let admin = AdminClient::local(data_dir);
-        let request = serde_json::json!({"name": name, "keys": KeyScope::Prefix("/".to_owned())});
+        let request = serde_json::json!({"name": name, "keys": {"prefix": "/"}});
         let credentials: ApplicationCredentials = admin.post("/admin/v1/applications", &request)?;
         for file in credentials.files {
             std::fs::write(data_dir.with_file_name(file.name), file.content.0)?;

@@ -1,0 +1,68 @@
+//! The first day of an application: a wrong prefix, a second one, and a second role.
+
+use kvorum_tests::cli::{succeeded, text};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::tls::Files;
+
+use crate::support::single_spaced;
+
+/// Runs a command of the built-in client as an application.
+fn run_as(files: &Files, member: &Member, line: &str) -> Result<String, String> {
+    let mut command = member.host.kvorum(&["ctl", "--endpoints", &member.url()]);
+    for (flag, file) in [
+        ("--cacert", &files.roots),
+        ("--cert", &files.cert),
+        ("--key", &files.key),
+    ] {
+        command.arg(flag).arg(file);
+    }
+    succeeded(&kvorum_tests::cli::output(command.args(line.split(' '))))
+}
+
+fn run(member: &Member, line: &str) -> String {
+    single_spaced(&member.run_ok(&line.split(' ').collect::<Vec<_>>()))
+}
+
+#[test]
+fn access_changes_without_new_certificates() {
+    let dir = TestDir::new("app-access");
+    let member = Member::with_ca(&dir, "a").started();
+    let flags = ["--prefix=/b/", "--prefix=/a/", "--read-only"];
+    let files = member.issue(&dir.path().join("shop"), "shop", &flags);
+    member.issue(&dir.path().join("shop"), "shop", &flags);
+    let allowed = |verb: &str| {
+        let value = if verb == "put" { " v" } else { "" };
+        ["/a/k", "/b/k", "/c/k"]
+            .map(|key| run_as(&files, &member, &format!("{verb} {key}{value}")).is_ok())
+    };
+    assert_eq!(allowed("get"), [true, true, false]);
+
+    let updated = run(&member, "app update shop --prefix /b/ --prefix /c/");
+    assert!(
+        updated.contains("shop read /b/, /c/ certificate"),
+        "{updated}"
+    );
+    assert_eq!(
+        (allowed("get"), allowed("put")),
+        ([false, true, true], [false; 3])
+    );
+
+    let invalid = member.run_cli(&["app", "update", "shop", "--prefix=/a/", "--prefix="]);
+    assert!(
+        text(&invalid).contains("invalid prefix"),
+        "{}",
+        text(&invalid)
+    );
+    run(&member, "app update shop --prefix /c/ --read-write");
+    assert_eq!(allowed("put"), [false, false, true]);
+
+    run(&member, "role add extra");
+    run(&member, "role grant-permission extra read /a/k");
+    run(&member, "user grant-role shop extra");
+    let list = run(&member, "app list");
+    assert!(
+        list.contains("shop readwrite, read /c/, key /a/k (role extra)"),
+        "{list}"
+    );
+}
