@@ -118,6 +118,7 @@ impl Member {
             gauges: Mutex::new(gauges),
             recorder: Mutex::new(recorder),
             recent_commits: Mutex::default(),
+            denials: Mutex::default(),
             slow_requests: Mutex::default(),
             deletions: Mutex::default(),
             traffic: Mutex::default(),

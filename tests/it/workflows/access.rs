@@ -1,6 +1,7 @@
 //! The first day of an application: a wrong prefix, a second one, and a second role.
 
 use kvorum_tests::cli::{succeeded, text};
+use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::tls::Files;
@@ -63,6 +64,56 @@ fn access_changes_without_new_certificates() {
     let list = run(&member, "app list");
     assert!(
         list.contains("shop readwrite, read /c/, key /a/k (role extra)"),
+        "{list}"
+    );
+}
+
+#[test]
+fn denials_are_logged_and_listed_until_the_access_is_granted() {
+    let dir = TestDir::new("app-denials");
+    let cluster = Cluster::with_ca(&dir, 2, &[]);
+    let [first, second] = &cluster.members[..] else {
+        unreachable!()
+    };
+    let files = first.issue(&dir.path().join("shop"), "shop", &["--prefix=/shop/"]);
+    // Also waits until the second member has applied the new user.
+    run(second, "get any");
+    run_as(&files, second, "endpoint health").expect("a denial proves health");
+
+    for (member, line) in [
+        (first, "get shop.config"),
+        (second, "get shop.config"),
+        (second, "get shop.config"),
+        (second, "put other v"),
+        (second, "watch --prefix /watched/"),
+        (second, "compaction 1"),
+    ] {
+        run_as(&files, member, line).expect_err(line);
+    }
+
+    let list = run(first, "app list");
+    for row in [
+        "shop Range read key shop.config 3 ",
+        "shop Put write key other 1 ",
+        "shop Watch read prefix /watched/ 1 ",
+        "shop Compact - 1 ",
+    ] {
+        assert!(list.contains(row), "{row}: {list}");
+    }
+    assert!(!list.contains("health"), "{list}");
+
+    second.wait_log(|line| line.contains("permission denied") && line.contains("/watched/"));
+    assert_eq!(
+        second.log().matches("shop.config").count(),
+        1,
+        "repetitions are not logged"
+    );
+
+    run(first, "app update shop --prefix shop.");
+    run(second, "get any");
+    let list = run(first, "app list");
+    assert!(
+        !list.contains("shop.config") && list.contains("/watched/"),
         "{list}"
     );
 }

@@ -17,6 +17,55 @@ pub struct ApplicationsResponse {
     pub uses_certificates: bool,
     /// Warning that prefixes are not enforced, and whom authentication would lock out. `None` if they are enforced.
     pub auth_warning: Option<String>,
+    /// Recent denials of the users that are not applications, newest first.
+    pub other_denials: Vec<Denial>,
+}
+
+/// Requests of one user, with the same operation and keys, that were denied in the last day and would be denied again.
+///
+/// Each member keeps the last few of each user in memory, and forgets them when it restarts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Denial {
+    /// Name of the user.
+    pub user: String,
+    /// RPC method, such as `Put` or `Watch`.
+    pub operation: String,
+    /// The first permission that the request lacked, with keys cut off after 256 bytes. `None` if it was denied for
+    /// another reason, such as a lease with foreign keys, or an operation for administrators.
+    pub missing: Option<KeyPermission>,
+    /// Number of these requests.
+    pub count: u64,
+    /// Time of the last one, in Unix milliseconds.
+    pub last_unix_ms: i64,
+    /// IP address from which the last one came; empty for a Unix socket.
+    pub address: String,
+}
+
+impl Denial {
+    /// Returns `true` if the user, the operation and the keys are the same.
+    #[must_use]
+    pub fn is_like(&self, other: &Self) -> bool {
+        (&self.user, &self.operation, &self.missing)
+            == (&other.user, &other.operation, &other.missing)
+    }
+
+    /// Describes the missing permission, such as `read key config` or `write prefix /jobs/`; empty without one.
+    #[must_use]
+    pub fn describe_missing(&self) -> String {
+        let Some(KeyPermission { keys, access }) = &self.missing else {
+            return String::new();
+        };
+
+        let verb = if *access == GrantedAccess::Read {
+            "read"
+        } else {
+            "write"
+        };
+        let is_prefix = prefix_of(keys).is_some_and(|prefix| !prefix.is_empty());
+        let kind = if is_prefix { "prefix " } else { "" };
+        format!("{verb} {kind}{}", describe_keys(keys))
+    }
 }
 
 /// Application and the state of its credentials.
@@ -37,6 +86,18 @@ pub struct Application {
     pub expires_unix_s: Option<i64>,
     /// Place in this member's configuration file that declares it.
     pub declared_in: Option<String>,
+    /// Its recent denials on the members that are reachable, newest first.
+    pub denials: Vec<Denial>,
+}
+
+impl ApplicationsResponse {
+    /// Returns the denials of all users, those of applications first.
+    pub fn denials(&self) -> impl Iterator<Item = &Denial> {
+        let applications = self.applications.iter();
+        applications
+            .flat_map(|application| &application.denials)
+            .chain(&self.other_denials)
+    }
 }
 
 impl Application {

@@ -56,6 +56,8 @@ pub enum MemberQuery {
     Disk,
     /// Recent slow requests.
     SlowRequests,
+    /// Recently denied requests, as a list of `Denial`.
+    Denials,
     /// Busiest clients and prefixes of the `span_s` seconds until `age_s` seconds ago, as a `TrafficReport`.
     Traffic { span_s: u64, age_s: Option<u64> },
     /// Storage usage under a prefix.
@@ -172,6 +174,7 @@ async fn serve_locally(
         } => json(inspector.peer_histories(end_unix_s, span_s, since_unix_s, &reachable)),
         MemberQuery::Leaders => json(inspector.leader_changes()),
         MemberQuery::SlowRequests => json(inspector.slow_requests()),
+        MemberQuery::Denials => json(inspector.denials()),
         MemberQuery::Traffic { span_s, age_s } => json(inspector.traffic(span_s, age_s)),
         MemberQuery::Disk => {
             // Accesses the file system, which blocks on a stalled disk.

@@ -1,17 +1,20 @@
 //! Routes that list, create, change and delete applications and reissue their credentials. Every attempted change is recorded in
 //! the audit log, without the credentials.
 
+use std::cmp::Reverse;
+
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::queries::MemberQuery;
 use kvorum_admin::text::quote;
 use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_MAX_S, CreateApplicationRequest,
-    DeleteApplicationRequest, GrantAccessRequest, KeyScope, ReissueCredentialsRequest,
+    DeleteApplicationRequest, Denial, GrantAccessRequest, KeyScope, ReissueCredentialsRequest,
     SetupProgress, UpdateAccessRequest,
 };
-use kvorum_admin_api::{Empty, ErrorCode};
+use kvorum_admin_api::{Empty, ErrorCode, MemberReport};
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::CertificateKind;
@@ -42,7 +45,10 @@ type RequestContext = (
 pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
     let member = &console.member;
     let mut applications = accounts::list(&member.auth().store(), &member.ca().state());
+    let mut denials = denials(&console).await;
     for application in &mut applications {
+        let own = denials.extract_if(.., |denial| denial.user == application.name);
+        application.denials = own.collect();
         application.declared_in = declared::source(&console.admin, &application.name);
     }
 
@@ -51,7 +57,33 @@ pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
         uses_certificates: Endpoints::of(member, console.admin.process.host.client_tls)
             .accept_certificates(),
         auth_warning: accounts::auth_warning(&console.admin),
+        other_denials: denials,
     })
+}
+
+/// Returns the recent denials of all members that respond, newest first.
+async fn denials(console: &ConsoleState) -> Vec<Denial> {
+    let reports = console
+        .admin
+        .queries
+        .query_all::<Vec<Denial>>(MemberQuery::Denials)
+        .await;
+    let mut all: Vec<Denial> = reports
+        .iter()
+        .filter_map(MemberReport::report)
+        .flatten()
+        .cloned()
+        .collect();
+    all.sort_by_key(|denial| Reverse(denial.last_unix_ms));
+
+    let mut merged: Vec<Denial> = Vec::new();
+    for denial in all {
+        match merged.iter_mut().find(|newer| newer.is_like(&denial)) {
+            Some(newer) => newer.count += denial.count,
+            None => merged.push(denial),
+        }
+    }
+    merged
 }
 
 /// Returns which steps of setting up the cluster are done.

@@ -788,7 +788,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         "/admin/v1/applications",
         Root,
         || get(applications::list),
-        || json::<ApplicationsResponse>("Applications with their prefixes and certificate expiry"),
+        || json::<ApplicationsResponse>("Applications with their access, credentials and denials"),
     ),
     changes(
         "/admin/v1/applications",

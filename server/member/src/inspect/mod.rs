@@ -7,6 +7,7 @@ pub mod console_changes;
 pub(crate) mod console_queries;
 pub(crate) mod console_query;
 pub(crate) mod deletions;
+pub(crate) mod denials;
 pub(crate) mod disk_report;
 pub(crate) mod inspector;
 pub mod key_search;

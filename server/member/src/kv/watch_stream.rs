@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use kvorum_core::auth::AuthInfo;
+use kvorum_core::auth::{AuthInfo, required_permissions};
 use kvorum_core::watch::{StreamId, WatchFrame};
 use kvorum_core::{Error, Term};
-use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use tokio::sync::Notify;
 
 use crate::handle::MemberHandle;
@@ -40,6 +40,15 @@ impl WatchStream {
     /// Handles a client request without blocking. `next` returns the response, including a permission error. A watcher
     /// is canceled when its caller loses the permission.
     pub fn request(&mut self, caller: &AuthInfo, request: pb::WatchRequest) {
+        if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
+            let required = required_permissions::watch(create);
+            if self.handle.authorize(caller, &required) == Err(Error::PermissionDenied) {
+                let client = self.handle.watch_service.streams.lock().client(self.id);
+                self.handle
+                    .record_denial(caller, client.address, "Watch", &required);
+            }
+        }
+
         self.process(Ok(caller), request);
     }
 

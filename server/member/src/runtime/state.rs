@@ -29,6 +29,7 @@ use crate::cluster::identity::MemberIdentity;
 use crate::exit_reason::{ExitReason, can_rebuild_from_peers};
 use crate::inspect::console_query::ConsoleQuery;
 use crate::inspect::deletions::DeletionSeries;
+use crate::inspect::denials::Denials;
 use crate::inspect::notices::Notices;
 use crate::inspect::recent_renewals::RecentRenewals;
 use crate::inspect::traffic::TrafficRecorder;
@@ -215,6 +216,7 @@ pub(crate) struct MemberState {
     pub(crate) recorder: Mutex<Recorder>,
     pub(crate) recent_commits: Mutex<RecentCommits>,
     pub(crate) slow_requests: Mutex<VecDeque<SlowRequest>>,
+    pub(crate) denials: Mutex<Denials>,
     pub(crate) deletions: Mutex<DeletionSeries>,
     /// One recorder for each I/O thread.
     pub(crate) traffic: Mutex<Vec<TrafficRecorder>>,

@@ -3,6 +3,7 @@
 //!
 //! Start reading at [`unary`].
 
+mod denial;
 pub(crate) mod learner;
 pub(crate) mod server_streaming;
 pub(crate) mod slow_request;

@@ -1,5 +1,6 @@
 //! Streaming calls: access checks, flow-controlled responses, and the events that terminate a stream.
 
+use std::net::IpAddr;
 use std::{
     cell::{Cell, RefCell},
     future::{pending, poll_fn},
@@ -88,7 +89,7 @@ pub(crate) async fn start(
     let checked = async {
         let guard = info.limiter.open_stream()?;
         cx.cert_connections.check(&info.identity)?;
-        let metadata = check_access(cx, route, rpc, &headers, &credentials).await?;
+        let metadata = check_access(cx, route, rpc, &headers, &credentials, info.from).await?;
         Ok::<_, Status>((guard, metadata))
     };
     let (guard, metadata) = match checked.await {
@@ -198,6 +199,7 @@ async fn check_access<'a>(
     rpc: Stream,
     headers: &'a HeaderMap,
     credentials: &Credentials,
+    from: Option<IpAddr>,
 ) -> Result<Metadata<'a>, Status> {
     cx.check_ready(route, false).await?;
     let metadata = cx.check_call(headers, true)?;
@@ -209,9 +211,17 @@ async fn check_access<'a>(
     if !matches!(route.rule, AccessRule::Public | AccessRule::KeyPermissions) {
         let caller = credentials.identify(&cx.handle).await?;
         let has_cluster_ca = cx.cert_connections.has_cluster_ca();
-        route
+        let allowed = route
             .rule
-            .check(&cx.handle, has_cluster_ca, &caller, &Bytes::new())?;
+            .check(&cx.handle, has_cluster_ca, &caller, &Bytes::new());
+        if allowed
+            .as_ref()
+            .is_err_and(|status| status.code == Code::PermissionDenied)
+        {
+            cx.handle
+                .record_denial(&caller.auth_info, from, route.name, &[]);
+        }
+        allowed?;
     }
 
     Ok(metadata)

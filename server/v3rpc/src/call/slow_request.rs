@@ -51,7 +51,7 @@ pub(crate) fn record(cx: &IoContext, route: &Route, call: CompletedCall<'_>) {
 }
 
 /// Returns the request of a KV call.
-fn operation(rpc: Unary, message: Bytes) -> Option<Operation> {
+pub(super) fn operation(rpc: Unary, message: Bytes) -> Option<Operation> {
     // The request was decoded before, so an error is impossible here.
     match rpc {
         Unary::Range => Message::decode(message).map(Operation::RequestRange).ok(),

@@ -18,6 +18,7 @@ use tokio::{sync::SemaphorePermit, time::Sleep};
 use crate::access::client_identity::ClientIdentity;
 use crate::access::credentials::Credentials;
 use crate::access::rule::AccessRule;
+use crate::call::denial::IdentifiedCall;
 use crate::call::slow_request::{self, CompletedCall};
 use crate::call::{learner, server_streaming, trace, traffic};
 use crate::connection::info::ConnectionInfo;
@@ -181,9 +182,17 @@ async fn handle_call<'a>(
     let caller = identify(cx, route.rule, rpc, call_head).await;
     let mut caller = caller.map_err(|error| route.error_status(error))?;
     let has_cluster_ca = cx.cert_connections.has_cluster_ca();
-    route
+    let identified = IdentifiedCall {
+        route,
+        rpc,
+        connection: call_head.connection,
+        auth_info: caller.auth_info(),
+        message: &message,
+    };
+    let allowed = route
         .rule
-        .check(&cx.handle, has_cluster_ca, &caller.identity, &message)?;
+        .check(&cx.handle, has_cluster_ca, &caller.identity, &message);
+    allowed.inspect_err(|status| identified.record_if_denied(cx, status))?;
 
     if rpc.is_blocking() {
         let open = call_head.stream_guard.take();
@@ -204,6 +213,9 @@ async fn handle_call<'a>(
         message.clone(),
     )
     .await;
+    if let Err(status) = &result {
+        identified.record_if_denied(cx, status);
+    }
 
     let now = Instant::now();
     let duration = if is_read_only_txn.get() {

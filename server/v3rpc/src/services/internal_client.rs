@@ -7,6 +7,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use bytes::{Buf as _, Bytes};
 use kvorum_core::Error;
+use kvorum_core::auth::required_permissions;
 use kvorum_member::{AuthInfo, ClientOrigin, MemberHandle, WatchStream};
 use kvorum_proto::{
     etcdserverpb::{self as pb, watch_request::RequestUnion},
@@ -43,7 +44,13 @@ impl InternalClient {
 
     pub(crate) async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse, Error> {
         let (_permit, auth_info) = self.begin_step().await?;
-        self.handle.txn(&auth_info, request).await
+        let response = self.handle.txn(&auth_info, request.clone()).await;
+        if matches!(response, Err(Error::PermissionDenied)) {
+            let required = required_permissions::txn(&request);
+            self.handle
+                .record_denial(&auth_info, self.from, USER_AGENT, &required);
+        }
+        response
     }
 
     /// Deletes a key. Returns the revision.

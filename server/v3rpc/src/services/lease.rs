@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream::FuturesOrdered};
+use kvorum_core::Error;
 use kvorum_member::{ClientOrigin, MemberHandle};
 use kvorum_proto::etcdserverpb::*;
 use tonic::Request;
@@ -73,6 +74,9 @@ pub(crate) async fn keep_alive(
         let _permit = limiter.acquire_step().await;
         let auth_info = credentials.auth_info(handle).await?;
         let renewed = handle.lease_keep_alive(&auth_info, client, request).await;
+        if matches!(renewed, Err(Error::PermissionDenied)) {
+            handle.record_denial(&auth_info, client.address, "LeaseKeepAlive", &[]);
+        }
         renewed.map_err(Status::from)
     };
 

@@ -3,6 +3,8 @@
 use std::{any::Any, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
+use kvorum_core::Error;
+use kvorum_core::auth::required_permissions;
 use kvorum_member::{MemberHandle, RangeChunk};
 use kvorum_proto::etcdserverpb::{
     RangeRequest, ResponseHeader,
@@ -36,8 +38,14 @@ pub(crate) async fn range_stream(
     out.traffic.set_user(&auth_info);
     out.traffic.key = Some(request.key.clone());
 
-    let chunks = handle.range_stream(&auth_info, request, chunk_bytes);
-    let mut chunks = chunks.await?;
+    let chunks = handle
+        .range_stream(&auth_info, request.clone(), chunk_bytes)
+        .await;
+    if matches!(chunks, Err(Error::PermissionDenied)) {
+        let required = required_permissions::range(&request);
+        handle.record_denial(&auth_info, out.info.from, out.route.name, &required);
+    }
+    let mut chunks = chunks?;
     drop(permit);
 
     loop {

@@ -1,7 +1,7 @@
 //! Table of applications.
 
 use kvorum_admin_api::GrantedAccess;
-use kvorum_admin_api::applications::Application;
+use kvorum_admin_api::applications::{Application, Denial};
 
 use super::forms;
 use crate::api;
@@ -12,17 +12,43 @@ const EXPIRY_WARNING_MS: i64 = 30 * 24 * 3600 * 1000;
 
 pub(super) fn fetch(_: String) -> TablesFuture {
     Box::pin(async {
-        let applications = api::applications().await?.applications;
+        let response = api::applications().await?;
         let now_ms = api::now_ms().cast_signed();
-        Ok(vec![DataTable {
+        let mut tables = vec![DataTable {
             title: "Applications".to_owned(),
             notes: Vec::new(),
             columns: &["Name", "Keys", "Access", "Credentials"],
-            rows: applications.iter().map(|application| row(application, now_ms)).collect(),
+            rows: response.applications.iter().map(|application| row(application, now_ms)).collect(),
             empty: "No applications yet. Each one gets a user, a role, credentials to download and example code."
                 .to_owned(),
-        }])
+        }];
+
+        if response.denials().next().is_some() {
+            tables.push(DataTable {
+                title: "Denied requests in the last day".to_owned(),
+                columns: &["User", "Operation", "Needs", "Count", "Last", "From"],
+                rows: response.denials().map(denial_row).collect(),
+                ..DataTable::default()
+            });
+        }
+        Ok(tables)
     })
+}
+
+fn denial_row(denial: &Denial) -> TableRow {
+    let missing = denial.describe_missing();
+    TableRow {
+        id: format!("{} {} {missing}", denial.user, denial.operation),
+        cells: vec![
+            Cell::Code(denial.user.clone()),
+            Cell::text(denial.operation.clone()),
+            Cell::Code(missing),
+            Cell::text(denial.count.to_string()),
+            Cell::Time(denial.last_unix_ms.unsigned_abs()),
+            Cell::text(denial.address.clone()),
+        ],
+        actions: Vec::new(),
+    }
 }
 
 fn row(application: &Application, now_ms: i64) -> TableRow {

@@ -39,7 +39,7 @@ pub(crate) enum AppCommand {
     /// Create an application and its credentials
     #[command(after_help = ADD_HELP)]
     Add(AddArgs),
-    /// List applications
+    /// List applications with their access, and the requests that were denied recently
     List {
         #[command(flatten)]
         json: JsonFlag,
@@ -76,7 +76,7 @@ impl AppCommand {
                 let response = cluster.client()?.get(APPLICATIONS)?;
                 warn_if_unenforced(&response);
                 json.render(&response.applications, |applications| {
-                    applications_table(applications)
+                    applications_table(applications) + &denials_table(&response)
                 })
             }
             Self::Update(args) => args.run(),
@@ -144,6 +144,30 @@ fn warn_if_unenforced(response: &ApplicationsResponse) {
 fn applications_table(applications: &[Application]) -> String {
     let header = ["NAME", "ACCESS", "KEYS", "CREDENTIALS"];
     table(header, applications.iter().map(row))
+}
+
+fn denials_table(response: &ApplicationsResponse) -> String {
+    if response.denials().next().is_none() {
+        return String::new();
+    }
+
+    let rows = response.denials().map(|denial| {
+        [
+            denial.user.clone(),
+            denial.operation.clone(),
+            denial.describe_missing(),
+            denial.count.to_string(),
+            time::format_utc(denial.last_unix_ms / 1000),
+            denial.address.clone(),
+        ]
+    });
+    let table = table(
+        ["USER", "OPERATION", "NEEDS", "COUNT", "LAST", "FROM"],
+        rows,
+    );
+    format!(
+        "\nDenied in the last day (`kvorum app update` changes an application's access):\n{table}"
+    )
 }
 
 const fn access_name(access: GrantedAccess) -> &'static str {

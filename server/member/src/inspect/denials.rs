@@ -1,0 +1,206 @@
+//! Recently denied requests, so that an administrator can see which permission an application lacks.
+//!
+//! Any client with credentials can cause denials at any rate. They therefore stay in this member's memory, with a fixed
+//! share for each user, and never enter the Raft log.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+
+use kvorum_admin_api::applications::Denial;
+use kvorum_admin_api::{ByteString, GrantedAccess, KeyPermission, KeyRange};
+use kvorum_core::auth::{AuthInfo, AuthStore, RequiredPermission};
+use kvorum_core::mvcc::interval::Interval;
+
+use crate::handle::MemberHandle;
+use crate::inspect::inspector::Inspector;
+
+const USERS_MAX: usize = 100;
+/// Different denials that are kept for a user. This also limits the log lines per user and interval.
+const PER_USER_MAX: usize = 10;
+const KEY_BYTES_MAX: usize = 256;
+const LOG_INTERVAL_MS: u64 = 60_000;
+const RETENTION_MS: u64 = 24 * 3600 * 1000;
+
+/// Recent denials by user.
+#[derive(Debug, Default)]
+pub(crate) struct Denials(BTreeMap<String, UserDenials>);
+
+#[derive(Debug, Default)]
+struct UserDenials {
+    /// Newest first.
+    recent: VecDeque<Denial>,
+    /// Those that were logged since `interval_start_ms`.
+    logged: Vec<Denial>,
+    interval_start_ms: i64,
+}
+
+impl Denials {
+    /// Adds one denied request. Returns `true` if it is to be logged.
+    fn add(&mut self, mut denial: Denial) -> bool {
+        if self.0.len() >= USERS_MAX && !self.0.contains_key(&denial.user) {
+            let last_ms = |user: &UserDenials| user.recent.front().map(|last| last.last_unix_ms);
+            let oldest = self.0.iter().min_by_key(|(_, user)| last_ms(user));
+            let oldest = oldest.map(|(name, _)| name.clone()).unwrap_or_default();
+            self.0.remove(&oldest);
+        }
+
+        let user = self.0.entry(denial.user.clone()).or_default();
+        if denial.last_unix_ms.abs_diff(user.interval_start_ms) >= LOG_INTERVAL_MS {
+            user.interval_start_ms = denial.last_unix_ms;
+            user.logged.clear();
+        }
+        let is_logged = user.logged.len() < PER_USER_MAX
+            && !user.logged.iter().any(|logged| logged.is_like(&denial));
+        if is_logged {
+            user.logged.push(denial.clone());
+        }
+
+        let earlier = user
+            .recent
+            .iter()
+            .position(|earlier| earlier.is_like(&denial));
+        let earlier = earlier.and_then(|index| user.recent.remove(index));
+        denial.count += earlier.map_or(0, |earlier| earlier.count);
+        user.recent.push_front(denial);
+        user.recent.truncate(PER_USER_MAX);
+        is_logged
+    }
+}
+
+/// Returns the first permission for keys that the user lacks.
+fn first_missing(
+    store: &AuthStore,
+    user: &str,
+    required: &[RequiredPermission<'_>],
+) -> Option<KeyPermission> {
+    let caller = AuthInfo::native_user(user, store.revision());
+    let mut missing = required
+        .iter()
+        .filter(|required| store.authorize(&caller, &[**required]).is_err());
+    let (access, interval) = missing.find_map(|required| match *required {
+        RequiredPermission::Read(interval) => Some((GrantedAccess::Read, interval)),
+        RequiredPermission::Write(interval) => Some((GrantedAccess::Write, interval)),
+        _ => None,
+    })?;
+
+    let (key, range_end) = match interval {
+        Interval::Key(key) => (key, None),
+        Interval::FromKey(key) => (key, Some(&[0][..])),
+        Interval::Range(key, end) => (key, Some(end)),
+    };
+    let truncate = |key: &[u8]| ByteString::new(key.get(..KEY_BYTES_MAX).unwrap_or(key));
+    let keys = KeyRange {
+        key: truncate(key),
+        range_end: range_end.map(truncate),
+    };
+    Some(KeyPermission { keys, access })
+}
+
+/// Returns `true` if the user has since got the permission that a request lacked.
+fn is_resolved(store: &AuthStore, denial: &Denial) -> bool {
+    denial
+        .missing
+        .as_ref()
+        .is_some_and(|KeyPermission { keys, access }| {
+            let key = keys.key.bytes();
+            let range_end = keys
+                .range_end
+                .as_ref()
+                .map(ByteString::bytes)
+                .unwrap_or_default();
+            let required = match access {
+                GrantedAccess::Read => RequiredPermission::read(&key, &range_end),
+                _ => RequiredPermission::write(&key, &range_end),
+            };
+            first_missing(store, &denial.user, &[required]).is_none()
+        })
+}
+
+impl MemberHandle {
+    /// Records that a request was denied. `operation` is its RPC method, and `required` are the permissions that it needs.
+    pub fn record_denial(
+        &self,
+        caller: &AuthInfo,
+        address: Option<IpAddr>,
+        operation: &str,
+        required: &[RequiredPermission<'_>],
+    ) {
+        // `etcdctl endpoint health` reads this key, and takes a denial as proof of health.
+        if operation == "Range" && required.contains(&RequiredPermission::read(b"health", &[])) {
+            return;
+        }
+        let Some(user) = caller.user_name() else {
+            return;
+        };
+
+        let denial = Denial {
+            user: user.chars().take(KEY_BYTES_MAX).collect(),
+            operation: operation.to_owned(),
+            missing: first_missing(&self.auth().store(), user, required),
+            count: 1,
+            last_unix_ms: self.time().now_s().saturating_mul(1000),
+            address: address
+                .map(|address| address.to_canonical().to_string())
+                .unwrap_or_default(),
+        };
+        if self.shared.denials.lock().add(denial.clone()) {
+            let missing = denial.describe_missing().escape_debug().to_string();
+            tracing::warn!(
+                user = denial.user,
+                operation,
+                missing,
+                address = denial.address,
+                "permission denied"
+            );
+        }
+    }
+}
+
+impl Inspector {
+    /// Returns the denials of the last day that would happen again.
+    #[must_use]
+    pub fn denials(&self) -> Vec<Denial> {
+        let store = self.handle.auth().store();
+        let now_ms = self.handle.time().now_s().saturating_mul(1000);
+
+        let denials = self.handle.shared.denials.lock();
+        let all = denials.0.values().flat_map(|user| &user.recent);
+        let current = all.filter(|denial| {
+            denial.last_unix_ms.abs_diff(now_ms) < RETENTION_MS && !is_resolved(&store, denial)
+        });
+        current.cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn denial(user: &str, operation: usize, last_unix_ms: i64) -> Denial {
+        Denial {
+            user: user.to_owned(),
+            operation: operation.to_string(),
+            count: 1,
+            last_unix_ms,
+            ..Denial::default()
+        }
+    }
+
+    #[test]
+    fn flood_is_bounded_and_hides_no_other_user() {
+        let mut denials = Denials::default();
+        assert!(denials.add(denial("quiet", 0, 0)));
+        assert!(!denials.add(denial("quiet", 0, 1)), "logged already");
+
+        let logged = (0..10_000).filter(|key| denials.add(denial("noisy", *key, 2)));
+        assert_eq!(logged.count(), PER_USER_MAX);
+        assert_eq!(denials.0["noisy"].recent.len(), PER_USER_MAX);
+        assert_eq!(denials.0["quiet"].recent[0].count, 2);
+        assert!(denials.add(denial("quiet", 0, 60_000)), "a minute later");
+
+        for user in 0..1000 {
+            denials.add(denial(&user.to_string(), 0, 70_000));
+        }
+        assert_eq!(denials.0.len(), USERS_MAX);
+    }
+}
