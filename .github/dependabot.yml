@@ -13,7 +13,7 @@ updates:
         update-types: [minor, patch]
 
   - package-ecosystem: npm
-    directory: /tests/browser
+    directories: [/tests/browser, /tests/clients/node]
     schedule:
       interval: monthly
     groups:

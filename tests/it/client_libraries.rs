@@ -184,6 +184,33 @@ pub(crate) fn java_class_path() -> Option<PathBuf> {
     Some(jars.join("*"))
 }
 
+/// Returns a `node_modules` directory with the Node.js client library. Returns `None` after reporting a skip.
+pub(crate) fn node_modules() -> Option<PathBuf> {
+    let mut npm = Command::new(program_or_skip("npm")?);
+    let (dir, _lock) = lock_tool_dir("node");
+    let modules = dir.join("node_modules");
+
+    let lock_file = clients("node").join("package-lock.json");
+    let installed = modules.join(".installed");
+    if std::fs::read(&installed).ok() != std::fs::read(&lock_file).ok() {
+        for name in ["package.json", "package-lock.json"] {
+            std::fs::copy(clients("node").join(name), dir.join(name))
+                .expect("the tool directory is writable");
+        }
+
+        let (success, printed) = output(npm.current_dir(&dir).args([
+            "ci",
+            "--ignore-scripts",
+            "--no-audit",
+            "--no-fund",
+        ]));
+        assert!(success, "npm: {printed}");
+        std::fs::copy(lock_file, installed).expect("the tool directory is writable");
+    }
+
+    Some(modules)
+}
+
 pub(crate) fn clients(dir: &str) -> PathBuf {
     repo_path("tests/clients").join(dir)
 }

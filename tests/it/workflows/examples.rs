@@ -1,20 +1,20 @@
 //! The example programs that the console generates and the manual shows, run without changes.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
 
-use kvorum_tests::cli::Host;
+use kvorum_tests::cli::{Host, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
-use kvorum_tests::network::Network;
+use kvorum_tests::network::{Network, address};
 use kvorum_tests::process::{Process, TestDir};
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use crate::client_libraries::{build_go, java_class_path, python_with};
+use crate::client_libraries::{build_go, java_class_path, node_modules, python_with};
 
 /// Creates an application, and writes its files and examples to `dir`.
 fn create_application(member: &Member, dir: &Path, has_password: bool) {
@@ -41,6 +41,7 @@ fn create_application(member: &Member, dir: &Path, has_password: bool) {
         ("Go", "main.go"),
         ("Python", "main.py"),
         ("Java", "Main.java"),
+        ("Node.js", "main.mjs"),
     ] {
         let snippet = list("snippets")
             .iter()
@@ -49,8 +50,8 @@ fn create_application(member: &Member, dir: &Path, has_password: bool) {
     }
 }
 
-/// Starts the examples in `dir` on `host`, except those whose tools are missing.
-fn start_examples(dir: &Path, host: &Host) -> Vec<(&'static str, Process)> {
+/// Returns the commands that run the examples in `dir` on `host`, except those whose tools are missing.
+fn build_examples(dir: &Path, host: &Host) -> Vec<(&'static str, Command)> {
     let mut commands = Vec::new();
 
     let program = dir.join("example");
@@ -70,44 +71,82 @@ fn start_examples(dir: &Path, host: &Host) -> Vec<(&'static str, Process)> {
             .arg("Main.java");
         commands.push(("Java", java));
     }
+    if let Some((node, modules)) = program_or_skip("node").zip(node_modules()) {
+        let link = dir.join("node_modules");
+        if !link.exists() {
+            std::os::unix::fs::symlink(modules, link).expect("the test directory is writable");
+        }
 
-    let start = |(name, mut command): (&'static str, Command)| {
+        let mut node = host.command(node);
+        node.arg("main.mjs");
+        commands.push(("Node.js", node));
+    }
+
+    for (_, command) in &mut commands {
         command.current_dir(dir);
-        (name, Process::spawn(command, name))
-    };
-    commands.into_iter().map(start).collect()
+    }
+    commands
 }
 
-/// Waits until each example has completed a write and a read that it started after this call.
-fn wait_for_progress(examples: &[(&str, Process)], situation: &str) {
-    let successes = |example: &Process| {
-        let log = example.log();
-        log.lines()
-            .filter(|line| ["hello", "b'hello'"].contains(line))
-            .count()
-    };
+/// Running examples with their names.
+struct Examples(Vec<(&'static str, Process)>);
 
-    let before: Vec<usize> = examples
-        .iter()
-        .map(|(_, example)| successes(example))
-        .collect();
-    for ((name, example), before) in examples.iter().zip(before) {
-        until(|| {
-            assert!(
-                !example.has_exited(),
-                "{name} exited {situation}:\n{}",
-                example.log()
-            );
-            // The first success may be that of an earlier request.
-            let has_progressed = successes(example) >= before + 2;
-            has_progressed
-                .then_some(())
-                .ok_or_else(|| format!("{name} is stuck {situation}: {}", example.log()))
+impl Examples {
+    fn start(commands: Vec<(&'static str, Command)>) -> Self {
+        let start = |(name, command)| (name, Process::spawn(command, name));
+        let examples = Self(commands.into_iter().map(start).collect());
+        examples.wait_for_streak(2, "at its start");
+        examples
+    }
+
+    /// Returns for each line that an example has printed whether it is the result of a successful round.
+    fn outcomes(&self) -> Vec<Vec<bool>> {
+        let outcomes = |(_, example): &(&str, Process)| {
+            let log = example.log();
+            log.lines()
+                .map(|line| ["hello", "b'hello'"].contains(&line))
+                .collect()
+        };
+        self.0.iter().map(outcomes).collect()
+    }
+
+    /// Waits until what each example has printed since this call satisfies `is_done`.
+    fn wait_for(&self, situation: &str, is_done: impl Fn(&[bool]) -> bool) {
+        for (index, before) in self.outcomes().iter().enumerate() {
+            let (name, example) = &self.0[index];
+            until(|| {
+                assert!(
+                    !example.has_exited(),
+                    "{name} exited {situation}:\n{}",
+                    example.log()
+                );
+                let is_done = is_done(&self.outcomes()[index][before.len()..]);
+                is_done
+                    .then_some(())
+                    .ok_or_else(|| format!("{name} {situation}: {}", example.log()))
+            });
+        }
+    }
+
+    /// Waits for this many successful rounds in a row. The first may have started before this call.
+    fn wait_for_streak(&self, rounds: usize, situation: &str) {
+        self.wait_for(situation, |outcomes| {
+            outcomes.ends_with(&vec![true; rounds])
+        });
+    }
+
+    /// Waits until each example has failed a few times, with no success but for a round that was under way.
+    fn expect_no_access(&self, situation: &str) {
+        self.wait_for(situation, |outcomes| {
+            let successes = outcomes.iter().filter(|is_success| **is_success).count();
+            assert!(successes <= 1, "an example succeeded {situation}");
+            outcomes.len() - successes >= 3
         });
     }
 }
 
-fn run_examples(mut cluster: Cluster, has_password: bool, host: &Host) {
+/// Writes the examples for the whole cluster to a new directory.
+fn prepare(cluster: &Cluster, has_password: bool) -> TestDir {
     // The examples name the client URLs that the members have published so far.
     let urls = cluster.urls();
     cluster.wait_output(0, &["member", "list"], |list| {
@@ -116,37 +155,111 @@ fn run_examples(mut cluster: Cluster, has_password: bool, host: &Host) {
 
     let dir = TestDir::new("examples-application");
     create_application(&cluster.members[0], dir.path(), has_password);
-    let examples = start_examples(dir.path(), host);
-    wait_for_progress(&examples, "at its start");
+    dir
+}
 
-    // After two rounds, a client has lost every member, whichever it started with.
+/// Takes every member away in every way, so that a client loses whichever it uses.
+fn fail_members_in_turn(cluster: &mut Cluster, examples: &Examples) {
     for (signal, stop) in [
         ("SIGTERM", Cluster::stop as fn(&mut Cluster, usize)),
         ("SIGKILL", Cluster::kill),
     ] {
         for index in 0..3 {
-            stop(&mut cluster, index);
-            wait_for_progress(&examples, &format!("after {signal} to member {index}"));
+            stop(cluster, index);
+            examples.wait_for_streak(2, &format!("after {signal} to member {index}"));
             cluster.restart(index);
         }
     }
+
+    // A client that still takes turns among all members cannot succeed four times in a row.
+    for (index, member) in cluster.members.iter().enumerate() {
+        member.process().signal("STOP");
+        examples.wait_for_streak(4, &format!("while member {index} is frozen"));
+        member.process().signal("CONT");
+        cluster.wait_output(index, &["get", "/app/greeting"], |value| {
+            value.contains("hello")
+        });
+    }
+}
+
+/// Gives the examples a copy of new credentials, which is never updated. Returns the original certificate file.
+fn hand_over(member: &Member, to: &TestDir, name: &str, flags: &[&str]) -> std::path::PathBuf {
+    let original = to.path().join(name);
+    let files = member.issue(&original, "app", flags);
+    for name in ["ca.crt", "app.crt", "app.key"] {
+        fs::copy(original.join(name), to.path().join(name)).expect("copies");
+    }
+    files.cert
 }
 
 #[test]
 #[ignore = "slow tier"]
-fn examples_survive_members_stopping_in_turn() {
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            let cluster = Cluster::start("examples-plaintext", 3);
-            run_examples(cluster, true, &Host::LOCAL);
-        });
+fn examples_with_a_password_survive_failing_members() {
+    let mut cluster = Cluster::start("examples-plaintext", 3);
+    let dir = prepare(&cluster, true);
+    let examples = Examples::start(build_examples(dir.path(), &Host::LOCAL));
+    fail_members_in_turn(&mut cluster, &examples);
+}
 
-        // With one address per member, a client must verify each certificate against the right one.
-        let Some(network) = Network::new() else {
-            return;
-        };
-        let dir = TestDir::new("examples-tls");
-        let cluster = Cluster::on_hosts(&dir, &network, 3, &[]);
-        run_examples(cluster, false, &network.host(4));
+#[test]
+#[ignore = "slow tier"]
+fn examples_keep_their_access_until_it_is_ended() {
+    const CLIENT: usize = 4;
+
+    // With one address per member, a client must verify each certificate against the right one.
+    let Some(network) = Network::new() else {
+        return;
+    };
+    let cluster_dir = TestDir::new("examples-tls");
+    let mut cluster = Cluster::on_hosts(&cluster_dir, &network, 3, &["--member-cert-ttl=30s"]);
+    let dir = prepare(&cluster, false);
+    let commands = build_examples(dir.path(), &network.host(CLIENT));
+    let renewed = hand_over(
+        &cluster.members[0],
+        &dir,
+        "managed",
+        &["--managed", "--ttl=6s"],
+    );
+    let examples = Examples::start(commands);
+
+    let mut certificates = BTreeSet::new();
+    until(|| {
+        certificates.insert(fs::read(&renewed).expect("exists"));
+        (certificates.len() > 3)
+            .then_some(())
+            .ok_or("too few renewals")
     });
+    examples.wait_for_streak(2, "after three renewals");
+
+    cluster.members[0].run_ok(&["ca", "rotate"]);
+    cluster.wait_output(0, &["ca", "status"], |status| {
+        status.contains("no rotation in progress")
+    });
+    fail_members_in_turn(&mut cluster, &examples);
+
+    let first = &cluster.members[0];
+    let loaded = kvorum_tests::tls::certificates(&dir.path().join("app.crt"));
+    let serial = kvorum_pki::Serial::from_certificate(&loaded[0]).expect("valid");
+    first.run_ok(&["cert", "revoke", &serial.to_string(), "--with-renewals"]);
+    examples.expect_no_access("after the revocation");
+    drop(examples);
+
+    let commands = build_examples(dir.path(), &network.host(CLIENT));
+    hand_over(first, &dir, "guest", &["--no-renewal", "--ttl=45s"]);
+    let examples = Examples::start(commands);
+    for warning in [
+        format!("app at {} (2", address(CLIENT)),
+        format!("app at {} (expired", address(CLIENT)),
+    ] {
+        until(|| {
+            let status = text(&first.run_cli(&["status"]));
+            status.contains(&warning).then_some(()).ok_or(status)
+        });
+    }
+
+    // Open connections are checked once a second.
+    examples.wait_for("at the end date", |outcomes| {
+        outcomes.ends_with(&[false, false])
+    });
+    examples.expect_no_access("after the end date");
 }

@@ -1,6 +1,6 @@
 //! Example programs that connect with an application's files.
 //!
-//! The manual shows the same text. `tests/it/workflows/examples.rs` runs it while members stop in turn.
+//! The manual shows the same text. `tests/it/workflows/examples.rs` runs it while members stop and freeze in turn.
 
 use kvorum_admin_api::applications::{KeyScope, Snippet};
 use kvorum_core::membership::PeerUrl;
@@ -40,7 +40,7 @@ impl Connection<'_> {
     }
 }
 
-/// Quotes text for Go, Python and Java, which all accept JSON's escapes.
+/// Quotes text for Go, Python, Java and JavaScript, which all accept JSON's escapes.
 fn literal(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
@@ -60,7 +60,7 @@ fn snippet(client: &str, note: &str, code: String) -> Snippet {
 }
 
 pub(super) fn all(connection: &Connection<'_>) -> Vec<Snippet> {
-    let clients = [etcdctl, go, python, java, kube_apiserver];
+    let clients = [etcdctl, go, python, java, node, kube_apiserver];
     clients.iter().map(|client| client(connection)).collect()
 }
 
@@ -103,6 +103,8 @@ fn go(connection: &Connection<'_>) -> Snippet {
         (has_tls, "\t\"go.etcd.io/etcd/client/pkg/v3/transport\""),
         (true, "\tclientv3 \"go.etcd.io/etcd/client/v3\"\n)\n\nfunc main() {"),
         (true, &format!("\tconfig := clientv3.Config{{Endpoints: []string{{{}}}}}", connection.url_literals())),
+        (true, "\t// Without keepalive, the client would keep using a member that has lost power."),
+        (true, "\tconfig.DialKeepAliveTime = 10 * time.Second\n\tconfig.DialKeepAliveTimeout = 3 * time.Second"),
         (has_tls, &format!("\tfiles := transport.TLSInfo{{TrustedCAFile: \"ca.crt\"{identity}}}")),
         (has_tls, "\tconfig.TLS = must(files.ClientConfig())"),
         (has_password, &format!("\tconfig.Username = \"{name}\"")),
@@ -172,10 +174,13 @@ fn java(connection: &Connection<'_>) -> Snippet {
         (true, "import io.etcd.jetcd.ByteSequence;\nimport io.etcd.jetcd.Client;\nimport io.etcd.jetcd.KV;"),
         (has_tls, "import io.grpc.netty.GrpcSslContexts;\nimport java.io.File;"),
         (has_password, "import java.nio.file.Files;\nimport java.nio.file.Path;"),
+        (true, "import java.time.Duration;"),
         (true, "import java.util.concurrent.ExecutionException;\nimport java.util.concurrent.TimeUnit;"),
         (true, "import java.util.concurrent.TimeoutException;"),
         (true, "\npublic class Main {\n    public static void main(String[] args) throws Exception {"),
         (true, &format!("        var builder = Client.builder().endpoints({});", connection.url_literals())),
+        (true, "        // Without keepalive, the client would keep using a member that has lost power."),
+        (true, "        builder.keepaliveTime(Duration.ofSeconds(10)).keepaliveTimeout(Duration.ofSeconds(3));"),
         (has_tls, "        builder.sslContext(GrpcSslContexts.forClient()"),
         (has_tls, &format!("            .trustManager(new File(\"ca.crt\")){identity}\n            .build());")),
         (has_password, &format!("        builder.user(bytes(\"{name}\"));")),
@@ -195,6 +200,34 @@ fn java(connection: &Connection<'_>) -> Snippet {
         (true, "        return ByteSequence.from(text, java.nio.charset.StandardCharsets.UTF_8);\n    }\n}"),
     ]);
     snippet("Java", "Save as `Main.java` in a project with the dependency `io.etcd:jetcd-core`.", code)
+}
+
+#[rustfmt::skip]
+fn node(connection: &Connection<'_>) -> Snippet {
+    let name = connection.name;
+    let has_tls = connection.endpoints.has_tls();
+    let key = literal(&connection.example_key());
+
+    let code = code(&[
+        (has_tls || connection.has_password, "import { readFileSync } from \"node:fs\";"),
+        (true, "import { setTimeout } from \"node:timers/promises\";\nimport { Etcd3 } from \"etcd3\";\n"),
+        (true, &format!("const members = [{}];", connection.url_literals())),
+        (true, "const options = {"),
+        (true, "  defaultCallOptions: (call) => (call.isStream ? {} : { deadline: Date.now() + 5000 }),"),
+        (has_tls, "  credentials: {\n    rootCertificate: readFileSync(\"ca.crt\"),"),
+        (connection.has_certificate(), &format!("    certChain: readFileSync(\"{name}.crt\"),\n    privateKey: readFileSync(\"{name}.key\"),")),
+        (has_tls, "  },"),
+        (connection.has_password, &format!("  auth: {{\n    username: \"{name}\",\n    password: readFileSync(\"{name}.password\", \"utf8\"),\n  }},")),
+        (true, "};\n"),
+        (true, "// After an error, connect to the next member. The library's own failover\n// would keep returning to a member that has lost power."),
+        (true, "for (let next = 0; ; next = (next + 1) % members.length) {"),
+        (true, "  const client = new Etcd3({ ...options, hosts: members[next] });\n  try {\n    for (;;) {"),
+        (!connection.is_read_only, &format!("      await client.put({key}).value(\"hello\");")),
+        (true, &format!("      console.log(await client.get({key}).string());\n      await setTimeout(1000);\n    }}")),
+        (true, "  } catch (error) {\n    console.error(`${members[next]}: ${error.message}`);"),
+        (true, "    client.close();\n    await setTimeout(1000);\n  }\n}"),
+    ]);
+    snippet("Node.js", "Save as `main.mjs`, then run `npm install etcd3 && node main.mjs`.", code)
 }
 
 #[rustfmt::skip]
@@ -262,9 +295,9 @@ mod tests {
         };
 
         let page = fs::read_to_string(PAGE).expect("the manual is in the repository");
-        for example in [go, python, java] {
+        for example in [go, python, java, node] {
             let Snippet { client, note, code } = example(&connection);
-            let language = client.to_lowercase();
+            let language = client.to_lowercase().replace("node.js", "js");
             let section = format!("### {client}\n\n{note}\n\n```{language}\n{code}```\n");
             assert!(page.contains(&section), "clients.md lacks:\n{section}");
         }

@@ -24,7 +24,7 @@ async fn failed_creation_removes_only_what_it_added() {
             ..Permission::default()
         };
         let finish = async { Err::<(), _>(ApiError::invalid("no certificate")) };
-        let created = accounts.create(name, permission, None, finish).await;
+        let created = accounts.create(name, vec![permission], None, finish).await;
         let error = created.expect_err("a step fails");
         assert!(error.message.contains(expected), "{error}");
 

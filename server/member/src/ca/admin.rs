@@ -13,10 +13,10 @@ use kvorum_pki::{CertificateChain, JoinToken, RootPin, Serial, Validity, certifi
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    CertificateIssueRequest, CertificateIssueResponse, CertificateKind, ClientKey,
-    JoinToken as StoredToken, KeyRenewal, ManagedCertificate, Revocation, RotationForce,
-    RotationProgress, TokenCreateRequest, TokenCreateResponse, TokenRole, ca_op::Op,
-    client_key::IssuedBy, revocation::Subject,
+    CertificateIssueRequest, CertificateIssueResponse, ClientKey, JoinToken as StoredToken,
+    KeyRenewal, ManagedCertificate, Revocation, RotationForce, RotationProgress,
+    TokenCreateRequest, TokenCreateResponse, TokenRole, ca_op::Op, client_key::IssuedBy,
+    revocation::Subject,
 };
 use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;

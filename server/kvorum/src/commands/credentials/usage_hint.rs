@@ -24,7 +24,7 @@ pub(super) fn usage_hint(
 
     let mut text = format!(
         "Wrote certificate {cert} and key {key} for user {user}, valid until {expiry}. Trusted roots: {ca}\n\n\
-         etcdctl (the manual's Clients page has examples for Go, Python and Java):\n  \
+         etcdctl (the manual's Clients page has examples for Go, Python, Java and Node.js):\n  \
          etcdctl --endpoints={urls} --cacert={ca} --cert={cert} --key={key} endpoint health\n"
     );
     if suits_kubernetes {
