@@ -35,10 +35,13 @@ async fn session_resumption_does_not_bypass_revocation() {
     let bob_tls = cluster.tls(Some(&bob), b"http/1.1");
     for tls in [&ann_tls, &bob_tls] {
         assert_eq!(connect_once(&cluster, tls).await, Some(HandshakeKind::Full));
-        assert_eq!(
-            connect_once(&cluster, tls).await,
-            Some(HandshakeKind::Resumed)
-        );
+
+        // The TLS configuration is replaced once more when it gets the records of the new keys.
+        until_async(async || match connect_once(&cluster, tls).await {
+            Some(HandshakeKind::Resumed) => Ok(()),
+            other => Err(other),
+        })
+        .await;
     }
 
     let handle = cluster.handle.clone();

@@ -246,6 +246,7 @@ fn manage_access(session: &mut Session) {
     session.ok("cert unrevoke --user till");
 
     assert!(session.ok("app list").contains("/till/"));
+    session.ok("app update till --prefix /till/ --prefix /jobs/");
     session.ok("app remove till");
 
     session.rejected("admin login-link", "console login is not enabled");

@@ -52,7 +52,7 @@ pub(crate) use users::{change_users, user_access, users};
 pub(crate) use watches::{cancel_watch, stream_error, watches};
 pub(crate) use workflows::{
     applications, create_application, delete_application, recovery_plan, reissue_credentials,
-    setup_progress,
+    setup_progress, update_application_access,
 };
 
 /// Page size of a key listing.

@@ -387,9 +387,13 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     let kept = issue(2, "kept", &["--admin"]);
     let root_role = issue(2, "root", &[]);
     let billing = issue(2, "billing", &["--prefix", "/billing/"]);
+    let renewed = issue(0, "till", &["--managed"]);
     let elsewhere = issue(1, "bob", &["--admin"]);
     issue(1, "shop", &["--prefix", "/shop/"]);
+    let copied = issue(0, "ops", &["--admin", "--managed"]);
     cluster.stop(2);
+
+    let before_lockout = renewed.state();
 
     // The thief hides behind keys of their own, before and after the lockout.
     let first = &cluster.members[0];
@@ -407,8 +411,10 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     };
     renew("admin", "ada");
 
-    let serial = Serial::from_certificate(&certificates(&kept.cert)[0]).expect("valid");
-    let keep = format!("--keep=certificate/{serial}");
+    let serial =
+        |files: &Files| Serial::from_certificate(&certificates(&files.cert)[0]).expect("valid");
+    let keep = format!("--keep=certificate/{}", serial(&kept));
+    let reject = format!("--reject=certificate/{}", serial(&copied));
     let args = [
         "member",
         "remove",
@@ -416,6 +422,7 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
         "--compromised",
         "--since=1s",
         &keep,
+        &reject,
     ];
     let report = until(|| {
         let review = succeeded(&first.run_cli(&args)).expect_err("needs a confirmation");
@@ -423,7 +430,7 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
             review.contains("for billing, key generated on c,"),
             "{review}"
         );
-        assert_eq!(review.matches("REJECTED").count(), 3, "{review}");
+        assert_eq!(review.matches("REJECTED").count(), 4, "{review}");
         let code = review
             .split_whitespace()
             .last()
@@ -462,6 +469,15 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     cluster.wait_output(0, &["status"], |status| {
         !status.contains("Compromised host")
     });
+
+    // The member has gone through its managed certificates since the lockout, and must have skipped the rejected one.
+    until(|| {
+        (renewed.state() != before_lockout)
+            .then_some(())
+            .ok_or("not renewed")
+    });
+    assert!(!first.run_ok(&["cert", "list"]).contains(" ops "));
+    assert!(!is_served(first.address(), &copied, "/version"));
 }
 
 #[test]

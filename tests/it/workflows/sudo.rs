@@ -154,7 +154,7 @@ fn member_does_not_choose_the_files_of_an_application() {
         let body = json!({
             "name": "app", "files": files, "snippets": [], "warnings": [], "renewal": "", "archive": ""
         });
-        let list = json!({ "applications": [], "uses_certificates": false });
+        let list = json!({ "applications": [], "uses_certificates": false, "other_denials": [] });
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 for body in [list.to_string(), body.to_string()] {

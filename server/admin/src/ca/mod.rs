@@ -23,8 +23,8 @@ use crate::context::Admin;
 use crate::error::AdminError;
 use crate::members::parse_id;
 
-pub(crate) use status::issuer;
 pub use status::status;
+pub(crate) use status::{issuer, origin};
 
 /// Creates a join token. Its text cannot be retrieved again.
 pub async fn create_token(

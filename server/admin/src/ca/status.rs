@@ -163,11 +163,6 @@ fn key_summary(ca_state: &CaState, key: &ClientKey, now_s: i64) -> CertificateSu
         CertificateState::Valid
     };
     let earlier = ca::serials(key).filter(|serial| **serial != key.serial);
-    let origin = if key.host.is_empty() {
-        &key.address
-    } else {
-        &key.host
-    };
 
     CertificateSummary {
         serial: hex(&key.serial),
@@ -180,13 +175,23 @@ fn key_summary(ca_state: &CaState, key: &ClientKey, now_s: i64) -> CertificateSu
         not_after_unix_s: key.not_after_unix_s,
         access_ends_unix_s: ca::access_end(key),
         issued_by: issuer(key),
-        key_origin: origin.clone(),
+        key_origin: origin(key),
         state,
         series: hex(&key.series),
         earlier_serials: earlier.map(hex).collect(),
         lifetime_s: key.not_after_unix_s.saturating_sub(key.issued_unix_s),
         no_renewal: key.renewal() == KeyRenewal::None,
         is_managed: key.renewal() == KeyRenewal::Managed,
+    }
+}
+
+/// Names the members on whose hosts a key and its predecessors were generated, or else the address of its host.
+pub(crate) fn origin(key: &ClientKey) -> String {
+    let names: Vec<_> = key.hosts.iter().map(|host| &*host.member_name).collect();
+    if names.is_empty() {
+        key.address.clone()
+    } else {
+        names.join(", ")
     }
 }
 

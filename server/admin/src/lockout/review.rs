@@ -7,7 +7,7 @@ use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview};
 use kvorum_admin_api::{AuditEvent, ErrorCode, format, parse_hex_id};
 use kvorum_core::MemberId;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
-use kvorum_core::ca::{CaState, key_fingerprint, self_issuer};
+use kvorum_core::ca::{CaState, key_fingerprint, self_issuer, was_on_host};
 use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerprint};
 use kvorum_member::console_changes::digest;
 use kvorum_pki::shell_quote;
@@ -18,7 +18,7 @@ use kvorum_proto::kvorumpb::{
 use kvorum_settings::{BACKUP_KEY, SettingTopic, cluster_setting};
 
 use crate::audit::api_event;
-use crate::ca::issuer;
+use crate::ca::{issuer, origin};
 use crate::context::Admin;
 use crate::error::AdminError;
 
@@ -71,7 +71,7 @@ pub async fn review(
     let auth = handle.auth().store();
     let keys = ca.client_keys.values();
     let keys = keys.filter(|key| !ca.is_serial_revoked(&key.series));
-    items.extend(keys.map(|key| key_item(key, &auth, &stolen, since_unix_ms)));
+    items.extend(keys.map(|key| key_item(key, &auth, &members, &stolen, since_unix_ms)));
     items.extend(account_items(&auth, &events));
     items.extend(
         console
@@ -208,15 +208,17 @@ fn member_item(
 fn key_item(
     key: &ClientKey,
     auth: &AuthStore,
+    members: &[Member],
     stolen: &StolenHost,
     since_unix_ms: i64,
 ) -> AccessItem {
     let is_administrator =
         key.kind() == CertificateKind::Admin || key.user == ROOT_USER || auth.is_root(&key.user);
-    let is_from_stolen = key.host == stolen.name;
+    let is_from_stolen = was_on_host(key, &stolen.name, |id| {
+        id.0 != stolen.id && members.iter().any(|member| member.id == id.0)
+    });
     let group = match self_issuer(key) {
         Some(member) if member.0 == stolen.id => AccessGroup::Stolen,
-        // A member that has taken over the name has generated a key of its own.
         Some(_) => AccessGroup::Administrator,
         None if is_from_stolen && key.renewal() == KeyRenewal::Managed => AccessGroup::Stolen,
         None if is_from_stolen && is_administrator => AccessGroup::ExposedAdministrator,
@@ -226,11 +228,7 @@ fn key_item(
     };
 
     let created_ms = key.created_unix_s.saturating_mul(1000);
-    let origin = if key.host.is_empty() {
-        &key.address
-    } else {
-        &key.host
-    };
+    let origin = origin(key);
     let detail = if key.id == key.series {
         format!(
             "key generated on {origin}, issued {} by {}",

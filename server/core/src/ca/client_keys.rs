@@ -32,6 +32,8 @@ const SERIES_MAX: usize = 128;
 const EARLIER_SERIALS_MAX: usize = 16;
 /// Tolerated clock skew for a certificate's issue time, in seconds.
 const SKEW_S: i64 = 3600;
+/// Maximum number of hosts in a record.
+const HOSTS_MAX: usize = 16;
 const DIGEST_BYTES: usize = 32;
 
 /// Reasons why the holder of a key cannot renew its certificate.
@@ -84,6 +86,13 @@ pub const fn self_issuer(key: &ClientKey) -> Option<MemberId> {
         Some(IssuedBy::Member(id)) => Some(MemberId(id)),
         _ => None,
     }
+}
+
+/// Returns `true` if the key, or one from which it descends, may be on the disk of the member `name`. A key that one of
+/// the `remaining` members has recorded is not, even if that member has taken over the name.
+pub fn was_on_host(key: &ClientKey, name: &str, remaining: impl Fn(MemberId) -> bool) -> bool {
+    let mut hosts = key.hosts.iter();
+    hosts.any(|host| host.member_name == name && !remaining(MemberId(host.member_id)))
 }
 
 impl CaState {
@@ -191,12 +200,17 @@ impl CaState {
             Some(IssuedBy::Administrator(name) | IssuedBy::Token(name)) => name,
             _ => "",
         };
-        let names = [&request.user, &request.host, &request.address, issuer];
+        let names = [&request.user, &request.address, issuer];
+        let hosts = request.hosts.iter().map(|host| &*host.member_name);
 
         request.sha256.len() == DIGEST_BYTES
             && is_serial(&request.serial)
             && (request.id.is_empty() || is_serial(&request.id))
-            && names.iter().all(|name| name.len() <= NAME_BYTES)
+            && request.hosts.len() <= 1
+            && names
+                .into_iter()
+                .chain(hosts)
+                .all(|name| name.len() <= NAME_BYTES)
             && request.not_after_unix_s > now_unix_s
             && !self.is_compromised(request.root)
             && self.roots.contains_key(&request.root)
@@ -238,8 +252,14 @@ impl CaState {
         let grant = renewed.unwrap_or(request);
 
         // A thief can renew with a new key too, so that key is as suspect as the one that was on a member's host.
-        let origin = renewed.filter(|renewed| !renewed.host.is_empty());
-        let origin = origin.unwrap_or(request);
+        let mut hosts = renewed
+            .map(|renewed| renewed.hosts.clone())
+            .unwrap_or_default();
+        let new_host = request.hosts.first().filter(|host| !hosts.contains(host));
+        hosts.extend(new_host.cloned());
+        if hosts.len() > HOSTS_MAX {
+            return Err(CaError::TooMany);
+        }
 
         Ok(ClientKey {
             sha256: request.sha256.clone(),
@@ -249,8 +269,8 @@ impl CaState {
             user: grant.user.clone(),
             issued_by: grant.issued_by.clone(),
             renewal: grant.renewal,
-            host: origin.host.clone(),
-            address: origin.address.clone(),
+            hosts,
+            address: request.address.clone(),
             is_exposed: renewed.is_some_and(|renewed| renewed.is_exposed),
             created_unix_s: now_unix_s,
             ..ClientKey::default()

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
     CaRotation, CertificateKind, ClientKey, IssuingCaRecord, KeyRenewal, Lockout, LockoutAdvance,
-    LockoutStage, ReplacedKeys, ca_op::Op,
+    LockoutStage, ReplacedKeys, Revocation, ca_op::Op, revocation::Subject,
 };
 use prost::Message as _;
 
-use super::client_keys::{access_end, self_issuer};
+use super::client_keys::{access_end, self_issuer, was_on_host};
 use super::join_tokens::NAME_BYTES;
 use super::persistence::{CaTableKey, METADATA_KEY};
 use super::rotation::{is_der, is_issuer};
@@ -41,7 +41,7 @@ pub fn key_fingerprint(key: &ClientKey) -> Bytes {
         user: key.user.clone(),
         issued_by: key.issued_by.clone(),
         renewal: key.renewal,
-        host: key.host.clone(),
+        hosts: key.hosts.clone(),
         ..ClientKey::default()
     };
     fingerprint("client key", &[&grant.encode_to_vec()])
@@ -214,8 +214,8 @@ impl CaState {
         match (lockout.stage(), &advance.keys) {
             (LockoutStage::Removing, Some(keys)) => {
                 self.replace_keys(keys, &lockout.started_by, members, now_unix_s)?;
-                self.forget_unconfirmed(&mut lockout);
-                self.mark_exposed(&lockout.member_name);
+                self.forget_unconfirmed(&mut lockout, now_unix_s);
+                self.mark_exposed(&lockout.member_name, members);
                 let ids = members
                     .iter()
                     .map(|member| kept_member(MemberId(member.id)));
@@ -273,7 +273,7 @@ impl CaState {
 
     /// Deletes all tokens, and the records of unconfirmed keys. That rejects them, because their root is retired. A
     /// revocation would also end the series of a real client in which the thief has obtained a new key.
-    fn forget_unconfirmed(&mut self, lockout: &mut Lockout) {
+    fn forget_unconfirmed(&mut self, lockout: &mut Lockout, now_unix_s: i64) {
         let tokens = std::mem::take(&mut self.tokens).into_keys();
         self.writes
             .extend(tokens.map(|id| CaTableKey::Token(&id).delete()));
@@ -284,9 +284,25 @@ impl CaState {
         let forgotten: Vec<_> = self.client_keys.extract_if(.., is_unconfirmed).collect();
         for (digest, key) in forgotten {
             self.writes.push(CaTableKey::ClientKey(&digest).delete());
-            if !self.revoked_serials.contains_key(&key.series) {
-                let item = format!("certificate/{:x} of {}", key.id, key.user);
-                lockout.withdrawn.push(item);
+            if self.revoked_serials.contains_key(&key.series) {
+                continue;
+            }
+
+            let item = format!("certificate/{:x} of {}", key.id, key.user);
+            lockout.withdrawn.push(item);
+
+            // The member that manages a key would take the missing record for the result of a restore, and add it again.
+            if key.renewal() == KeyRenewal::Managed {
+                let revocation = Revocation {
+                    subject: Some(Subject::Serial(key.series.clone())),
+                    since_unix_s: now_unix_s,
+                    revoked_by: lockout.started_by.clone(),
+                    not_after_unix_s: key.certified_until_unix_s,
+                    is_by_removal: false,
+                };
+                self.writes
+                    .push(CaTableKey::RevokedSerial(&key.series).put(&revocation));
+                self.insert_revocation(revocation);
             }
         }
         self.update_removal_revocations();
@@ -294,9 +310,10 @@ impl CaState {
 
     /// Marks the applications' keys that were generated on the stolen host. They were confirmed, because rejecting them
     /// would stop applications on other hosts.
-    fn mark_exposed(&mut self, host: &str) {
+    fn mark_exposed(&mut self, host: &str, members: &ClusterMembership) {
         for key in self.client_keys.values_mut() {
-            if key.host == host && key.kind() == CertificateKind::Client {
+            let is_exposed = was_on_host(key, host, |id| members.get(id).is_some());
+            if is_exposed && key.kind() == CertificateKind::Client {
                 key.is_exposed = true;
                 self.writes
                     .push(CaTableKey::ClientKey(&key.sha256).put(key));

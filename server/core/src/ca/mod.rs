@@ -35,6 +35,7 @@ use crate::types::MemberId;
 pub use crate::ca_error::CaError;
 pub use client_keys::{
     APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, RenewalError, access_end, self_issuer, serials,
+    was_on_host,
 };
 pub use cluster_key::KeyStep;
 pub use join_tokens::TOKEN_LIFETIME_MAX_S;

@@ -10,7 +10,8 @@ use kvorum_core::{Error, MemberId};
 use kvorum_pki::secret_files::{CLUSTER_KEY, PENDING_CA};
 use kvorum_pki::{CertificateChain, TrustStore};
 use kvorum_proto::kvorumpb::{
-    CaInit, CertificateKind, ClientKey, KeyRenewal, MemberCaStatus, ca_op::Op, client_key::IssuedBy,
+    CaInit, CertificateKind, ClientKey, KeyHost, KeyRenewal, MemberCaStatus, ca_op::Op,
+    client_key::IssuedBy,
 };
 use prost::Message as _;
 use tokio::sync::mpsc;
@@ -382,7 +383,10 @@ impl CertificateManager {
             user: ROOT_USER.to_owned(),
             issued_by: Some(IssuedBy::Member(self.options.member_id.0)),
             renewal: KeyRenewal::None.into(),
-            host: view.member_name.to_owned(),
+            hosts: vec![KeyHost {
+                member_name: view.member_name.to_owned(),
+                member_id: self.options.member_id.0,
+            }],
             root: root_of(ca_state, chain),
             ..ClientKey::default()
         };

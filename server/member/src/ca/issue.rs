@@ -9,7 +9,7 @@ use kvorum_core::membership::PeerUrl;
 use kvorum_pki::{CertificateChain, CertificateSubject, Validity};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    CertificateIssued, CertificateKind, ClientKey, KeyRenewal, ca_op::Op,
+    CertificateIssued, CertificateKind, ClientKey, KeyHost, KeyRenewal, ca_op::Op,
 };
 
 use super::options::seconds;
@@ -93,9 +93,13 @@ impl CaHandle<'_> {
     /// Returns a record that has only the origin of a key.
     pub(super) fn key_from(self, origin: KeyOrigin) -> ClientKey {
         let own = self.handle.identity();
+        let host = |member_id, member_name| KeyHost {
+            member_name,
+            member_id,
+        };
         let KeyOrigin::Address(address) = origin else {
             return ClientKey {
-                host: own.name.clone(),
+                hosts: vec![host(own.member_id.0, own.name.clone())],
                 ..ClientKey::default()
             };
         };
@@ -106,7 +110,7 @@ impl CaHandle<'_> {
         let at_address = members.filter(|member| advertises(member, address));
         let member = at_address.max_by_key(|member| member.id == own.member_id.0);
         ClientKey {
-            host: member.map(|member| member.name).unwrap_or_default(),
+            hosts: Vec::from_iter(member.map(|member| host(member.id, member.name))),
             address: address.to_string(),
             ..ClientKey::default()
         }

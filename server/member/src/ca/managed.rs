@@ -18,7 +18,7 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
-use super::issue::ClientCertificateOrder;
+use super::issue::{ClientCertificateOrder, KeyOrigin};
 use super::pki_dir::PkiDir;
 use crate::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError, der};
 use crate::cluster::identity::u64_prefix;
@@ -184,7 +184,7 @@ async fn renew(
     let Some(mut order) = blocking(move || checked.check(&state, now_s)).await? else {
         return Ok(());
     };
-    order.key.host.clone_from(&handle.identity().name);
+    order.key.hosts = handle.ca().key_from(KeyOrigin::ThisHost).hosts;
 
     let chain = handle.ca().issue_to_client(keys, &ca_state, order).await?;
     let user = managed.0.user.clone();

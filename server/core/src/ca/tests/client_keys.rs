@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    CertificateIssued, CertificateKind, ClientKey, KeyRenewal, PurgeExpired, ca_op::Op,
+    CertificateIssued, CertificateKind, ClientKey, KeyHost, KeyRenewal, PurgeExpired, ca_op::Op,
     revocation::Subject,
 };
 
@@ -88,8 +88,8 @@ fn renewals_do_not_grow_the_state() {
 }
 
 /// What an administrator has granted to a series: the type and the user, with the member's host.
-fn grant(key: &ClientKey) -> (i32, String, String) {
-    (key.kind, key.user.clone(), key.host.clone())
+fn grant(key: &ClientKey) -> (i32, String, KeyHost) {
+    (key.kind, key.user.clone(), key.hosts[0].clone())
 }
 
 #[test]
@@ -108,7 +108,10 @@ fn holders_gain_nothing_and_revoked_keys_stay_revoked() {
             let key = ClientKey {
                 kind: 2 + i32::from(rng.byte(2)),
                 user: format!("u{}", rng.below(2)),
-                host: format!("m{}", rng.below(2)),
+                hosts: vec![KeyHost {
+                    member_id: rng.below(2),
+                    ..KeyHost::default()
+                }],
                 renewal: RENEWALS[rng.below(4) as usize].into(),
                 ..request(&cluster, rng.byte(12), serial, days)
             };

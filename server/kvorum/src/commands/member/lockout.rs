@@ -6,9 +6,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use kvorum_admin_api::lockout::{AccessGroup, LockoutReport, LockoutReview, REVIEW_DAYS};
-use kvorum_admin_api::{Empty, format};
+use kvorum_admin_api::{CertificateSummary, Empty, format};
 
-use crate::commands::client::AdminClient;
+use crate::commands::client::{AdminClient, ca_status};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::{confirm, print};
 
@@ -67,7 +67,7 @@ impl LockoutArgs {
         let review: LockoutReview = client.get(&format!(
             "/admin/v1/members/lockout/review?member={member}&since_unix_ms={since}"
         ))?;
-        let rejected = self.rejected(&review)?;
+        let rejected = self.rejected(&review, &ca_status(client)?.certificates)?;
 
         if self.confirm.as_ref() != Some(&review.code) {
             print(&describe_review(&review, &rejected)?);
@@ -90,21 +90,35 @@ impl LockoutArgs {
     }
 
     /// Returns the IDs of the items that lose their access.
-    fn rejected(&self, review: &LockoutReview) -> Result<Vec<String>> {
+    fn rejected(
+        &self,
+        review: &LockoutReview,
+        listed: &[CertificateSummary],
+    ) -> Result<Vec<String>> {
+        // The review names a key by its first certificate, and `cert list` by its latest.
+        let item_id = |id: &String| {
+            let serial = id.strip_prefix("certificate/").unwrap_or_default();
+            let key = listed.iter().find(|listed| listed.has_serial(serial));
+            let first = key.and_then(|key| key.earlier_serials.first());
+            first.map_or_else(|| id.clone(), |first| format!("certificate/{first}"))
+        };
+        let [reject, keep] =
+            [&self.reject, &self.keep].map(|ids| Vec::from_iter(ids.iter().map(item_id)));
+
         let is_unknown = |id: &&String| review.items.iter().all(|item| item.id != **id);
-        if let Some(unknown) = self.reject.iter().find(is_unknown) {
+        if let Some(unknown) = reject.iter().find(is_unknown) {
             bail!("--reject: the review has no item {unknown:?}; nothing was changed");
         }
 
         let by_default: Vec<_> = review.rejected_by_default().collect();
-        if let Some(other) = self.keep.iter().find(|id| !by_default.contains(id)) {
+        if let Some(other) = keep.iter().find(|id| !by_default.contains(id)) {
             bail!(
                 "--keep: {other:?} is not an administrator's key from that host; nothing was changed"
             );
         }
 
-        let unkept = by_default.into_iter().filter(|id| !self.keep.contains(id));
-        Ok(unkept.chain(&self.reject).cloned().collect())
+        let unkept = by_default.into_iter().filter(|id| !keep.contains(id));
+        Ok(unkept.chain(&reject).cloned().collect())
     }
 }
 
