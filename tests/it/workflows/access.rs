@@ -5,6 +5,7 @@ use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::tls::Files;
+use kvorum_tests::until::until;
 
 use crate::support::single_spaced;
 
@@ -116,4 +117,22 @@ fn denials_are_logged_and_listed_until_the_access_is_granted() {
         !list.contains("shop.config") && list.contains("/watched/"),
         "{list}"
     );
+}
+
+#[test]
+fn removal_revokes_the_keys_of_a_revoked_user() {
+    let dir = TestDir::new("app-removal");
+    let member = Member::with_ca(&dir, "a").started();
+    let files = member.issue(&dir.path().join("web"), "web", &["--all-keys"]);
+
+    for line in [
+        "cert revoke --user web",
+        "app remove web",
+        "cert unrevoke --user web",
+    ] {
+        run(&member, line);
+    }
+    let new = member.issue(&dir.path().join("new"), "web", &["--all-keys"]);
+    until(|| run_as(&new, &member, "get k"));
+    run_as(&files, &member, "get k").expect_err("revoked");
 }

@@ -407,9 +407,12 @@ impl Accounts<'_> {
         let user = store.user(name);
         if application.has_user || user.is_none_or(|user| user.roles.is_empty()) {
             let ca_state = self.member.ca().state();
-            let all: BTreeSet<_> = keys(&ca_state, name)
-                .map(|key| key.series.clone())
-                .collect();
+
+            // Also those of a revoked user, because that revocation is lifted to use the name again.
+            let all = ca_state.client_keys.values();
+            let all =
+                all.filter(|key| key.user == name && !ca_state.is_serial_revoked(&key.series));
+            let all: BTreeSet<_> = all.map(|key| key.series.clone()).collect();
             for series in all {
                 let revoked = self
                     .member
