@@ -107,7 +107,12 @@ impl ClientCertAuthenticator {
         let address = address.to_canonical();
 
         Ok(VerifiedClient {
-            _connection: self.in_use.connect(identity.key_sha256, address, now_s),
+            _connection: self.in_use.connect(
+                identity.key_sha256,
+                identity.user().unwrap_or_default(),
+                address,
+                now_s,
+            ),
             end_unix: Cell::new(identity.not_after_unix),
             chain: chain.to_vec(),
             identity,

@@ -19,8 +19,10 @@ const TRACKED_MAX: usize = 1 << 16;
 const WARNING_S: i64 = 14 * DAY_S;
 /// Maximum number of keys in the warning.
 const NAMED_MAX: usize = 5;
-const REMEDY: &str = "Run `kvorum app renew` or `kvorum admin renew` in the directory of the files, or issue new ones and \
-                      restart the client. Revoke a certificate that is no longer needed.";
+/// Time after which a missing record is not just this member lagging behind.
+const RECORD_DELAY_S: i64 = 5;
+const REMEDY: &str = "Issue new files and restart the client. Unless the certificate was issued with --no-renewal, `kvorum app \
+                      renew` or `kvorum admin renew` in its directory is enough. Revoke one that is no longer needed.";
 
 /// Held by a connection for as long as it is open.
 #[derive(Clone, Debug, Default)]
@@ -29,6 +31,10 @@ pub(super) struct OpenConnection(Arc<()>);
 /// Use of one key. Times are in Unix seconds.
 #[derive(Debug)]
 struct KeyUse {
+    /// User in the certificate of the first handshake.
+    user: String,
+    /// True once this member has seen the key's record.
+    was_recorded: bool,
     first_handshake_s: i64,
     last_handshake_s: i64,
     /// Last time at which a connection was open.
@@ -50,13 +56,21 @@ pub(super) struct KeysInUse(Arc<Mutex<BTreeMap<[u8; 32], KeyUse>>>);
 
 impl KeysInUse {
     /// Records that a client has connected with this key.
-    pub(super) fn connect(&self, key: [u8; 32], address: IpAddr, now_s: i64) -> OpenConnection {
+    pub(super) fn connect(
+        &self,
+        key: [u8; 32],
+        user: &str,
+        address: IpAddr,
+        now_s: i64,
+    ) -> OpenConnection {
         let mut uses = self.0.lock();
         if uses.len() >= TRACKED_MAX && !uses.contains_key(&key) {
             return OpenConnection::default();
         }
 
         let used = uses.entry(key).or_insert_with(|| KeyUse {
+            user: user.to_owned(),
+            was_recorded: false,
             first_handshake_s: now_s,
             last_handshake_s: now_s,
             last_open_s: now_s,
@@ -87,11 +101,46 @@ impl KeysInUse {
         }
 
         let ending = in_use.iter().filter(|(key, _)| ends_soon(key, now_s));
-        let names = list(ending.map(|(key, address)| {
+        let ending = list(ending.map(|(key, address)| {
             format!("{} at {address} ({})", key.user, describe_end(key, now_s))
-        }))?;
+        }));
+        let ending = ending.map(|names| {
+            format!("The access of these clients ends soon, or has ended: {names}. {REMEDY}")
+        });
+
+        let warnings = Vec::from_iter(
+            ending
+                .into_iter()
+                .chain(self.describe_unrecorded(ca_state, now_s)),
+        );
+        (!warnings.is_empty()).then(|| warnings.join(" "))
+    }
+
+    /// Describes the keys that are accepted only for the signature on their certificate. To record them would also
+    /// record a forgery, which a rotation could then no longer end.
+    fn describe_unrecorded(&self, ca_state: &CaState, now_s: i64) -> Option<String> {
+        let mut uses = self.0.lock();
+        for (digest, used) in uses.iter_mut() {
+            // A lockout has dealt with all keys, and has its own list of tasks.
+            used.was_recorded |=
+                ca_state.client_keys.contains_key(&digest[..]) || ca_state.lockout().is_some();
+        }
+
+        let unrecorded = uses.values().filter(|used| {
+            let has_new_files = |other: &KeyUse| {
+                other.was_recorded
+                    && other.user == used.user
+                    && other.first_handshake_s >= used.last_handshake_s
+            };
+            !used.was_recorded
+                && now_s - used.first_handshake_s >= RECORD_DELAY_S
+                && (used.is_open() || !uses.values().any(has_new_files))
+        });
+        let names = list(unrecorded.map(|used| format!("{} at {}", used.user, used.address)))?;
         Some(format!(
-            "The access of these clients ends soon, or has ended: {names}. {REMEDY}"
+            "The cluster has no record of the keys of these clients: {names}. They were issued after the state that was \
+             restored, or are forged. Give the clients that you know new files, and then run `kvorum ca rotate`, which \
+             ends the access of all such keys."
         ))
     }
 
@@ -220,6 +269,20 @@ mod tests {
     }
 
     #[test]
+    fn names_a_key_without_a_record_until_it_is_replaced() {
+        let ca_state = state(&[("shop", 90 * DAY_S)]);
+        let keys = KeysInUse::default();
+        let warning = |after_s| keys.describe_unrecorded(&ca_state, NOW_S + after_s);
+
+        drop(keys.connect([9; 32], "shop", [10, 0, 0, 7].into(), NOW_S));
+        assert_eq!(warning(0), None, "the record may be on its way");
+        assert!(warning(60).is_some_and(|text| text.contains("shop at 10.0.0.7")));
+
+        drop(keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), NOW_S + 60));
+        assert_eq!(warning(120), None);
+    }
+
+    #[test]
     fn warns_until_the_client_connects_with_its_new_key() {
         let ca_state = state(&[("shop", 7 * DAY_S), ("shop", 90 * DAY_S)]);
         let metric = GaugeVec::new(prometheus::Opts::new("end", "End."), &["user"]);
@@ -228,16 +291,16 @@ mod tests {
         let warning = |after_s| keys.report_expiry(&ca_state, NOW_S + after_s, &metric);
         assert_eq!(warning(0), None, "no client uses the key");
 
-        let old = keys.connect([0; 32], [10, 0, 0, 7].into(), NOW_S);
+        let old = keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), NOW_S);
         let text = warning(2 * DAY_S).expect("the connection is open");
         assert!(text.contains("shop at 10.0.0.7 ("), "{text}");
 
-        let _new = keys.connect([1; 32], [10, 0, 0, 8].into(), NOW_S + 2 * DAY_S);
+        let _new = keys.connect([1; 32], "shop", [10, 0, 0, 8].into(), NOW_S + 2 * DAY_S);
         assert!(warning(2 * DAY_S).is_some(), "one host has the old key");
         drop(old);
         assert_eq!(warning(2 * DAY_S), None);
 
-        drop(keys.connect([0; 32], [10, 0, 0, 7].into(), NOW_S + 3 * DAY_S));
+        drop(keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), NOW_S + 3 * DAY_S));
         assert!(warning(3 * DAY_S + 3600).is_some(), "a nightly job has it");
         assert_eq!(warning(4 * DAY_S), None);
     }
