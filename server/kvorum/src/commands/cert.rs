@@ -174,6 +174,9 @@ fn revoke(args: &RevokeArgs, allow_unlisted: bool, with_renewals: bool) -> Resul
     let Empty {} = client.post("/admin/v1/ca/revoke", &request)?;
 
     let mut text = format!("{name} is revoked on all members\n");
+    if affected.is_empty() && request.serial.is_some() {
+        text += "  no accepted key has this serial number; to end a client's access, revoke the one in `kvorum cert list`\n";
+    }
     for certificate in affected {
         let [serial, kind, subject, state, ..] = entry_row(certificate);
         let subject = escape_for_terminal(&subject);

@@ -101,6 +101,6 @@ fn credentials(application: &Application, now_ms: i64) -> Cell {
     match expires_ms - now_ms {
         ..=0 => Cell::Badge("critical", "Certificate expired".into(), date),
         1..EXPIRY_WARNING_MS => Cell::Warning("Certificate expires soon".into(), date),
-        _ => Cell::Text("Certificate".into(), format!("expires {date}")),
+        _ => Cell::Text("Certificate".into(), format!("access until {date}")),
     }
 }

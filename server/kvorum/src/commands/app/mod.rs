@@ -190,7 +190,10 @@ fn row(application: &Application) -> [String; 4] {
     let credentials = match application.expires_unix_s {
         _ if !application.has_user => "incomplete".to_owned(),
         _ if application.has_password => "password".to_owned(),
-        Some(unix_s) => format!("certificate {}", time::format_expiry(unix_s)),
+        Some(unix_s) if unix_s < time::now() => {
+            format!("certificate expired {}", time::format_utc(unix_s))
+        }
+        Some(unix_s) => format!("certificate, access until {}", time::format_utc(unix_s)),
         None => "no certificate".to_owned(),
     };
     [

@@ -127,7 +127,7 @@ fn renew(renewal: &Renewal, output: &OutputFiles) -> Result<String> {
     let granted = ca::renew(&old, &old_roots, &addresses, csr_der, renewal.is_forced)
         .map_err(|error| match error {
             // A member rejects a revoked user in the TLS handshake, which cannot carry the reason.
-            JoinError::RenewalFailed(_) => anyhow!("{error}\nIf a member rejects the certificate, `kvorum cert list` shows whether it or its user is revoked"),
+            JoinError::RenewalFailed(_) => anyhow!("{error}\nIf a member rejects the certificate, `kvorum cert list` shows whether it is revoked. One that a lockout has rejected is no longer listed"),
             error => anyhow!(error),
         })?;
 
