@@ -16,6 +16,7 @@ use kvorum_proto::kvorumpb::{
 use super::apply::{ROWS_MAX, is_serial};
 use super::join_tokens::NAME_BYTES;
 use super::persistence::CaTableKey;
+use super::removed_members::self_issuer;
 use super::{CaError, CaState};
 use crate::types::MemberId;
 
@@ -77,15 +78,6 @@ pub fn serials(key: &ClientKey) -> impl Iterator<Item = &Bytes> {
     std::iter::once(&key.id)
         .chain(&key.earlier_serials)
         .chain(latest)
-}
-
-/// Returns the member whose own administrator key (`pki/admin.key`) this is or was.
-#[must_use]
-pub const fn self_issuer(key: &ClientKey) -> Option<MemberId> {
-    match key.issued_by {
-        Some(IssuedBy::Member(id)) => Some(MemberId(id)),
-        _ => None,
-    }
 }
 
 /// Returns `true` if the key, or one from which it descends, may be on the disk of the member `name`. A key that one of

@@ -10,9 +10,10 @@ use kvorum_proto::kvorumpb::{
 };
 use prost::Message as _;
 
-use super::client_keys::{access_end, self_issuer, was_on_host};
+use super::client_keys::{access_end, was_on_host};
 use super::join_tokens::NAME_BYTES;
 use super::persistence::{CaTableKey, METADATA_KEY};
+use super::removed_members::self_issuer;
 use super::rotation::{is_der, is_issuer};
 use super::{CaError, CaState};
 use crate::backend::MetadataWrite;

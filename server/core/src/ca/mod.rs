@@ -34,13 +34,13 @@ use crate::types::MemberId;
 
 pub use crate::ca_error::CaError;
 pub use client_keys::{
-    APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, RenewalError, access_end, self_issuer, serials,
-    was_on_host,
+    APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, RenewalError, access_end, serials, was_on_host,
 };
 pub use cluster_key::KeyStep;
 pub use join_tokens::TOKEN_LIFETIME_MAX_S;
 pub use kvorum_proto::kvorumpb::RotationStage;
 pub use lockout::{LockoutStep, key_fingerprint};
+pub use removed_members::self_issuer;
 pub use rotation::CROSS_SIGNED_MAX;
 pub use timelines::{MergedCa, merge_timelines};
 

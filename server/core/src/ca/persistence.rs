@@ -9,7 +9,7 @@ use kvorum_proto::kvorumpb::{
 use prost::Message;
 
 use super::CaState;
-use super::client_keys::self_issuer;
+use super::removed_members::self_issuer;
 use crate::backend::MetadataWrite;
 use crate::types::MemberId;
 

@@ -7,11 +7,19 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kvorum_proto::kvorumpb::{ClientKey, Revocation, revocation::Subject};
+use kvorum_proto::kvorumpb::{ClientKey, Revocation, client_key::IssuedBy, revocation::Subject};
 
 use super::CaState;
-use super::client_keys::self_issuer;
 use crate::types::MemberId;
+
+/// Returns the member whose own administrator key (`pki/admin.key`) this is or was.
+#[must_use]
+pub const fn self_issuer(key: &ClientKey) -> Option<MemberId> {
+    match key.issued_by {
+        Some(IssuedBy::Member(id)) => Some(MemberId(id)),
+        _ => None,
+    }
+}
 
 impl CaState {
     /// Updates the removed members. Call after every change of the membership.
@@ -63,7 +71,6 @@ impl CaState {
 mod tests {
     use kvorum_proto::kvorumpb::{
         CaInit, CaOp, CertificateIssued, CertificateKind, IssuingCaRecord, ca_op::Op,
-        client_key::IssuedBy,
     };
 
     use super::*;

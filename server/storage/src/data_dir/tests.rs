@@ -212,9 +212,9 @@ fn rejects_corrupt_newer_or_missing_identity() {
         "{",
         "null",
         "[]",
-        r#"{"format":2}"#,
+        r#"{"format":3}"#,
         r#"{"format":-1}"#,
-        r#"{"format":2,"cluster_id":"xyz","member_id":"1","name":""}"#,
+        r#"{"format":3,"cluster_id":"xyz","member_id":"1","name":""}"#,
     ] {
         fs::write(&file, text).expect("write");
         let error = DataDir::open(temp.path()).map(|_| ()).expect_err(text);
@@ -227,7 +227,7 @@ fn rejects_corrupt_newer_or_missing_identity() {
     fs::write(&file, newer).expect("write");
     let error = open_error(temp.path());
     assert!(
-        error.contains("written by a newer kvorum (format 9, this build supports 2)"),
+        error.contains("written by a newer kvorum (format 9, this build supports 3)"),
         "{error}"
     );
 
