@@ -182,13 +182,6 @@ const RULES: &[Rule] = &[
         deny_transitive: &["aws-lc-rs", "native-tls", "openssl", "reqwest"],
     },
     Rule {
-        krate: "async-web-client",
-        workspace: &["kvorum-outbound"],
-        only: None,
-        deny_direct: &[],
-        deny_transitive: &[],
-    },
-    Rule {
         krate: "kvorum-pki",
         workspace: &["kvorum-outbound"],
         only: None,
