@@ -13,7 +13,6 @@ mod client_libraries;
 mod cluster;
 mod console;
 mod damaged_files;
-mod development_build;
 mod etcdctl;
 mod frozen;
 mod gateway;

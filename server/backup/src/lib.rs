@@ -44,7 +44,7 @@ pub use offline::{
 pub use restore::{
     InitialCluster, PreparedRestore, RESTORING, RestoreError, RestoreOptions, RestoredMember,
     SiteOptions, SnapshotCopy, auto_restore, check_empty, is_own_entry, parse_initial_cluster,
-    reject_development_build, restore, restore_snapshot_file,
+    restore, restore_snapshot_file,
 };
 pub use service::{
     BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,

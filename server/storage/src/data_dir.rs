@@ -34,9 +34,8 @@ use rustix::fs::OFlags;
 
 use crate::disk::{Disk, RealDisk};
 use crate::error::StorageError;
-use crate::raft_log::is_development_segment;
 
-/// Format version that this build reads and writes. Development builds wrote lower ones.
+/// Format version that this build reads and writes.
 pub const FORMAT: u32 = 3;
 
 pub(crate) const LOCK: &str = "lock";
@@ -167,13 +166,12 @@ impl DataDir {
     /// Opens the directory at `path`, or creates it with mode 0700.
     ///
     /// # Errors
-    /// Returns an error if the directory is locked, read-only or corrupt, contains unknown files, or was written by a
-    /// newer version or a development build.
+    /// Returns an error if the directory is locked, read-only or corrupt, contains unknown files, or has another
+    /// format.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, DataDirError> {
         let path = path.as_ref();
         let mut warnings = Vec::new();
         let path = create_dir(path)?;
-        reject_development_build(&path)?;
         reject_unknown_files(&path)?;
         restrict_permissions(&path, &mut warnings)?;
 
@@ -307,28 +305,6 @@ impl DataDir {
     #[must_use]
     pub fn log_disk(&self) -> Arc<dyn Disk> {
         Arc::new(RealDisk::new(self.path.join(LOG)))
-    }
-}
-
-/// Rejects a data directory that a development build wrote. Changes nothing, so call it before any step that does.
-///
-/// # Errors
-/// Returns only [`StorageError::DevelopmentBuild`]. Other problems are reported when the directory is opened.
-pub fn reject_development_build(dir: &Path) -> Result<(), StorageError> {
-    let is_development_build = match StoredIdentity::load(&RealDisk::new(dir), IDENTITY) {
-        Ok(Some(_)) => false,
-        Err(StorageError::DevelopmentBuild(_)) => true,
-        // A lost identity counts as corruption, and the repair would move the other files aside.
-        Ok(None) | Err(_) => {
-            let mut files = fs::read_dir(dir.join(LOG)).into_iter().flatten().flatten();
-            files.any(|file| is_development_segment(&file.path()))
-        }
-    };
-
-    if is_development_build {
-        Err(StorageError::DevelopmentBuild(dir.to_path_buf()))
-    } else {
-        Ok(())
     }
 }
 

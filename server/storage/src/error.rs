@@ -1,7 +1,6 @@
 //! Errors of the storage layer. Messages name the file, the position and the recommended action.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,28 +28,19 @@ pub enum StorageError {
         /// Recommended action.
         action: Cow<'static, str>,
     },
-    /// The file was written by a newer version.
+    /// The file is intact, but has the format of another version.
     #[error(
-        "{} was written by a newer kvorum (format {found}, this build supports {supported}): \
-         run that version or newer, or restore a backup into an empty data directory",
+        "{} has format {found}, and this version of kvorum reads only format {supported}: run the version that \
+         wrote it, or restore a backup into an empty data directory",
         file.display()
     )]
     UnsupportedVersion {
         file: PathBuf,
         /// Format version of the file.
         found: u32,
-        /// Highest version that this build can read.
+        /// Format version that this build reads.
         supported: u32,
     },
-    /// The file or data directory was written by a build from before the first release. It is intact.
-    #[error(
-        "{} was written by a development build of kvorum, and this version cannot read it; nothing was changed\n\
-         To keep the data, start the member with that build and run its `kvorum snapshot save FILE --data-dir DIR`. \
-         Then stop all members, move their data directories away, and create a new cluster with this version: \
-         `kvorum restore --from FILE --data-dir DIR`",
-        .0.display()
-    )]
-    DevelopmentBuild(PathBuf),
     /// The key index of the state store does not fit into the memory limit. The files are intact.
     #[error(
         "the key index needs about {index_mib} MiB of memory, which exceeds the available memory: raise the \
@@ -112,17 +102,16 @@ impl StorageError {
         }
     }
 
-    /// Checks the format version of a file. Only development builds wrote a lower one than `supported`.
+    /// Checks the format version of a file.
     pub(crate) fn check_format(file: &Path, found: u32, supported: u32) -> Result<(), Self> {
-        match found.cmp(&supported) {
-            Ordering::Less => Err(Self::DevelopmentBuild(file.to_path_buf())),
-            Ordering::Equal => Ok(()),
-            Ordering::Greater => Err(Self::UnsupportedVersion {
-                file: file.to_path_buf(),
-                found,
-                supported,
-            }),
+        if found == supported {
+            return Ok(());
         }
+        Err(Self::UnsupportedVersion {
+            file: file.to_path_buf(),
+            found,
+            supported,
+        })
     }
 
     /// Sets the index of the first unreadable log entry, if it is not set yet.

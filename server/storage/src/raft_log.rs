@@ -43,7 +43,6 @@ pub(crate) use recovery::{LogReplay, SegmentListing, SegmentReader};
 pub use recycler::SegmentRecycler;
 pub use repair::MayLose;
 pub(crate) use scrubber::SegmentScrubber;
-pub(crate) use segment::is_development_segment;
 
 use crate::aligned_buffer::{AlignedBuffer, BLOCK};
 use crate::disk::{Disk, DiskFile, SyncMethod};

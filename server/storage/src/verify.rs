@@ -25,9 +25,7 @@ pub use log::LogSummary;
 pub use scrub::{ScrubStats, ScrubStep, Scrubber};
 pub use state::StateSummary;
 
-use crate::data_dir::{
-    DataDirError, IDENTITY, LOCK, LOG, StoredIdentity, acquire_lock, reject_development_build,
-};
+use crate::data_dir::{DataDirError, IDENTITY, LOCK, LOG, StoredIdentity, acquire_lock};
 use crate::disk::{Disk, RealDisk};
 use crate::error::StorageError;
 
@@ -83,14 +81,12 @@ impl fmt::Display for VerifyReport {
 /// Verifies the data directory of a stopped member.
 ///
 /// # Errors
-/// Returns an error if the path is not a directory or cannot be read, if a development build wrote it, or if a member
-/// is running on it.
+/// Returns an error if the path is not a directory or cannot be read, or if a member is running on it.
 pub fn verify(dir: &Path) -> Result<VerifyReport, DataDirError> {
     if !dir.is_dir() {
         return Err(DataDirError::NotADirectory(dir.to_path_buf()));
     }
 
-    reject_development_build(dir)?;
     let _lock = lock(dir)?;
     let disk = RealDisk::new(dir);
     let mut report = verify_disks(

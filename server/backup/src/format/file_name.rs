@@ -230,14 +230,6 @@ impl BackupFile {
         // Accept only the canonical spelling of numbers and extensions.
         (file.to_string() == name).then_some(file)
     }
-
-    /// Returns `true` for the name of a file that only a development build writes.
-    pub(crate) fn is_development_name(name: &str) -> bool {
-        let is_kind = ["snapshot-0", "changes-0", "access-0"]
-            .iter()
-            .any(|start| name.starts_with(start));
-        is_kind && !name.contains('#') && Self::parse(name).is_none()
-    }
 }
 
 impl Display for BackupFile {

@@ -12,7 +12,7 @@ mod site_state;
 mod snapshot;
 mod snapshot_copy;
 
-pub use kvorum_storage::data_dir::{RESTORING, is_own_entry, reject_development_build};
+pub use kvorum_storage::data_dir::{RESTORING, is_own_entry};
 
 pub use initial_cluster::{InitialCluster, parse_initial_cluster};
 pub use options::{RestoreOptions, SiteOptions};

@@ -414,10 +414,7 @@ async fn find_site(target: &BackupTarget, key: &RecoveryKey) -> Result<Site, Res
     match sites.pop() {
         Some(site) => Ok(site),
         None if has_others => Err(RestoreError::WrongKey(location)),
-        None => {
-            target.reject_development_build().await?;
-            Err(RestoreError::NoBackups(location))
-        }
+        None => Err(RestoreError::NoBackups(location)),
     }
 }
 

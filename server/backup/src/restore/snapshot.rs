@@ -26,7 +26,7 @@ use kvorum_member::internals::known_member;
 use kvorum_proto::etcdserverpb::{AlarmRequest, alarm_request::AlarmAction};
 use kvorum_proto::leasepb::Lease;
 use kvorum_proto::mvccpb::KeyValue;
-use kvorum_storage::data_dir::{IDENTITY, RESTORING, reject_development_build};
+use kvorum_storage::data_dir::{IDENTITY, RESTORING};
 use kvorum_storage::temp_file::is_temp_file;
 use kvorum_storage::{DataDir, StateStore, StateStoreOptions, StorageError, StoredIdentity};
 use prost::Message as _;
@@ -45,8 +45,6 @@ const FIRST_INDEX: Index = Index(1);
 const FIRST_TERM: Term = Term(1);
 /// TTL in seconds for a lease that is known only from its keys.
 const EXPIRED_LEASE_TTL_S: i64 = 60;
-const DEVELOPMENT_CA: &str = "the cluster CA was not restored, because a development build wrote it: the new cluster \
-                              creates its own, so clients need the new CA certificate and new client certificates";
 /// Created by file systems at the root of a volume.
 const LOST_AND_FOUND: &str = "lost+found";
 
@@ -163,7 +161,6 @@ pub fn check_empty(dir: &Path) -> Result<bool, OfflineError> {
     if dir.join(RESTORING).exists() && !dir.join(IDENTITY).exists() {
         return Ok(true);
     }
-    reject_development_build(dir)?;
 
     for entry in entries {
         let entry =
@@ -509,9 +506,6 @@ pub(crate) fn import_database(
 /// Returns notes about data that is not restored.
 fn notes(summary: &SnapshotSummary) -> Vec<String> {
     let mut notes = Vec::new();
-    if summary.has_development_ca {
-        notes.push(DEVELOPMENT_CA.to_owned());
-    }
     if !summary.tables.alarms.is_empty() {
         notes.push(format!(
             "{} alarms were not restored: they belong to members that are not in this cluster",

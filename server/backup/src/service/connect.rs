@@ -174,13 +174,6 @@ impl BackupTask {
         let name = site_name(&self.handle).ok_or(BackupError::UnknownFolder)?;
         // A folder that this process has written to is never recreated: its disk may be unmounted.
         let is_known = self.own_head.is_some();
-        if !is_known {
-            open_target(self.config.target_config(), Ok)
-                .await?
-                .reject_development_build()
-                .await?;
-        }
-
         let data_dir = self.service.host().data_dir().to_owned();
         let (folder, is_on_data_disk) = open_target(self.config.target_config(), move |target| {
             let folder = if is_known {

@@ -51,14 +51,6 @@ pub enum TargetError {
     Altered(String),
     #[error("{0}: the backup target does not respond: check that its server is running")]
     Stalled(String),
-    /// The folder holds the backups of a build from before the first release.
-    #[error(
-        "{0} was written by a development build of kvorum, and this version cannot read it; nothing was changed. \
-         To keep the data, restore it with that build, start the member, and run that build's `kvorum snapshot save \
-         FILE --data-dir DIR`. Then create a new cluster with this version: `kvorum restore --from FILE --data-dir \
-         NEW_DIR`. Move the folder away before a cluster of this version saves backups there"
-    )]
-    DevelopmentBuild(String),
     /// The directory does not exist or is not accessible.
     #[error("{}: {cause}: {}", dir.display(), advice(cause))]
     Directory { dir: PathBuf, cause: io::Error },
@@ -332,31 +324,6 @@ impl BackupTarget {
             files.extend(name.map(|name| (name.to_owned(), listed.size)));
         }
         Ok(files)
-    }
-
-    /// Rejects a target with the backups of a development build, unless a site has a folder in it. What cannot be listed
-    /// is skipped, as it may belong to others.
-    pub(crate) async fn reject_development_build(&self) -> Result<(), TargetError> {
-        let names = match self.folders().await {
-            Err(error @ TargetError::Stalled(_)) => return Err(error),
-            names => names.unwrap_or_default(),
-        };
-        if names.iter().any(|name| name.starts_with(SITE_PREFIX)) {
-            return Ok(());
-        }
-
-        for folder in
-            std::iter::once(self.clone()).chain(names.iter().map(|name| self.folder(name)))
-        {
-            let files = folder.list().await.unwrap_or_default();
-            if files
-                .iter()
-                .any(|(name, _)| BackupFile::is_development_name(name))
-            {
-                return Err(TargetError::DevelopmentBuild(folder.display_name));
-            }
-        }
-        Ok(())
     }
 
     /// Writes a small file.

@@ -15,8 +15,8 @@ use super::read_at::{ReadAt, corrupt};
 use super::reader::BoltFile;
 use super::schema::{
     ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, AUTH_ROLES, AUTH_USERS, CA, CLUSTER, CLUSTER_VERSION,
-    CONF_STATE, CONSISTENT_INDEX, DEVELOPMENT_CA, FINISHED_COMPACT, KEY, LEASE, MEMBERS,
-    MEMBERS_REMOVED, META, SCHEDULED_COMPACT, STORAGE_VERSION, SnapshotTables, TERM, read_revision,
+    CONF_STATE, CONSISTENT_INDEX, FINISHED_COMPACT, KEY, LEASE, MEMBERS, MEMBERS_REMOVED, META,
+    SCHEDULED_COMPACT, STORAGE_VERSION, SnapshotTables, TERM, read_revision,
 };
 
 /// Maximum number of members, alarms and removed members to read. They are kept in memory; no real cluster comes close.
@@ -57,8 +57,6 @@ pub struct SnapshotSummary {
     pub bytes: u64,
     /// CRC-32C of all entries, as shown by `etcdutl snapshot status`.
     pub hash: u32,
-    /// True if the file contains the cluster CA of a development build, which is not read.
-    pub has_development_ca: bool,
 }
 
 /// Reads and validates a snapshot, and passes each entry to `visit`. `name` is used in error messages only.
@@ -290,7 +288,6 @@ impl SnapshotSummary {
                 let row = Bytes::copy_from_slice(entry.value);
                 tables.native_rows.push((name, row));
             }
-            (DEVELOPMENT_CA, _) => self.has_development_ca = true,
             // Ignore entries of later etcd versions.
             _ => {}
         }

@@ -18,8 +18,6 @@ pub(super) const MEMBERS_REMOVED: &[u8] = b"members_removed";
 pub(super) const META: &[u8] = b"meta";
 /// Bucket with the cluster CA. Specific to kvorum; etcd ignores it.
 pub(super) const CA: &[u8] = b"kvorumCa";
-/// Bucket in which development builds stored their CA, in another format.
-pub(super) const DEVELOPMENT_CA: &[u8] = b"kvorumTrust";
 
 pub(super) const AUTH_REVISION: &[u8] = b"authRevision";
 pub(super) const AUTH_ENABLED: &[u8] = b"authEnabled";

@@ -1,7 +1,7 @@
 //! Prepares the data directory before the member opens it.
 
 use anyhow::{Context as _, Result};
-use kvorum_backup::{reject_development_build, remove_other_members};
+use kvorum_backup::remove_other_members;
 use kvorum_pki::secret_files;
 
 use super::takeover_checks;
@@ -12,7 +12,6 @@ use crate::host::{process, systemd};
 /// In etcd mode, takes over etcd's data and applies `force-new-cluster`. Also restricts the permissions of private
 /// keys.
 pub(crate) fn prepare(settings: &Config) -> Result<()> {
-    reject_development_build(&settings.data_dir)?;
     if let Some(etcd) = &settings.etcd {
         prepare_as_etcd(settings, etcd)?;
     }

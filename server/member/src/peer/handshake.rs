@@ -8,7 +8,7 @@ use kvorum_proto::kvorumpb::{HandshakeRejection as Reason, HandshakeRequest};
 
 use crate::version::supported_levels;
 
-/// Protocol version of this build, and the oldest one that it supports. Development builds had 3 or lower.
+/// Protocol version of this build, and the oldest one that it supports.
 pub(crate) const PROTOCOL: u32 = 5;
 pub(crate) const PROTOCOL_MIN: u32 = 5;
 /// Version of this build, with the etcd version first.

@@ -227,7 +227,7 @@ fn rejects_corrupt_newer_or_missing_identity() {
     fs::write(&file, newer).expect("write");
     let error = open_error(temp.path());
     assert!(
-        error.contains("written by a newer kvorum (format 9, this build supports 3)"),
+        error.contains("has format 9, and this version of kvorum reads only format 3"),
         "{error}"
     );
 
@@ -237,14 +237,11 @@ fn rejects_corrupt_newer_or_missing_identity() {
 }
 
 #[test]
-fn rejects_development_build_without_changes() {
+fn rejects_older_format() {
     let temp = TempDir::new("dir");
     let text = r#"{"format":1,"cluster_id":"1","member_id":"2","name":"old"}"#;
     fs::write(temp.path().join("member.json"), text).expect("write");
-    fs::set_permissions(temp.path(), PermissionsExt::from_mode(0o755)).expect("chmod");
 
     let error = open_error(temp.path());
-    assert!(error.contains("written by a development build"), "{error}");
-    assert_eq!(fs::read_dir(temp.path()).expect("list").count(), 1);
-    assert_eq!(mode(temp.path()), 0o755);
+    assert!(error.contains("member.json has format 1"), "{error}");
 }

@@ -13,15 +13,13 @@
 //! All format versions keep this layout of the first 64 bytes, so that an old build can report a newer version. All
 //! numbers are little-endian.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
 
 use crate::aligned_buffer::BLOCK;
 use crate::byte_array::{array4, array8};
 use crate::error::StorageError;
 
-/// Format version that this build reads and writes. Development builds wrote version 1.
+/// Format version that this build reads and writes.
 pub(crate) const FORMAT: u32 = 2;
 
 const MAGIC: &[u8; 8] = b"KVORUMLG";
@@ -100,17 +98,6 @@ impl SegmentId {
 
         Ok(id)
     }
-}
-
-/// Returns `true` if the file is a segment with the intact header of a development build.
-pub(crate) fn is_development_segment(path: &Path) -> bool {
-    let mut header = [0; HEADER_LEN];
-    let mut read = || File::open(path)?.read_exact(&mut header);
-    let is_read = path.is_file() && read().is_ok();
-
-    // The format is checked before the file ID and the length.
-    let parsed = SegmentId::parse(&header, 0, 0, path);
-    is_read && matches!(parsed, Err(StorageError::DevelopmentBuild(_)))
 }
 
 fn header_crc(block: &[u8]) -> u32 {

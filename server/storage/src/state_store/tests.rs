@@ -552,7 +552,7 @@ fn rejects_newer_format() {
 
     let error = open(&disk).map(|_| ()).expect_err("newer").to_string();
     assert!(
-        error.contains("written by a newer kvorum (format 5, this build supports 2)"),
+        error.contains("has format 5, and this version of kvorum reads only format 2"),
         "{error}"
     );
 }

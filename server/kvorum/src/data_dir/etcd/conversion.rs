@@ -16,7 +16,6 @@ impl EtcdDir {
     /// Converts a stopped member's files to etcd's format. Returns `None` if they are already converted. After an
     /// error, the member can still be started with kvorum.
     pub(crate) fn convert_to_etcd(&self) -> Result<Option<ConvertedMember>> {
-        self.reject_development_build()?;
         if !self.member_dir().exists() && !self.root.join(MEMBER).exists() {
             bail!("--data-dir {} contains no member", self.root.display());
         }

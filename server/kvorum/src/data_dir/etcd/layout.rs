@@ -4,9 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use kvorum_backup::{
-    FIRST_WAL_FILE, PLACEHOLDER, StoppedEtcd, is_placeholder, reject_development_build,
-};
+use kvorum_backup::{FIRST_WAL_FILE, PLACEHOLDER, StoppedEtcd, is_placeholder};
 use kvorum_pki::secret_files::DOMAIN;
 
 use super::files::{self, failed};
@@ -76,15 +74,6 @@ impl EtcdDir {
             // Some network file systems cannot lock a directory. The data directory has a lock of its own.
             _ => Ok(file),
         }
-    }
-
-    /// Rejects the files of a development build. Some kept them in `DATA/kvorum`, next to etcd's outdated files, which
-    /// must not be taken over again.
-    pub(super) fn reject_development_build(&self) -> Result<()> {
-        for dir in [self.data_dir(), self.root.clone(), self.root.join("kvorum")] {
-            reject_development_build(&dir)?;
-        }
-        Ok(())
     }
 
     /// Returns `true` if there is an etcd or kvorum member, in any layout.

@@ -20,7 +20,6 @@ impl EtcdDir {
         lease_ttl_min_s: i64,
         check: impl FnOnce(&StoppedEtcd) -> Result<()>,
     ) -> Result<()> {
-        self.reject_development_build()?;
         let _lock = self.lock()?;
         self.finish_conversion()?;
         self.migrate_native_layout()?;

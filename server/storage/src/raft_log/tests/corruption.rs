@@ -315,7 +315,7 @@ fn rejects_newer_format() {
     bytes[12..16].copy_from_slice(&crc.to_le_bytes());
     let error = open_error(&copy_with(&disk, file, &bytes));
     assert!(
-        error.contains("written by a newer kvorum (format 6, this build supports 2)"),
+        error.contains("has format 6, and this version of kvorum reads only format 2"),
         "{error}"
     );
 }
