@@ -4,10 +4,10 @@
 
 mod addresses;
 mod alerts;
-mod auto_restore;
 mod certificates;
 mod clocks;
 mod dns;
 pub(crate) mod notifications;
+mod single_member;
 mod site;
 mod space;

@@ -6,7 +6,7 @@
 //! | Module | Content |
 //! |---|---|
 //! | `service` | the backup service of a running member |
-//! | `restore` | restore from a snapshot or to a point in time, and automatic restore after corruption |
+//! | `restore` | restore from a snapshot or to a point in time |
 //! | `browse` | view of the keys at one point of the backups |
 //! | `etcd` | conversion of a member's files from and to etcd's |
 //! | `offline` | inspection of a stopped member, and recovery from quorum loss |
@@ -43,8 +43,8 @@ pub use offline::{
 };
 pub use restore::{
     InitialCluster, PreparedRestore, RESTORING, RestoreError, RestoreOptions, RestoredMember,
-    SiteOptions, SnapshotCopy, auto_restore, check_empty, is_own_entry, parse_initial_cluster,
-    restore, restore_snapshot_file,
+    SiteOptions, SnapshotCopy, check_empty, is_own_entry, parse_initial_cluster, restore,
+    restore_snapshot_file,
 };
 pub use service::{
     BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,

@@ -20,7 +20,7 @@ use crate::config::Config;
 use crate::data_dir::files::{MEMBER, PKI};
 use crate::data_dir::owner;
 use crate::exit::ProcessExit;
-use crate::host::{process, systemd};
+use crate::host::systemd;
 use crate::listeners::AdvertisedUrls;
 use crate::peer_transport;
 
@@ -106,9 +106,6 @@ pub(crate) fn open(
     }
 
     let planned = planned(settings, urls).map_err(|error| {
-        if error.is_corruption() {
-            process::restart_for_restore(&error);
-        }
         let is_denied = matches!(&error, StartError::Directory(e) if e.is_permission_denied());
         let error = with_advice(settings, &error, is_denied);
         let data_dir = settings.data_dir.display();

@@ -22,7 +22,7 @@ use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
-use crate::backup::{host_config, prepare_auto_restore};
+use crate::backup::host_config;
 use crate::config::Config;
 use crate::console_server::{self, ConsoleServer};
 use crate::error_chain::error_chain;
@@ -80,7 +80,6 @@ pub(crate) fn run(mut settings: Config, read: ReadSettings<'_>) -> ProcessExit {
 
 fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyExit> {
     let executable = Arc::new(Executable::current());
-    prepare_auto_restore(&settings)?;
     let runtime = runtime().map_err(|error| system_error("start the async runtime", &error))?;
     let listeners = bind(&settings)?;
     own_address::check_advertised_name(&settings);
@@ -366,9 +365,6 @@ fn start_member(
             ProcessExit::DataDirError
         }
         error => {
-            if error.is_corruption() {
-                process::restart_for_restore(&error);
-            }
             let data_dir = settings.data_dir.display();
             error!(%data_dir, %error, "failed to open the data directory");
             ProcessExit::DataDirError
@@ -442,12 +438,7 @@ fn announce(urls: &AdvertisedUrls) {
 /// Logs why the member stopped on its own and returns the exit code.
 fn report_exit(reason: ExitReason, settings: &Config) -> ProcessExit {
     match reason {
-        ExitReason::StateCorrupt(reason) => {
-            process::restart_for_restore(&reason);
-            error!(reason, "disk failure; stopping");
-            ProcessExit::DiskFailed
-        }
-        ExitReason::DiskFailed(reason) => {
+        ExitReason::StateCorrupt(reason) | ExitReason::DiskFailed(reason) => {
             error!(reason, "disk failure; stopping");
             ProcessExit::DiskFailed
         }

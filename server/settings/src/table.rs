@@ -251,10 +251,6 @@ settings! {
         BACKUP_ALLOWED_PATHS "backup-allowed-paths" text("PATHS")
             "Paths under which a backup directory from the cluster settings must lie, or `none`"
             .defaults_to("/mnt, /srv, and the data directory with -backups appended").example("/mnt/backups");
-        AUTO_RESTORE "auto-restore" boolean()
-            "Restore the latest backup at startup if the data of a single-member cluster is corrupt"
-            .default("false")
-            .see("[Unattended operation](unattended-operation.md#a-single-member-with-a-corrupt-disk)");
         BACKUP_S3_ENDPOINT "backup-s3-endpoint" text("URL") "URL of the S3 server; changing it requires the secret key"
             .defaults_to("Amazon S3").scope(Cluster, "S3 endpoint");
         BACKUP_S3_REGION "backup-s3-region" text("REGION") "Region of the bucket"

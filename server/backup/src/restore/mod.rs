@@ -1,10 +1,8 @@
 //! Creates the data directory of a new cluster's member from a snapshot or from backups.
 //!
-//! Start reading at `snapshot`, which writes the state. `point_in_time` feeds it the files of a backup target, and
-//! [`auto_restore`] uses that to replace a member's corrupt files.
+//! Start reading at `snapshot`, which writes the state. `point_in_time` feeds it the files of a backup target.
 
 mod access_control;
-pub mod auto_restore;
 mod initial_cluster;
 mod options;
 mod point_in_time;

@@ -16,8 +16,7 @@ use super::snapshot::{LaterChanges, RestoredMember, restore, restore_with};
 use super::snapshot_copy::SnapshotCopy;
 use crate::catalog::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
 use crate::format::{
-    BackupFile, DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId, decrypt_to,
-    format_time,
+    DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId, decrypt_to, format_time,
 };
 use crate::offline::OfflineError;
 use crate::site::Site;
@@ -57,11 +56,6 @@ pub enum RestoreError {
         locked: Option<TimelineId>,
         newest: TimelineId,
     },
-    #[error(
-        "some backups need a cluster key that this member lacks, so its disk may be from before the lockout of a stolen \
-         host: use `kvorum restore`"
-    )]
-    LaterClusterKey,
     /// `last` is the last point that does not need the file.
     #[error(
         "{location}: the file is corrupt, or was altered\nNothing was restored. Move the file away. {}",
@@ -69,26 +63,8 @@ pub enum RestoreError {
     )]
     Altered {
         location: String,
-        file: Box<BackupFile>,
         last: Option<RestorablePoint>,
     },
-}
-
-/// Who has started a restore. Only an administrator can accept that it may undo a lockout.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Initiator {
-    /// With the timeline that they have named, if any.
-    Administrator(Option<TimelineId>),
-    Member,
-}
-
-impl Initiator {
-    const fn chosen(self) -> Option<TimelineId> {
-        match self {
-            Self::Administrator(chosen) => chosen,
-            Self::Member => None,
-        }
-    }
 }
 
 /// A restore whose files are selected and authenticated. Nothing has been written yet.
@@ -106,10 +82,6 @@ pub struct PreparedRestore {
     pub warnings: Vec<String>,
 }
 
-pub(super) fn runtime() -> io::Result<Runtime> {
-    Builder::new_current_thread().enable_all().build()
-}
-
 impl PreparedRestore {
     /// Selects the files for `point` from the backups at `location`. Must not be called in an async context.
     pub fn open(
@@ -118,24 +90,9 @@ impl PreparedRestore {
         timeline: Option<TimelineId>,
         point: RestorePoint,
     ) -> Result<Self, RestoreError> {
-        let runtime = runtime()?;
+        let runtime = Builder::new_current_thread().enable_all().build()?;
         let site = runtime.block_on(find_site(&BackupTarget::open(location)?, key))?;
-        Self::new(
-            runtime,
-            site,
-            timeline,
-            point,
-            Initiator::Administrator(timeline),
-        )
-    }
 
-    pub(super) fn new(
-        runtime: Runtime,
-        site: Site,
-        timeline: Option<TimelineId>,
-        point: RestorePoint,
-        initiator: Initiator,
-    ) -> Result<Self, RestoreError> {
         let no_plan = |cause| RestoreError::Plan {
             location: site.folder.to_string(),
             cause,
@@ -150,7 +107,7 @@ impl PreparedRestore {
         let mut warnings = Vec::new();
         let access = LaterAccess {
             at_restore_point: plan.state.map(rows).transpose()?,
-            latest: runtime.block_on(latest_rows(&site, initiator, &mut warnings))?,
+            latest: runtime.block_on(latest_rows(&site, timeline, &mut warnings))?,
         };
         let reached = runtime.block_on(reached_point(&site, &plan))?;
         let later = site
@@ -169,7 +126,7 @@ impl PreparedRestore {
         if let Some(fork) = site
             .catalog
             .fork_of(plan.timeline)
-            .filter(|_| initiator.chosen().is_none())
+            .filter(|_| timeline.is_none())
         {
             warnings.push(format!(
                 "two hosts have continued these backups with different data, such as a member and a copy of its disk. \
@@ -211,7 +168,7 @@ impl PreparedRestore {
     }
 
     /// Returns the state whose CA and settings will be restored.
-    pub(super) fn latest_state(&self) -> SiteState {
+    fn latest_state(&self) -> SiteState {
         SiteState::decode(&self.access.latest)
     }
 
@@ -264,10 +221,9 @@ impl PreparedRestore {
 /// Returns the CA and the settings to restore, as [`merge_timelines`] decides.
 async fn latest_rows(
     site: &Site,
-    initiator: Initiator,
+    chosen: Option<TimelineId>,
     warnings: &mut Vec<String>,
 ) -> Result<StateRows, RestoreError> {
-    let chosen = initiator.chosen();
     let timelines = site.catalog.timelines();
     let last_states = timelines.iter().filter_map(|timeline| {
         let entry = timeline.of_kind(EntryKind::State).next_back()?;
@@ -291,12 +247,9 @@ async fn latest_rows(
     let wanted = chosen.unwrap_or(newest);
     let mut states = Vec::new();
     for (id, entry) in entries {
-        let is_required = states.is_empty() || id == Some(wanted) || initiator == Initiator::Member;
+        let is_required = states.is_empty() || id == Some(wanted);
         match site.rows(entry).await {
             Ok(rows) => states.push((id, rows)),
-            Err(TargetError::Encryption { .. }) if initiator == Initiator::Member => {
-                return Err(RestoreError::LaterClusterKey);
-            }
             Err(error @ (TargetError::Altered(_) | TargetError::Encryption { .. }))
                 if !is_required =>
             {
@@ -378,7 +331,6 @@ fn explain(site: &Site, entry: Entry, error: TargetError) -> RestoreError {
     catalog.remove(entry.content());
     RestoreError::Altered {
         location,
-        file: Box::new(entry.content()),
         last: catalog.last_restorable(),
     }
 }

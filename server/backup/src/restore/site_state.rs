@@ -106,7 +106,7 @@ fn cluster_key(
             "--pki-dir: the snapshot contains no certificate authority that this version can restore: omit this option, \
              and the new cluster will create one",
         )),
-        (Some(dir), _) => saved_cluster_key(dir, Some(&state.ca))
+        (Some(dir), _) => saved_cluster_key(dir, &state.ca)
             .map(Some)
             .map_err(|error| rejected(format!("--pki-dir {}: {error}", dir.display()))),
         (None, Some(key)) if state.ca.is_initialized() => state.cluster_key(key).map(Some).ok_or_else(|| {

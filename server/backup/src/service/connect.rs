@@ -17,7 +17,6 @@ use super::{
 };
 use crate::format::TimelineId;
 use crate::keys::{KEY_RECORD, MemberKeys};
-use crate::restore::auto_restore;
 use crate::site::find_backups;
 use crate::target::{BackupTarget, SITE_PREFIX, STALL_TIMEOUT, TargetConfig, TargetError};
 
@@ -221,7 +220,7 @@ impl BackupTask {
         Ok(())
     }
 
-    /// Reports the files of the site here, to the other members, and to an automatic restore.
+    /// Reports the files of the site here and to the other members.
     pub(super) async fn publish_files(&mut self) {
         if let Err(error) = self.report_earlier_cluster().await {
             warn!(%error, "failed to search the backup target for an earlier cluster");
@@ -238,19 +237,6 @@ impl BackupTask {
         self.status
             .set_files(Some(site.folder.clone()), inventory.clone());
 
-        if !inventory.ranges.is_empty() && self.handle.members().len() == 1 {
-            let key = self.archive.keys().ok().and_then(|keys| keys.save().ok());
-            let source = key.map(|key| auto_restore::Source {
-                site: site.folder.name().to_owned(),
-                key,
-            });
-            if let Err(error) =
-                auto_restore::set_source(self.service.host().data_dir(), source.as_ref())
-            {
-                warn!(%error, "failed to record the backup folder for auto-restore");
-            }
-        }
-
         inventory.is_last_known = true;
         inventory.ranges.truncate(RECORDED_MAX);
         inventory.snapshots.truncate(RECORDED_MAX);
@@ -266,15 +252,6 @@ impl BackupTask {
         .await;
         if !matches!(recorded, Ok(Ok(_))) {
             debug!("failed to replicate the backup inventory; retrying after the next listing");
-        }
-    }
-
-    /// A member of a larger cluster must never restore itself: its peers have later data.
-    pub(super) fn forget_restore_source_of_cluster(&self) {
-        if self.handle.members().len() > 1
-            && let Err(error) = auto_restore::set_source(self.service.host().data_dir(), None)
-        {
-            debug!(%error, "failed to remove the backup folder for auto-restore; retrying");
         }
     }
 }

@@ -149,7 +149,6 @@ impl BackupTask {
     }
 
     async fn tick(&mut self) {
-        self.forget_restore_source_of_cluster();
         let is_responsible = self.is_responsible();
         if is_responsible != self.was_responsible {
             self.was_responsible = is_responsible;

@@ -13,8 +13,6 @@ pub(crate) struct BackupConfig {
     pub(crate) target: Option<String>,
     /// File with the members' part of the recovery key.
     pub(crate) key_file: Option<PathBuf>,
-    /// Whether a single-member cluster replaces corrupt files with the latest backup.
-    pub(crate) auto_restore: bool,
 }
 
 /// Parses the settings. The target is not accessed, because a dead network share would block the start.
@@ -28,12 +26,8 @@ pub(super) fn read(parser: &mut ConfigParser, data_dir: Option<&Path>) -> Option
     let mut config = BackupConfig {
         target: None,
         key_file: parser.optional_path(catalog::BACKUP_KEY_FILE),
-        auto_restore: parser.flag(catalog::AUTO_RESTORE)?,
     };
     if !parser.is_set(catalog::BACKUP_TARGET) {
-        if config.auto_restore {
-            parser.add_error(catalog::AUTO_RESTORE, "requires backup-target");
-        }
         return Some(config);
     }
 

@@ -23,40 +23,12 @@ static OPENED: AtomicBool = AtomicBool::new(false);
 /// Path of the data directory, for a restart.
 static DATA_DIR: OnceLock<PathBuf> = OnceLock::new();
 
-/// Set if corruption should trigger an automatic restore.
-static MAY_RESTORE: AtomicBool = AtomicBool::new(false);
-
-/// Passes the corruption to the restarted process. Unlike a marker file, an environment variable
-/// cannot outlive its cause and trigger a restore over healthy data later.
-const CORRUPTION_VARIABLE: &str = "_KVORUM_CORRUPTION";
-
 /// Set for a process that replaced an earlier one and inherited its arguments.
 const RESTARTED_VARIABLE: &str = "_KVORUM_RESTARTED";
 
 /// Returns `true` if this process restarted itself, so one-time flags have already been applied.
 pub(crate) fn has_restarted() -> bool {
     std::env::var_os(RESTARTED_VARIABLE).is_some()
-}
-
-/// Lets [`restart_for_restore`] restart the process.
-pub(crate) fn enable_restore() {
-    MAY_RESTORE.store(true, Ordering::SeqCst);
-}
-
-/// Returns the corruption for which this process was restarted.
-pub(crate) fn found_corruption() -> Option<String> {
-    std::env::var(CORRUPTION_VARIABLE).ok()
-}
-
-/// Restarts this process to restore a backup, if that is enabled. A restart also works from the panic hook.
-pub(crate) fn restart_for_restore(corruption: &dyn std::fmt::Display) {
-    if MAY_RESTORE.load(Ordering::SeqCst) {
-        error!(error = %corruption, "data is corrupt; restoring the latest backup");
-        exec(current_command().env(
-            CORRUPTION_VARIABLE,
-            corruption.to_string().replace('\0', ""),
-        ));
-    }
 }
 
 /// Records that the data directory is open.
@@ -100,14 +72,12 @@ fn exit_for_corruption(corruption: &dyn std::fmt::Display) -> ProcessExit {
     if OPENED.load(Ordering::SeqCst) && can_rebuild_from_peers() {
         restart_for_rebuild(&corruption.to_string())
     } else if OPENED.load(Ordering::SeqCst) {
-        restart_for_restore(corruption);
         error!(
             reason = %corruption,
             "disk failure; stopping"
         );
         ProcessExit::DiskFailed
     } else {
-        restart_for_restore(corruption);
         error!(error = %corruption, "failed to open the data directory");
         ProcessExit::DataDirError
     }
@@ -177,7 +147,7 @@ pub(crate) fn restart_for_rebuild(reason: &str) -> ProcessExit {
 
 /// Restarts this process. Returns only if that fails.
 pub(crate) fn restart() -> ProcessExit {
-    exec(current_command().env_remove(CORRUPTION_VARIABLE));
+    exec(&mut current_command());
     ProcessExit::DiskFailed
 }
 
@@ -185,7 +155,7 @@ pub(crate) fn restart() -> ProcessExit {
 /// environment stay the same, so systemd keeps accepting its notifications.
 pub(crate) fn restart_into(path: &Path) -> ProcessExit {
     logging::flush();
-    let error = command_for(path).env_remove(CORRUPTION_VARIABLE).exec();
+    let error = command_for(path).exec();
     error!(%error, path = %path.display(), "failed to execute the installed binary; restarting the running one");
     restart()
 }

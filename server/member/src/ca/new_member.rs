@@ -111,20 +111,17 @@ pub fn migrate_ca(
 }
 
 /// Returns the cluster key from the `pki/` directory of a member. It opens all snapshots up to that member's removal.
-/// `ca_state` is the CA that it must open; without one, the key is the last that the member has saved.
-pub fn saved_cluster_key(
-    dir: &Path,
-    ca_state: Option<&CaState>,
-) -> Result<ClusterKey, MemberCertError> {
+/// `ca_state` is the CA that it must open.
+pub fn saved_cluster_key(dir: &Path, ca_state: &CaState) -> Result<ClusterKey, MemberCertError> {
     let keys = saved_keys(dir)?;
-    if ca_state.is_some_and(|ca_state| ca_state.trust_domain()[..] != keys.domain.0) {
+    if ca_state.trust_domain()[..] != keys.domain.0 {
         return Err(MemberCertError(format!(
             "these files belong to trust domain {}, but the snapshot belongs to a different one: use the files of a \
              member of the cluster that the snapshot was taken from",
             keys.domain
         )));
     }
-    keys.cluster_key(ca_state.unwrap_or(&CaState::default()))
+    keys.cluster_key(ca_state)
 }
 
 /// Reads the CA keys from a stopped member's directory or a copy of it. The operator chose the directory, so its owner

@@ -182,7 +182,7 @@ impl Simulation {
 
         if let Some(first) = self.hosts.first() {
             migrate_ca(
-                &saved_cluster_key(&first.options.pki_dir, Some(&self.ca_state)).expect("readable"),
+                &saved_cluster_key(&first.options.pki_dir, &self.ca_state).expect("readable"),
                 &options.pki_dir,
                 &self.ca_state,
                 &member,

@@ -13,7 +13,7 @@ pub enum NoticeKind {
     MemoryLimit,
     /// The member may have lost log entries, and waits for its peers.
     LogDamaged,
-    /// The member has lost writes, or restored a backup automatically.
+    /// The member has lost writes.
     DataLoss,
     /// The member has replaced its corrupt files, and still keeps them.
     Rebuilt,

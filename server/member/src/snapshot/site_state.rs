@@ -18,9 +18,6 @@ pub const SITE_RECORD: &str = "backup-site";
 /// Row with the cluster key, encrypted to the recovery key. It is in no state store.
 const ENVELOPE_ROW: &str = "recovery/cluster-key";
 
-/// Row with the number of members, as a big-endian `u64`. It is in no state store.
-const MEMBER_COUNT_ROW: &str = "recovery/member-count";
-
 /// Rows of the meta table, each a key and a value.
 pub type StateRows = Vec<(String, Bytes)>;
 
@@ -33,8 +30,6 @@ pub struct SiteState {
     pub ca: CaState,
     /// Cluster settings and the [`SITE_RECORD`].
     pub console: ConsoleStore,
-    /// Number of members, including learners. A snapshot does not have it.
-    pub member_count: Option<u64>,
     envelope: Bytes,
 }
 
@@ -47,13 +42,8 @@ impl SiteState {
             let is_known = state.auth.restore(key, value)
                 || state.ca.restore(key, value)
                 || state.console.restore(key, value);
-            match key.as_str() {
-                _ if is_known => {}
-                ENVELOPE_ROW => state.envelope = value.clone(),
-                MEMBER_COUNT_ROW => {
-                    state.member_count = value[..].try_into().ok().map(u64::from_be_bytes);
-                }
-                _ => {}
+            if !is_known && key == ENVELOPE_ROW {
+                state.envelope = value.clone();
             }
         }
         state
@@ -123,9 +113,6 @@ impl MaintenanceHandle<'_> {
     pub fn state_rows(self) -> StateRows {
         let mut all = native_rows(&self.handle.ca().state(), &self.handle.console());
         all.extend(rows(self.handle.auth().store().to_metadata_writes()));
-
-        let count = (self.handle.members().len() as u64).to_be_bytes();
-        all.push((MEMBER_COUNT_ROW.to_owned(), Bytes::copy_from_slice(&count)));
         all
     }
 
@@ -133,20 +120,5 @@ impl MaintenanceHandle<'_> {
     #[must_use]
     pub fn envelope_row(self) -> Option<(String, Bytes)> {
         envelope_row(&self.handle.shared)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The fixture of level 1 is older than this row, and so does not freeze it.
-    #[test]
-    fn member_count_row_is_frozen() {
-        let row = (
-            "recovery/member-count".to_owned(),
-            Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 3]),
-        );
-        assert_eq!(SiteState::decode(&[row]).member_count, Some(3));
     }
 }
