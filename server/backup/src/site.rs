@@ -7,10 +7,10 @@ use bytes::Bytes;
 use kvorum_member::StateRows;
 use kvorum_pki::recovery_key::BackupKey;
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, RestorablePoint, Timeline};
 use crate::format::{
-    BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, EntryKind, PrivateKey, decode_rows,
-    decrypt, encode_rows,
+    BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, EntryKind, PrivateKey, TimelineId,
+    decode_rows, decrypt, encode_rows,
 };
 use crate::target::{BackupTarget, SITE_PREFIX, TargetError};
 
@@ -146,6 +146,46 @@ impl Site {
         self.folder
             .download(entry.content(), entry.digest, &self.readers, copy)
             .await
+    }
+
+    /// Returns the end of a branch of the timeline `id` that has other data. A branch that only repeats its changes, as a
+    /// former leader writes it, does not count.
+    pub(crate) async fn find_fork(&self, id: TimelineId) -> Option<RestorablePoint> {
+        let timelines = self.catalog.timelines();
+        let own = timelines.iter().find(|timeline| timeline.id == id)?;
+        for other in timelines
+            .iter()
+            .filter(|other| other.id != id && other.shares_start_with(own))
+        {
+            // What cannot be read may differ.
+            if !self.repeats(other, own).await.unwrap_or(false) {
+                return Some(other.end());
+            }
+        }
+        None
+    }
+
+    /// Returns `true` if `timeline` has all changes of its `branch`.
+    async fn repeats(&self, branch: &Timeline, timeline: &Timeline) -> Result<bool, TargetError> {
+        let pairs = branch.entries.iter().zip(&timeline.entries);
+        let shared = pairs.take_while(|(first, second)| first == second).count();
+        let is_changes = |entry: &&Entry| entry.kind == EntryKind::Changes;
+        let mut files = timeline.entries[shared..].iter().filter(is_changes);
+
+        let mut unmatched = Vec::new();
+        for entry in branch.entries[shared..].iter().filter(is_changes) {
+            let records = self.changes(*entry).await?.records;
+            while unmatched.len() < records.len()
+                && let Some(file) = files.next()
+            {
+                unmatched.extend(self.changes(*file).await?.records);
+            }
+            if !unmatched.starts_with(&records) {
+                return Ok(false);
+            }
+            unmatched.drain(..records.len());
+        }
+        Ok(true)
     }
 }
 

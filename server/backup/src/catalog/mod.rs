@@ -49,8 +49,13 @@ impl Timeline {
             .filter(move |entry| entry.kind == kind)
     }
 
+    /// Returns `true` if both are branches of one chain.
+    pub(crate) fn shares_start_with(&self, other: &Self) -> bool {
+        self.entries[0] == other.entries[0]
+    }
+
     /// Returns the last point, whether or not it can be restored.
-    fn end(&self) -> RestorablePoint {
+    pub(crate) fn end(&self) -> RestorablePoint {
         RestorablePoint {
             timeline: self.id,
             revision: self.head().end.revision,
@@ -95,7 +100,8 @@ impl Catalog {
         self.entries.iter()
     }
 
-    /// Returns the timelines, the most recently written first.
+    /// Returns the timelines, the most recently written first. A short branch never precedes the longer one that it has
+    /// forked from, because a former leader can write its last file at any later time.
     ///
     /// A missing file splits a chain in two, and two writers that continue the same entry fork it. Each part is a
     /// timeline of its own, so no restore crosses a gap or mixes two writers' histories.
@@ -115,7 +121,7 @@ impl Catalog {
 
         let newest = self.entries.last().map_or(0, |entry| entry.order);
         let (mut seen, mut ends) = (HashSet::new(), HashSet::new());
-        let mut timelines = Vec::new();
+        let mut timelines: Vec<(i64, Timeline)> = Vec::new();
         for head in heads {
             let chain =
                 std::iter::successors(Some(head), |entry| by_link.get(&entry.parent).copied());
@@ -129,8 +135,8 @@ impl Catalog {
             // A former leader's last files repeat those of its successor. A short branch is taken for that only once the
             // other one has outlasted it, because it may also be all that is left of the original beside a copy.
             let is_repeated = ends.contains(&(head.end.revision, head.end.digest));
-            let is_outlasted =
-                head.order - first_own.order < OVERLAP_MS && newest - head.order > OVERLAP_MS;
+            let is_short = head.order - first_own.order < OVERLAP_MS;
+            let is_outlasted = is_short && newest - head.order > OVERLAP_MS;
             let id = if own == entries.len() {
                 head.timeline
             } else if is_repeated || is_outlasted {
@@ -144,15 +150,27 @@ impl Catalog {
                     .map(|entry| (entry.end.revision, entry.end.digest)),
             );
             entries.reverse();
-            timelines.push(Timeline {
+            let timeline = Timeline {
                 id,
                 snapshots: self.usable_snapshots(&entries),
                 entries,
-            });
+            };
+
+            let longest = timelines
+                .iter()
+                .find(|(_, other)| other.shares_start_with(&timeline));
+            let order = match longest {
+                Some((order, _)) if is_short => head.order.min(*order),
+                _ => head.order,
+            };
+            timelines.push((order, timeline));
         }
 
-        timelines.sort_by_key(|timeline| Reverse(timeline.head().order));
+        timelines.sort_by_key(|(order, _)| Reverse(*order));
         timelines
+            .into_iter()
+            .map(|(_, timeline)| timeline)
+            .collect()
     }
 
     /// Returns the states of the short branches that are no timelines. They can have the only record of a revocation.
@@ -261,7 +279,7 @@ mod tests {
             timelines.iter().map(Timeline::head).collect::<Vec<_>>()
         };
 
-        assert_eq!(heads(&[root, copy, original]), [original, copy]);
+        assert_eq!(heads(&[root, copy, original]), [copy, original]);
         assert_eq!(heads(&[root, copy, repeated]), [repeated]);
         assert_eq!(heads(&[root, copy, original, much_later]), [much_later]);
     }

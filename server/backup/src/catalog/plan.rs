@@ -158,16 +158,6 @@ impl Catalog {
             .map(Timeline::end)
     }
 
-    /// Returns the end of a timeline that has forked from `id`.
-    pub(crate) fn fork_of(&self, id: TimelineId) -> Option<RestorablePoint> {
-        let timelines = self.timelines();
-        let first = timelines.iter().find(|timeline| timeline.id == id)?.entries[0];
-        let mut others = timelines.iter().filter(|timeline| timeline.id != id);
-        others
-            .find(|timeline| timeline.entries[0] == first)
-            .map(Timeline::end)
-    }
-
     /// Returns the state of the CA and the settings that was written last.
     pub(crate) fn latest_state(&self) -> Option<Entry> {
         self.entries()

@@ -123,10 +123,8 @@ impl PreparedRestore {
                 kvorum_admin_api::format::plural(site.rejected.len() as u64, "file", "files")
             ));
         }
-        if let Some(fork) = site
-            .catalog
-            .fork_of(plan.timeline)
-            .filter(|_| timeline.is_none())
+        if timeline.is_none()
+            && let Some(fork) = runtime.block_on(site.find_fork(plan.timeline))
         {
             warnings.push(format!(
                 "two hosts have continued these backups with different data, such as a member and a copy of its disk. \

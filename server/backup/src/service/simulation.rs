@@ -488,6 +488,54 @@ fn every_restorable_point_is_a_state_that_existed() {
     assert!(restores as u64 > 20 * seeds);
 }
 
+/// A paused leader writes one more file after its successor has written two revisions.
+#[test]
+fn late_file_of_a_former_leader_does_not_end_the_timeline() {
+    let run = async |is_same_history| {
+        let mut world = World::new(1, false);
+        world.upload(0).await;
+        world.back_up(0).await;
+
+        let successor = Process::new(world.processes[0].store.clone());
+        world.processes.push(successor);
+        world.put(0);
+        if is_same_history {
+            world.processes[1].store = world.processes[0].store.clone();
+        } else {
+            world.put(1);
+        }
+        world.put(1);
+        for index in [1, 0] {
+            world.advance(1000);
+            world.back_up(index).await;
+        }
+
+        let site = world.site().await;
+        let plan = site
+            .catalog
+            .plan(None, RestorePoint::Latest)
+            .expect("has a snapshot");
+        let store = world.processes[1].store.clone();
+        assert_eq!(world.restore(&site, &plan, i64::MAX).await, store.changes);
+        assert_eq!(
+            site.find_fork(plan.timeline).await.is_none(),
+            is_same_history
+        );
+
+        // Whichever member leads next.
+        world.processes[0].store = store;
+        for index in [0, 1] {
+            let writer = world.open(index, None).await.expect("is in memory");
+            assert_eq!(writer.timeline_id(), plan.timeline);
+        }
+    };
+
+    for is_same_history in [true, false] {
+        let run = tokio::task::unconstrained(run(is_same_history));
+        run.now_or_never().expect("a target in memory never waits");
+    }
+}
+
 #[test]
 fn comparing_only_revisions_mixes_histories() {
     let mut errors = (0..60).filter_map(|seed| simulate(seed, true).err());

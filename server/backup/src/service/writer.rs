@@ -86,7 +86,8 @@ fn salted(position: HistoryPosition, history: &impl History) -> HistoryPosition 
 }
 
 impl Writer {
-    /// Continues the timeline that ends in `own_head`, or else the newest one, or else starts `new_timeline`.
+    /// Continues the longest branch of the chain that has `own_head`, or else of the newest one. If this history does not
+    /// pass through its end, starts `new_timeline`.
     ///
     /// If the last backups were written with `previous_key`, a new timeline starts with a handover of those files.
     pub(super) async fn open(
@@ -120,14 +121,17 @@ impl Writer {
             return Ok(writer);
         }
 
-        // A timeline with another ID than its files has forked from one that another writer continues.
+        // Only the longest branch has the ID of its files.
         let timelines = writer.site.catalog.timelines();
         let own = timelines
             .iter()
             .find(|timeline| Some(timeline.head()) == own_head);
-        let candidate = own
-            .or(timelines.first())
-            .filter(|timeline| timeline.id == timeline.head().timeline);
+        let candidate = own.or(timelines.first()).and_then(|recent| {
+            let mut branches = timelines
+                .iter()
+                .filter(|other| other.shares_start_with(recent));
+            branches.find(|branch| branch.id == branch.head().timeline)
+        });
         if let Some(head) = candidate.map(Timeline::head)
             && history.continues(salted(head.end, history)).await?
         {
