@@ -90,11 +90,18 @@ impl FromStr for LogPosition {
 pub struct LogLoss {
     /// Upper bound for the position of the last missing entry.
     pub up_to: LogPosition,
-    /// Highest missing index that is known to have been synced. 0 if the damage may be a write that a crash has torn.
+    /// Highest missing index that is known to have been synced; 0 if there is none.
     pub synced_index: u64,
 }
 
 impl LogLoss {
+    /// An invalid last frame beyond the sync marker. As in etcd, it counts as a write that a crash has torn and that was
+    /// never acknowledged, so it covers no entry. The member only expects that a leader may remember more.
+    pub const TORN_WRITE: Self = Self {
+        up_to: LogPosition { term: 0, index: 0 },
+        synced_index: 0,
+    };
+
     /// Returns `true` if synced entries are missing, which no crash can cause.
     #[must_use]
     pub const fn is_certain(&self) -> bool {

@@ -278,7 +278,8 @@ impl RaftLog {
 
         // The loss must be durable before the next frame overwrites its evidence.
         let previous = SyncMarker::read(&*disk)?.unwrap_or_default();
-        let loss = LogLoss::merge(previous.loss, replay.possible_loss());
+        let torn_write = replay.torn.as_ref().map(|_| LogLoss::TORN_WRITE);
+        let loss = LogLoss::merge(previous.loss, torn_write);
         let marker = SyncMarker { loss, ..previous };
 
         let torn = replay.torn.take();

@@ -2,7 +2,7 @@
 //!
 //! Some losses leave no evidence. The preconditions avoid exactly these, so the checks excuse nothing:
 //!
-//! - A directory is reverted, or loses a log tail that is newer than its sync marker, only while all other members
+//! - A directory is reverted, or has a damaged log tail that is newer than its sync marker, only while all other members
 //!   are reachable and know better.
 //! - Clients do not use a reverted member that believes it is the only voter until it has had contact with its peers.
 
@@ -262,17 +262,24 @@ fn start_damaged(site: &mut Site, host: HostId, damage: Damage) -> Outcome {
 }
 
 fn flip_log_bit(site: &mut Site, host: HostId) -> Outcome {
-    // After a crash, a single member cannot tell a corrupt last frame from a torn one.
-    if site.model.is_single() {
+    // After a crash, a corrupt last frame counts as torn.
+    if others_know_better(&site.model) {
+        operator::settle(site)?;
+    } else {
         site.stop(host)?;
     }
+    let is_crash = site.is_running(host);
     site.kill(host);
 
     let segment = files::last_segment(&site.data_dir(host));
     let end = files::written_len(&segment);
     let start = site.pick(&[0, end.saturating_sub(100)]);
     files::flip_bits(&segment, start..end, 1, &mut site.random);
-    start_damaged(site, host, Damage::Evident)
+    start_damaged(site, host, Damage::Evident)?;
+    if is_crash {
+        operator::settle(site)?;
+    }
+    Ok(())
 }
 
 /// Corrupts an entry on every member that its state store no longer needs. That is no damage.

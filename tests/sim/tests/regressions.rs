@@ -301,6 +301,13 @@ fn damaged_member_waits_only_for_voters() {
     });
 }
 
+#[test]
+fn torn_writes_do_not_wait_for_a_dead_member() {
+    let mut cluster = ThreeMembers::with_torn_writes();
+    cluster.ticks(100);
+    assert!(cluster.leader().is_some());
+}
+
 /// The case that a witness without the log cannot survive: B lags, A commits with the arbiter, and A dies.
 #[test]
 fn arbiter_passes_writes_to_lagging_member() {

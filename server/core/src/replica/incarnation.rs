@@ -29,7 +29,7 @@ impl Replica {
 
     /// Returns `true` if the log is empty, and no known damage explains that.
     fn is_emptied(&self) -> bool {
-        self.node.is_empty() && !self.has_log_loss()
+        self.node.is_empty() && !self.may_be_behind_own_progress()
     }
 
     pub(super) fn add_incarnation(&self, message: &mut RaftMessage) {

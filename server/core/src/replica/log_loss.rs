@@ -6,11 +6,14 @@
 //!
 //! - It catches up with a leader.
 //! - It learns the last entry of every other voter from their vote requests. What none of them has is lost anyway, so
-//!   the best of those logs is good enough. This is how a cluster starts after a power failure has torn every log.
+//!   the best of those logs is good enough.
 //!
 //! If synced entries are lost, so may be membership changes. Every member that this one has known then counts as a voter.
 //! Learners and removed members request no votes, so it is also enough to hear from all voters that the best log names:
 //! had a later entry been committed, one of them would have it.
+//!
+//! After a [torn write](LogLoss::TORN_WRITE), a member votes and leads as usual. It only makes the leader forget its log
+//! position, so that it catches up even if the frame had been acknowledged after all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,6 +63,13 @@ impl Replica {
     /// Returns `true` while this member may lack entries that it has acknowledged.
     #[must_use]
     pub fn has_log_loss(&self) -> bool {
+        self.loss
+            .own
+            .is_some_and(|loss| loss != LogLoss::TORN_WRITE)
+    }
+
+    /// Returns `true` while a leader may remember entries of this member that its log no longer has.
+    pub(super) const fn may_be_behind_own_progress(&self) -> bool {
         self.loss.own.is_some()
     }
 
@@ -72,7 +82,7 @@ impl Replica {
             let required = self.required_position(loss);
             reports.values().any(|peer| peer.last_entry >= required)
         };
-        if self.loss.own.is_none_or(can_vote) {
+        if !self.has_log_loss() || self.loss.own.is_some_and(can_vote) {
             return BTreeSet::new();
         }
 
@@ -98,7 +108,7 @@ impl Replica {
 
     /// Adds this member's own loss to a message, and what a peer needs to settle one.
     pub(super) fn add_loss_report(&self, message: &mut RaftMessage) {
-        if self.has_log_loss() {
+        if self.may_be_behind_own_progress() {
             message.loss_session = self.options.session.max(1);
         }
 
@@ -119,7 +129,16 @@ impl Replica {
         let Some(loss) = self.loss.own else {
             return true;
         };
-        let is = |kind: MessageType| message.kind == kind as i32;
+        let kind = message.kind;
+        let is = |other: MessageType| kind == other as i32;
+
+        // The commit index of a heartbeat relies on what this member has acknowledged before.
+        if is(MessageType::MsgHeartbeat) {
+            message.commit = 0;
+        }
+        if !self.has_log_loss() {
+            return true;
+        }
 
         if is_vote_request(message) {
             let position = LogPosition {
@@ -141,12 +160,6 @@ impl Replica {
             return position >= self.required_position(loss);
         }
 
-        // The commit index of a heartbeat relies on what this member has acknowledged before.
-        if is(MessageType::MsgHeartbeat) {
-            message.commit = 0;
-            return true;
-        }
-
         // This member still requests pre-votes, which shows its position to the others, but never wins them.
         let is_granted = is(MessageType::MsgRequestPreVoteResponse) && !message.reject;
         !is_granted && !is(MessageType::MsgTimeoutNow)
@@ -155,8 +168,9 @@ impl Replica {
     /// Ends the loss once this member's log contains whatever it may have lost and still exists.
     pub(super) fn settle_loss(&mut self, out: &mut ReplicaOutput) {
         let Some(loss) = self.loss.own else { return };
-        let has_entries =
-            self.own_position() >= self.required_position(loss) && self.node.is_log_durable();
+        let has_entries = self.has_log_loss()
+            && self.own_position() >= self.required_position(loss)
+            && self.node.is_log_durable();
         if !self.has_caught_up && !has_entries {
             return;
         }

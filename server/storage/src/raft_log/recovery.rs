@@ -9,14 +9,15 @@
 //!
 //! That leaves the end of the log. `LogReplay::check_bounds` requires it to reach the sync marker, its own commit index
 //! and the applied index of the state store. Beyond those, the bytes of an invalid frame do not show whether it was
-//! acknowledged, so it is discarded and reported as a possible loss, which the peers settle.
+//! acknowledged. It counts as torn, because a member that waited for its peers after an ordinary power failure would keep
+//! a cluster with one dead member down.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_core::raft_log::{Entry, HardState, LogLoss, LogPosition};
+use kvorum_core::raft_log::{Entry, HardState};
 
 use super::frame::{FrameError, FrameHeader, HEADER_LEN, LastEntry, LogRecord, next_record};
 use super::segment::{FileName, SegmentId, name};
@@ -212,7 +213,7 @@ pub struct TornTail {
     pub file: PathBuf,
     /// Offset of the interrupted write.
     pub offset: u64,
-    /// Number of entries in the frame, if its header is intact.
+    /// Number of entries in the frame, if its header is intact. Only for the log message.
     pub entries: Option<u32>,
 }
 
@@ -250,21 +251,6 @@ impl LogReplay {
             applied: previous.applied,
             ..Self::default()
         }
-    }
-
-    /// Returns the entries that a torn tail may have held. None of them has a later term than the hard state, because
-    /// a frame that changes the term is acknowledged only after its sync marker.
-    pub(super) fn possible_loss(&self) -> Option<LogLoss> {
-        let index = match self.torn.as_ref()?.entries {
-            Some(0) => return None,
-            Some(count) => self.tail.index + u64::from(count),
-            None => u64::MAX,
-        };
-        let term = self.hard_state.term.max(self.tail.term);
-        Some(LogLoss {
-            up_to: LogPosition { term, index },
-            synced_index: 0,
-        })
     }
 
     /// Replays all segments, oldest first. Returns the empty segments after the last frame.

@@ -1,7 +1,9 @@
 //! Damage to a member's files, other than by a crash: flipped bits and zeroed blocks in the log, missing or stale files,
 //! and a reverted disk.
 //!
-//! No write may be lost as long as one member is damaged at a time, so that is what these faults do.
+//! No write may be lost as long as one member is damaged at a time, so that is what these faults do. The one exception
+//! is a flipped bit in a last frame without a sync marker, which counts as a torn write. It occurs only where the other
+//! voters have that frame's entries.
 
 use kvorum_core::start_decision::IdentityFile;
 use kvorum_storage::{Disk as _, MemDisk, OpenMode};
@@ -74,7 +76,7 @@ impl Simulation {
 
         // A zeroed tail leaves no evidence unless it includes a frame that has a sync marker.
         let mut marked = 0;
-        if fault == Fault::ZeroLogTail {
+        if fault == Fault::ZeroLogTail || self.rng.one_in(2) {
             let Some((running, _)) = self.running(id, self.now_us()) else {
                 return Ok(());
             };
@@ -83,6 +85,7 @@ impl Simulation {
             }
             marked = frames(&self.members[&id].disks.log).len();
         }
+        let may_flip_last = marked > 0 || self.is_replicated_everywhere(id);
 
         let stopped = if self.rng.one_in(2) { up } else { vec![id] };
         for id in stopped {
@@ -99,13 +102,26 @@ impl Simulation {
         let disk = member.disks.log.clone();
         let damaged = match fault {
             Fault::ZeroLogTail => zero_tail(&disk, marked.saturating_sub(2 + self.rng.index(16))),
-            _ => self.flip_log_bit(&disk),
+            _ => self.flip_log_bit(&disk, may_flip_last),
         };
         damaged.or_else(|error| fail(format!("failed to damage the log of member {id}: {error}")))
     }
 
-    fn flip_log_bit(&mut self, disk: &MemDisk) -> std::io::Result<()> {
-        let frames = frames(disk);
+    /// Returns `true` if all voters have synced the same log as this member.
+    fn is_replicated_everywhere(&self, id: u64) -> bool {
+        let synced_end = |id: &u64| {
+            let node = self.members.get(id)?.running.as_ref()?.replica.node();
+            node.is_log_durable().then(|| node.last_entry())
+        };
+        let own = synced_end(&id);
+        own.is_some() && self.voters().iter().all(|voter| synced_end(voter) == own)
+    }
+
+    fn flip_log_bit(&mut self, disk: &MemDisk, may_flip_last: bool) -> std::io::Result<()> {
+        let mut frames = frames(disk);
+        if !may_flip_last && let Some(last) = frames.pop() {
+            frames.retain(|frame| frame.sequence < last.sequence);
+        }
         let Some(last) = frames.last() else {
             return Ok(());
         };

@@ -138,6 +138,15 @@ impl ThreeMembers {
         }
     }
 
+    /// Member 3 is dead, and a power failure has torn the last write of the two others.
+    pub(crate) fn with_torn_writes() -> Self {
+        let torn = |id| (id, member(id, &[1, 2, 3], None, Some(LogLoss::TORN_WRITE)));
+        let mut cluster = Self::new();
+        cluster.members.extend([torn(1), torn(2)]);
+        cluster.member(3).paused = true;
+        cluster
+    }
+
     fn member(&mut self, id: u64) -> &mut Member {
         self.members.get_mut(&id).expect("a valid member ID")
     }
