@@ -124,9 +124,14 @@ impl RotationTest {
 async fn rotation_survives_kills_under_load() {
     let rotations = scaled(1);
     let dir = TestDir::new("rotation");
-    let cluster = Cluster::with_ca(&dir, 3, &[]);
+    let mut cluster = Cluster::with_ca(&dir, 3, &[]);
     let out = dir.path().join("client");
     let files = cluster.members[0].issue(&out, "app", &["--all-keys"]);
+
+    // This flushes the key's record. A member that is killed before that rejects the handshake until it has caught up,
+    // which this load, unlike a client library, would count as a failed request.
+    cluster.members.iter_mut().for_each(Member::restart);
+
     let addresses: Vec<_> = cluster.members.iter().map(Member::address).collect();
     let mut test = RotationTest {
         load: Load::start(&addresses, &files, 2),
