@@ -83,8 +83,11 @@ impl RouteDocs {
     pub(crate) fn body<T: ToSchema>(mut self) -> Self {
         T::schemas(&mut self.schemas);
         let mut schema = T::schema();
-        if let RefOr::T(Schema::OneOf(variants)) = &mut schema {
-            variants.items.iter_mut().for_each(deny_unknown_fields);
+        let referenced = self.schemas.iter_mut().map(|(_, schema)| schema);
+        for schema in referenced.chain([&mut schema]) {
+            if let RefOr::T(Schema::OneOf(variants)) = schema {
+                variants.items.iter_mut().for_each(deny_unknown_fields);
+            }
         }
         self.body = Some(("application/json", Content::new(Some(schema))));
         self

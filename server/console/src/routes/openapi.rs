@@ -41,7 +41,13 @@ pub(crate) fn document(rules: &[RouteRule], cookie: Option<&str>) -> OpenApi {
     let mut paths = PathsBuilder::new();
     for rule in rules {
         let docs = (rule.docs)();
-        schemas.extend(docs.schemas.iter().cloned());
+        // Of two schemas with one name, the later one stays. That must be a request's, which is the stricter one.
+        let at = if docs.body.is_some() {
+            schemas.len()
+        } else {
+            0
+        };
+        schemas.splice(at..at, docs.schemas.iter().cloned());
         let is_protected = cookie.is_some() && rule.access != RouteAccess::Public;
         paths = paths.path(rule.path, operation(rule, docs, is_protected));
     }
