@@ -218,7 +218,7 @@ fn notifies_systemd() {
     server.start();
     wait_for(&[
         "READY=1",
-        "STATUS=leader, 1 of 1 voters connected",
+        "STATUS=leader, 1 of 1 voters online",
         "WATCHDOG=1",
     ]);
     fs::write(&config, "log-level = \"warn\"").expect("writable");

@@ -79,9 +79,13 @@ pub struct MemberStatus {
     pub is_arbiter: bool,
     /// True for the responding member.
     pub is_self: bool,
-    /// Time of the last message from the member, in Unix milliseconds, or the start time of the responding member
-    /// if there was none. `None` while the member responds and follows the same leader.
+    /// Time since which the member has not been online, in Unix milliseconds: its last message, the start of the
+    /// responding member if there was none, or the start of its stalled write. `None` while the member responds, follows
+    /// the same leader, and completes its log writes.
     pub unreachable_since_unix_ms: Option<u64>,
+    /// True if the member responds, but is not online because a write to its log has been pending for 10 seconds.
+    #[serde(default)]
+    pub is_disk_stalled: bool,
     /// True if the member has corrupt files, and waits until a quorum of the others replaces it.
     #[serde(default)]
     pub is_awaiting_replacement: bool,

@@ -7,7 +7,7 @@ use kvorum_admin_api::{
     Alarm, MemberIdentity, MemberRole, MemberStatus, MetricsSample, Overview, RaftStatus,
     StoreStatus,
 };
-use kvorum_member::MemberHandle;
+use kvorum_member::{MemberHandle, Offline};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_settings::CLUSTER_NAME;
 use tokio::sync::watch;
@@ -79,7 +79,10 @@ impl OverviewReader {
         let peers = self.handle.peers();
         let status = |member: pb::Member| {
             let peer = peers.iter().find(|peer| peer.id.0 == member.id);
-            let offline_since = peer.and_then(|peer| peer.offline_since());
+            let offline = self
+                .handle
+                .cluster()
+                .offline(kvorum_core::MemberId(member.id));
             let build = if member.id == local_id {
                 Some(kvorum_member::own_build())
             } else {
@@ -100,7 +103,8 @@ impl OverviewReader {
                 },
                 is_arbiter: self.handle.is_arbiter(kvorum_core::MemberId(member.id)),
                 is_self: member.id == local_id,
-                unreachable_since_unix_ms: offline_since.map(|since| self.unix_ms_at(since)),
+                unreachable_since_unix_ms: offline.map(|offline| self.unix_ms_at(offline.since())),
+                is_disk_stalled: matches!(offline, Some(Offline::DiskStalled(_))),
                 is_awaiting_replacement: peer.is_some_and(|peer| peer.is_awaiting_replacement),
                 entries_behind: if member.id == local_id {
                     Some(0)

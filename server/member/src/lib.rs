@@ -49,6 +49,7 @@ pub use clocks::wall::{ClusterTime, WallClock};
 pub use cluster::address_change::RelocateError;
 pub use cluster::identity::MemberIdentity as Identity;
 pub use cluster::membership::{AddedMember, MembershipError, Replacement};
+pub use cluster::online::Offline;
 pub use cluster::planned_identity::{PlannedIdentity, planned_identity};
 pub use exit_reason::{ExitReason, can_rebuild_from_peers};
 pub use handle::{AuthHandle, CaHandle, ClusterHandle, MaintenanceHandle, MemberHandle};

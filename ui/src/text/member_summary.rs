@@ -76,9 +76,14 @@ fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
     }
     if let Some(since) = member.unreachable_since_unix_ms {
         let downtime_ms = overview.now.unix_ms.saturating_sub(since);
+        let cause = if member.is_disk_stalled {
+            "Disk stalled"
+        } else {
+            "Unreachable"
+        };
         return (
             MemberState::Unreachable,
-            format!("Unreachable for {}", format::duration(downtime_ms)),
+            format!("{cause} for {}", format::duration(downtime_ms)),
         );
     }
 

@@ -5,7 +5,7 @@ pub use crate::assessment::summary::{HealthSummary, Severity};
 pub use crate::health_check::{
     CheckName, CheckRemedy, CheckSeverity, DismissAdviceRequest, HealthCheck, is_passing,
 };
-use crate::{MemberStatus, Overview};
+use crate::{MemberRole, MemberStatus, Overview};
 
 /// Returns the most urgent warning among the checks, or the failure tolerance of a healthy cluster. A warning that
 /// cannot be evaluated still counts; advice does not.
@@ -76,23 +76,45 @@ pub fn describe_alarm(kind: &str) -> &'static str {
     }
 }
 
-fn healthy(overview: &Overview) -> HealthSummary {
+/// Returns a sentence such as "3 of 3 voters online; one failure is tolerated."
+///
+/// A voter that is online, but lags or lacks a link, cannot stand in for a failed one, and so lowers the number.
+#[must_use]
+pub fn describe_tolerance(overview: &Overview) -> String {
     let quorum = Quorum::of(&overview.members);
+    let is_impaired = |member: &&MemberStatus| {
+        let mut alerts = overview.checks.iter().filter(|check| is_alert(check));
+        member.role != MemberRole::Learner
+            && member.unreachable_since_unix_ms.is_none()
+            && alerts.any(|check| {
+                matches!(check.name, CheckName::MemberDown | CheckName::MemberLag)
+                    && check.subject == member_label(member)
+            })
+    };
+    let impaired = overview.members.iter().filter(is_impaired).count();
+
+    let tolerated = match quorum.online.saturating_sub(quorum.needed() + impaired) {
+        0 => "no failure is".to_owned(),
+        1 => "one failure is".to_owned(),
+        spare => format!("{spare} failures are"),
+    };
+    format!("{}; {tolerated} tolerated.", quorum.describe())
+}
+
+fn healthy(overview: &Overview) -> HealthSummary {
     let leader = match overview.raft.leader_name.as_str() {
         "" => "This member",
         name => name,
     };
-    let online = quorum.online;
-    let reason = match (quorum.voters, quorum.voters.saturating_sub(quorum.needed())) {
-        (0 | 1, _) => format!("{leader} is the only voter; no failure is tolerated."),
-        (2, _) if !overview.members.iter().any(|member| member.is_arbiter) => format!(
-            "{online} of 2 voters online; no failure is tolerated. Add an arbiter or a third member."
-        ),
-        (voters, 0) => format!("{online} of {voters} voters online; no failure is tolerated."),
-        (voters, 1) => format!("{online} of {voters} voters online; one failure is tolerated."),
-        (voters, spare) => {
-            format!("{online} of {voters} voters online; {spare} failures are tolerated.")
+    let reason = match Quorum::of(&overview.members).voters {
+        0 | 1 => format!("{leader} is the only voter; no failure is tolerated."),
+        2 if !overview.members.iter().any(|member| member.is_arbiter) => {
+            format!(
+                "{} Add an arbiter or a third member.",
+                describe_tolerance(overview)
+            )
         }
+        _ => describe_tolerance(overview),
     };
     HealthSummary::new(Severity::Good, "Healthy", reason)
 }

@@ -7,7 +7,7 @@ use crate::{MemberRole, MemberStatus};
 pub struct Quorum {
     /// Number of voters.
     pub voters: usize,
-    /// Number of reachable voters.
+    /// Number of voters that are online.
     pub online: usize,
 }
 

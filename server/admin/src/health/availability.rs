@@ -39,7 +39,7 @@ pub(super) fn no_leader(overview: &Overview) -> Option<HealthCheck> {
     let leader_id = &overview.raft.leader_id;
     let detail = match unreachable(overview).find(|member| member.id == *leader_id) {
         Some(leader) => format!(
-            "The leader, {}, is unreachable: writes and linearizable reads are blocked until a new one is elected.",
+            "The leader, {}, is not online: writes and linearizable reads are blocked until a new one is elected.",
             member_label(leader)
         ),
         None if leader_id.is_empty() => {
@@ -66,9 +66,15 @@ pub(super) fn members_down(overview: &Overview) -> impl Iterator<Item = HealthCh
             describe_unreachable(&[member], overview.now.unix_ms)
         );
 
+        let title = if member.is_disk_stalled {
+            "Disk stalled"
+        } else {
+            "Member down"
+        };
+
         HealthCheck {
             since_unix_ms: member.unreachable_since_unix_ms.unwrap_or_default(),
-            ..HealthCheck::new(CheckName::MemberDown, Warning, "Member down", detail)
+            ..HealthCheck::new(CheckName::MemberDown, Warning, title, detail)
                 .about(&member_label(member))
                 .with_remedy(link("View members", "/members"))
         }
@@ -200,22 +206,32 @@ fn unreachable(overview: &Overview) -> impl Iterator<Item = &MemberStatus> {
     members.filter(|member| member.unreachable_since_unix_ms.is_some())
 }
 
-/// Returns "b has been unreachable for 12 s", using the shortest duration among the members.
+/// Returns "b has been unreachable for 12 s", or that its disk has stalled. Members with one cause share a clause.
 fn describe_unreachable(members: &[&MemberStatus], now_unix_ms: u64) -> String {
-    let names: Vec<_> = members.iter().map(|member| member_label(member)).collect();
-    let subject = match names.split_last() {
-        Some((last, [])) => format!("{last} has"),
-        Some((last, rest)) => format!("{} and {last} have", rest.join(", ")),
-        None => return "This member has not joined the cluster yet".to_owned(),
+    let describe = |is_disk_stalled| {
+        let members = members
+            .iter()
+            .filter(|member| member.is_disk_stalled == is_disk_stalled);
+        let names: Vec<_> = members.clone().map(|member| member_label(member)).collect();
+        let subject = match names.split_last()? {
+            (last, []) => format!("{last} has"),
+            (last, rest) => format!("{} and {last} have", rest.join(", ")),
+        };
+
+        let since = members
+            .filter_map(|member| member.unreachable_since_unix_ms)
+            .max()?;
+        let duration = format::duration(now_unix_ms.saturating_sub(since));
+        Some(if is_disk_stalled {
+            format!("{subject} not completed a disk write for {duration}")
+        } else {
+            format!("{subject} been unreachable for {duration}")
+        })
     };
 
-    let since = members
-        .iter()
-        .filter_map(|member| member.unreachable_since_unix_ms)
-        .max();
-    let silent_ms = now_unix_ms.saturating_sub(since.unwrap_or(now_unix_ms));
-    format!(
-        "{subject} been unreachable for {}",
-        format::duration(silent_ms)
-    )
+    let clauses: Vec<_> = [false, true].into_iter().filter_map(describe).collect();
+    if clauses.is_empty() {
+        return "This member has not joined the cluster yet".to_owned();
+    }
+    clauses.join(", and ")
 }

@@ -28,7 +28,7 @@ impl ClusterInput<'_> {
         let report = reports.find(|report| report.member_id == member.id)?;
         report
             .report()
-            .filter(|_| member.unreachable_since_unix_ms.is_none())
+            .filter(|_| member.unreachable_since_unix_ms.is_none() || member.is_disk_stalled)
     }
 
     /// Returns the members that have reported, with their reports.

@@ -2,7 +2,8 @@
 
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Unknown, Warning};
 use kvorum_admin_api::health::{
-    CheckName, CheckRemedy, HealthCheck, is_passing, needing_attention, summarize,
+    CheckName, CheckRemedy, HealthCheck, describe_tolerance, is_passing, needing_attention,
+    summarize,
 };
 use kvorum_admin_api::{
     Alarm, BackupReport, ErrorRate, HistoryPoint, LatencyQuantiles, LeaderChange,
@@ -356,4 +357,24 @@ fn link_between_two_other_members_is_reported() {
     // Then it is only one problem.
     cluster.set_reachable(2, false);
     assert!(!cluster.evaluate().concat().contains("Link down"));
+}
+
+#[test]
+fn stalled_disk_or_missing_link_lowers_the_tolerance() {
+    let mut cluster = Cluster::new();
+    cluster.reports[1].unreachable = vec!["c".into()];
+    assert_eq!(cluster.evaluate(), ["Link down"]);
+    assert_eq!(
+        describe_tolerance(&cluster.overview),
+        "3 of 3 voters online; no failure is tolerated."
+    );
+
+    cluster.reports[1].unreachable.clear();
+    cluster.set_reachable(2, false);
+    cluster.overview.members[2].is_disk_stalled = true;
+    assert!(cluster.evaluate().contains(&"Disk stalled".to_owned()));
+    assert_eq!(
+        describe_tolerance(&cluster.overview),
+        "2 of 3 voters online; no failure is tolerated."
+    );
 }

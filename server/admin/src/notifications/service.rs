@@ -177,20 +177,11 @@ impl Service {
     fn current_position(&self) -> Position {
         let member = &self.admin.member;
         let own = member.identity().member_id.0;
-        let peers = member.peers();
-        let is_online = |id| {
-            id == own
-                || peers
-                    .iter()
-                    .any(|peer| peer.id.0 == id && peer.is_connected)
-        };
-        let mut voters = member.members();
-        voters.retain(|voter| !voter.is_learner);
-        let online = voters.iter().filter(|voter| is_online(voter.id)).count();
+        let (online, voters) = member.cluster().online_voters();
 
         // A learner never notices the loss of its leader.
         match member.leader() {
-            leader if leader == 0 || online <= voters.len() / 2 => Position::NoQuorum,
+            leader if leader == 0 || online <= voters / 2 => Position::NoQuorum,
             leader if leader == own => Position::Leader {
                 term: member.status().term,
             },

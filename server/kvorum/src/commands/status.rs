@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use kvorum_admin_api::health::{
-    CheckSeverity, HealthCheck, Severity, member_label, needing_attention,
+    CheckSeverity, HealthCheck, Severity, describe_tolerance, member_label, needing_attention,
 };
 use kvorum_admin_api::{
     BackupReport, ErrorCode, MemberRole, MemberStatus, Overview, RaftStatus, StatusReport,
@@ -187,17 +187,17 @@ fn describe(report: &StatusReport) -> String {
     )
 }
 
-/// Returns one line for each check that needs attention, after the summary if the cluster is healthy.
+/// Returns one line for each check that needs attention, and the number of failures that are tolerated.
 fn describe_health(report: &StatusReport) -> String {
     let health = &report.health;
     let checks = needing_attention(&report.overview.checks).filter(|check| !check.is_dismissed);
     let checks: Vec<_> = checks.collect();
 
     let mut text = String::new();
-    if checks
+    let has_alert = checks
         .iter()
-        .all(|check| check.severity == CheckSeverity::Advice)
-    {
+        .any(|check| check.severity != CheckSeverity::Advice);
+    if !has_alert {
         text = format!(
             "{}: {}\n",
             health.title,
@@ -207,6 +207,9 @@ fn describe_health(report: &StatusReport) -> String {
     for check in checks {
         let line = describe_check(check, report.overview.now.unix_ms);
         text += &format!("{line} [{}]\n", check.name.as_str());
+    }
+    if has_alert && !report.overview.members.is_empty() {
+        text += &format!("Quorum: {}\n", describe_tolerance(&report.overview));
     }
 
     text
@@ -318,6 +321,10 @@ pub(super) const fn role(member: &MemberStatus) -> &'static str {
 fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
     let state = match member.unreachable_since_unix_ms {
         Some(_) if member.is_awaiting_replacement => "corrupt, waiting for replacement".to_owned(),
+        Some(since_ms) if member.is_disk_stalled => format!(
+            "disk stalled for {}",
+            format::duration(now_ms.saturating_sub(since_ms))
+        ),
         Some(since_ms) if member.name.is_empty() => {
             format!(
                 "not started yet ({})",

@@ -131,17 +131,12 @@ impl Watchdog {
     }
 }
 
-/// Describes role and quorum, as in `follower of a, 2 of 3 voters connected`.
+/// Describes role and quorum, as in `follower of a, 2 of 3 voters online`.
 fn describe(handle: &MemberHandle) -> String {
     let own_id = handle.identity().member_id.0;
     let leader = handle.leader();
     let members = handle.members();
-    let peers = handle.peers();
-    let is_connected = |id| id == own_id || peers.iter().any(|p| p.id.0 == id && p.is_connected);
-    let voters = members.iter().filter(|member| !member.is_learner);
-    let (all, connected) = voters.fold((0, 0), |(all, connected), voter| {
-        (all + 1, connected + usize::from(is_connected(voter.id)))
-    });
+    let (online, all) = handle.cluster().online_voters();
     if members.is_empty() {
         return "receiving data from the cluster".to_owned();
     }
@@ -149,7 +144,7 @@ fn describe(handle: &MemberHandle) -> String {
     let is_learner = members.iter().any(|m| m.id == own_id && m.is_learner);
     let name = members.iter().find(|m| m.id == leader).map(|m| &*m.name);
     let role = match (leader, is_learner) {
-        (0, _) => format!("no leader until {} voters are connected", all / 2 + 1),
+        (0, _) => format!("no leader until {} voters are online", all / 2 + 1),
         (leader, _) if leader == own_id => "leader".to_owned(),
         (_, true) => format!("learner of {}", name.unwrap_or_default()),
         (_, false) if handle.is_self_arbiter() == Some(true) => {
@@ -162,7 +157,7 @@ fn describe(handle: &MemberHandle) -> String {
     } else {
         ", catching up"
     };
-    format!("{role}, {connected} of {all} voters connected{progress}")
+    format!("{role}, {online} of {all} voters online{progress}")
 }
 
 #[cfg(test)]

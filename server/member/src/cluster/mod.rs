@@ -11,5 +11,6 @@ pub(crate) mod identity;
 pub(crate) mod initial_state;
 pub(crate) mod member_replacement;
 pub(crate) mod membership;
+pub(crate) mod online;
 pub(crate) mod planned_identity;
 pub(crate) mod upgrade;

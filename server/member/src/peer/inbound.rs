@@ -421,7 +421,9 @@ impl PeerService {
             let mut pong = next_pong(state, from, messages, ticks).await?;
             if let (Ok(pong), Some(position)) = (&mut pong, position) {
                 pong.history = state.history.encode_new(position);
-                pong.leader = state.progress().leader;
+                let progress = state.progress();
+                pong.leader = progress.leader;
+                pong.log_wait_ms = progress.log_wait.as_millis().try_into().unwrap_or(u64::MAX);
                 pong.unix_ms = Some(system_unix_ms());
             }
 

@@ -81,6 +81,7 @@ pub use snapshot::{SnapshotChunks, SnapshotSink, SnapshotStaging, Staged};
 pub use tls::{FormationOptions, PeerTls};
 pub(crate) use tls::{PeerTlsConfig, TrustedPeers};
 use transport_state::TransportState;
+pub(crate) use transport_state::stalled_since;
 pub use transport_state::{LocalMember, LogProgress, PeerStatus};
 
 /// Listener for peer connections.

@@ -195,6 +195,7 @@ async fn send(
                     state.options.clock.set_peer(peer.id, pong.unix_ms);
                     state.history.receive(peer.id, &mut position, &pong.history);
                     peer.status.lock().record_leader(pong.leader, state.progress().leader);
+                    peer.status.lock().record_log_wait(Duration::from_millis(pong.log_wait_ms));
                 }
                 if let Some(input) = input.take() {
                     queue.set_input(Some(input));

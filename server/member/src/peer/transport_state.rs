@@ -25,6 +25,8 @@ use super::{HostRequest, IncomingRequest, PeerEvent, PeerOptions, outbound};
 
 /// How long a peer may report another leader before it counts as offline. Pongs that cross an election do so briefly.
 const APART_MAX: Duration = Duration::from_secs(3);
+/// How long a log write may be pending before its member counts as offline.
+const LOG_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Capacity in bytes of one peer's control and append queues.
 const CONTROL_BYTES_MAX: usize = 4 << 20;
 const APPEND_BYTES_MAX: usize = 32 << 20;
@@ -46,6 +48,14 @@ pub struct LogProgress {
     pub applied: u64,
     /// ID of the leader; 0 if there is none.
     pub leader: u64,
+    /// Time for which the oldest unfinished log write has been pending.
+    pub log_wait: Duration,
+}
+
+/// Returns the start of a log write that has been pending for `log_wait`, if that counts as a stalled disk.
+pub(crate) fn stalled_since(log_wait: Duration) -> Option<Instant> {
+    let now = Instant::now();
+    (log_wait >= LOG_WAIT_MAX).then(|| now.checked_sub(log_wait).unwrap_or(now))
 }
 
 /// Identity and callbacks of the local member, available after bootstrap.
@@ -97,17 +107,24 @@ pub struct PeerStatus {
     pub is_awaiting_replacement: bool,
     /// Time since which the peer has not followed this member's leader.
     pub(crate) apart_since: Option<Instant>,
+    /// Start of the peer's pending log write, if its disk has stalled.
+    pub(crate) stalled_since: Option<Instant>,
 }
 
 impl PeerStatus {
-    /// Returns the time since which the peer has taken no part in Raft, or `None` if it does. A connection alone proves
-    /// nothing: the peer may be cut off from the leader, or have a history of its own.
-    #[must_use]
-    pub fn offline_since(&self) -> Option<Instant> {
+    /// Returns the time since which the peer has exchanged no Raft messages with this member's leader, or `None` if it
+    /// does. A connection alone proves nothing: the peer may be cut off from the leader, or have a history of its own.
+    pub(crate) fn unreachable_since(&self) -> Option<Instant> {
         let apart_since = self
             .apart_since
             .filter(|since| since.elapsed() >= APART_MAX);
         apart_since.or((!self.is_connected).then_some(self.since))
+    }
+
+    /// Records how long the peer's oldest log write has been pending.
+    pub(crate) fn record_log_wait(&mut self, log_wait: Duration) {
+        self.stalled_since =
+            stalled_since(log_wait).map(|since| self.stalled_since.unwrap_or(since));
     }
 
     /// Compares the leader that the peer reports with this member's.
@@ -353,6 +370,7 @@ impl TransportState {
                 behind: None,
                 is_awaiting_replacement: false,
                 apart_since: None,
+                stalled_since: None,
                 round_trip: None,
                 build: None,
             }),

@@ -224,12 +224,7 @@ impl MemberHandle {
     /// Returns a description if a disk write has been stalled for at least an election timeout.
     #[must_use]
     pub fn disk_stall(&self) -> Option<String> {
-        let waiting_ms = self
-            .shared
-            .published
-            .disk_waiting_ms
-            .load(Ordering::Relaxed);
-        let waiting = Duration::from_millis(waiting_ms).max(self.liveness().log_write);
+        let waiting = self.shared.log_wait();
         (waiting >= self.shared.options.election_timeout).then(|| {
             let waiting_ms = waiting.as_millis();
             format!("the disk has not finished a write for {waiting_ms} ms")

@@ -67,6 +67,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
                 committed: shared.published.committed.load(Ordering::Relaxed),
                 applied: shared.published.applied.load(Ordering::Relaxed),
                 leader: shared.published.leader.load(Ordering::Relaxed),
+                log_wait: shared.log_wait(),
             })
         }),
     });

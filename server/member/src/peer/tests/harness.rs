@@ -106,6 +106,7 @@ impl TestMemberConfig {
             requests,
             staging: self.staging,
             progress: Arc::new(|| LogProgress {
+                log_wait: Duration::ZERO,
                 leader: 0,
                 committed: 10,
                 applied: 7,

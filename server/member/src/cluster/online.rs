@@ -1,0 +1,56 @@
+//! The one definition of "online", for `status`, `can-restart`, the health checks, systemd and the console.
+//!
+//! A member is online if it can help to commit a write. That is stricter than *connected*, which decides whether a member
+//! may be replaced: one with a stalled disk is not online, but it still has its data.
+
+use std::time::Instant;
+
+use kvorum_core::MemberId;
+
+use crate::handle::ClusterHandle;
+use crate::peer::stalled_since;
+
+/// Why a member is not online.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Offline {
+    /// It has not been connected, or has not followed this member's leader, since this time.
+    Unreachable(Instant),
+    /// It responds, but a write to its log has been pending since this time, for at least 10 seconds.
+    DiskStalled(Instant),
+}
+
+impl Offline {
+    /// Returns the time since which the member has taken no part in commits.
+    #[must_use]
+    pub const fn since(self) -> Instant {
+        match self {
+            Self::Unreachable(since) | Self::DiskStalled(since) => since,
+        }
+    }
+}
+
+impl ClusterHandle<'_> {
+    /// Returns why a member, which may be this one, is not online; `None` if it is.
+    #[must_use]
+    pub fn offline(self, id: MemberId) -> Option<Offline> {
+        let shared = &self.handle.shared;
+        if id == shared.identity.member_id {
+            return stalled_since(shared.log_wait()).map(Offline::DiskStalled);
+        }
+
+        let peer = self.handle.peers().into_iter().find(|peer| peer.id == id)?;
+        let unreachable = peer.unreachable_since().map(Offline::Unreachable);
+        unreachable.or(peer.stalled_since.map(Offline::DiskStalled))
+    }
+
+    /// Returns the number of voters that are online, and of all voters.
+    #[must_use]
+    pub fn online_voters(self) -> (usize, usize) {
+        let mut voters = self.handle.members();
+        voters.retain(|member| !member.is_learner);
+        let online = voters
+            .iter()
+            .filter(|voter| self.offline(MemberId(voter.id)).is_none());
+        (online.count(), voters.len())
+    }
+}
