@@ -27,6 +27,10 @@ pub(crate) fn report(handle: &MemberHandle, own_urls: &[String]) {
         return;
     }
 
+    if let Some(reason) = handle.cluster().describe_wait() {
+        warn!(reason, "not ready: waiting for the cluster");
+        return;
+    }
     if handle.leader() != 0 {
         warn!("not ready: catching up with the leader");
         return;

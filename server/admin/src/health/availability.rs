@@ -19,8 +19,13 @@ const UPGRADE_MS: u64 = 24 * 3600 * 1000;
 /// Time for which a connected voter may send no report, as during its start.
 const SILENCE_MAX_MS: u64 = 20_000;
 
-/// Describes the loss of the quorum.
-pub(super) fn quorum_lost(overview: &Overview) -> HealthCheck {
+/// Describes why this member is not part of a quorum.
+pub(super) fn quorum_lost(input: &ClusterInput<'_>) -> HealthCheck {
+    if let Some(wait) = input.wait.clone() {
+        return HealthCheck::new(CheckName::Quorum, Critical, "Waiting for the cluster", wait);
+    }
+
+    let overview = input.overview;
     let quorum = Quorum::of(&overview.members);
     let voters: Vec<_> = unreachable(overview).filter(is_voter).collect();
     let detail = format!(
@@ -61,10 +66,16 @@ pub(super) fn members_down(overview: &Overview) -> impl Iterator<Item = HealthCh
             1 => "one more failure is tolerated".to_owned(),
             spare => format!("{spare} more failures are tolerated"),
         };
-        let detail = format!(
+        let mut detail = format!(
             "{}; {consequence}.",
             describe_unreachable(&[member], overview.now.unix_ms)
         );
+        if member.name.is_empty() {
+            detail += &format!(
+                " It has never been reached at {}: check that it runs, and that its firewall allows that port.",
+                member.peer_urls.join(" or ")
+            );
+        }
 
         let title = if member.is_disk_stalled {
             "Disk stalled"
@@ -230,8 +241,5 @@ fn describe_unreachable(members: &[&MemberStatus], now_unix_ms: u64) -> String {
     };
 
     let clauses: Vec<_> = [false, true].into_iter().filter_map(describe).collect();
-    if clauses.is_empty() {
-        return "This member has not joined the cluster yet".to_owned();
-    }
     clauses.join(", and ")
 }

@@ -56,7 +56,7 @@ impl ClusterChecks {
         results.extend(clock_offset(input));
         results.extend(input.events.iter().cloned());
 
-        if Quorum::of(&overview.members).is_met() {
+        if Quorum::of(&overview.members).is_met() && input.wait.is_none() {
             results.extend(availability::no_leader(overview));
             results.extend(availability::members_down(overview));
             results.extend(availability::links_down(input));
@@ -71,7 +71,7 @@ impl ClusterChecks {
         } else {
             self.backups = BackupChecks::default();
             self.silent_since.clear();
-            results.push(availability::quorum_lost(overview));
+            results.push(availability::quorum_lost(input));
             results.extend(NEED_QUORUM.map(HealthCheck::unknown));
         }
 

@@ -9,6 +9,8 @@ use crate::process::member_health::MemberHealth;
 pub(super) struct ClusterInput<'a> {
     pub(super) overview: &'a Overview,
     pub(super) reports: &'a [MemberReport<MemberHealth>],
+    /// What this member observes while it has no data, or while no member reaches it.
+    pub(super) wait: Option<String>,
     /// Description of the wrong clocks, if there are any.
     pub(super) clock_notice: Option<String>,
     /// Description of the users whose last certificate is about to expire, if there are any.

@@ -81,6 +81,7 @@ async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) 
             let input = ClusterInput {
                 overview: &admin.overview(),
                 reports: &reports.members,
+                wait: handle.cluster().describe_wait(),
                 clock_notice: handle.notices().get(NoticeKind::Clock),
                 last_certificates: handle.describe_last_certificates(),
                 events,

@@ -74,6 +74,7 @@ impl Cluster {
         self.overview.checks = self.checks.evaluate(&ClusterInput {
             overview: &self.overview,
             reports: &reports,
+            wait: None,
             clock_notice: None,
             last_certificates: Some("nightly".into()),
             events: Vec::new(),

@@ -137,8 +137,8 @@ fn describe(handle: &MemberHandle) -> String {
     let leader = handle.leader();
     let members = handle.members();
     let (online, all) = handle.cluster().online_voters();
-    if members.is_empty() {
-        return "receiving data from the cluster".to_owned();
+    if let Some(wait) = handle.cluster().describe_wait() {
+        return wait;
     }
 
     let is_learner = members.iter().any(|m| m.id == own_id && m.is_learner);

@@ -3,12 +3,15 @@
 //! A member is online if it can help to commit a write. That is stricter than *connected*, which decides whether a member
 //! may be replaced: one with a stalled disk is not online, but it still has its data.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kvorum_core::MemberId;
 
 use crate::handle::ClusterHandle;
 use crate::peer::stalled_since;
+
+/// Time after which a member that this one has reached would have connected back.
+const CALLBACK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a member is not online.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +44,38 @@ impl ClusterHandle<'_> {
         let peer = self.handle.peers().into_iter().find(|peer| peer.id == id)?;
         let unreachable = peer.unreachable_since().map(Offline::Unreachable);
         unreachable.or(peer.stalled_since.map(Offline::DiskStalled))
+    }
+
+    /// Describes what this member observes while it has no data yet, or while no member reaches its peer port. Returns
+    /// `None` otherwise.
+    #[must_use]
+    pub fn describe_wait(self) -> Option<String> {
+        let transport = &self.handle.shared.peers;
+        let mut connected = self.handle.peers();
+        connected.retain(|peer| peer.is_connected);
+
+        let is_overdue = connected
+            .iter()
+            .any(|peer| peer.since.elapsed() >= CALLBACK_TIMEOUT);
+        if is_overdue && !transport.has_inbound_stream() {
+            return Some(format!(
+                "This member can connect to the cluster, but no member has connected back to {}. Check that the firewall \
+                 allows that port, and that the other hosts can reach that address.",
+                transport.own_urls().join(" or ")
+            ));
+        }
+        if !self.handle.members().is_empty() {
+            return None;
+        }
+
+        let observed = if connected.is_empty() {
+            "cannot connect to any other member. Check that they are running, and that their peer ports are open"
+        } else if self.handle.leader() == 0 {
+            "has not heard from a leader"
+        } else {
+            "waits for a snapshot from the leader"
+        };
+        Some(format!("This member has no data yet, and {observed}."))
     }
 
     /// Returns the number of voters that are online, and of all voters.

@@ -135,6 +135,15 @@ impl InboundConnections {
         Ok(())
     }
 
+    /// Returns `true` if a member has a message stream to this one.
+    pub(crate) fn has_stream(&self) -> bool {
+        let mut open = self
+            .open
+            .iter()
+            .filter(|connection| !connection.task.is_finished());
+        open.any(|connection| matches!(connection.call, Some((_, CallKind::Control))))
+    }
+
     pub(crate) fn close_removed(&mut self, removed: &BTreeSet<MemberId>) {
         for connection in &self.open {
             if connection

@@ -382,6 +382,11 @@ impl Peers {
         })
     }
 
+    /// Returns `true` if any other member is connected to this one's peer port.
+    pub(crate) fn has_inbound_stream(&self) -> bool {
+        self.state.inbound.lock().has_stream()
+    }
+
     /// Returns how long peers must reject this process as a duplicate before that is certain.
     pub(crate) fn duplicate_timeout(&self) -> Duration {
         self.state.duplicate_timeout()
