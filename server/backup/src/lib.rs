@@ -42,9 +42,8 @@ pub use offline::{
     snapshot_status, temp_file, verify,
 };
 pub use restore::{
-    InitialCluster, PreparedRestore, RESTORING, RestoreError, RestoreOptions, RestoredMember,
-    SiteOptions, SnapshotCopy, check_empty, is_own_entry, parse_initial_cluster, restore,
-    restore_snapshot_file,
+    InitialCluster, PreparedRestore, RestoreError, RestoreOptions, RestoredMember, SiteOptions,
+    SnapshotCopy, check_empty, parse_initial_cluster, restore, restore_snapshot_file,
 };
 pub use service::{
     BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,

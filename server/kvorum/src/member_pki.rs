@@ -10,14 +10,14 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use kvorum_core::MemberId;
 use kvorum_member::ca::{self, CaOptions};
-use kvorum_member::{ClusterState, PlannedIdentity, StartError, WallClock, self_replacement};
+use kvorum_member::{ClusterState, PlannedIdentity, StartError, WallClock};
 use kvorum_pki::TrustDomain;
 use kvorum_pki::secret_files::{self, JOINING_KEY, PENDING_CA, SecretFileError};
+use kvorum_storage::data_dir::{IDENTITY, Marker, PKI};
 use sd_notify::NotifyState;
 use tracing::{error, info, warn};
 
 use crate::config::Config;
-use crate::data_dir::files::{MEMBER, PKI};
 use crate::data_dir::owner;
 use crate::exit::ProcessExit;
 use crate::host::systemd;
@@ -44,7 +44,7 @@ pub(crate) fn peer_urls(settings: &Config) -> Vec<String> {
 /// Checks that a data directory contains no member.
 pub(crate) fn check_new(data_dir: &Path) -> Result<()> {
     let path = data_dir.display();
-    if data_dir.join(MEMBER).exists() {
+    if data_dir.join(IDENTITY).exists() {
         bail!(
             "{path} already contains a member. To get a new certificate for it, use `kvorum member rejoin`. If it was \
              removed from the cluster, delete {path} first. To join as an additional member, specify another --data-dir"
@@ -66,7 +66,7 @@ pub(crate) fn check_new(data_dir: &Path) -> Result<()> {
 /// `members` or `initial-cluster` is set. An inaccessible path counts as existing, so that startup reports the actual error.
 pub(crate) fn is_initialized(settings: &Config) -> bool {
     let has = |name| settings.data_dir.join(name).try_exists().unwrap_or(true);
-    let exists = has(MEMBER) || has(PKI) || self_replacement::is_marked(&settings.data_dir);
+    let exists = has(IDENTITY) || has(PKI) || Marker::Rebuild.is_set(&settings.data_dir);
     exists || settings.formation.is_some() || !settings.cluster.initial.is_empty()
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn open(
     check_files(&dir)
         .map_err(|error| fail(&with_advice(settings, &error, error.is_owner_mismatch)))?;
 
-    if dir.join(JOINING_KEY).exists() && !settings.data_dir.join(MEMBER).exists() {
+    if dir.join(JOINING_KEY).exists() && !settings.data_dir.join(IDENTITY).exists() {
         return Err(fail(&format!(
             "`kvorum join` was interrupted on this host; repeat `kvorum join` with the same token, or delete {} to \
              start over",
@@ -282,7 +282,7 @@ fn planned(settings: &Config, urls: &AdvertisedUrls) -> Result<PlannedIdentity, 
 pub(crate) fn create(settings: &Config) -> Result<TrustDomain> {
     let path = settings.data_dir.display();
     let dir = settings.data_dir.join(PKI);
-    if !settings.data_dir.join(MEMBER).exists() {
+    if !settings.data_dir.join(IDENTITY).exists() {
         bail!(
             "{path} contains no member; a new cluster creates its CA on the first start, and other hosts get their \
              certificates with `kvorum join`"

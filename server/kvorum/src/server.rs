@@ -16,6 +16,7 @@ use kvorum_member::{
     arbiter, data_loss, self_replacement,
 };
 use kvorum_pki::local_socket;
+use kvorum_storage::data_dir::Marker;
 use kvorum_v3rpc::{AdminApi, ClientServer, Listener, ServerOptions};
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
@@ -48,7 +49,7 @@ type EarlyExit = ProcessExit;
 
 /// Runs a member until it receives a shutdown signal or fails. `read` is used to reload the settings.
 pub(crate) fn run(mut settings: Config, read: ReadSettings<'_>) -> ProcessExit {
-    if arbiter::is_marked(&settings.data_dir) {
+    if Marker::Arbiter.is_set(&settings.data_dir) {
         settings.make_arbiter();
     }
 

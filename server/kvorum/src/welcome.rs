@@ -8,10 +8,10 @@ use kvorum_admin::setup_links;
 use kvorum_admin_api::SetupLink;
 use kvorum_member::MemberHandle;
 use kvorum_pki::{secret_files, shell_quote};
+use kvorum_storage::data_dir::PKI;
 use tracing::info;
 
 use crate::config::{Config, default_data_dir};
-use crate::data_dir::files::PKI;
 use crate::host::sudo;
 use crate::listeners::AdvertisedUrls;
 use crate::logging::SECRET_LOG_TARGET;

@@ -61,13 +61,13 @@ mod tests {
     use bytes::Bytes;
     use kvorum_core::Revision;
     use kvorum_core::backend::{FlushMetadata, Record, RecordReader as _};
+    use kvorum_storage::data_dir::STATE;
     use kvorum_storage::{
         Disk as _, MemDisk, OpenMode, StateStore, StateStoreOptions, StorageError,
     };
 
     use super::*;
 
-    const STATE_FILE: &str = "state.redb";
     const VALUE: &[u8] = b"a value that is easy to find in the file";
 
     fn open(disk: &MemDisk) -> StateStore {
@@ -90,8 +90,8 @@ mod tests {
 
         let store = open(&disk);
         let files = disk.dump();
-        let (_, content) = files.iter().find(|f| f.0 == STATE_FILE).expect("the file");
-        let file = disk.open(STATE_FILE, OpenMode::Existing).expect("the file");
+        let (_, content) = files.iter().find(|f| f.0 == STATE).expect("the file");
+        let file = disk.open(STATE, OpenMode::Existing).expect("the file");
         for at in 0..content.len() {
             if content[at..].starts_with(VALUE) {
                 file.write_at(at as u64, b"X").expect("a write");
@@ -105,7 +105,7 @@ mod tests {
     fn rebuilds_only_on_corruption_with_peers() {
         let corrupt = corrupt_record_error();
         let failed = StorageError::Io {
-            path: PathBuf::from(STATE_FILE),
+            path: PathBuf::from(STATE),
             op: "read",
             source: Arc::new(io::Error::other("bad sector")),
         };

@@ -39,7 +39,7 @@ mod snapshot;
 mod start_error;
 mod version;
 
-pub use crate::cluster::{arbiter, data_loss, fence};
+pub use crate::cluster::{arbiter, data_loss};
 pub use auth::admission::Admission;
 pub use auth::authentication::AuthenticateError;
 pub use auth::identity::{CallerIdentity, Credential};

@@ -9,7 +9,7 @@ use kvorum_core::mvcc::MvccStore;
 use kvorum_core::raft_node::RaftStart;
 use kvorum_core::start_decision::{FileState, IdentityFile, Refusal, StartDecision, StartEvidence};
 use kvorum_pki::secret_files;
-use kvorum_storage::data_dir::IDENTITY;
+use kvorum_storage::data_dir::{IDENTITY, LOG, Marker, PKI, STATE};
 use kvorum_storage::{
     DataDir, MayLose, MemberOrigin, RaftLog, RaftLogOptions, RecoveredLog, StateStore,
     StateStoreOptions, StorageError, StoredMember, catch_panic,
@@ -25,8 +25,6 @@ use crate::runtime::store_recovery;
 use crate::self_replacement;
 use crate::start_error::StartError;
 use crate::version::supported_levels;
-
-const STATE_FILE: &str = "state.redb";
 
 /// A member's open files and recovered state.
 pub(crate) struct OpenedStorage {
@@ -52,7 +50,7 @@ struct FoundFiles {
 
 /// Opens the data directory, after creating or rebuilding the member if necessary.
 pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, StartError> {
-    if let Ok(Some(reason)) = fence::reason(&options.data_dir) {
+    if let Some(reason) = Marker::Fenced.describe(&options.data_dir) {
         return Err(StartError::Recovery(reason));
     }
     let is_reexamined = self_replacement::may_be_obsolete(&options.data_dir);
@@ -190,7 +188,7 @@ fn finish(
 
 /// A CA that no cluster has replicated yet does not count: it is the request to create that cluster.
 fn has_cluster_certificates(data_dir: &Path) -> bool {
-    let has = |name| data_dir.join("pki").join(name).exists();
+    let has = |name| data_dir.join(PKI).join(name).exists();
     has(secret_files::DOMAIN) && !has(secret_files::PENDING_CA)
 }
 
@@ -211,7 +209,7 @@ fn open_state(
         cache_bytes: options.value_cache_bytes / 4,
     };
     let disk = dir.state_disk();
-    let path = dir.path().join(STATE_FILE);
+    let path = dir.path().join(STATE);
     let (state, restored) = catch_panic(&path, move || StateStore::open(disk, cache))?;
 
     // Check before reading the records and the log, whose formats may be unknown to this build.
@@ -293,7 +291,7 @@ fn lost_entries_error(dir: &DataDir, start: &RaftStart) -> StorageError {
     let first_lost = start.last_index() + 1;
     let last_lost = start.loss.map_or(0, |loss| loss.synced_index);
     StorageError::Corrupt {
-        file: dir.path().join("log"),
+        file: dir.path().join(LOG),
         offset: None,
         first_missing: None,
         reason: format!(
@@ -314,7 +312,7 @@ fn lost_entries_advice(dir: &DataDir) -> String {
 fn missing_file_error(options: &MemberOptions, evidence: &StartEvidence) -> StartError {
     let name = match evidence.identity {
         IdentityFile::Missing => IDENTITY,
-        _ => STATE_FILE,
+        _ => STATE,
     };
     let file = options.data_dir.join(name);
     StorageError::corrupt_file(file, "the file was missing or empty").into()

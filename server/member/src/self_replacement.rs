@@ -17,6 +17,7 @@ use kvorum_proto::kvorumpb::{
     PeerMembersRequest, PeerMembersResponse, PeerReplaceRequest, PeerReplaceResponse, PeerRequest,
     peer_request::Request as RequestBody, peer_response::Response as ResponseBody,
 };
+use kvorum_storage::data_dir::{CORRUPT, IDENTITY, LOG, Marker, PKI, STATE};
 use kvorum_storage::{DataDir, DataDirError, MemberOrigin, StorageError, StoredIdentity};
 
 use crate::ca::{ReplacementCert, has_certificate_for};
@@ -26,14 +27,8 @@ use crate::peer::{LocalMember, PeerIdentity, PeerRequestError, Peers};
 use crate::random::random;
 use crate::start_error::StartError;
 
-/// File that marks a data directory as corrupt, with the reason.
-const MARKER: &str = "rebuild";
-const MARKER_NEW: &str = "rebuild.new";
-/// Subdirectory for corrupt files. Files from an earlier replacement are deleted.
-const QUARANTINE_DIR: &str = "corrupt";
-const IDENTITY: &str = "member.json";
 /// Files of the log and the state store.
-const FILES: [&str; 2] = ["log", "state.redb"];
+const FILES: [&str; 2] = [LOG, STATE];
 /// Timeout for one round of requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -82,11 +77,10 @@ impl RebuildMarker {
 
     /// Loads the marker. A corrupt marker still counts as present.
     fn load(data_dir: &Path) -> io::Result<Option<Self>> {
-        let text = match fs::read(data_dir.join(MARKER)) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-            text => text?,
+        let Some(text) = Marker::Rebuild.read(data_dir)? else {
+            return Ok(None);
         };
-        let marker = Self::parse(&String::from_utf8_lossy(&text));
+        let marker = Self::parse(&text);
         Ok(Some(marker.unwrap_or(Self {
             attempt: 0,
             is_found_at_start: false,
@@ -103,17 +97,15 @@ impl RebuildMarker {
             u8::from(self.is_found_at_start)
         );
         let text = format!("{numbers}\n{numbers}\n{}\n", self.reason);
-        kvorum_durable::replace(
-            &data_dir.join(MARKER),
-            &data_dir.join(MARKER_NEW),
-            text.as_bytes(),
-        )
+        Marker::Rebuild.set(data_dir, &text)
     }
 }
 
 /// Removes the marker once the member no longer needs it.
 pub(crate) fn remove_marker(dir: &Path) -> Result<(), StartError> {
-    cancel(dir).map_err(|e| prepare_error(dir, e))
+    Marker::Rebuild
+        .clear(dir)
+        .map_err(|e| prepare_error(dir, e))
 }
 
 fn prepare_error(path: &Path, error: io::Error) -> StartError {
@@ -121,12 +113,6 @@ fn prepare_error(path: &Path, error: io::Error) -> StartError {
         context: "failed to prepare the data directory for a rebuild",
         source: io::Error::new(error.kind(), format!("{}: {error}", path.display())),
     }
-}
-
-/// Returns `true` if the data directory is marked for a rebuild.
-#[must_use]
-pub fn is_marked(data_dir: &Path) -> bool {
-    data_dir.join(MARKER).exists()
 }
 
 /// Marks the files in a directory as corrupt, so that the next start rebuilds them.
@@ -147,7 +133,7 @@ pub(crate) fn may_be_obsolete(data_dir: &Path) -> bool {
 }
 
 fn mark(data_dir: &Path, reason: &str, is_found_at_start: bool) -> io::Result<()> {
-    if is_marked(data_dir) {
+    if Marker::Rebuild.is_set(data_dir) {
         return Ok(());
     }
 
@@ -167,22 +153,11 @@ pub fn reason(data_dir: &Path) -> Option<String> {
     Some(RebuildMarker::load(data_dir).ok()??.reason)
 }
 
-/// Removes the mark for a rebuild, as for a member that has become a cluster of its own.
-///
-/// # Errors
-/// Fails if the marker cannot be removed.
-pub fn cancel(data_dir: &Path) -> io::Result<()> {
-    match fs::remove_file(data_dir.join(MARKER)) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| kvorum_durable::sync_dir(data_dir)),
-    }
-}
-
 /// Returns a notice for as long as the files from before a replacement are kept.
 #[must_use]
 pub fn notice(data_dir: &Path) -> Option<String> {
-    let quarantine = data_dir.join(QUARANTINE_DIR);
-    let certificates = if data_dir.join("pki").exists() {
+    let quarantine = data_dir.join(CORRUPT);
+    let certificates = if data_dir.join(PKI).exists() {
         " Its previous pki/admin.crt is revoked, so replace any copies of it."
     } else {
         ""
@@ -376,17 +351,14 @@ fn open_or_quarantine(path: &Path) -> Result<DataDir, StartError> {
 fn quarantine_member(dir: &Path, old: MemberId, stored: Option<&StoredIdentity>) -> io::Result<()> {
     quarantine_files(dir, &FILES)?;
     if stored.is_some_and(|stored| stored.member_id == old) {
-        kvorum_durable::copy(
-            &dir.join(IDENTITY),
-            &dir.join(QUARANTINE_DIR).join(IDENTITY),
-        )?;
+        kvorum_durable::copy(&dir.join(IDENTITY), &dir.join(CORRUPT).join(IDENTITY))?;
     }
     Ok(())
 }
 
 /// Moves files into the quarantine directory, replacing older ones. Skips missing files and empty directories.
 fn quarantine_files(dir: &Path, names: &[&str]) -> io::Result<()> {
-    let quarantine = dir.join(QUARANTINE_DIR);
+    let quarantine = dir.join(CORRUPT);
     fs::create_dir_all(&quarantine)?;
     for name in names {
         let from = dir.join(name);
@@ -550,7 +522,7 @@ mod tests {
         let numbers = format!("{:x} 7 {:x} 0", stored.attempt, u64::MAX);
         let flipped = format!("{numbers}\n{}\nreason", numbers.replace(" 7 ", " 5 "));
         for corrupt in [flipped.as_bytes(), &[0xff, 0, 7]] {
-            fs::write(dir.join(MARKER), corrupt).expect("writes");
+            fs::write(dir.join(Marker::Rebuild.name()), corrupt).expect("writes");
             let corrupt = RebuildMarker::load(&dir)
                 .expect("reads")
                 .expect("still a marker");
@@ -570,8 +542,7 @@ mod tests {
             quarantine_files(&dir, &FILES).expect("moves");
             assert!(!dir.join("log").exists() && !dir.join("state.redb").exists());
             for name in ["log/1.seg", "state.redb"] {
-                let kept =
-                    fs::read_to_string(dir.join(QUARANTINE_DIR).join(name)).expect("is kept");
+                let kept = fs::read_to_string(dir.join(CORRUPT).join(name)).expect("is kept");
                 assert_eq!(kept, content);
             }
         }
@@ -579,7 +550,7 @@ mod tests {
         // An empty log must not replace the quarantined one.
         fs::create_dir(dir.join("log")).expect("creates");
         quarantine_files(&dir, &FILES).expect("moves");
-        assert!(dir.join(QUARANTINE_DIR).join("log/1.seg").exists());
+        assert!(dir.join(CORRUPT).join("log/1.seg").exists());
         fs::remove_dir_all(&dir).expect("removes");
     }
 }

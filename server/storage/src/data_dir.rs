@@ -1,22 +1,11 @@
-//! Data directory: layout, lock file and member identity.
+//! The data directory: the one module that names a member's files and reads what they show.
 //!
-//! | name | content |
-//! |---|---|
-//! | `lock` | PID of the process that holds the file lock; the kernel releases the lock when the process exits |
-//! | `member.json` | member identity and format version of the directory |
-//! | `log/` | Raft log |
-//! | `state.redb` | state store |
-//! | `metrics-history` | metrics history for the console; may be deleted while the member is stopped |
-//! | `notifications.json` | notifications that could not be replicated yet; not managed by this crate |
-//! | `state.redb.incoming-*` | incomplete replacement of the state store, left by a crash; removed at the next start |
-//! | `rebuild` | marks the files as unreliable, with the reason; the member then gets its state from its peers |
-//! | `pki/` | keys and certificates, if the cluster has its own CA; not managed by this crate |
-//! | `corrupt/` | the most recently quarantined files |
-//! | `data-loss` | report of lost writes; not managed by this crate |
-//! | `fenced` | why this member must not start; not managed by this crate |
-//! | `snapshot-*.spool` | incomplete snapshot for a client, left by a crash; removed at the next start |
+//! `layout` has the names, and [`Marker`] the files whose presence records a fact. [`DataDir`] locks a directory, and
+//! keeps its identity.
 
 mod identity;
+mod layout;
+mod marker;
 
 #[cfg(test)]
 mod tests;
@@ -30,6 +19,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub use identity::{MemberOrigin, StoredIdentity, StoredMember};
+pub use layout::{
+    ACME, BACKUP_SPOOL, CLOCK, CORRUPT, IDENTITY, LOCK, LOG, PKI, REPLACED, STATE, is_host_entry,
+    is_own_entry,
+};
+pub use marker::{Marker, may_exist};
 use rustix::fs::OFlags;
 
 use crate::disk::{Disk, RealDisk};
@@ -38,66 +32,9 @@ use crate::error::StorageError;
 /// Format version that this build reads and writes.
 pub const FORMAT: u32 = 3;
 
-pub(crate) const LOCK: &str = "lock";
-pub(crate) const LOG: &str = "log";
-/// Name of the member identity file.
-pub const IDENTITY: &str = "member.json";
-const STORE: &str = "state.redb";
-/// Marker file that exists during a restore, and remains if the restore is interrupted.
-pub const RESTORING: &str = "restoring";
-/// Marker file of a member that starts as an arbiter.
-pub const ARBITER: &str = "arbiter";
 const DIR_MODE: u32 = 0o700;
 /// How long to wait for the lock before concluding that a running process holds it.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Entries that may exist before `member.json` does: files left by a crash, and the keys of a member that has not
-/// started yet.
-const LEFTOVERS: [&str; 14] = [
-    "admin.sock",
-    ARBITER,
-    "client.sock",
-    "clock",
-    "clock.new",
-    "corrupt",
-    "metrics-history",
-    "member.json.new",
-    "notifications.json",
-    "pki",
-    "rebuild",
-    "rebuild.new",
-    RESTORING,
-    "state.redb.new",
-];
-/// All other entries that kvorum creates, in this crate or another.
-const MEMBER_ENTRIES: [&str; 12] = [
-    "acme",
-    "backup",
-    "converted-at",
-    "data-loss",
-    "fenced",
-    IDENTITY,
-    LOCK,
-    LOG,
-    "not-started",
-    "restored-as",
-    STORE,
-    "taken-over-at",
-];
-/// Entries that file systems create at the root of a volume.
-const FILE_SYSTEM_ENTRIES: [&str; 2] = ["lost+found", ".snapshot"];
-
-/// Returns `true` if kvorum creates an entry with this name in a data directory. Others may belong to an installer.
-#[must_use]
-pub fn is_own_entry(name: &str) -> bool {
-    MEMBER_ENTRIES.contains(&name) || is_leftover(name)
-}
-
-fn is_leftover(name: &str) -> bool {
-    LEFTOVERS.contains(&name)
-        || crate::temp_file::is_temp_file(name)
-        || crate::state_store::is_incoming(name)
-}
 
 /// Error from opening a data directory.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -185,14 +122,14 @@ impl DataDir {
         let identity = StoredIdentity::load(&disk, IDENTITY)?;
         if identity.is_none()
             && disk
-                .exists(STORE)
+                .exists(STATE)
                 .map_err(|e| StorageError::io(&path, "read", e))?
         {
             return Err(StorageError::Corrupt {
                 file: path.join(IDENTITY),
                 offset: None,
                 first_missing: None,
-                reason: format!("the file is missing, but {STORE} exists"),
+                reason: format!("the file is missing, but {STATE} exists"),
                 action: "if a restore into this directory was interrupted, run it again; \
                          otherwise move this directory aside, and either remove this member from its cluster and \
                          add it again, or restore a backup".into(),
@@ -365,10 +302,10 @@ fn reject_unknown_files(path: &Path) -> Result<(), DataDirError> {
     let has_identity = names.iter().any(|n| n == IDENTITY);
     for name in &names {
         let name = name.to_string_lossy();
-        let known = [LOCK, LOG, IDENTITY, STORE].contains(&name.as_ref());
+        let known = [LOCK, LOG, IDENTITY, STATE].contains(&name.as_ref());
         if known {
             check_file_type(path, &name)?;
-        } else if !has_identity && !is_leftover(&name) && !FILE_SYSTEM_ENTRIES.contains(&&*name) {
+        } else if !has_identity && !layout::may_precede_identity(&name) {
             return Err(DataDirError::UnknownFiles {
                 path: path.to_path_buf(),
                 found: format!("files that do not belong to kvorum, such as {name:?}"),

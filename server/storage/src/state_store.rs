@@ -63,7 +63,7 @@ pub use view::StateView;
 /// Format version that this build writes, and the highest that it can read.
 const FORMAT: u32 = 2;
 
-pub(crate) const FILE: &str = "state.redb";
+pub(crate) const FILE: &str = crate::data_dir::STATE;
 /// Name of a new file until it is complete.
 const NEW_FILE: &str = "state.redb.new";
 /// Name prefix of files that will replace the state store, followed by a number. Leftovers of a crash are removed.

@@ -22,10 +22,11 @@ use kvorum_member::internals::etcd_tables;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::command::Op;
 use kvorum_proto::leasepb::Lease;
+use kvorum_storage::data_dir::Marker;
 use kvorum_storage::{Disk as _, OpenMode, RealDisk, StorageError};
 use prost::Message as _;
 
-use super::log_end::{CONVERTED_AT, LogEnd, TAKEN_OVER_AT};
+use super::log_end::LogEnd;
 use super::requests::{RaftRequest, Request, RequestHeader};
 use crate::offline::{OfflineError, OfflineMember, Replay, conf_state, rejected};
 
@@ -70,7 +71,7 @@ pub fn convert_to_etcd(data_dir: &Path, to: &Path) -> Result<ConvertedMember, Of
         term: files.hard_state.term,
         last: last.unwrap_or((applied.0, applied_term.0)),
     };
-    let is_unchanged = end.is_saved_in(&data_dir.join(TAKEN_OVER_AT))?;
+    let is_unchanged = end.is_saved_in(Marker::TakenOverAt, data_dir)?;
 
     let mut entries = files.entries.iter().peekable();
     let is_alone = |replay: &Replay| replay.machine.members().iter().all(|m| m.id == member_id.0);
@@ -85,7 +86,7 @@ pub fn convert_to_etcd(data_dir: &Path, to: &Path) -> Result<ConvertedMember, Of
 
     if !is_unchanged {
         let uncommitted = entries.collect();
-        write_files(&files, replay, uncommitted, to)?.save(&data_dir.join(CONVERTED_AT))?;
+        write_files(&files, replay, uncommitted, to)?.save(Marker::ConvertedAt, data_dir)?;
     }
 
     Ok(ConvertedMember {

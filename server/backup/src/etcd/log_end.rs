@@ -4,17 +4,11 @@
 //! switched alone has not reached any peer since, so its log is unchanged, and it gets its previous files back instead.
 //! With raised indexes, it would win the next election and roll back what the other members have written since.
 
-use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 
 use kvorum_core::ClusterId;
 use kvorum_storage::StorageError;
-
-/// File in the data directory that records the end of the log after a takeover.
-pub(super) const TAKEN_OVER_AT: &str = "taken-over-at";
-/// File in the data directory that records the end of the WAL written by a conversion.
-pub(super) const CONVERTED_AT: &str = "converted-at";
+use kvorum_storage::data_dir::Marker;
 
 /// End of a member's log. It changes whenever the member votes in an election or receives an entry.
 #[derive(Clone, Copy, Debug)]
@@ -35,17 +29,16 @@ impl LogEnd {
         )
     }
 
-    pub(super) fn save(self, path: &Path) -> Result<(), StorageError> {
-        kvorum_durable::write(path, self.encode().as_bytes())
-            .map_err(|error| StorageError::io(path, "write", error))
+    pub(super) fn save(self, marker: Marker, dir: &Path) -> Result<(), StorageError> {
+        let saved = marker.set(dir, &self.encode());
+        saved.map_err(|error| StorageError::io(dir.join(marker.name()), "write", error))
     }
 
-    /// Returns `true` if the file exists and records this end.
-    pub(super) fn is_saved_in(self, path: &Path) -> Result<bool, StorageError> {
-        match fs::read(path) {
-            Ok(saved) => Ok(saved == self.encode().as_bytes()),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(StorageError::io(path, "read", error)),
-        }
+    /// Returns `true` if the marker is set and records this end.
+    pub(super) fn is_saved_in(self, marker: Marker, dir: &Path) -> Result<bool, StorageError> {
+        let saved = marker.read(dir);
+        let saved =
+            saved.map_err(|error| StorageError::io(dir.join(marker.name()), "read", error))?;
+        Ok(saved == Some(self.encode()))
     }
 }

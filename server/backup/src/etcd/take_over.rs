@@ -10,10 +10,11 @@ use kvorum_core::{Index, MemberId, Term};
 use kvorum_member::MemberOptions;
 use kvorum_member::internals::known_member;
 use kvorum_proto::kvorumpb::{EntryBatch, command::Op};
+use kvorum_storage::data_dir::Marker;
 use kvorum_storage::{DataDir, RaftLog, RaftLogOptions, StoredIdentity};
 use prost::Message as _;
 
-use super::log_end::{CONVERTED_AT, LogEnd, TAKEN_OVER_AT};
+use super::log_end::LogEnd;
 use super::requests::translate;
 use super::stopped::StoppedEtcd;
 use crate::offline::{OfflineError, initial_metadata, random, rejected};
@@ -63,7 +64,7 @@ impl StoppedEtcd {
         let state = import_database(&dir, &self.file, base)?;
         self.write_log(&dir, term, &entries)?;
         state.clear_base(Index(self.applied()))?;
-        self.log_end().save(&data_dir.join(TAKEN_OVER_AT))?;
+        self.log_end().save(Marker::TakenOverAt, data_dir)?;
 
         let own = members.iter().find(|member| member.id == member_id.0);
         dir.set_identity(StoredIdentity {
@@ -79,12 +80,12 @@ impl StoppedEtcd {
     /// Returns `true` if these files were converted from the kvorum member in `data_dir`, and etcd has added nothing.
     pub fn is_unchanged_conversion_of(&self, data_dir: &Path) -> Result<bool, OfflineError> {
         let is_converted_database = self.applied() == self.wal.snapshot.index;
-        Ok(is_converted_database && self.log_end().is_saved_in(&data_dir.join(CONVERTED_AT))?)
+        Ok(is_converted_database && self.log_end().is_saved_in(Marker::ConvertedAt, data_dir)?)
     }
 
     /// Returns `true` if the kvorum member in `data_dir` was taken over from these files.
     pub fn is_origin_of(&self, data_dir: &Path) -> Result<bool, OfflineError> {
-        Ok(self.log_end().is_saved_in(&data_dir.join(TAKEN_OVER_AT))?)
+        Ok(self.log_end().is_saved_in(Marker::TakenOverAt, data_dir)?)
     }
 
     fn log_end(&self) -> LogEnd {

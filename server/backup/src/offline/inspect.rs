@@ -11,6 +11,7 @@ use kvorum_core::replica::META_CONF_STATE;
 use kvorum_core::state_machine::restored_compact_revision;
 use kvorum_core::{ClusterId, MemberId};
 use kvorum_member::MemberOptions;
+use kvorum_storage::data_dir::IDENTITY;
 use kvorum_storage::{
     DataDir, MayLose, RaftLog, RaftLogOptions, StateStore, StateStoreOptions, StoredIdentity,
 };
@@ -88,7 +89,7 @@ impl OfflineMember {
     /// Like [`open`](Self::open), but accepts a log that has lost entries.
     pub(crate) fn open_damaged(data_dir: &Path, may_lose: MayLose) -> Result<Self, OfflineError> {
         // Checked first, as opening would create the directory.
-        if !data_dir.join("member.json").exists() {
+        if !data_dir.join(IDENTITY).exists() {
             return Err(rejected(format!(
                 "--data-dir {} does not contain a cluster member",
                 data_dir.display()

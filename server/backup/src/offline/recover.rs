@@ -20,12 +20,11 @@ use kvorum_core::raft_log::{EntryKind, LogPosition};
 use kvorum_core::{ClusterId, MemberId, StateMachine};
 use kvorum_member::ca::has_certificate_for;
 use kvorum_member::internals::known_member;
-use kvorum_member::{fence, self_replacement};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp, RecordPut, console_op::Op};
 use kvorum_storage::DataDirError;
-use kvorum_storage::data_dir::IDENTITY;
+use kvorum_storage::data_dir::{CORRUPT, IDENTITY, Marker, STATE};
 use kvorum_storage::{
     DataDir, LostRecords, MayLose, MemberOrigin, RealDisk, StateStore, StateStoreOptions,
     StoredIdentity, catch_panic, salvage,
@@ -89,8 +88,9 @@ pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedClust
     check_options(options, &files)?;
 
     let forced = make_sole_member(files, ClusterId(random()?.max(1)), options.bump_revision)?;
-    fence::lift(&options.data_dir)
-        .and_then(|()| self_replacement::cancel(&options.data_dir))
+    Marker::Fenced
+        .clear(&options.data_dir)
+        .and_then(|()| Marker::Rebuild.clear(&options.data_dir))
         .map_err(|error| rejected(format!("failed to lift the fence: {error}")))?;
     Ok(ForcedCluster {
         records_lost,
@@ -100,7 +100,7 @@ pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedClust
 
 /// If the identity file is missing or corrupt, writes one for a member of the state store. The old cluster ID is lost.
 fn salvage_identity(path: &Path) -> Result<(), OfflineError> {
-    if !path.join("state.redb").exists() {
+    if !path.join(STATE).exists() {
         return Ok(());
     }
     let is_lost = match DataDir::open(path).map(drop) {
@@ -126,7 +126,9 @@ fn salvage_identity(path: &Path) -> Result<(), OfflineError> {
         |member: &&pb::Member| has_certificate_for(path, MemberId(member.id)).unwrap_or(false);
     let own = members.iter().find(is_certified).or(members.iter().next());
     let own = known_member(own.ok_or(OfflineError::NeverStarted)?);
-    fence::write(path, INTERRUPTED).map_err(|error| rejected(error.to_string()))?;
+    Marker::Fenced
+        .set(path, INTERRUPTED)
+        .map_err(|error| rejected(error.to_string()))?;
     Ok(dir.replace_identity(StoredIdentity {
         cluster_id: ClusterId(1),
         member_id: own.id,
@@ -138,15 +140,13 @@ fn salvage_identity(path: &Path) -> Result<(), OfflineError> {
 
 /// If the state store is corrupt, replaces it with its readable part, and keeps the original in `corrupt/`.
 fn salvage_state(options: &ForceNewClusterOptions) -> Result<LostRecords, OfflineError> {
-    const FILE: &str = "state.redb";
-
     let path = &options.data_dir;
-    if !path.join(FILE).exists() {
+    if !path.join(STATE).exists() {
         return Ok(LostRecords::default());
     }
     let dir = DataDir::open(path)?;
     let disk = dir.state_disk();
-    let scanned = catch_panic(&path.join(FILE), move || {
+    let scanned = catch_panic(&path.join(STATE), move || {
         StateStore::open(disk, StateStoreOptions::default())?
             .0
             .scan_all(|_, _, _| {})
@@ -161,23 +161,24 @@ fn salvage_state(options: &ForceNewClusterOptions) -> Result<LostRecords, Offlin
         scanned => return Ok(scanned.map(|()| LostRecords::default())?),
     }
 
-    let (kept, staging) = (path.join("corrupt"), path.join("corrupt/salvaged"));
-    let failed = |error| rejected(format!("failed to replace the corrupt {FILE}: {error}"));
+    let (kept, staging) = (path.join(CORRUPT), path.join(CORRUPT).join("salvaged"));
+    let failed = |error| rejected(format!("failed to replace the corrupt {STATE}: {error}"));
 
     // Left by an interrupted attempt, or by an earlier corruption.
-    for stale in [staging.join(FILE), kept.join(FILE)] {
+    for stale in [staging.join(STATE), kept.join(STATE)] {
         if stale.exists() {
             fs::remove_file(stale).map_err(failed)?;
         }
     }
     fs::create_dir_all(&staging).map_err(failed)?;
-    kvorum_durable::copy(&path.join(FILE), &kept.join(FILE)).map_err(failed)?;
+    kvorum_durable::copy(&path.join(STATE), &kept.join(STATE)).map_err(failed)?;
 
     let lost = salvage(dir.state_disk(), Arc::new(RealDisk::new(&staging)))?;
 
     // After a crash, the member must not run on the incomplete state as if nothing had happened.
-    fence::write(path, INTERRUPTED)
-        .and_then(|()| kvorum_durable::rename(&staging.join(FILE), &path.join(FILE)))
+    Marker::Fenced
+        .set(path, INTERRUPTED)
+        .and_then(|()| kvorum_durable::rename(&staging.join(STATE), &path.join(STATE)))
         .and_then(|()| fs::remove_dir(&staging))
         .map_err(failed)?;
 
@@ -255,7 +256,7 @@ fn make_sole_member(
     files.log.clear_loss()?;
 
     let dir = files.dir.path();
-    kvorum_member::arbiter::set_marked(dir, false).map_err(|error| {
+    Marker::Arbiter.clear(dir).map_err(|error| {
         rejected(format!(
             "failed to remove the file `arbiter` in {}: {error}",
             dir.display()
@@ -300,7 +301,7 @@ fn check_options(
         .entries
         .iter()
         .any(|entry| entry.kind != EntryKind::Normal);
-    let is_fenced = fence::reason(files.dir.path()).is_ok_and(|reason| reason.is_some());
+    let is_fenced = Marker::Fenced.is_set(files.dir.path());
     let can_start = !is_fenced && !files.loss.is_some_and(|loss| loss.is_certain());
     if files.voters == [files.identity.member_id] && !has_member_changes && can_start {
         return Err(rejected(

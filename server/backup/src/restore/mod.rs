@@ -10,8 +10,6 @@ mod site_state;
 mod snapshot;
 mod snapshot_copy;
 
-pub use kvorum_storage::data_dir::{RESTORING, is_own_entry};
-
 pub use initial_cluster::{InitialCluster, parse_initial_cluster};
 pub use options::{RestoreOptions, SiteOptions};
 pub use point_in_time::{PreparedRestore, RestoreError, restore_snapshot_file};

@@ -6,9 +6,6 @@ use kvorum_pki::recovery_key::RecoveryKey;
 
 use super::initial_cluster::InitialCluster;
 
-/// Subdirectory of a data directory with keys and certificates.
-pub(super) const PKI: &str = "pki";
-
 /// Options of a restore.
 #[derive(Clone, Debug)]
 pub struct RestoreOptions {

@@ -11,8 +11,9 @@ use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{ClusterSetting, TaskRecord, cluster_setting::Value};
 use kvorum_settings::{BACKUP_KEY, BACKUP_MEMBER, RESTORE_DRILL};
+use kvorum_storage::data_dir::PKI;
 
-use super::options::{PKI, RestoreOptions, SiteOptions};
+use super::options::{RestoreOptions, SiteOptions};
 use crate::keys::{KEY_RECORD, MemberKeys};
 use crate::offline::{OfflineError, rejected};
 

@@ -26,7 +26,7 @@ use kvorum_member::internals::known_member;
 use kvorum_proto::etcdserverpb::{AlarmRequest, alarm_request::AlarmAction};
 use kvorum_proto::leasepb::Lease;
 use kvorum_proto::mvccpb::KeyValue;
-use kvorum_storage::data_dir::{IDENTITY, RESTORING};
+use kvorum_storage::data_dir::{IDENTITY, Marker, is_host_entry};
 use kvorum_storage::temp_file::is_temp_file;
 use kvorum_storage::{DataDir, StateStore, StateStoreOptions, StorageError, StoredIdentity};
 use prost::Message as _;
@@ -45,8 +45,6 @@ const FIRST_INDEX: Index = Index(1);
 const FIRST_TERM: Term = Term(1);
 /// TTL in seconds for a lease that is known only from its keys.
 const EXPIRED_LEASE_TTL_S: i64 = 60;
-/// Created by file systems at the root of a volume.
-const LOST_AND_FOUND: &str = "lost+found";
 
 /// Result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,7 +102,7 @@ pub(super) fn restore_with(
         clear(dir);
     }
 
-    remove(&dir.join(RESTORING));
+    remove(&dir.join(Marker::Restoring.name()));
     if restored.is_err() && !existed {
         // Files that could not be removed have already been logged.
         let _ = fs::remove_dir(dir);
@@ -122,7 +120,7 @@ pub(super) fn begin_restore(dir: &Path) -> Result<File, OfflineError> {
     let failed = |error| rejected(format!("{}: {error}", dir.display()));
     let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
     created.map_err(failed)?;
-    let lock = File::create(dir.join(RESTORING)).map_err(failed)?;
+    let lock = File::create(dir.join(Marker::Restoring.name())).map_err(failed)?;
     flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
         rejected(format!(
             "another restore into {} is in progress: wait for it to finish",
@@ -132,7 +130,7 @@ pub(super) fn begin_restore(dir: &Path) -> Result<File, OfflineError> {
 
     // A concurrent restore may have completed since the directory was checked.
     if dir.join(IDENTITY).exists() {
-        remove(&dir.join(RESTORING));
+        remove(&dir.join(Marker::Restoring.name()));
         return check_empty(dir).map(|_| lock);
     }
 
@@ -144,7 +142,7 @@ pub(super) fn begin_restore(dir: &Path) -> Result<File, OfflineError> {
 
 /// Removes the marker of [`begin_restore`], unless another restore is running.
 pub(super) fn abandon_restore(dir: &Path) {
-    let marker = dir.join(RESTORING);
+    let marker = dir.join(Marker::Restoring.name());
     let lock = File::open(&marker);
     if lock.is_ok_and(|file| flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok()) {
         remove(&marker);
@@ -158,7 +156,7 @@ pub fn check_empty(dir: &Path) -> Result<bool, OfflineError> {
         Err(e) => return Err(rejected(format!("failed to list {}: {e}", dir.display()))),
         Ok(entries) => entries,
     };
-    if dir.join(RESTORING).exists() && !dir.join(IDENTITY).exists() {
+    if Marker::Restoring.is_set(dir) && !dir.join(IDENTITY).exists() {
         return Ok(true);
     }
 
@@ -185,15 +183,8 @@ fn check_names(options: &RestoreOptions) -> Result<(), OfflineError> {
 
 /// Returns `true` for entries that a restore does not produce, such as the snapshot being read.
 fn is_kept(name: &OsStr) -> bool {
-    // A listed host has the socket while it waits for its cluster.
-    [
-        LOST_AND_FOUND,
-        RESTORING,
-        kvorum_pki::local_socket::ADMIN_SOCKET,
-    ]
-    .iter()
-    .any(|kept| name == *kept)
-        || is_temp_file(&name.to_string_lossy())
+    let name = name.to_string_lossy();
+    is_host_entry(&name) || name == Marker::Restoring.name() || is_temp_file(&name)
 }
 
 /// Removes the files of a failed or interrupted restore; the directory was empty before.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kvorum_storage::data_dir::RESTORING;
+use kvorum_storage::data_dir::Marker;
 
 use super::snapshot::{abandon_restore, begin_restore};
 use crate::offline::{OfflineError, temp_file};
@@ -24,7 +24,7 @@ impl SnapshotCopy {
     /// Creates and marks the data directory. Fails if it already contains a member.
     pub fn new(data_dir: &Path) -> Result<Self, OfflineError> {
         let is_new_dir = !data_dir.exists();
-        let was_marked = data_dir.join(RESTORING).exists();
+        let was_marked = Marker::Restoring.is_set(data_dir);
 
         // The lock is released here; the restore takes it again after the download.
         begin_restore(data_dir)?;

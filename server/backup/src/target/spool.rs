@@ -6,10 +6,10 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use kvorum_storage::data_dir::BACKUP_SPOOL;
+
 use crate::format::{ChangeLog, Mark};
 
-/// Subdirectory of the data directory.
-pub(crate) const DIRECTORY: &str = "backup";
 /// File with one revision and its timestamp per line.
 const MARKS: &str = "timestamps";
 /// Disk space reserved for the member: a tenth of the disk, but at most this many bytes.
@@ -48,7 +48,7 @@ pub(crate) struct Spool {
 
 impl Spool {
     pub(crate) fn open(data_dir: &Path, cluster: &str) -> Self {
-        let dir = data_dir.join(DIRECTORY).join(cluster);
+        let dir = data_dir.join(BACKUP_SPOOL).join(cluster);
         let entries = fs::read_dir(&dir).into_iter().flatten().flatten();
         let files = entries.filter_map(|entry| {
             let name = entry.file_name();

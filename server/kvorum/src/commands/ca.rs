@@ -12,6 +12,7 @@ use kvorum_admin_api::{
 };
 use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::CA_PEM;
+use kvorum_storage::data_dir::PKI;
 
 use super::client::{AdminClient, EndpointArgs, ca_status};
 use super::credentials::write_public;
@@ -21,7 +22,6 @@ use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::report::JsonFlag;
 use crate::commands::output::time;
 use crate::config::Config;
-use crate::data_dir::files::PKI;
 use crate::data_dir::owner;
 use crate::member_pki;
 

@@ -16,13 +16,13 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use kvorum_settings::CONFIG;
+use kvorum_storage::data_dir::{IDENTITY, Marker};
 use serde_json::{Value, json};
 
 use super::{print, read_settings, service};
 use crate::cli_flags::SettingFlags;
 use crate::commands::output::report::JsonFlag;
 use crate::commands::output::time;
-use crate::data_dir::files::MEMBER;
 use crate::exit::ProcessExit;
 use cis::CheckInput;
 use finding::{Finding, Outcome};
@@ -78,7 +78,7 @@ impl DoctorArgs {
         }
 
         let mut settings = read_settings(&flags)?;
-        if kvorum_member::arbiter::is_marked(&settings.data_dir) {
+        if Marker::Arbiter.is_set(&settings.data_dir) {
             settings.make_arbiter();
         }
 
@@ -94,7 +94,7 @@ impl DoctorArgs {
         };
 
         let all = !self.cis && !self.certificates;
-        let has_member = settings.data_dir.join(MEMBER).exists();
+        let has_member = settings.data_dir.join(IDENTITY).exists();
         let host = if all {
             host::check(&settings)
         } else {

@@ -7,12 +7,12 @@ use clap::Args;
 use kvorum_admin_api::{CreateSetupLinkRequest, Empty};
 use kvorum_console::socket::START_EMPTY;
 use kvorum_pki::secret_files;
+use kvorum_storage::data_dir::{IDENTITY, PKI};
 
 use super::service;
 use crate::commands::admin::setup_link;
 use crate::commands::client::AdminClient;
 use crate::config::{self, Config, Flags, SingleAddress};
-use crate::data_dir::files::{MEMBER, PKI};
 use crate::data_dir::owner;
 use crate::host::network::HostNetwork;
 use crate::host::sudo;
@@ -51,7 +51,7 @@ impl InitArgs {
 }
 
 fn start_empty(data_dir: &Path) -> Result<String> {
-    if data_dir.join(MEMBER).exists() {
+    if data_dir.join(IDENTITY).exists() {
         return Ok("This host is already a member of a cluster; nothing changed.\n".to_owned());
     }
 
@@ -93,7 +93,7 @@ fn init(flags: Flags) -> Result<String> {
         );
     }
 
-    if service::settings(&flags)?.data_dir.join(MEMBER).exists() {
+    if service::settings(&flags)?.data_dir.join(IDENTITY).exists() {
         return already_member(&flags);
     }
 

@@ -8,15 +8,14 @@ use clap::Args;
 use kvorum_admin_api::MemberRole;
 use kvorum_admin_api::StatusReport;
 use kvorum_member::ca::{self, JoinError, JoinOptions, JoinedMember};
-use kvorum_member::fence;
 use kvorum_pki::{JoinToken, RootPin, certificates_from_pem, safe_path, secret_files, shell_quote};
+use kvorum_storage::data_dir::{IDENTITY, Marker, PKI, STATE};
 
 use super::client::AdminClient;
 use super::join_token::{JOIN_TIMEOUT, read_token};
 use super::{init, read_settings, service};
 use crate::cli_flags::SettingFlags;
 use crate::config::{self, Config, Flags, SingleAddress};
-use crate::data_dir::files::{MEMBER, PKI};
 use crate::data_dir::owner;
 use crate::host::{network, sudo};
 use crate::member_pki;
@@ -74,8 +73,7 @@ fn join(mut flags: Flags, token: &JoinToken) -> Result<String> {
     let settings = read_settings(&flags)?;
     // A member that has run and is stopped may have been removed.
     let dir = &settings.data_dir;
-    let is_current =
-        || !dir.join("state.redb").exists() || AdminClient::local(dir).status().is_ok();
+    let is_current = || !dir.join(STATE).exists() || AdminClient::local(dir).status().is_ok();
     if is_member_of(&settings, token) && is_current() {
         return Ok("this host is already a member of that cluster; nothing changed\n".to_owned());
     }
@@ -158,7 +156,7 @@ fn is_member_of(settings: &Config, token: &JoinToken) -> bool {
     let is_pinned = roots
         .iter()
         .any(|root| RootPin::from_certificate(root).is_ok_and(|pin| pin == token.pin));
-    is_pinned && dir.join(MEMBER).exists() && matches!(fence::reason(dir), Ok(None))
+    is_pinned && dir.join(IDENTITY).exists() && !Marker::Fenced.is_set(dir)
 }
 
 /// If the settings have no peer URL, advertises the local address from which this host reaches the cluster.

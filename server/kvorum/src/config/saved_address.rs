@@ -8,11 +8,11 @@ use std::path::Path;
 
 use kvorum_pki::safe_path;
 use kvorum_settings::{self as catalog, DATA_DIR_DEFAULT};
+use kvorum_storage::data_dir::PKI;
 
 use super::advertise::{AUTO, AdvertiseAddress};
 use super::parser::ConfigParser;
 use super::sources::{ConfigSource, MergedConfig, RawValue};
-use crate::data_dir::files::PKI;
 use crate::host::network::{Fallback, HostNetwork};
 
 /// File in the `pki` directory that stores the address.

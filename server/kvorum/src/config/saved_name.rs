@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use kvorum_settings::{self as catalog, DATA_DIR_DEFAULT};
+use kvorum_storage::data_dir::IDENTITY;
 
 use super::parser::split;
 use super::sources::{ConfigSource, MergedConfig, RawValue};
-use crate::data_dir::files::MEMBER;
 
 /// etcd's default member name (`embed.DefaultName`).
 const ETCD_DEFAULT: &str = "default";
@@ -19,7 +19,7 @@ pub(super) fn add(merged: &mut MergedConfig, is_etcd: bool) {
 
     let data_dir = merged.get(catalog::DATA_DIR);
     let data_dir = data_dir.map_or(DATA_DIR_DEFAULT, |given| given.value.as_str());
-    let file = Path::new(data_dir).join(MEMBER);
+    let file = Path::new(data_dir).join(IDENTITY);
     let (value, source) = match saved(&file) {
         Some(name) => (name, ConfigSource::Saved(file)),
         None if is_etcd && merged.contains_key(catalog::INITIAL_CLUSTER) => {
@@ -100,7 +100,7 @@ mod tests {
         );
         assert_eq!(read(&[first, listen]), own);
 
-        fs::write(dir.join(MEMBER), r#"{"name":"edge-7"}"#).expect("write");
+        fs::write(dir.join(IDENTITY), r#"{"name":"edge-7"}"#).expect("write");
         assert_eq!(read(&[]), "edge-7");
         assert_eq!(read(&[(catalog::NAME, "b")]), "b");
         let _ = fs::remove_dir_all(&dir);

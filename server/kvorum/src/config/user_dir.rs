@@ -4,8 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use kvorum_settings::DATA_DIR_DEFAULT;
-
-use crate::data_dir::files::MEMBER;
+use kvorum_storage::data_dir::IDENTITY;
 
 /// Whether a user's data directory that does not exist yet may be selected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +59,7 @@ fn candidates(environment: &[(OsString, OsString)]) -> Vec<PathBuf> {
 /// Prefers an existing member, and never selects a new directory on a host that has the system's: that would start a
 /// second, empty cluster.
 fn select(candidates: &[PathBuf], system_dir: &Path, selection: Selection) -> Option<PathBuf> {
-    if let Some(used) = candidates.iter().find(|dir| dir.join(MEMBER).exists()) {
+    if let Some(used) = candidates.iter().find(|dir| dir.join(IDENTITY).exists()) {
         return Some(used.clone());
     }
     if system_dir.try_exists().unwrap_or(true) {
@@ -99,7 +98,7 @@ mod tests {
 
         let used = root.join("home/.local/state/kvorum");
         fs::create_dir_all(&used).expect("create temp dir");
-        fs::write(used.join(MEMBER), "").expect("write");
+        fs::write(used.join(IDENTITY), "").expect("write");
         assert_eq!(selected(Selection::Existing), Some(used.clone()));
         assert_eq!(selected(Selection::ExistingOrNew), Some(used));
 

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use kvorum_pki::{safe_path, shell_quote};
+use kvorum_storage::data_dir::PKI;
 
-use crate::data_dir::files::PKI;
 use crate::host::file_owner::{as_user, as_user_of, ids, user};
 
 fn own_uid() -> u32 {

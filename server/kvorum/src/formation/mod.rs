@@ -9,19 +9,18 @@ use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::time::Duration;
 
-use kvorum_backup::RESTORING;
 use kvorum_console::socket;
+use kvorum_member::arbiter;
 use kvorum_member::ca::{FormationProgress, WaitingHost};
 use kvorum_member::peer::{PeerOptions, PeerTls, Peers};
-use kvorum_member::{arbiter, self_replacement};
 use kvorum_pki::secret_files::{DOMAIN, JOINING_KEY};
+use kvorum_storage::data_dir::{IDENTITY, LOG, Marker, PKI, STATE};
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use crate::config::Config;
-use crate::data_dir::files::{MEMBER, PKI};
 use crate::exit::{ProcessExit, system_error};
 use crate::host::signals::Signals;
 use crate::host::{process, systemd};
@@ -39,17 +38,14 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) fn must_wait(settings: &Config) -> bool {
     let dir = &settings.data_dir;
     let has = |name: &str| dir.join(name).try_exists().unwrap_or(true);
-    let has_log = match fs::read_dir(dir.join("log")) {
+    let has_log = match fs::read_dir(dir.join(LOG)) {
         Ok(mut segments) => segments.next().is_some(),
         Err(error) => error.kind() != ErrorKind::NotFound,
     };
     let has_certificates = has(&format!("{PKI}/{DOMAIN}")) && !has(&format!("{PKI}/{JOINING_KEY}"));
 
-    let has_data = has(MEMBER)
-        || has("state.redb")
-        || has_log
-        || has_certificates
-        || self_replacement::is_marked(dir);
+    let has_data =
+        has(IDENTITY) || has(STATE) || has_log || has_certificates || Marker::Rebuild.is_set(dir);
     settings.formation.is_some() && !has_data
 }
 
@@ -107,7 +103,7 @@ async fn form(settings: &Config, read: ReadSettings<'_>) -> Result<(), ProcessEx
     let mut pause = PAUSE_MIN;
     loop {
         // `kvorum restore` may fill the directory meanwhile.
-        let is_restoring = || dir.join(RESTORING).exists();
+        let is_restoring = || Marker::Restoring.is_set(dir);
         let is_outdated =
             !must_wait(settings) || read().is_ok_and(|new| !new.has_same_values(settings));
         let text = match &mut host {

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use kvorum_pki::secret_files::{self, SecretFileError};
+use kvorum_storage::data_dir::PKI;
 use tracing::{info, warn};
 
 use crate::config::{
     Config, SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, SingleAddress, saved_interface,
 };
-use crate::data_dir::files::PKI;
 use crate::host::network::HostNetwork;
 
 /// Saves the advertised address and its interface for later starts.

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use kvorum_member::MemberHandle;
 use kvorum_pki::secret_files;
+use kvorum_storage::data_dir::PKI;
 use tracing::warn;
 
-use super::PKI;
 use crate::config::Config;
 use crate::listeners::AdvertisedUrls;
 

@@ -3,10 +3,11 @@
 use anyhow::{Context as _, Result};
 use kvorum_backup::remove_other_members;
 use kvorum_pki::secret_files;
+use kvorum_storage::data_dir::{IDENTITY, PKI};
 
 use super::takeover_checks;
 use crate::config::{Config, EtcdSettings};
-use crate::data_dir::files::{MEMBER, PKI, check_restored};
+use crate::data_dir::files::check_restored;
 use crate::host::{process, systemd};
 
 /// In etcd mode, takes over etcd's data and applies `force-new-cluster`. Also restricts the permissions of private
@@ -43,7 +44,7 @@ fn prepare_as_etcd(settings: &Config, etcd: &EtcdSettings) -> Result<()> {
 
     // After an upgrade or a rebuild, the flag would remove the members that were added since the recovery.
     let should_force = etcd.force_new_cluster && !process::has_restarted();
-    if should_force && settings.data_dir.join(MEMBER).exists() {
+    if should_force && settings.data_dir.join(IDENTITY).exists() {
         let forced = remove_other_members(&settings.data_dir);
         let forced = forced.context("failed to force a new cluster")?;
         tracing::warn!(

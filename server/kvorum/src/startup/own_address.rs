@@ -5,10 +5,10 @@ use std::net::{SocketAddr, UdpSocket};
 use std::thread;
 
 use anyhow::{Result, anyhow, bail};
+use kvorum_storage::data_dir::PKI;
 use tracing::{error, warn};
 
 use crate::config::{Config, SAVED_ADDRESS_FILE};
-use crate::data_dir::files::PKI;
 use crate::exit::ProcessExit;
 use crate::host::{network, port_user};
 use crate::listeners::BindError;

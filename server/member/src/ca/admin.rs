@@ -18,13 +18,14 @@ use kvorum_proto::kvorumpb::{
     TokenCreateRequest, TokenCreateResponse, TokenRole, ca_op::Op, client_key::IssuedBy,
     revocation::Subject,
 };
+use kvorum_storage::data_dir::PKI;
 use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
 
 use super::issue::{ClientCertificateOrder, KeyOrigin, default_lifetime_s};
 use super::managed::{Managed, blocking};
 use super::options::ROOT_USER;
-use super::pki_dir::{PKI, PkiDir};
+use super::pki_dir::PkiDir;
 use super::{rotation, validate};
 use crate::ca_key_store::{CaKeyStore, CaRequestError, der, to_bytes};
 use crate::handle::CaHandle;

@@ -10,10 +10,11 @@ use kvorum_pki::{KeyPair, csr, secret_files};
 use kvorum_proto::kvorumpb::{
     CertificateIssueRequest, CertificateKind, ManagedCertificate, client_key::IssuedBy,
 };
+use kvorum_storage::data_dir::PKI;
 
 use super::issue::KeyOrigin;
 use super::managed::{Managed, blocking};
-use super::pki_dir::{PKI, PkiDir};
+use super::pki_dir::PkiDir;
 use crate::ca_key_store::{CaRequestError, MemberCertError};
 use crate::handle::CaHandle;
 

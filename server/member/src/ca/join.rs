@@ -13,6 +13,7 @@ use kvorum_proto::kvorumpb::{
     JoinAccepted, JoinErrorCode, JoinFailure, JoinRequest, Renewal, TokenRole,
     join_response::Result as JoinResult,
 };
+use kvorum_storage::data_dir::PKI;
 use kvorum_storage::{DataDir, DataDirError, MemberOrigin, StoredIdentity};
 use rustls::ClientConfig;
 use rustls::Error::InvalidCertificate;
@@ -22,7 +23,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::pki_dir::{PKI, PkiDir};
+use super::pki_dir::PkiDir;
 use crate::ca_key_store::{CertificateLifetimes, MemberCertError, der, received};
 use crate::cluster::identity::known_member;
 use crate::peer::send_join_request;

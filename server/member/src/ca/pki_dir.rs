@@ -11,9 +11,6 @@ use zeroize::Zeroizing;
 
 use crate::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertError};
 
-/// Name of the directory in a data directory.
-pub(crate) const PKI: &str = "pki";
-
 /// Path of the `pki/` directory.
 #[derive(Clone, Debug)]
 pub(crate) struct PkiDir(PathBuf);

@@ -9,9 +9,10 @@ use kvorum_core::membership::PeerUrl;
 use kvorum_pki::secret_files as on_disk;
 use kvorum_pki::{CertificateSubject, KeyPair, csr, parse_identity};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_storage::data_dir::PKI;
 
 use super::options::CertUse;
-use super::pki_dir::{PKI, PkiDir};
+use super::pki_dir::PkiDir;
 use crate::ca_key_store::{CaRequestError, MemberCertError, received, to_bytes};
 use crate::handle::CaHandle;
 

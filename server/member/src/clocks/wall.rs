@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_core::MemberId;
+use kvorum_storage::data_dir::CLOCK;
 
 pub use kvorum_core::cluster_time::ClusterTime;
 use kvorum_core::cluster_time::TimeEstimator;
@@ -20,9 +21,6 @@ use crate::clocks::monotonic::{MonotonicClock, system_unix_ms};
 const EARLIEST_UNIX_MS: i64 = 1_796_083_200_000;
 /// How long a peer's clock reading stays valid.
 const READING_LIFETIME: Duration = Duration::from_secs(120);
-/// File in the data directory that stores the settled time in Unix milliseconds.
-const FILE: &str = "clock";
-const FILE_NEW: &str = "clock.new";
 
 /// Source of the time of day. Clones share their state.
 #[derive(Clone, Debug)]
@@ -91,7 +89,7 @@ impl WallClock {
 
     /// Restores the settled time saved by the previous run, if it is readable.
     pub(crate) fn load(&self, data_dir: &Path) {
-        let saved = fs::read_to_string(data_dir.join(FILE)).ok();
+        let saved = fs::read_to_string(data_dir.join(CLOCK[0])).ok();
         if let Some(settled_ms) = saved.and_then(|text| text.trim().parse().ok()) {
             let mut readings = self.0.lock();
             readings.estimator = TimeEstimator::new(EARLIEST_UNIX_MS, Some(settled_ms));
@@ -103,8 +101,8 @@ impl WallClock {
     pub(crate) fn save(&self, data_dir: &Path) -> io::Result<()> {
         let text = format!("{}\n", self.time().settled_ms);
         kvorum_durable::replace(
-            &data_dir.join(FILE),
-            &data_dir.join(FILE_NEW),
+            &data_dir.join(CLOCK[0]),
+            &data_dir.join(CLOCK[1]),
             text.as_bytes(),
         )
     }

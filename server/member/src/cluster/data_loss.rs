@@ -1,18 +1,15 @@
 //! Reports of lost writes. A report is a file in the data directory, so that it stays until an administrator has read it.
 
-use std::fs;
 use std::path::Path;
 
 use kvorum_pki::shell_quote;
-
-/// Name of the report in the data directory.
-pub const FILE: &str = "data-loss";
+use kvorum_storage::data_dir::{CORRUPT, LOG, Marker};
 
 /// Returns the report of this member, if it has one.
 #[must_use]
 pub fn report(data_dir: &Path) -> Option<String> {
-    let path = data_dir.join(FILE);
-    let text = fs::read_to_string(&path).ok()?;
+    let path = data_dir.join(Marker::DataLoss.name());
+    let text = Marker::DataLoss.describe(data_dir)?;
     Some(format!(
         "{} To dismiss this, remove {}.",
         text.trim(),
@@ -25,7 +22,7 @@ pub(crate) fn report_lost_entries(data_dir: &Path, index: u64) {
     let report = format!(
         "The log of this member was corrupt, and no other voter has its entries up to {index}. Acknowledged writes \
          may be lost. The corrupt segments are in {}.",
-        data_dir.join("log").display()
+        data_dir.join(LOG).display()
     );
     save(data_dir, &report);
 }
@@ -42,14 +39,14 @@ pub(crate) fn report_divergence(data_dir: &Path) {
     let report = format!(
         "This member's data differed from that of the majority, and is replaced with theirs. If the other members were \
          reverted to a snapshot, acknowledged writes are lost, and their only copy is in {}.",
-        data_dir.join("corrupt").display()
+        data_dir.join(CORRUPT).display()
     );
     save(data_dir, &report);
 }
 
 fn save(data_dir: &Path, report: &str) {
     tracing::error!(report, "log entries may be lost");
-    if let Err(error) = kvorum_durable::write(&data_dir.join(FILE), report.as_bytes()) {
+    if let Err(error) = Marker::DataLoss.set(data_dir, report) {
         tracing::error!(%error, "failed to save the data loss report");
     }
 }

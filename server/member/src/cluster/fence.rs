@@ -4,17 +4,10 @@
 //! The fence is a file, because the evidence does not last: a leader forgets this member's log position at the next
 //! election, and a peer may be unreachable at the next start.
 
-use std::fs;
-use std::io;
-use std::path::Path;
-
 use kvorum_pki::shell_quote;
+use kvorum_storage::data_dir::{Marker, PKI};
 
-use crate::cluster::arbiter;
 use crate::options::MemberOptions;
-
-/// File that stores the reason.
-const FILE: &str = "fenced";
 
 /// Stores the fence, and returns the reason together with the recovery steps. `member` is the name or ID by which the
 /// other members know this host.
@@ -29,7 +22,7 @@ pub(crate) fn set(member: &str, options: &MemberOptions, reason: &str) -> String
         shell_quote(&dir.display().to_string())
     );
 
-    if let Err(error) = write(dir, &text) {
+    if let Err(error) = Marker::Fenced.set(dir, &text) {
         tracing::error!(%error, "failed to persist the fence");
     }
     text
@@ -37,7 +30,7 @@ pub(crate) fn set(member: &str, options: &MemberOptions, reason: &str) -> String
 
 /// Returns the commands that replace a member, for a sentence about the other members.
 fn rejoin_steps(member: &str, options: &MemberOptions) -> String {
-    if options.data_dir.join("pki").exists() {
+    if options.data_dir.join(PKI).exists() {
         return join_again(member, options);
     }
 
@@ -57,7 +50,7 @@ pub(crate) fn join_again(member: &str, options: &MemberOptions) -> String {
             .to_owned();
     }
 
-    let role = if arbiter::is_marked(&options.data_dir) {
+    let role = if Marker::Arbiter.is_set(&options.data_dir) {
         " --role arbiter"
     } else {
         ""
@@ -67,42 +60,4 @@ pub(crate) fn join_again(member: &str, options: &MemberOptions) -> String {
          the printed command here",
         shell_quote(member)
     )
-}
-
-/// Fences the stopped member in `dir`.
-///
-/// # Errors
-/// Fails if the file cannot be written.
-pub fn write(dir: &Path, reason: &str) -> io::Result<()> {
-    kvorum_durable::write(&dir.join(FILE), reason.as_bytes())
-}
-
-/// Returns why the member in `dir` is fenced, or `None` if it is not.
-///
-/// # Errors
-/// Fails if the directory or the file cannot be read.
-pub fn reason(dir: &Path) -> io::Result<Option<String>> {
-    match fs::read(dir.join(FILE)) {
-        Ok(text) => Ok(Some(String::from_utf8_lossy(&text).into_owned())),
-        Err(e)
-            if matches!(
-                e.kind(),
-                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
-            ) =>
-        {
-            Ok(None)
-        }
-        Err(e) => Err(e),
-    }
-}
-
-/// Lifts the fence. Only for a member that has become a cluster of its own.
-///
-/// # Errors
-/// Fails if the file cannot be removed.
-pub fn lift(dir: &Path) -> io::Result<()> {
-    match fs::remove_file(dir.join(FILE)) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| kvorum_durable::sync_dir(dir)),
-    }
 }

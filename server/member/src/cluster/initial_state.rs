@@ -7,6 +7,7 @@ use kvorum_core::membership::ClusterMembership;
 use kvorum_core::raft_node::encode_conf_state;
 use kvorum_core::replica::META_CONF_STATE;
 use kvorum_core::{Index, Term};
+use kvorum_storage::data_dir::STATE;
 use kvorum_storage::{DataDir, MemberOrigin, StateStore, StorageError, StoredIdentity};
 
 use crate::cluster::bootstrap::{RemoteMembers, bootstrap_new_member};
@@ -42,7 +43,7 @@ pub(crate) fn conf_state(dir: &DataDir, restored: &RecoveredState) -> Result<Byt
         Some((_, stored)) => Ok(stored.clone()),
         None if restored.applied == Index(0) => Ok(encode_conf_state(&[])),
         None => Err(StorageError::corrupt_file(
-            dir.path().join("state.redb"),
+            dir.path().join(STATE),
             "the Raft configuration is missing",
         )),
     }

@@ -6,7 +6,7 @@ pub(crate) mod address_change;
 pub mod arbiter;
 pub(crate) mod bootstrap;
 pub mod data_loss;
-pub mod fence;
+pub(crate) mod fence;
 pub(crate) mod identity;
 pub(crate) mod initial_state;
 pub(crate) mod member_replacement;

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_admin_api::{DiskReport, HistoryPoint};
+use kvorum_storage::data_dir::{LOG, STATE};
 
 use crate::inspect::inspector::Inspector;
 
@@ -57,8 +58,8 @@ impl Inspector {
             data_dir: dir.display().to_string(),
             disk_size_bytes,
             disk_free_bytes,
-            log_bytes: file_bytes(&dir.join("log")),
-            state_bytes: file_bytes(&dir.join("state.redb")),
+            log_bytes: file_bytes(&dir.join(LOG)),
+            state_bytes: file_bytes(&dir.join(STATE)),
             db_size,
             db_size_in_use: bytes(status.db_size_in_use),
             quota_bytes: if status.quota == i64::MAX { 0 } else { quota },

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use kvorum_core::Error;
 use kvorum_core::backend::stored_bytes_max;
+use kvorum_storage::data_dir::STATE;
 use kvorum_storage::{DataDir, FullDiskWait};
 use tokio::time::{Instant, timeout_at};
 
@@ -120,7 +121,7 @@ fn reusable_bytes(shared: &MemberState) -> u64 {
 
 /// Returns the disk usage of the state file. The file is sparse, so this is less than its length.
 pub(crate) fn stored_bytes(shared: &MemberState) -> u64 {
-    disk_report::file_bytes(&shared.options.data_dir.join("state.redb"))
+    disk_report::file_bytes(&shared.options.data_dir.join(STATE))
 }
 
 /// Publishes a new measurement for `admit`.

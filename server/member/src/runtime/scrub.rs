@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kvorum_storage::data_dir::LOG;
 use kvorum_storage::{RealDisk, ScrubStep, Scrubber, StorageError};
 
 use crate::exit_reason::ExitReason;
@@ -46,7 +47,7 @@ impl ScrubScheduler {
         }
 
         self.since = Instant::now();
-        let log_dir = shared.options.data_dir.join("log");
+        let log_dir = shared.options.data_dir.join(LOG);
         let Some(scrubber) = &mut self.scrubber else {
             let log = RealDisk::new(log_dir);
             self.scrubber = Some(Scrubber::new(shared.state.clone(), Arc::new(log)));

@@ -11,9 +11,10 @@ use http_body_util::{BodyExt as _, Full};
 use kvorum_admin_api::{ErrorBody, ErrorCode, StatusReport};
 use kvorum_ctl::extension::Credentials;
 use kvorum_ctl::{CallError, Client, ConnectError, Endpoint, HttpConnection, RpcResult};
-use kvorum_member::{fence, self_replacement};
+use kvorum_member::self_replacement;
 use kvorum_pki::local_socket::{self, ADMIN_SOCKET};
 use kvorum_proto::etcdserverpb::AuthenticateRequest;
+use kvorum_storage::data_dir::Marker;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
@@ -306,8 +307,8 @@ impl AdminClient {
                 }
                 Err(source) => {
                     let rebuild = self_replacement::reason(&data_dir);
-                    local_error = Some(match (fence::reason(&data_dir), rebuild) {
-                        (Ok(Some(reason)), _) => ClientError::Fenced(reason),
+                    local_error = Some(match (Marker::Fenced.describe(&data_dir), rebuild) {
+                        (Some(reason), _) => ClientError::Fenced(reason),
                         (_, Some(reason)) => ClientError::AwaitingReplacement(reason),
                         _ => ClientError::NotRunning { data_dir, source },
                     });

@@ -10,13 +10,13 @@ use kvorum_ctl::extension::{Credentials, credentials};
 use kvorum_ctl::{Endpoint, EndpointOptions};
 use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::{ADMIN_CRT, ADMIN_KEY, CA_PEM};
+use kvorum_storage::data_dir::PKI;
 
 use super::admin::AdminClient;
 use super::profile::Profile;
 use crate::commands::member_dir_parser;
 use crate::config::default_data_dir;
 use crate::data_dir::etcd::member_data_dir;
-use crate::data_dir::files::PKI;
 use crate::member_pki::ENDPOINTS;
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);

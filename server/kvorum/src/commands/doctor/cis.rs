@@ -9,15 +9,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use kvorum_pki::safe_path;
 use kvorum_pki::shell_quote;
+use kvorum_storage::data_dir::PKI;
 use x509_parser::pem::Pem;
 
 use super::config_match::check_settings_match;
 use super::finding::{Verdict, outcome, skip};
 use crate::config::{Config, ListenUrl, Scheme, TlsFilePaths, check_leaf};
 use crate::host::file_owner::{OTHERS, group, mode, user};
-
-/// Subdirectory of a data directory with the member's own certificates.
-const PKI: &str = "pki";
 
 #[derive(Debug)]
 pub(super) struct CheckInput<'a> {

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use anyhow::{Result, anyhow, bail};
 use kvorum_pki::safe_path;
+use kvorum_storage::data_dir::PKI;
 
 use crate::config::Config;
-use crate::data_dir::files::PKI;
 use crate::listeners::AdvertisedUrls;
 use crate::member_pki::{ENDPOINTS, own_endpoints};
 

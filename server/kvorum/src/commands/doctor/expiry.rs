@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use kvorum_pki::acme::AcmeOptions;
 use kvorum_pki::{Validity, certificates_from_pem, safe_path};
+use kvorum_storage::data_dir::PKI;
 use rustls::pki_types::CertificateDer;
 
 use super::finding::{Finding, Verdict};
 use crate::commands::output::time;
 use crate::config::Config;
-use crate::data_dir::files::PKI;
 
 /// Certificates that the member manages itself. Each is checked only if it exists.
 const MANAGED_FILES: [&str; 4] = ["ca.pem", "node.pem", "console.pem", "admin.pem"];

@@ -4,13 +4,11 @@ use std::path::Path;
 
 use kvorum_pki::acme::{self, AcmeOptions, RETRY_DELAY_S};
 use kvorum_settings as catalog;
+use kvorum_storage::data_dir::ACME;
 
 use crate::config::error::InvalidValue;
 use crate::config::parser::{ConfigParser, split};
 use crate::config::url::{ListenUrl, Scheme};
-
-/// Subdirectory of the data directory for the ACME account and certificate.
-const DIR: &str = "acme";
 
 /// Parses the settings. The inner `None` means that ACME is disabled.
 pub(crate) fn read(
@@ -73,7 +71,7 @@ pub(crate) fn read(
         directory_url: directory_url?,
         names: names?,
         contacts: contacts?,
-        cache_dir: data_dir?.join(DIR),
+        cache_dir: data_dir?.join(ACME),
         directory_ca_pem: directory_ca_pem?,
         retry_delay_s: RETRY_DELAY_S,
     }))

@@ -4,10 +4,10 @@ use std::fs;
 
 use anyhow::{Result, bail};
 use kvorum_backup::{ConvertedMember, FIRST_WAL_FILE, convert_to_etcd};
+use kvorum_storage::data_dir::IDENTITY;
 
 use super::files::{self, failed};
 use super::layout::{EtcdDir, KVORUM_OLD};
-use crate::data_dir::files::MEMBER;
 
 /// Staging directory of a conversion. It is complete once kvorum's data directory has been moved aside.
 const CONVERTING: &str = "etcd.new";
@@ -16,7 +16,7 @@ impl EtcdDir {
     /// Converts a stopped member's files to etcd's format. Returns `None` if they are already converted. After an
     /// error, the member can still be started with kvorum.
     pub(crate) fn convert_to_etcd(&self) -> Result<Option<ConvertedMember>> {
-        if !self.member_dir().exists() && !self.root.join(MEMBER).exists() {
+        if !self.member_dir().exists() && !self.root.join(IDENTITY).exists() {
             bail!("--data-dir {} contains no member", self.root.display());
         }
 

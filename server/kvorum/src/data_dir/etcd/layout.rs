@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use kvorum_backup::{FIRST_WAL_FILE, PLACEHOLDER, StoppedEtcd, is_placeholder};
 use kvorum_pki::secret_files::DOMAIN;
+use kvorum_storage::data_dir::{IDENTITY, PKI};
 
 use super::files::{self, failed};
-use crate::data_dir::files::{MEMBER, PKI};
 
 const ETCD_OLD: &str = "etcd.old";
 pub(super) const KVORUM_OLD: &str = "kvorum.old";
@@ -79,7 +79,7 @@ impl EtcdDir {
     /// Returns `true` if there is an etcd or kvorum member, in any layout.
     pub(crate) fn has_member(&self) -> bool {
         let candidates = [self.data_dir(), self.root.clone()];
-        candidates.iter().any(|dir| dir.join(MEMBER).exists())
+        candidates.iter().any(|dir| dir.join(IDENTITY).exists())
             || self.etcd_wal_files().is_ok_and(|files| !files.is_empty())
     }
 

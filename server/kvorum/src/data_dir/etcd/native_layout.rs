@@ -5,22 +5,22 @@ use std::fs::File;
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use kvorum_backup::{StoppedEtcd, is_own_entry, snapshot_status};
+use kvorum_backup::{StoppedEtcd, snapshot_status};
 use kvorum_pki::secret_files::DOMAIN;
+use kvorum_storage::data_dir::{IDENTITY, LOCK, PKI, is_own_entry};
 
 use super::files::{self, failed};
 use super::layout::EtcdDir;
-use crate::data_dir::files::{MEMBER, PKI, check_restored};
+use crate::data_dir::files::check_restored;
 
 /// Staging directory of a migration.
 const MIGRATING: &str = "kvorum.moving";
-const LOCK: &str = "lock";
 
 impl EtcdDir {
     pub(super) fn migrate_native_layout(&self) -> Result<()> {
         let staging = self.member_dir().join(MIGRATING);
         let data_dir = self.data_dir();
-        if !files::exists(&self.root.join(MEMBER))? && !files::exists(&staging)? {
+        if !files::exists(&self.root.join(IDENTITY))? && !files::exists(&staging)? {
             return check_restored(&self.root);
         }
         if files::exists(&data_dir)? {
@@ -55,7 +55,7 @@ impl EtcdDir {
         }
 
         bail!(
-            "{} contains both etcd and kvorum data\nTo keep kvorum's, move {} away. To use etcd's, move {MEMBER}, \
+            "{} contains both etcd and kvorum data\nTo keep kvorum's, move {} away. To use etcd's, move {IDENTITY}, \
              state.redb and log away",
             self.root.display(),
             self.member_dir().display(),
@@ -70,7 +70,7 @@ impl EtcdDir {
         });
 
         // Move the identity first and the lock last, so that `kvorum serve` cannot start on a partial set of files.
-        entries.sort_by_key(|path| (!path.ends_with(MEMBER), path.ends_with(LOCK)));
+        entries.sort_by_key(|path| (!path.ends_with(IDENTITY), path.ends_with(LOCK)));
         for path in entries {
             files::move_into(&path, staging)?;
         }

@@ -4,16 +4,11 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use kvorum_backup::{RESTORING, RestoreOptions, RestoredMember, restore};
+use kvorum_backup::{RestoreOptions, RestoredMember, restore};
+use kvorum_storage::data_dir::{IDENTITY, LOG, Marker};
 
 use super::files;
 use super::layout::EtcdDir;
-use crate::data_dir::files::MEMBER;
-
-/// File with the restored cluster's ID, written both next to the database placeholder and in the data directory.
-const RESTORED_AS: &str = "restored-as";
-/// Marker in the data directory from a restore until the first start.
-const NOT_STARTED: &str = "not-started";
 
 impl EtcdDir {
     /// Restores a snapshot. `options.data_dir` must be [`Self::data_dir`].
@@ -22,8 +17,8 @@ impl EtcdDir {
     pub(crate) fn restore(&self, options: &RestoreOptions) -> Result<RestoredMember> {
         let is_used = !files::list(&self.member_dir())?.is_empty()
             || !self.etcd_wal_files()?.is_empty()
-            || self.root.join(MEMBER).exists();
-        if is_used && !self.data_dir().join(RESTORING).exists() {
+            || self.root.join(IDENTITY).exists();
+        if is_used && !Marker::Restoring.is_set(&self.data_dir()) {
             bail!(
                 "data-dir {:?} not empty or could not be read",
                 self.root.display().to_string()
@@ -34,9 +29,11 @@ impl EtcdDir {
         let restored = restore(options);
         if let Ok(member) = &restored {
             let id = format!("{:x}\n", member.cluster_id.0);
-            files::write(&self.data_dir().join(NOT_STARTED), b"")?;
-            files::write(&self.data_dir().join(RESTORED_AS), id.as_bytes())?;
-            files::write(&self.snap_dir().join(RESTORED_AS), id.as_bytes())?;
+            Marker::NotStarted.set(&self.data_dir(), "")?;
+            Marker::RestoredAs.set(&self.data_dir(), &id)?;
+            // The copy next to the database placeholder shows if only etcd's part of the layout is moved.
+            files::create_dir(&self.snap_dir())?;
+            Marker::RestoredAs.set(&self.snap_dir(), &id)?;
             self.write_placeholders()?;
         } else {
             // Both fail if the directory is missing or has other files.
@@ -49,11 +46,11 @@ impl EtcdDir {
 
     /// Rejects a restored member if only its `snap` and `wal` were moved here, or if it was copied over another member.
     pub(super) fn check_restore_is_complete(&self) -> Result<()> {
-        let id_in = |dir: PathBuf| fs::read(dir.join(RESTORED_AS)).ok();
+        let id_in = |dir: PathBuf| Marker::RestoredAs.describe(&dir);
         let lacks_data =
             id_in(self.snap_dir()).is_some_and(|id| Some(id) != id_in(self.data_dir()));
-        let has_older_log = files::exists(&self.data_dir().join(NOT_STARTED))?
-            && !files::list(&self.data_dir().join("log"))?.is_empty();
+        let has_older_log = Marker::NotStarted.is_set(&self.data_dir())
+            && !files::list(&self.data_dir().join(LOG))?.is_empty();
 
         if lacks_data || has_older_log {
             bail!(
@@ -68,6 +65,6 @@ impl EtcdDir {
 
     /// Must precede the first start after a restore, which creates the log.
     pub(super) fn accept_restore(&self) -> Result<()> {
-        files::remove_file(&self.data_dir().join(NOT_STARTED))
+        Ok(Marker::NotStarted.clear(&self.data_dir())?)
     }
 }

@@ -2,10 +2,10 @@
 
 use anyhow::{Context as _, Result, bail};
 use kvorum_backup::{StoppedEtcd, snapshot_status};
+use kvorum_storage::data_dir::IDENTITY;
 
 use super::files;
 use super::layout::{EtcdDir, KVORUM_OLD};
-use crate::data_dir::files::MEMBER;
 
 /// Staging directory of a takeover.
 const TAKING_OVER: &str = "kvorum.new";
@@ -25,10 +25,10 @@ impl EtcdDir {
         self.migrate_native_layout()?;
 
         let staging = self.member_dir().join(TAKING_OVER);
-        let has_member = files::exists(&self.data_dir().join(MEMBER))?;
+        let has_member = files::exists(&self.data_dir().join(IDENTITY))?;
         if self.has_etcd_database()? && !has_member {
             self.take_over(lease_ttl_min_s, check)?;
-        } else if !has_member && files::exists(&staging.join(MEMBER))? {
+        } else if !has_member && files::exists(&staging.join(IDENTITY))? {
             self.finish_takeover()?;
         }
 
@@ -113,7 +113,7 @@ impl EtcdDir {
         let own = self.data_dir();
         let snap = self.snap_dir();
         let wal = self.wal_dir();
-        let has_member = files::exists(&own.join(MEMBER))?;
+        let has_member = files::exists(&own.join(IDENTITY))?;
         let has_etcd_files = self.has_etcd_database()? || !self.etcd_wal_files()?.is_empty();
         let is_wiped = files::list(&snap)?.is_empty() && !files::exists(&self.wal_placeholder())?;
 

@@ -1,0 +1,73 @@
+//! Names of the entries in a data directory. No other module spells them.
+
+use super::marker::Marker;
+
+/// PID of the process that holds the file lock. The kernel releases the lock when the process exits.
+pub const LOCK: &str = "lock";
+/// Identity of the member, and format version of the directory.
+pub const IDENTITY: &str = "member.json";
+/// Directory of the Raft log.
+pub const LOG: &str = "log";
+/// State store.
+pub const STATE: &str = "state.redb";
+/// Directory with the keys and certificates, if the cluster has its own CA.
+pub const PKI: &str = "pki";
+/// Directory with the files from before the last rebuild or salvage.
+pub const CORRUPT: &str = "corrupt";
+/// Directory with the files of this host's earlier members.
+pub const REPLACED: &str = "replaced";
+/// Directory with the account and the certificate from an ACME CA.
+pub const ACME: &str = "acme";
+/// Directory with the changes that wait for the backup target.
+pub const BACKUP_SPOOL: &str = "backup";
+/// Settled cluster time, and its temporary file.
+pub const CLOCK: [&str; 2] = ["clock", "clock.new"];
+
+/// Entries that belong to the host rather than to its member, and so stay when the member is set aside.
+const HOST_ENTRIES: [&str; 5] = [ACME, "admin.sock", "client.sock", LOCK, REPLACED];
+/// Other entries that may exist before the identity does: files left by a crash, and the keys of a member that has not
+/// started yet.
+const EARLY_ENTRIES: [&str; 11] = [
+    Marker::Arbiter.name(),
+    Marker::Rebuild.name(),
+    Marker::Restoring.name(),
+    CLOCK[0],
+    CLOCK[1],
+    CORRUPT,
+    PKI,
+    "member.json.new",
+    "metrics-history",
+    "notifications.json",
+    "state.redb.new",
+];
+/// Entries that file systems create at the root of a volume.
+const FILE_SYSTEM_ENTRIES: [&str; 2] = ["lost+found", ".snapshot"];
+
+/// Returns `true` if kvorum creates an entry with this name in a data directory. Others may belong to an installer.
+#[must_use]
+pub fn is_own_entry(name: &str) -> bool {
+    [BACKUP_SPOOL, IDENTITY, LOG, STATE].contains(&name)
+        || Marker::ALL.iter().any(|marker| marker.name() == name)
+        || is_early_entry(name)
+}
+
+/// Returns `true` for an entry that says nothing about a member, so that a directory with only such entries is empty.
+#[must_use]
+pub fn is_host_entry(name: &str) -> bool {
+    HOST_ENTRIES.contains(&name) || FILE_SYSTEM_ENTRIES.contains(&name)
+}
+
+/// Returns `true` if an entry may exist in a directory without an identity.
+pub(super) fn may_precede_identity(name: &str) -> bool {
+    is_early_entry(name) || FILE_SYSTEM_ENTRIES.contains(&name)
+}
+
+fn is_early_entry(name: &str) -> bool {
+    HOST_ENTRIES.contains(&name)
+        || EARLY_ENTRIES.contains(&name)
+        || Marker::ALL
+            .iter()
+            .any(|marker| marker.temporary_name() == name)
+        || crate::temp_file::is_temp_file(name)
+        || crate::state_store::is_incoming(name)
+}
