@@ -636,6 +636,14 @@ pub fn restored_finished_compaction(restored: &crate::backend::RecoveredState) -
     meta_revision(restored, META_FINISHED_COMPACT)
 }
 
+/// Returns the revision of a compaction that was committed but not finished.
+#[must_use]
+pub fn interrupted_compaction(restored: &RecoveredState) -> Option<i64> {
+    let scheduled = restored_compact_revision(restored)?;
+    let finished = restored_finished_compaction(restored).unwrap_or(0);
+    (scheduled > finished).then_some(scheduled)
+}
+
 /// Sets the rolling digests of a store to those in the meta table.
 pub fn restore_digests(store: &mut MvccStore, restored: &crate::backend::RecoveredState) {
     let stored = |name| meta_revision(restored, name).map_or(0, i64::cast_unsigned);

@@ -9,8 +9,9 @@ use kvorum_core::MemberId;
 use kvorum_core::backend::RecoveredState;
 use kvorum_core::raft_node::RaftNodeOptions;
 use kvorum_core::replica::{MembershipOptions, Replica, ReplicaOptions, UpgradeOptions};
-use kvorum_core::state_machine::restored_compact_revision;
+use kvorum_core::state_machine::{interrupted_compaction, restored_compact_revision};
 use kvorum_storage::DataDir;
+use kvorum_storage::data_dir::{OpenLog, OpenState};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -63,20 +64,25 @@ impl Member {
     pub fn start(options: MemberOptions, peers: Peers) -> Result<Self, StartError> {
         let opened = member_files::open(&options, &peers)?;
         peers.clock().load(&options.data_dir);
-        let store = opened.store;
-        let machine = store_recovery::machine(&store, &opened.restored, &options);
+        let OpenState {
+            state,
+            restored,
+            store,
+        } = opened.state;
+        let OpenLog { log, start, .. } = opened.log;
+        let machine = store_recovery::machine(&store, &restored, &options);
         let auth = machine.auth().clone();
         let run_id = run_id_of(random()?);
         let replica = replica_options(&options, opened.identity.member_id)?;
         // A new cluster starts in term 1.
-        let may_have_grown = peers.has_listener && opened.start.hard_state.term > 1;
+        let may_have_grown = peers.has_listener && start.hard_state.term > 1;
         let delay_ms = replica.election_timeout_ms * u64::from(may_have_grown);
-        let mut replica = Replica::new(replica, opened.start, machine)
+        let mut replica = Replica::new(replica, start, machine)
             .map_err(|error| StartError::Recovery(error.to_string()))?;
         replica.delay_sole_election(delay_ms);
         replica.set_known_members(opened.members.iter().map(|member| member.id));
-        let published = published(&opened.restored);
-        let recycler = opened.log.recycler();
+        let published = published(&restored);
+        let recycler = log.recycler();
         let metrics = MemberMetrics::new(&peers.registry());
         let gauges = MetricsCollector::new(&metrics.registry, opened.identity.member_id);
 
@@ -93,12 +99,12 @@ impl Member {
             run_id,
             peers,
             clock: MonotonicClock::start(),
-            read_cache: ReadCache::new(opened.state.clone(), store.spare_cache_bytes()),
+            read_cache: ReadCache::new(state.clone(), store.spare_cache_bytes()),
             store: RwLock::new(store),
-            state: opened.state,
+            state,
             replica: inputs,
             log: BatchQueue::default(),
-            log_writer: Mutex::new(LogWriter::new(opened.log)),
+            log_writer: Mutex::new(LogWriter::new(log)),
             log_retention: Mutex::default(),
             published,
             view: RwLock::new(Arc::new(ReplicatedView::default())),
@@ -129,12 +135,12 @@ impl Member {
             ended: watch::channel(None).0,
             ready: watch::channel(false).0,
             compacted: watch::channel(0).0,
-            flushed: watch::channel(opened.restored.applied.0).0,
+            flushed: watch::channel(restored.applied.0).0,
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             snapshot_uploads: Arc::new(Semaphore::new(1)),
         });
 
-        let flushed = opened.restored.applied;
+        let flushed = restored.applied;
         let replica = ReplicaThread::new(shared.clone(), replica);
         peer_bridge::start(&shared, &opened.members);
         let dir = Arc::new(Mutex::new(opened.dir));
@@ -206,7 +212,7 @@ impl Member {
 
 /// Returns the status that is published before the replica thread has run.
 fn published(restored: &RecoveredState) -> PublishedStatus {
-    let interrupted = store_recovery::interrupted_compaction(restored);
+    let interrupted = interrupted_compaction(restored);
     let published = PublishedStatus::default();
     published
         .compaction

@@ -1,19 +1,14 @@
-//! Opens the files of a member: gathers the evidence for [`StartEvidence::decide`], and carries out its decisions.
+//! Opens the files of a member, and carries out the decisions of [`StartEvidence::decide`] that change them.
 
 use std::path::Path;
-use std::sync::Arc;
 
-use kvorum_core::backend::RecoveredState;
-use kvorum_core::feature_level::FeatureLevelState;
-use kvorum_core::mvcc::MvccStore;
 use kvorum_core::raft_node::RaftStart;
 use kvorum_core::start_decision::{FileState, IdentityFile, Refusal, StartDecision, StartEvidence};
 use kvorum_pki::secret_files;
-use kvorum_storage::data_dir::{IDENTITY, LOG, Marker, PKI, STATE};
-use kvorum_storage::{
-    DataDir, MayLose, MemberOrigin, RaftLog, RaftLogOptions, RecoveredLog, StateStore,
-    StateStoreOptions, StorageError, StoredMember, catch_panic,
+use kvorum_storage::data_dir::{
+    IDENTITY, LOG, Marker, MemberFiles, OpenError, OpenLog, OpenOptions, OpenState, PKI, STATE,
 };
+use kvorum_storage::{DataDir, StateStoreOptions, StorageError, StoredMember};
 
 use crate::cluster::bootstrap::verify_existing_member;
 use crate::cluster::identity::MemberIdentity;
@@ -30,22 +25,10 @@ use crate::version::supported_levels;
 pub(crate) struct OpenedStorage {
     pub(crate) dir: DataDir,
     pub(crate) identity: MemberIdentity,
-    pub(crate) state: Arc<StateStore>,
-    pub(crate) restored: RecoveredState,
-    pub(crate) store: MvccStore,
-    pub(crate) log: RaftLog,
-    pub(crate) start: RaftStart,
+    pub(crate) state: OpenState,
+    pub(crate) log: OpenLog,
     /// Members as listed in the data directory.
     pub(crate) members: Vec<StoredMember>,
-}
-
-/// The files as far as they could be opened. Each needs the ones before it.
-#[derive(Default)]
-struct FoundFiles {
-    evidence: StartEvidence,
-    dir: Option<DataDir>,
-    state: Option<(Arc<StateStore>, RecoveredState, MvccStore)>,
-    log: Option<(RaftLog, RaftStart)>,
 }
 
 /// Opens the data directory, after creating or rebuilding the member if necessary.
@@ -58,14 +41,15 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
         self_replacement::resume_rebuild(options, peers)?;
     }
 
-    let mut files = FoundFiles::default();
+    let mut locked = None;
     loop {
-        let corruption = match files.examine(options) {
+        let mut files = MemberFiles::default();
+        let corruption = match examine(&mut locked, &mut files, options) {
             Err(error) if error.is_corruption() => Some(error),
             examined => examined.map(|()| None)?,
         };
 
-        let identity = files.dir.as_ref().and_then(DataDir::identity);
+        let identity = locked.as_ref().and_then(DataDir::identity);
         let evidence = StartEvidence {
             has_cluster_certificates: has_cluster_certificates(&options.data_dir),
             has_peers: self_replacement::has_peers(options, peers, identity),
@@ -75,16 +59,13 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
         let corruption = corruption.unwrap_or_else(|| missing_file_error(options, &evidence));
 
         let decision = evidence.decide();
-        let FoundFiles {
-            dir, state, log, ..
-        } = std::mem::take(&mut files);
-        files.dir = match (decision, dir, state, log) {
+        locked = match (decision, locked, files.state, files.log) {
             (StartDecision::Bootstrap, Some(mut dir), ..) => {
                 initial_state::bootstrap(&mut dir, options, peers)?;
                 Some(dir)
             }
-            (StartDecision::WriteInitialState, Some(dir), Some((state, ..)), _) => {
-                initial_state::write(&dir, &state, options)?;
+            (StartDecision::WriteInitialState, Some(dir), Some(opened), _) => {
+                initial_state::write(&dir, &opened.state, options)?;
                 Some(dir)
             }
             (StartDecision::Run, Some(dir), Some(state), Some(log)) => {
@@ -102,73 +83,74 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
             (StartDecision::Refuse(Refusal::OnlyCertificates), ..) => {
                 return Err(only_certificates_error(options));
             }
-            (StartDecision::Refuse(Refusal::LostEntries), Some(dir), _, Some((_, start))) => {
-                return Err(lost_entries_error(&dir, &start).into());
+            (StartDecision::Refuse(Refusal::LostEntries), Some(dir), _, Some(log)) => {
+                return Err(lost_entries_error(&dir, &log.start).into());
             }
             _ => unreachable!("{decision:?} needs a file that is not open: {evidence:?}"),
         };
     }
 }
 
-impl FoundFiles {
-    /// Opens one file after the other. Each counts as corrupt until it is open, so that an error can end the search.
-    fn examine(&mut self, options: &MemberOptions) -> Result<(), StartError> {
-        let evidence = &mut self.evidence;
-        evidence.identity = IdentityFile::Corrupt;
-        let dir = self.dir.take().map_or_else(|| open_dir(options), Ok)?;
-        let dir = self.dir.insert(dir);
-        if dir.has_log()? {
-            evidence.log = FileState::Present;
-        }
-
-        let Some(identity) = dir.identity() else {
-            evidence.identity = IdentityFile::Missing;
-            return Ok(());
-        };
+/// Locks the directory unless it is `locked`, and opens its `files`. An error has the advice that fits them.
+fn examine(
+    locked: &mut Option<DataDir>,
+    files: &mut MemberFiles,
+    options: &MemberOptions,
+) -> Result<(), StartError> {
+    files.evidence.identity = IdentityFile::Corrupt;
+    let dir = locked.take().map_or_else(|| open_dir(options), Ok)?;
+    let dir = locked.insert(dir);
+    let identity = dir.identity();
+    if let Some(identity) = identity {
         verify_existing_member(identity, options)?;
-        evidence.identity = match identity.origin {
-            MemberOrigin::Bootstrapping => IdentityFile::Creating,
-            MemberOrigin::Bootstrapped => IdentityFile::Created,
-            MemberOrigin::Joined => IdentityFile::Joined,
-        };
-
-        evidence.state = FileState::Corrupt;
-        let (state, restored, _) = self.state.insert(open_state(dir, options)?);
-        let conf_state = initial_state::conf_state(dir, restored)?;
-        evidence.state = FileState::Present;
-        if restored.applied.0 == 0 {
-            evidence.state = FileState::Missing;
-            if evidence.identity != IdentityFile::Joined {
-                return Ok(());
-            }
-        }
-
-        // Last, because a repair drops the segments that the state store has made obsolete.
-        evidence.log = FileState::Corrupt;
-        let (log, recovered) = open_log(dir, state, restored, options)?;
-        let start = RaftStart {
-            conf_state,
-            hard_state: recovered.hard_state,
-            entries: recovered.entries,
-            applied: restored.applied,
-            applied_term: restored.term,
-            loss: recovered.loss,
-        };
-        evidence.log = FileState::Present;
-        evidence.has_irrecoverable_entries = start.lacks_synced_entries() && identity.is_alone();
-        self.log = Some((log, start));
-        Ok(())
     }
+
+    let open_options = OpenOptions {
+        state: StateStoreOptions {
+            cache_bytes: options.value_cache_bytes / 4,
+        },
+        index: store_recovery::index_limits(options),
+        segment_bytes: options.log_segment_bytes,
+        seed: random()?,
+        supported: supported_levels(),
+        catches_panics: true,
+    };
+    let examined = files.examine(identity, dir.state_disk(), dir.log_disk(), open_options);
+
+    let is_alone = identity.is_none_or(|stored| stored.is_alone());
+    if let Some(log) = &files.log {
+        report_recovery(dir, log, is_alone);
+    }
+    examined.map_err(|error| match error {
+        OpenError::Unsupported(error) => error.into(),
+        OpenError::Records(mut error) => {
+            if let StorageError::Corrupt { action, .. } = &mut error {
+                let command = data_loss::accept_command(dir.path());
+                *action = format!("{action}. As a last resort, `{command}` keeps what is readable")
+                    .into();
+            }
+            error.into()
+        }
+        OpenError::Storage(mut error) => {
+            if let StorageError::Corrupt { action, .. } = &mut error
+                && files.evidence.log == FileState::Corrupt
+                && is_alone
+            {
+                *action = lost_entries_advice(dir).into();
+            }
+            error.into()
+        }
+    })
 }
 
 fn finish(
     mut dir: DataDir,
-    (state, restored, store): (Arc<StateStore>, RecoveredState, MvccStore),
-    (log, start): (RaftLog, RaftStart),
+    state: OpenState,
+    log: OpenLog,
     options: &MemberOptions,
 ) -> Result<OpenedStorage, StartError> {
     let stored = initial_state::mark_bootstrapped(&mut dir)?;
-    state.clear_base(restored.applied)?;
+    state.state.clear_base(state.restored.applied)?;
 
     Ok(OpenedStorage {
         dir,
@@ -178,10 +160,7 @@ fn finish(
             name: options.name.clone(),
         },
         state,
-        restored,
-        store,
         log,
-        start,
         members: stored.members,
     })
 }
@@ -200,62 +179,14 @@ fn open_dir(options: &MemberOptions) -> Result<DataDir, StartError> {
     Ok(dir)
 }
 
-/// Opens the state store, and builds the key index, which verifies every record.
-fn open_state(
+/// Logs what the recovery of the log has found, and reports a loss that no peer can settle.
+fn report_recovery(
     dir: &DataDir,
-    options: &MemberOptions,
-) -> Result<(Arc<StateStore>, RecoveredState, MvccStore), StartError> {
-    let cache = StateStoreOptions {
-        cache_bytes: options.value_cache_bytes / 4,
-    };
-    let disk = dir.state_disk();
-    let path = dir.path().join(STATE);
-    let (state, restored) = catch_panic(&path, move || StateStore::open(disk, cache))?;
-
-    // Check before reading the records and the log, whose formats may be unknown to this build.
-    supported_levels().check(FeatureLevelState::from_meta(&restored.meta).level)?;
-
-    let (state, options) = (Arc::new(state), options.clone());
-    let mut opened = catch_panic(&path, move || {
-        let store = store_recovery::store(&state, &restored, &options)?;
-        Ok((state, restored, store))
-    });
-
-    // Only records are corrupt, so the rest can be salvaged.
-    if let Err(StorageError::Corrupt { action, .. }) = &mut opened {
-        let command = data_loss::accept_command(dir.path());
-        *action = format!("{action}. As a last resort, `{command}` keeps what is readable").into();
-    }
-    Ok(opened?)
-}
-
-/// Opens the log, and repairs it if necessary.
-fn open_log(
-    dir: &DataDir,
-    state: &StateStore,
-    restored: &RecoveredState,
-    options: &MemberOptions,
-) -> Result<(RaftLog, RecoveredLog), StartError> {
-    let options = RaftLogOptions {
-        segment_bytes: options.log_segment_bytes,
-        seed: random()?,
-        applied: Some(restored.applied.0),
-        base: state.base()?.map(|(index, term)| (index.0, term.0)),
-    };
-    let is_alone = dir.identity().is_none_or(|stored| stored.is_alone());
-    let may_lose = if is_alone {
-        MayLose::Vote
-    } else {
-        MayLose::Entries
-    };
-    let mut opened = RaftLog::open_or_repair(dir.log_disk(), options, restored.term.0, may_lose);
-    if let Err(StorageError::Corrupt { action, .. }) = &mut opened
-        && is_alone
-    {
-        *action = lost_entries_advice(dir).into();
-    }
-    let (log, recovered) = opened?;
-
+    OpenLog {
+        start, recovered, ..
+    }: &OpenLog,
+    is_alone: bool,
+) {
     if let Some(StorageError::Corrupt {
         file,
         offset,
@@ -278,12 +209,11 @@ fn open_log(
     }
 
     tracing::info!(
-        entries = recovered.entries.len(),
-        applied = restored.applied.0,
+        entries = start.entries.len(),
+        applied = start.applied.0,
         sync_method = ?recovered.sync_method,
         "recovered the log"
     );
-    Ok((log, recovered))
 }
 
 /// Returns the error of a sole voter that has lost synced entries. Continuing would reuse their revisions.

@@ -1,17 +1,18 @@
 //! The data directory: the one module that names a member's files and reads what they show.
 //!
 //! `layout` has the names, and [`Marker`] the files whose presence records a fact. [`DataDir`] locks a directory, and
-//! keeps its identity.
+//! keeps its identity. [`MemberFiles`] opens the rest.
 
 mod identity;
 mod layout;
 mod marker;
+mod member_files;
 
 #[cfg(test)]
 mod tests;
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -24,6 +25,9 @@ pub use layout::{
     is_own_entry,
 };
 pub use marker::{Marker, may_exist};
+pub use member_files::{
+    IndexLimits, MemberFiles, OpenError, OpenLog, OpenOptions, OpenState, build_index,
+};
 use rustix::fs::OFlags;
 
 use crate::disk::{Disk, RealDisk};
@@ -200,16 +204,6 @@ impl DataDir {
         identity.save(&RealDisk::new(&self.path), IDENTITY)?;
         self.identity = Some(identity);
         Ok(())
-    }
-
-    /// Returns `true` if the log has any file.
-    ///
-    /// # Errors
-    /// Fails if the directory of the log cannot be read.
-    pub fn has_log(&self) -> Result<bool, StorageError> {
-        let path = self.path.join(LOG);
-        let mut files = fs::read_dir(&path).map_err(|e| StorageError::io(&path, "list", e))?;
-        Ok(files.next().is_some())
     }
 
     /// Returns warnings about problems that were repaired or need the operator, one line each.
@@ -418,7 +412,7 @@ pub(crate) fn acquire_lock(file: &mut File, dir: &Path) -> Result<(), DataDirErr
 
 fn lock(dir: &Path) -> Result<File, DataDirError> {
     let path = dir.join(LOCK);
-    let mut options = OpenOptions::new();
+    let mut options = File::options();
     options
         .read(true)
         .write(true)

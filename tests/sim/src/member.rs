@@ -12,26 +12,26 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use kvorum_core::backend::{FlushMetadata, MetadataWrite, RecoveredState};
-use kvorum_core::feature_level::{FeatureLevelState, SupportedLevels, Unsupported};
-use kvorum_core::mvcc::encoding::decode_meta;
-use kvorum_core::mvcc::{CompactionCursor, IndexBuilder, MvccStore};
+use kvorum_core::feature_level::{SupportedLevels, Unsupported};
+use kvorum_core::mvcc::{CompactionCursor, MvccStore};
 use kvorum_core::raft_log::{HardState, LogBatch};
-use kvorum_core::raft_node::{RaftNodeOptions, RaftStart, encode_conf_state};
+use kvorum_core::raft_node::{RaftNodeOptions, encode_conf_state};
 use kvorum_core::replica::{
     META_CONF_STATE, MembershipOptions, Replica, ReplicaOptions, ReplicaOutput, StoreAccess,
     UpgradeOptions,
 };
-use kvorum_core::start_decision::{FileState, IdentityFile, StartDecision, StartEvidence};
-use kvorum_core::state_machine::{
-    restore_digests, restored_compact_revision, restored_finished_compaction,
-};
+use kvorum_core::start_decision::{StartDecision, StartEvidence};
+use kvorum_core::state_machine::interrupted_compaction;
 use kvorum_core::watch::{EventBatch, WatchHub, WatchResponseHeader};
 use kvorum_core::{Index, MemberId, StateMachine, StateMachineOptions, Term};
 use kvorum_oracle::generate::SeededRandom;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_storage::data_dir::{
+    IndexLimits, MemberFiles, OpenError, OpenLog, OpenOptions, OpenState,
+};
 use kvorum_storage::{
-    MayLose, MemDisk, RaftLog, RaftLogOptions, RecoveredLog, StagedDatabase, StateStore,
-    StateStoreOptions, StorageError,
+    MemDisk, MemberOrigin, RaftLog, RecoveredLog, StagedDatabase, StateStore, StateStoreOptions,
+    StorageError, StoredIdentity, StoredMember,
 };
 use prost::Message as _;
 
@@ -147,8 +147,8 @@ pub(crate) struct Member {
     /// Incremented on every start and stop, so that events for an earlier process are discarded.
     pub(crate) incarnation: u64,
     pub(crate) disks: Disks,
-    /// Stands for the identity file. The certificates are never lost.
-    pub(crate) identity: IdentityFile,
+    /// Origin in the identity file; `None` if that is lost. The certificates are never lost.
+    pub(crate) origin: Option<MemberOrigin>,
     /// Member list in that file.
     pub(crate) known_members: Vec<MemberId>,
     pub(crate) clock: Clock,
@@ -250,6 +250,15 @@ impl From<StorageError> for StartError {
     }
 }
 
+impl From<OpenError> for StartError {
+    fn from(error: OpenError) -> Self {
+        match error {
+            OpenError::Storage(error) | OpenError::Records(error) => error.into(),
+            OpenError::Unsupported(what) => Self::Unsupported(what),
+        }
+    }
+}
+
 /// Result of a start.
 pub(crate) struct Started {
     pub(crate) running: Box<Running>,
@@ -265,11 +274,11 @@ impl Member {
             incarnation: 0,
             disks: Disks::new(config),
             known_members: (1..=config.members.max(id)).map(MemberId).collect(),
-            identity: if id <= config.members {
-                IdentityFile::Created
+            origin: Some(if id <= config.members {
+                MemberOrigin::Bootstrapped
             } else {
-                IdentityFile::Joined
-            },
+                MemberOrigin::Joined
+            }),
             clock: Clock::new(permille, rng.below(1 << 40)),
             running: None,
             paused: false,
@@ -329,60 +338,53 @@ impl Member {
         boot: u64,
         seed: u64,
     ) -> Result<Started, StartError> {
-        let (state, restored) = StateStore::open(Arc::new(self.disks.state.clone()), options())?;
-        let presence = |is_missing| {
-            if is_missing {
-                FileState::Missing
-            } else {
-                FileState::Present
-            }
-        };
-        let mut evidence = StartEvidence {
-            identity: self.identity,
-            state: presence(restored.applied == Index(0)),
-            log: presence(self.disks.log.dump().is_empty()),
-            has_cluster_certificates: true,
-            has_peers: true,
-            ..StartEvidence::default()
-        };
-        if evidence.decide() == StartDecision::Bootstrap {
-            drop(state);
-            self.bootstrap(&[self.id], None)?;
-            self.identity = IdentityFile::Created;
-            return Err(StartError::NewCluster);
-        }
-        expect_run(&evidence)?;
-
         let supported = SupportedLevels::new(1, self.level_max);
-        let level = FeatureLevelState::from_meta(&restored.meta).level;
-        supported.check(level).map_err(StartError::Unsupported)?;
-
-        let base = state.base()?.map(|(index, term)| (index.0, term.0));
-        let log_options = RaftLogOptions {
+        let open_options = OpenOptions {
+            state: options(),
+            index: index_limits(config),
             segment_bytes: config.segment_bytes,
             seed,
-            applied: Some(restored.applied.0),
-            base,
+            supported,
+            catches_panics: false,
         };
-        let log_disk = Arc::new(self.disks.log.clone());
-        let (log, recovered) =
-            RaftLog::open_or_repair(log_disk, log_options, restored.term.0, MayLose::Entries)?;
+        let (state_disk, log_disk) = (self.disks.state.clone(), self.disks.log.clone());
+        let mut files = MemberFiles::default();
+        files.examine(
+            self.identity().as_ref(),
+            Arc::new(state_disk),
+            Arc::new(log_disk),
+            open_options,
+        )?;
+
+        let evidence = StartEvidence {
+            has_cluster_certificates: true,
+            has_peers: true,
+            ..files.evidence
+        };
+        let (
+            OpenState {
+                state,
+                restored,
+                store,
+            },
+            OpenLog {
+                log,
+                start,
+                mut recovered,
+            },
+        ) = match (evidence.decide(), files.state, files.log) {
+            (StartDecision::Run, Some(state), Some(log)) => (state, log),
+            (StartDecision::Bootstrap, ..) => {
+                self.bootstrap(&[self.id], None)?;
+                self.origin = Some(MemberOrigin::Bootstrapped);
+                return Err(StartError::NewCluster);
+            }
+            (decision, ..) => return Err(StartError::Corrupt(format!("{decision:?}"))),
+        };
         state.clear_base(restored.applied)?;
+        recovered.entries.clone_from(&start.entries);
 
-        let state = Arc::new(state);
-        let (store, state_machine) = rebuild(&state, &restored, config)?;
-        let start = RaftStart {
-            conf_state: conf_state(&restored),
-            hard_state: recovered.hard_state,
-            entries: recovered.entries.clone(),
-            applied: restored.applied,
-            applied_term: restored.term,
-            loss: recovered.loss,
-        };
-        let is_alone = self.known_members.iter().all(|known| known.0 == self.id);
-        evidence.has_irrecoverable_entries = start.lacks_synced_entries() && is_alone;
-        expect_run(&evidence)?;
-
+        let state_machine = state_machine(&store, &restored);
         let options = replica_options(self.id, config, boot, seed, supported);
         let mut replica = Replica::new(options, start, state_machine)
             .map_err(|error| StartError::Corrupt(error.to_string()))?;
@@ -398,7 +400,7 @@ impl Member {
             synced_hard_state: recovered.hard_state,
             flushed: restored.applied,
             compacting: None,
-            scheduled_compaction: interrupted(&restored),
+            scheduled_compaction: interrupted_compaction(&restored),
             hub: WatchHub::new(WatchResponseHeader::default()),
             unpublished: None,
             waiters: BTreeMap::new(),
@@ -419,6 +421,20 @@ impl Member {
         })
     }
 
+    /// Returns the content of its identity file.
+    fn identity(&self) -> Option<StoredIdentity> {
+        let known = |id: &MemberId| StoredMember {
+            id: *id,
+            ..StoredMember::default()
+        };
+        Some(StoredIdentity {
+            member_id: MemberId(self.id),
+            origin: self.origin?,
+            members: self.known_members.iter().map(known).collect(),
+            ..StoredIdentity::default()
+        })
+    }
+
     /// Returns `true` if its files may lack something that it has acknowledged.
     pub(crate) fn is_damaged(&self) -> bool {
         self.retired
@@ -434,13 +450,6 @@ impl Member {
     }
 }
 
-fn expect_run(evidence: &StartEvidence) -> Result<(), StartError> {
-    match evidence.decide() {
-        StartDecision::Run => Ok(()),
-        decision => Err(StartError::Corrupt(format!("{decision:?}"))),
-    }
-}
-
 fn options() -> StateStoreOptions {
     StateStoreOptions {
         cache_bytes: 1 << 20,
@@ -452,45 +461,21 @@ pub(crate) fn url(id: u64) -> String {
     format!("http://sim/{id}")
 }
 
-fn conf_state(restored: &RecoveredState) -> bytes::Bytes {
-    let found = restored.meta.iter().find(|(key, _)| key == META_CONF_STATE);
-    found.map_or_else(|| encode_conf_state(&[]), |(_, value)| value.clone())
+pub(crate) fn index_limits(config: &SimConfig) -> IndexLimits {
+    IndexLimits {
+        index_bytes_max: usize::MAX,
+        recent_bytes: config.recent_bytes,
+    }
 }
 
-/// Rebuilds the MVCC store and the state machine from the state store.
-pub(crate) fn rebuild(
-    state: &Arc<StateStore>,
-    restored: &RecoveredState,
-    config: &SimConfig,
-) -> Result<(MvccStore, StateMachine), StartError> {
-    let mut restore = IndexBuilder::default();
-    let mut undecodable = None;
-    state.scan_all(|revision, tombstone, kv| match decode_meta(kv) {
-        Some(meta) => restore.add(revision, tombstone, &meta, kv.len()),
-        None => undecodable = Some(revision),
-    })?;
-    if let Some(at) = undecodable {
-        return Err(StartError::Corrupt(format!("undecodable record at {at:?}")));
-    }
-
-    let compact = restored_compact_revision(restored);
-    let applied = (restored.applied, restored.term);
-    let mut store = restore.finish(state.clone(), config.recent_bytes, compact, applied);
-    restore_digests(&mut store, restored);
-
+/// Restores the state machine.
+pub(crate) fn state_machine(store: &MvccStore, restored: &RecoveredState) -> StateMachine {
     let mut state_machine = StateMachine::new(StateMachineOptions {
         quota_bytes: i64::MAX,
         lease_ttl_min_s: LEASE_TTL_MIN_S,
     });
-    state_machine.restore(&store, restored);
-    Ok((store, state_machine))
-}
-
-/// Returns the revision of a compaction that was scheduled but not finished.
-pub(crate) fn interrupted(restored: &RecoveredState) -> Option<i64> {
-    let scheduled = restored_compact_revision(restored)?;
-    let finished = restored_finished_compaction(restored).unwrap_or(0);
-    (scheduled > finished).then_some(scheduled)
+    state_machine.restore(store, restored);
+    state_machine
 }
 
 fn replica_options(

@@ -1,13 +1,11 @@
 //! Initial on-disk data of a member: its identity and the cluster's initial state.
 
-use bytes::Bytes;
-use kvorum_core::backend::{FlushMetadata, MetadataWrite, RecoveredState};
+use kvorum_core::backend::{FlushMetadata, MetadataWrite};
 use kvorum_core::formation::HostList;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::raft_node::encode_conf_state;
 use kvorum_core::replica::META_CONF_STATE;
 use kvorum_core::{Index, Term};
-use kvorum_storage::data_dir::STATE;
 use kvorum_storage::{DataDir, MemberOrigin, StateStore, StorageError, StoredIdentity};
 
 use crate::cluster::bootstrap::{RemoteMembers, bootstrap_new_member};
@@ -35,18 +33,6 @@ pub(crate) fn bootstrap(
         "bootstrapped this member"
     );
     Ok(dir.set_identity(identity)?)
-}
-
-/// Returns the Raft configuration in the state store. An empty store has one without members.
-pub(crate) fn conf_state(dir: &DataDir, restored: &RecoveredState) -> Result<Bytes, StorageError> {
-    match restored.meta.iter().find(|(key, _)| key == META_CONF_STATE) {
-        Some((_, stored)) => Ok(stored.clone()),
-        None if restored.applied == Index(0) => Ok(encode_conf_state(&[])),
-        None => Err(StorageError::corrupt_file(
-            dir.path().join(STATE),
-            "the Raft configuration is missing",
-        )),
-    }
 }
 
 /// Records that the initial state is durable: from now on, an empty state store means lost data. Returns the identity.

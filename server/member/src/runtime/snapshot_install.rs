@@ -32,7 +32,7 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
     let restored = shared.state.install(staged)?;
     let store = store_recovery::store(&shared.state, &restored, &shared.options)?;
     let machine = store_recovery::machine(&store, &restored, &shared.options);
-    let interrupted = store_recovery::interrupted_compaction(&restored).unwrap_or(0);
+    let interrupted = kvorum_core::state_machine::interrupted_compaction(&restored).unwrap_or(0);
     record_install_time();
     published.compaction.store(interrupted, Ordering::SeqCst);
 

@@ -1,5 +1,6 @@
 //! `member.json`: identity of the member that owns a data directory.
 
+use kvorum_core::start_decision::IdentityFile;
 use kvorum_core::types::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +33,16 @@ pub enum MemberOrigin {
     Bootstrapped,
     /// Joined an existing cluster and gets its state from the peers.
     Joined,
+}
+
+impl From<MemberOrigin> for IdentityFile {
+    fn from(origin: MemberOrigin) -> Self {
+        match origin {
+            MemberOrigin::Bootstrapping => Self::Creating,
+            MemberOrigin::Bootstrapped => Self::Created,
+            MemberOrigin::Joined => Self::Joined,
+        }
+    }
 }
 
 /// Last known address of a member.

@@ -5,7 +5,6 @@
 //! is a flipped bit in a last frame without a sync marker, which counts as a torn write. It occurs only where the other
 //! voters have that frame's entries.
 
-use kvorum_core::start_decision::IdentityFile;
 use kvorum_storage::{Disk as _, MemDisk, OpenMode};
 
 use crate::check::{Checked, fail};
@@ -172,7 +171,7 @@ impl Simulation {
                 "has no log"
             }
             2 => {
-                (member.disks, member.identity) = (empty, IdentityFile::Missing);
+                (member.disks, member.origin) = (empty, None);
                 "has only its certificates"
             }
             _ => {

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use kvorum_core::MemberId;
 use kvorum_core::raft_node::{MessageError, SnapshotMetadata};
+use kvorum_core::state_machine::interrupted_compaction;
 use kvorum_proto::kvorumpb::RaftMessage;
+use kvorum_storage::data_dir::build_index;
 use kvorum_storage::{
     SnapshotChunkError, SnapshotReader, SnapshotWriter, StagedDatabase, StorageError,
 };
 
 use crate::check::{Checked, fail};
 use crate::config::SimConfig;
-use crate::member::{LogItem, Running, StartError, interrupted, rebuild};
+use crate::member::{LogItem, Running, StartError, index_limits, state_machine};
 use crate::simulation::{Event, Simulation};
 
 /// A snapshot transfer in progress.
@@ -270,11 +272,12 @@ fn install_snapshot(
     config: &SimConfig,
 ) -> Result<u64, StartError> {
     let restored = running.state.install(staged)?;
-    let (store, state_machine) = rebuild(&running.state, &restored, config)?;
+    let store = build_index(&running.state, &restored, index_limits(config))?;
+    let state_machine = state_machine(&store, &restored);
     let index = restored.applied;
     let term = restored.term;
     running.compacting = None;
-    running.scheduled_compaction = interrupted(&restored);
+    running.scheduled_compaction = interrupted_compaction(&restored);
     *running.store.0.borrow_mut() = store;
     running.flushed = index;
     running.checked_applied = index.0;
