@@ -205,6 +205,8 @@ pub(crate) struct Running {
     pub(crate) turn_due: bool,
     /// Peers from which it has received a message since startup.
     pub(crate) connected: BTreeSet<u64>,
+    /// Peers that have reported its removal.
+    pub(crate) notified_by: BTreeSet<u64>,
     /// A fully received snapshot that awaits installation.
     pub(crate) staged: Option<Box<StagedDatabase>>,
     pub(crate) checked_applied: u64,
@@ -337,6 +339,7 @@ impl Member {
         config: &SimConfig,
         boot: u64,
         seed: u64,
+        now_ms: u64,
     ) -> Result<Started, StartError> {
         let supported = SupportedLevels::new(1, self.level_max);
         let open_options = OpenOptions {
@@ -388,6 +391,9 @@ impl Member {
         let options = replica_options(self.id, config, boot, seed, supported);
         let mut replica = Replica::new(options, start, state_machine)
             .map_err(|error| StartError::Corrupt(error.to_string()))?;
+        if recovered.hard_state.term > 1 {
+            replica.delay_sole_election(now_ms + ELECTION_TICKS * TICK_MS);
+        }
         replica.set_known_members(self.known_members.iter().copied());
         let running = Running {
             replica,
@@ -408,6 +414,7 @@ impl Member {
             requests: 0,
             turn_due: false,
             connected: BTreeSet::new(),
+            notified_by: BTreeSet::new(),
             staged: None,
             checked_applied: restored.applied.0,
             retained_bytes: config.retained_segments as u64 * config.segment_bytes,

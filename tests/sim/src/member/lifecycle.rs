@@ -12,6 +12,7 @@ impl Simulation {
     pub(crate) fn start(&mut self, id: u64) -> Checked {
         let boot = self.next_boot;
         let seed = self.rng.any();
+        let now_us = self.now_us();
         let Some(member) = self.members.get_mut(&id) else {
             return Ok(());
         };
@@ -34,7 +35,7 @@ impl Simulation {
             member.disks.state.cut_power_at(op);
         }
 
-        match member.start(&self.config, boot, seed) {
+        match member.start(&self.config, boot, seed, member.now_ms(now_us)) {
             Ok(started) => self.on_started(id, started, power_failed),
             Err(error) => self.on_start_failed(id, error, power_failed),
         }

@@ -115,13 +115,19 @@ impl Simulation {
         }
 
         let build = self.build_of(from);
+        let round_trip_ms = 2 * self.config.latency_us.0 / 1000;
         let Some((running, now_ms)) = self.running(to, now_us) else {
             return Ok(());
         };
 
         let from = kvorum_core::MemberId(from);
+        if running.replica.state_machine().members().is_removed(from) {
+            self.notify_removal(from.0, to);
+            return Ok(());
+        }
         if running.connected.insert(from.0) {
             running.replica.on_connected(from, build, now_ms);
+            running.replica.on_round_trip(from, round_trip_ms);
         }
 
         let error = running
@@ -134,6 +140,19 @@ impl Simulation {
 
         self.turn_soon(to);
         Ok(())
+    }
+
+    /// Rejects the connection of a removed member, as the transport does, which tells that member of its removal.
+    fn notify_removal(&mut self, removed: u64, by: u64) {
+        if self.net.passes(by, removed)
+            && let Some((running, _)) = self.running(removed, self.now_us())
+            && running.notified_by.insert(by)
+        {
+            running
+                .replica
+                .on_removal_notice(kvorum_core::MemberId(by), &mut running.out);
+            self.turn_soon(removed);
+        }
     }
 
     /// Handles a message that failed validation. With intact disks, no message may indicate data loss.
