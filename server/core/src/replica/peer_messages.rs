@@ -345,10 +345,20 @@ impl Replica {
             return;
         };
 
-        let reply = match response {
-            Response::Renewed(ttl) => ReplicaResponse::Renewed(ttl),
-            Response::TimeToLive(ttl) => ReplicaResponse::LeaseTimeToLive(decode_time_to_live(ttl)),
-            Response::Rejected(code) => ReplicaResponse::Rejected(Error::from_code(code)),
+        let lease_request = match &pending {
+            PendingRequest::Lease(_, request) => Some(request.kind),
+            _ => None,
+        };
+        let reply = match (response, lease_request) {
+            (Response::Renewed(ttl), Some(LeaseRequestKind::KeepAlive)) => {
+                ReplicaResponse::Renewed(ttl)
+            }
+            (Response::TimeToLive(ttl), Some(LeaseRequestKind::TimeToLive { .. })) => {
+                ReplicaResponse::LeaseTimeToLive(decode_time_to_live(ttl))
+            }
+            (Response::Rejected(code), _) => ReplicaResponse::Rejected(Error::from_code(code)),
+            // The response of a faulty leader does not fit the request, whose outcome is therefore unknown.
+            _ => ReplicaResponse::Rejected(Error::Timeout),
         };
         out.responses.push((pending.id(), reply));
     }

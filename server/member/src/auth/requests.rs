@@ -12,6 +12,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{AuthOp, TokenIssued, auth_op, command::Op};
 
 use crate::handle::AuthHandle;
+use crate::runtime::replica_channel::mismatched_response;
 
 fn to_string_lossy(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
@@ -27,8 +28,7 @@ impl AuthHandle<'_> {
         let op = Op::Auth(AuthOp { op: Some(change) });
         match self.handle.propose(caller, op).await? {
             CommandResult::Auth(result) => Ok(result),
-            // Unreachable: each command has its own type of result.
-            _ => Err(Error::Stopped),
+            _ => mismatched_response(),
         }
     }
 

@@ -15,7 +15,7 @@ use kvorum_proto::kvorumpb::{
 use crate::cluster::identity::added_member_id;
 use crate::handle::{ClusterHandle, MemberHandle};
 use crate::peer::is_placeholder;
-use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse};
+use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 /// Error from a membership change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -194,7 +194,7 @@ impl ClusterHandle<'_> {
         });
         match self.handle.propose(caller, update).await? {
             CommandResult::Members(members) => Ok(members),
-            _ => Err(Error::Stopped.into()),
+            _ => mismatched_response(),
         }
     }
 
@@ -273,7 +273,7 @@ impl ClusterHandle<'_> {
         {
             Ok(ReplicaResponse::LeaderTransferred) => Ok(()),
             Ok(ReplicaResponse::Rejected(error)) => Err(error),
-            Ok(_) => Err(Error::Stopped),
+            Ok(_) => mismatched_response(),
             Err(Error::Timeout) => Err(Error::TransferTimeout),
             Err(error) => Err(error),
         }
@@ -360,7 +360,7 @@ impl ClusterHandle<'_> {
         match self.handle.call_replica(change).await? {
             ReplicaResponse::Applied(Ok(CommandResult::Members(members))) => Ok(members),
             ReplicaResponse::Applied(Err(error)) | ReplicaResponse::Rejected(error) => Err(error),
-            _ => Err(Error::Stopped),
+            _ => mismatched_response(),
         }
     }
 

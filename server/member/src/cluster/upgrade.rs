@@ -5,7 +5,7 @@ use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::feature_level::{FeatureLevel, FeatureLevelState};
 
 use crate::handle::{ClusterHandle, MemberHandle};
-use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse};
+use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 impl MemberHandle {
     /// Returns the feature level as applied by this member.
@@ -34,7 +34,7 @@ impl ClusterHandle<'_> {
         match self.handle.call_replica(request).await? {
             ReplicaResponse::Applied(Ok(_)) => Ok((before, self.handle.feature_level().level)),
             ReplicaResponse::Applied(Err(error)) | ReplicaResponse::Rejected(error) => Err(error),
-            _ => Err(Error::Stopped),
+            _ => mismatched_response(),
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::handle::MemberHandle;
 use crate::inspect::inspector::Inspector;
 use crate::inspect::recent_renewals::Renewal;
 use crate::net::client_origin::ClientOrigin;
-use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse};
+use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 impl Inspector {
     /// Returns the leases in `ids`, or those closest to expiry, without their renewals. Leases with keys that the
@@ -29,7 +29,7 @@ impl Inspector {
         match self.handle.call_replica(request).await? {
             ReplicaResponse::LeaseReport(report) => Ok(describe(report)),
             ReplicaResponse::Rejected(error) => Err(error),
-            _ => Err(Error::Stopped),
+            _ => mismatched_response(),
         }
     }
 

@@ -18,7 +18,7 @@ use crate::handle::{MaintenanceHandle, MemberHandle};
 use crate::net::client_origin::ClientOrigin;
 use crate::runtime::free_space;
 use crate::runtime::memory_budget::{MemoryBudget, MemoryReservation};
-use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse};
+use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 /// Extracts the response from a command result and completes its header with the cluster ID, member ID and term.
 macro_rules! expect_response {
@@ -27,10 +27,9 @@ macro_rules! expect_response {
             CommandResult::$kind(mut response) => {
                 let revision = response.header.map_or(0, |header| header.revision);
                 response.header = Some($self.header(revision));
-                Ok(response)
+                Ok::<_, Error>(response)
             }
-            // Unreachable: each command has its own type of result.
-            _ => Err(Error::Stopped),
+            _ => mismatched_response(),
         }
     };
 }
@@ -221,7 +220,7 @@ impl MemberHandle {
         let ttl = match self.call_replica(keep_alive).await? {
             ReplicaResponse::Renewed(ttl) => ttl,
             ReplicaResponse::Rejected(error) => return Err(error),
-            _ => return Err(Error::Stopped),
+            _ => mismatched_response(),
         };
 
         self.record_renewal(caller, client, request.id, ttl);
@@ -247,7 +246,7 @@ impl MemberHandle {
         let time_to_live = match self.call_replica(query).await? {
             ReplicaResponse::LeaseTimeToLive(time_to_live) => time_to_live,
             ReplicaResponse::Rejected(error) => return Err(error),
-            _ => return Err(Error::Stopped),
+            _ => mismatched_response(),
         };
 
         let mut response = pb::LeaseTimeToLiveResponse {
@@ -280,7 +279,7 @@ impl MemberHandle {
         {
             ReplicaResponse::Leases(ids) => ids,
             ReplicaResponse::Rejected(error) => return Err(error),
-            _ => return Err(Error::Stopped),
+            _ => mismatched_response(),
         };
         let leases = ids
             .into_iter()
@@ -407,7 +406,7 @@ impl MemberHandle {
                 result
             }
             ReplicaResponse::Rejected(error) => Err(error),
-            _ => Err(Error::Stopped),
+            _ => mismatched_response(),
         }
     }
 

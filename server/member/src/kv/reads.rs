@@ -12,7 +12,7 @@ use kvorum_core::mvcc::{RangeScan, ReadError, validate};
 use kvorum_proto::etcdserverpb as pb;
 
 use crate::handle::MemberHandle;
-use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse};
+use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 /// A ReadIndex request that takes longer than this counts as slow. etcd retries after this time.
 const SLOW_READ_INDEX: Duration = Duration::from_millis(500);
@@ -44,7 +44,7 @@ impl MemberHandle {
         let result = match response {
             Ok(ReplicaResponse::ReadReady) => Ok(()),
             Ok(ReplicaResponse::Rejected(error)) | Err(error) => Err(error),
-            Ok(_) => Err(Error::Stopped),
+            Ok(_) => mismatched_response(),
         };
         result.inspect_err(|_| metrics.read_indexes_failed.inc())
     }

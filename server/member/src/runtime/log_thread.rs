@@ -102,6 +102,11 @@ fn process(shared: &MemberState, inputs: &mut Vec<LogInput>) -> Result<bool, Sto
 
 fn write_all(shared: &MemberState, batches: &mut Vec<LogBatch>) -> Result<(), StorageError> {
     if let Some(last) = batches.last().map(|batch| batch.number) {
+        // The last number acknowledges all earlier batches.
+        assert!(
+            batches.is_sorted_by_key(|batch| batch.number),
+            "log batches are out of order"
+        );
         write(shared, batches)?;
         batches.clear();
         shared.send_to_replica(ReplicaInput::Persisted(last));

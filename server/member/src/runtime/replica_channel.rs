@@ -194,3 +194,9 @@ impl ReplicaChannel {
         }
     }
 }
+
+/// Panics for a response of another type than its request has. The response is not shown, as it may contain values.
+#[track_caller]
+pub(crate) fn mismatched_response() -> ! {
+    unreachable!("the replica's response does not fit its request")
+}

@@ -310,10 +310,13 @@ impl ReplicaThread {
         let published = &self.shared.published;
 
         // Stored in this order and read in reverse, so that the applied index never exceeds the committed one.
-        published
-            .committed
-            .store(self.replica.node().committed().0, Ordering::SeqCst);
-        published.applied.store(applied, Ordering::SeqCst);
+        let committed = self.replica.node().committed().0;
+        published.committed.store(committed, Ordering::SeqCst);
+        let previous = published.applied.swap(applied, Ordering::SeqCst);
+        assert!(
+            (previous..=committed).contains(&applied),
+            "applied index {applied} after {previous}, with {committed} committed"
+        );
 
         // The store thread flushes whole entries, starting with one that contains this compaction.
         if let Some(at) = self.out.compacted.take() {

@@ -336,6 +336,10 @@ impl StoreThread {
         let spare_bytes = self.shared.store.read().spare_cache_bytes();
         self.shared.read_cache.resize(spare_bytes);
 
+        assert!(
+            plan.metadata.applied >= self.flushed,
+            "the state store has moved backward"
+        );
         self.flushed = plan.metadata.applied;
         self.shared.flushed.send_replace(self.flushed.0);
         self.releasable = self.flushed;
