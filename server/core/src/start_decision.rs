@@ -1,5 +1,7 @@
 //! What a member does with the files that it finds at a start.
 //!
+//! The decision is taken twice: on the names of the files, before any port is bound, and again on their content.
+//!
 //! A cluster is created on request only, never because files are missing. Whatever remains of a member either lets it
 //! run, or is left as it is for the peers or an administrator to repair. A file that is merely old cannot be recognized
 //! here; see `replica::log_loss`, `replica::incarnation` and `replica::fork_check` for what the peers then find.
@@ -34,6 +36,34 @@ pub enum FileState {
     Present,
 }
 
+/// What the directory of keys and certificates shows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Certificates {
+    /// There is no such directory.
+    #[default]
+    Missing,
+    /// It has no certificate, as after `kvorum init`.
+    Requested,
+    /// A join has started to write it.
+    Joining,
+    /// It has a CA that no cluster has replicated yet, which is the request to create that cluster.
+    Pending,
+    /// It has certificates of a CA that a cluster has used.
+    Cluster,
+}
+
+/// Part of a host in a fleet, whose hosts all have the same list and secret.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Fleet {
+    /// The host has no such list.
+    #[default]
+    None,
+    /// It has a list, but is the only host in it, or is not in it.
+    Alone,
+    /// It is one of several listed hosts, whose cluster can admit it again.
+    Listed,
+}
+
 /// What a member knows before it contacts a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools)]
@@ -46,8 +76,18 @@ pub struct StartEvidence {
     pub log: FileState,
     /// True if the log lacks synced entries, and this member knows no other.
     pub has_irrecoverable_entries: bool,
-    /// True if the directory has certificates of a CA that a cluster has used.
-    pub has_cluster_certificates: bool,
+    /// Condition of the keys and certificates.
+    pub certificates: Certificates,
+    /// True if the files are known to be stale.
+    pub is_fenced: bool,
+    /// True if an earlier process has found the files unreliable, or the cluster has rejected them.
+    pub is_marked_unusable: bool,
+    /// True if a restore has started to write the directory.
+    pub is_restoring: bool,
+    /// Part of this host in a fleet.
+    pub fleet: Fleet,
+    /// True if an empty directory is no request to create a cluster, as for the service.
+    pub requires_existing: bool,
     /// True if the files or the settings name another member, and this one can connect to it.
     pub has_peers: bool,
     /// True if the settings say that the cluster exists.
@@ -65,6 +105,10 @@ pub enum StartDecision {
     Run,
     /// Request a replacement under a new ID, and get the state from the peers.
     Rebuild,
+    /// Wait for the other listed hosts, and then join or create their cluster.
+    Apply,
+    /// Wait until a cluster of the listed hosts admits this one, and only then set the files aside.
+    Rejoin,
     /// Exit, and leave the files as they are.
     Refuse(Refusal),
 }
@@ -72,6 +116,14 @@ pub enum StartDecision {
 /// Why a member does not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
+    /// No one has requested a cluster.
+    Uninitialized,
+    /// It would start as an empty member.
+    InterruptedRestore,
+    /// Its certificates are incomplete.
+    InterruptedJoin,
+    /// Its files are stale.
+    Fenced,
     /// It would serve an empty cluster under the certificate of the real one.
     OnlyCertificates,
     /// A file is corrupt or missing, and no peer has a copy.
@@ -84,17 +136,32 @@ impl StartEvidence {
     /// Returns the next step.
     #[must_use]
     pub fn decide(&self) -> StartDecision {
+        if self.is_restoring && self.identity == IdentityFile::Missing {
+            return StartDecision::Refuse(Refusal::InterruptedRestore);
+        }
+
+        match self.decide_alone() {
+            // One rule replaces every other repair, and all advice.
+            StartDecision::Rebuild | StartDecision::Refuse(_) if self.fleet == Fleet::Listed => {
+                StartDecision::Rejoin
+            }
+            decision => decision,
+        }
+    }
+
+    /// Decides as if no cluster would admit this host again.
+    fn decide_alone(&self) -> StartDecision {
         use {FileState as File, IdentityFile as Identity};
 
-        let is_orphaned = self.has_cluster_certificates
-            && !self.is_join_requested
-            && !mutants::on(Mutant::CreatedFromCertificates);
+        if self.is_fenced {
+            return StartDecision::Refuse(Refusal::Fenced);
+        }
+        if self.is_marked_unusable && self.has_peers {
+            return StartDecision::Rebuild;
+        }
 
         match (self.identity, self.state, self.log) {
-            (Identity::Missing, File::Missing, File::Missing) if is_orphaned => {
-                StartDecision::Refuse(Refusal::OnlyCertificates)
-            }
-            (Identity::Missing, File::Missing, File::Missing) => StartDecision::Bootstrap,
+            (Identity::Missing, File::Missing, File::Missing) => self.decide_without_data(),
             (Identity::Creating, File::Missing, File::Missing) => StartDecision::WriteInitialState,
 
             (Identity::Missing | Identity::Corrupt, _, _)
@@ -112,6 +179,23 @@ impl StartEvidence {
             _ => StartDecision::Run,
         }
     }
+
+    fn decide_without_data(&self) -> StartDecision {
+        let may_be_orphaned =
+            !self.is_join_requested && !mutants::on(Mutant::CreatedFromCertificates);
+        match self.certificates {
+            Certificates::Cluster if may_be_orphaned => {
+                StartDecision::Refuse(Refusal::OnlyCertificates)
+            }
+            Certificates::Cluster | Certificates::Pending => StartDecision::Bootstrap,
+            _ if self.fleet != Fleet::None => StartDecision::Apply,
+            Certificates::Joining => StartDecision::Refuse(Refusal::InterruptedJoin),
+            Certificates::Missing if self.requires_existing => {
+                StartDecision::Refuse(Refusal::Uninitialized)
+            }
+            Certificates::Missing | Certificates::Requested => StartDecision::Bootstrap,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -123,14 +207,33 @@ mod tests {
 
         let identities = [Missing, Corrupt, Creating, Created, Joined];
         let files = [FileState::Missing, FileState::Corrupt, FileState::Present];
-        (0..5 * 3 * 3 * 16).map(move |n: usize| StartEvidence {
-            identity: identities[n / 144],
-            state: files[n / 48 % 3],
-            log: files[n / 16 % 3],
-            has_irrecoverable_entries: n & 1 != 0,
-            has_cluster_certificates: n & 2 != 0,
-            has_peers: n & 4 != 0,
-            is_join_requested: n & 8 != 0,
+        let certificates = [
+            Certificates::Missing,
+            Certificates::Requested,
+            Certificates::Joining,
+            Certificates::Pending,
+            Certificates::Cluster,
+        ];
+        (0..5 * 3 * 3 * 5 * 3 * 128).map(move |mut case: usize| {
+            let mut choose = |count: usize| {
+                let choice = case % count;
+                case /= count;
+                choice
+            };
+            StartEvidence {
+                identity: identities[choose(5)],
+                state: files[choose(3)],
+                log: files[choose(3)],
+                certificates: certificates[choose(5)],
+                fleet: [Fleet::None, Fleet::Alone, Fleet::Listed][choose(3)],
+                has_irrecoverable_entries: choose(2) == 1,
+                is_fenced: choose(2) == 1,
+                is_marked_unusable: choose(2) == 1,
+                is_restoring: choose(2) == 1,
+                requires_existing: choose(2) == 1,
+                has_peers: choose(2) == 1,
+                is_join_requested: choose(2) == 1,
+            }
         })
     }
 
@@ -143,26 +246,52 @@ mod tests {
             let is_complete = found.identity != IdentityFile::Missing
                 && (found.state == FileState::Present || found.identity == IdentityFile::Joined);
             let is_intact = is_complete && !is_corrupt;
+            let is_empty = found.identity == IdentityFile::Missing && !has_data && !found.is_fenced;
+            let was_member = found.certificates == Certificates::Cluster;
+            let is_rejected = found.is_fenced || found.is_marked_unusable;
 
             let holds = match found.decide() {
-                // One history: nothing that remains of a member becomes a new cluster.
+                // One history: nothing that remains of a member becomes a new cluster, or consents to one.
                 StartDecision::Bootstrap => {
-                    found.identity == IdentityFile::Missing
-                        && !has_data
-                        && (found.is_join_requested || !found.has_cluster_certificates)
+                    let is_requested = match found.fleet {
+                        Fleet::None => {
+                            !found.requires_existing || found.certificates != Certificates::Missing
+                        }
+                        _ => was_member || found.certificates == Certificates::Pending,
+                    };
+                    is_empty
+                        && is_requested
+                        && !found.is_restoring
+                        && (found.is_join_requested || !was_member)
+                }
+                StartDecision::Apply => {
+                    is_empty && !was_member && !found.is_restoring && found.fleet != Fleet::None
                 }
                 StartDecision::WriteInitialState => {
-                    found.identity == IdentityFile::Creating && !has_data
+                    found.identity == IdentityFile::Creating && !has_data && !found.is_fenced
                 }
                 // No silent loss.
-                StartDecision::Run => is_intact && !found.has_irrecoverable_entries,
+                StartDecision::Run => {
+                    is_intact && !found.has_irrecoverable_entries && !found.is_fenced
+                }
                 // Automation discards no intact state.
-                StartDecision::Rebuild => !is_intact && found.has_peers,
-                // Progress: a member gives up only if neither it nor a peer can continue.
+                StartDecision::Rebuild => {
+                    (!is_intact || found.is_marked_unusable) && found.has_peers && !found.is_fenced
+                }
+                StartDecision::Rejoin => {
+                    found.fleet == Fleet::Listed
+                        && (!is_intact || is_rejected || found.has_irrecoverable_entries)
+                }
+                // Progress: a member gives up only if neither it nor a peer can continue, and a listed host only during
+                // an administrator's restore.
+                StartDecision::Refuse(Refusal::InterruptedRestore) => found.is_restoring,
+                StartDecision::Refuse(_) if found.fleet == Fleet::Listed => false,
                 StartDecision::Refuse(Refusal::Corrupt) => !is_intact && !found.has_peers,
                 StartDecision::Refuse(Refusal::LostEntries) => found.has_irrecoverable_entries,
-                StartDecision::Refuse(Refusal::OnlyCertificates) => {
-                    !has_data && found.has_cluster_certificates
+                StartDecision::Refuse(Refusal::OnlyCertificates) => is_empty && was_member,
+                StartDecision::Refuse(Refusal::Fenced) => found.is_fenced,
+                StartDecision::Refuse(Refusal::Uninitialized | Refusal::InterruptedJoin) => {
+                    is_empty && !was_member
                 }
             };
             assert!(holds, "{:?} for {found:?}", found.decide());

@@ -638,7 +638,7 @@ pub fn restored_finished_compaction(restored: &crate::backend::RecoveredState) -
 
 /// Returns the revision of a compaction that was committed but not finished.
 #[must_use]
-pub fn interrupted_compaction(restored: &RecoveredState) -> Option<i64> {
+pub fn interrupted_compaction(restored: &crate::backend::RecoveredState) -> Option<i64> {
     let scheduled = restored_compact_revision(restored)?;
     let finished = restored_finished_compaction(restored).unwrap_or(0);
     (scheduled > finished).then_some(scheduled)

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use kvorum_backup::{AllowedPaths, HostConfig, RestoreOptions};
 
 use crate::config::Config;
-use crate::member_pki;
+use crate::startup::transport;
 
 /// Peer URL of a single-member cluster. It is updated once the member has a reachable address.
 const PEER_URL: &str = "http://localhost:2380";
@@ -26,7 +26,7 @@ pub(crate) fn host_config(settings: &Config) -> HostConfig {
 
 /// Returns the options for restoring the configured member as the only member of a new cluster.
 pub(crate) fn first_member(settings: &Config) -> RestoreOptions {
-    let mut peer_urls = member_pki::peer_urls(settings);
+    let mut peer_urls = transport::peer_urls(settings);
     if peer_urls.is_empty() {
         peer_urls.push(PEER_URL.to_owned());
     }

@@ -1,30 +1,29 @@
 //! kvorum: a key-value store with etcd's v3 API in a single static binary.
 //!
-//! [`cli`] parses the command line, [`config`] validates the settings, and [`server`] runs a member. All other
-//! subcommands are in [`commands`]. Start reading at [`server::run`].
+//! [`cli`] parses the command line, [`config`] validates the settings, [`startup`] starts a member, and [`server`] runs
+//! it. All other subcommands are in [`commands`]. Start reading at [`startup::start`].
 
 // Unlike the standard macro, this one does not panic if standard error is a closed pipe.
 #[macro_use(eprintln)]
 extern crate anstream;
 
+mod address_monitor;
 mod backup;
+mod certificate_names;
 mod cli;
 mod cli_flags;
 mod commands;
 mod config;
 mod console_server;
 mod data_dir;
+mod endpoints_file;
 mod error_chain;
 mod exit;
-mod formation;
 mod host;
 mod listeners;
 mod logging;
-mod member_pki;
-mod peer_transport;
 mod reload;
 mod server;
-mod slow_start;
 mod startup;
 mod traces;
 mod welcome;
@@ -35,7 +34,6 @@ use std::process::ExitCode;
 use kvorum_memcmp as _;
 
 use cli::CliCommand;
-use error_chain::error_chain;
 use exit::ProcessExit;
 use reload::ReadSettings;
 
@@ -82,17 +80,10 @@ fn serve(read: ReadSettings<'_>, require_existing: bool) -> ProcessExit {
     host::process::abort_on_panic();
     host::systemd::limit_start(settings.timing.election_timeout);
 
-    let exit = if require_existing && !member_pki::is_initialized(&settings) {
-        member_pki::report_uninitialized(&settings)
-    } else if let Err(error) = startup::data_dir_setup::prepare(&settings) {
-        tracing::error!(
-            error = error_chain(&error),
-            "failed to prepare the data directory"
-        );
-        ProcessExit::DataDirError
-    } else {
-        server::run(settings, read)
-    };
+    let started = startup::start(settings, read, require_existing);
+    let exit = started
+        .and_then(|started| server::run(started, read))
+        .unwrap_or_else(|exit| exit);
 
     logging::flush();
     exit

@@ -1,4 +1,4 @@
-//! Member lifecycle: bind, start, serve, drain, close.
+//! A started member: serve, drain, close.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,99 +10,48 @@ use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
 use kvorum_backup::{BackupService, Backups};
 use kvorum_console::Login;
 use kvorum_member::ca::CertificateManager;
-use kvorum_member::peer::Peers;
 use kvorum_member::{
-    BootstrapError, ExitReason, Member, MemberHandle, MemberOptions, NoticeKind, StartError,
-    arbiter, data_loss, self_replacement,
+    ExitReason, Member, MemberHandle, NoticeKind, arbiter, data_loss, self_replacement,
 };
 use kvorum_pki::local_socket;
-use kvorum_storage::data_dir::Marker;
 use kvorum_v3rpc::{AdminApi, ClientServer, Listener, ServerOptions};
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
+use crate::address_monitor::AddressMonitor;
 use crate::backup::host_config;
 use crate::config::Config;
 use crate::console_server::{self, ConsoleServer};
-use crate::error_chain::error_chain;
+use crate::endpoints_file::EndpointsFile;
 use crate::exit::{ProcessExit, system_error};
-use crate::host::memory_limits::{self, MemoryLimits};
 use crate::host::signals::Signals;
 use crate::host::{allocator, process, systemd};
-use crate::listeners::{self, AdvertisedUrls, Listeners};
-use crate::member_pki::{self, AddressMonitor, EndpointsFile};
+use crate::listeners::AdvertisedUrls;
 use crate::reload::{LiveSettings, ReadSettings};
-use crate::startup::{launch, own_address};
+use crate::startup::{Started, failure, launch, slow_start};
 use crate::traces::Traces;
-use crate::{formation, logging, peer_transport, slow_start, welcome};
+use crate::{logging, welcome};
 
 /// Interval between checks for changed certificate files and a changed host address.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// etcd's log message, which scripts wait for.
-const REMOVED: &str = "the member has been permanently removed from the cluster";
-
 /// Exit status after an error that has already been logged.
 type EarlyExit = ProcessExit;
 
-/// Runs a member until it receives a shutdown signal or fails. `read` is used to reload the settings.
-pub(crate) fn run(mut settings: Config, read: ReadSettings<'_>) -> ProcessExit {
-    if Marker::Arbiter.is_set(&settings.data_dir) {
-        settings.make_arbiter();
-    }
-
-    let data_dir = settings.data_dir.display();
-    let arbiter = settings.is_arbiter.then_some(true);
-    info!(version = env!("CARGO_PKG_VERSION"), name = settings.name, %data_dir, arbiter, "starting");
-    if let Some(saved) = settings
-        .advertise
-        .as_ref()
-        .filter(|saved| saved.is_remembered)
-    {
-        info!(
-            advertise = saved.value,
-            "using the advertise address saved by the last start"
-        );
-    }
-
-    for warning in &settings.warnings {
-        warn!(reason = warning, "configuration warning");
-    }
-    process::disable_core_dumps();
-    process::raise_file_limit();
-
-    if formation::must_wait(&settings) {
-        return formation::run(&settings, read);
-    }
-    serve(settings, read).unwrap_or_else(|exit| exit)
-}
-
-fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyExit> {
-    let executable = Arc::new(Executable::current());
-    let runtime = runtime().map_err(|error| system_error("start the async runtime", &error))?;
-    let listeners = bind(&settings)?;
-    own_address::check_advertised_name(&settings);
-
-    let Listeners {
+/// Serves a started member until it receives a shutdown signal or fails. `read` is used to reload the settings.
+pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyExit> {
+    let Started {
+        settings,
+        executable,
         clients,
         console,
-        peers,
         urls,
-    } = listeners;
-    let certificates = open_certificate_manager(&settings, &urls)?;
-    let peers = peer_transport::start(&settings, &urls, peers, certificates.as_ref())
-        .map_err(|error| system_error("start a thread", &error))?;
-    let recovering = systemd::extend_start();
-    let member = start_member(&settings, &urls, peers)?;
-    drop(recovering);
-    process::opened(&settings.data_dir);
-    if let Some(etcd) = &settings.etcd {
-        let written = etcd.dir.write_placeholders();
-        written
-            .map_err(|error| system_error("write etcd placeholder files", &error_chain(&error)))?;
-    }
+        certificates,
+        member,
+    } = started;
+    let runtime = runtime().map_err(|error| system_error("start the async runtime", &error))?;
 
     let admin_api = AdminApi {
         router: Arc::default(),
@@ -181,16 +130,6 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
 
         exit
     })
-}
-
-fn bind(settings: &Config) -> Result<Listeners, EarlyExit> {
-    let bound = listeners::bind(settings);
-    let mut listeners = bound.map_err(|error| own_address::report(settings, &error))?;
-    listeners.bind_unix(settings).map_err(|error| {
-        error!(error = error_chain(&error), "failed to bind listener");
-        ProcessExit::BindFailed
-    })?;
-    Ok(listeners)
 }
 
 /// Starts serving clients, with one handle for each I/O thread.
@@ -277,102 +216,6 @@ fn save_changed_role(handle: &MemberHandle, settings: &Config) -> bool {
         .is_ok()
 }
 
-/// Opens the certificates of this member, if the cluster has a CA.
-fn open_certificate_manager(
-    settings: &Config,
-    urls: &AdvertisedUrls,
-) -> Result<Option<CertificateManager>, EarlyExit> {
-    let manager = member_pki::open(settings, urls)?;
-    // Also with operator-provided certificates, so that no stale address remains.
-    member_pki::save_address(settings);
-    let opened = manager.map(CertificateManager::open).transpose();
-    opened.map_err(|error| {
-        error!(%error, "failed to load this member's keys");
-        ProcessExit::DataDirError
-    })
-}
-
-fn start_member(
-    settings: &Config,
-    urls: &AdvertisedUrls,
-    peers: Peers,
-) -> Result<Member, EarlyExit> {
-    let advertised = match settings.advertise_client_urls.as_slice() {
-        [] => urls.clients.clone(),
-        urls => urls.to_vec(),
-    };
-    let memory_limit_bytes = settings
-        .limits
-        .memory_limit_bytes
-        .unwrap_or_else(memory_limits::limit_bytes);
-    let mut budgets = MemoryLimits::new(memory_limit_bytes, settings.limits.large_request_bytes);
-    if settings.is_arbiter {
-        budgets = budgets.for_arbiter();
-    }
-
-    info!(
-        memory_limit_bytes,
-        value_cache_bytes = budgets.value_cache_bytes,
-        large_request_bytes = budgets.large_request_bytes,
-        "memory budgets configured"
-    );
-
-    let defaults = MemberOptions::default();
-    let peer_urls = member_pki::advertised(settings, urls);
-    let options = MemberOptions {
-        data_dir: settings.data_dir.clone(),
-        name: settings.name.clone(),
-        peer_urls,
-        client_urls: advertised,
-        cluster_token: settings.cluster.token.clone(),
-        initial_cluster: settings.cluster.initial.clone(),
-        cluster_state: settings.cluster.state,
-        listed_hosts: settings.listed_hosts().cloned(),
-        strict_reconfig_check: settings.cluster.strict,
-        learners_max: settings.cluster.learners_max,
-        auto_promote: settings.cluster.auto_promote,
-        feature_level_limit: settings.feature_level_limit,
-        quota_backend_bytes: settings.limits.quota_backend_bytes.cast_signed(),
-        may_move: settings.peers.is_announced,
-        compaction: settings.auto_compaction,
-        max_txn_ops: settings.limits.max_txn_ops,
-        max_request_bytes: settings.limits.max_request_bytes,
-        heartbeat_interval: settings.timing.heartbeat_interval,
-        election_timeout: settings.timing.election_timeout,
-        watch_progress_interval: settings.timing.watch_progress_notify_interval,
-        value_cache_bytes: budgets.value_cache_bytes,
-        unflushed_bytes_max: budgets.unflushed_bytes_max,
-        index_bytes_max: budgets.index_bytes_max,
-        index_bytes_fatal: memory_limits::index_bytes_fatal(memory_limit_bytes),
-        large_request_bytes: budgets.large_request_bytes,
-        auth: settings.auth.clone(),
-        local_settings: settings.local_settings(),
-        ..defaults
-    };
-
-    Member::start(options, peers).map_err(|error| match error {
-        StartError::MemberReplaced => process::restart(),
-        StartError::System { .. } => system_error("start the member", &error),
-        StartError::Bootstrap(BootstrapError::InvalidConfig(reason)) => {
-            error!(reason, "invalid bootstrap configuration");
-            ProcessExit::InvalidConfig
-        }
-        StartError::Bootstrap(BootstrapError::Removed(reason)) => {
-            error!(reason, "{REMOVED}");
-            ProcessExit::Removed
-        }
-        StartError::Bootstrap(BootstrapError::AlreadyStarted(reason)) => {
-            error!(reason, "member has already been bootstrapped");
-            ProcessExit::DataDirError
-        }
-        error => {
-            let data_dir = settings.data_dir.display();
-            error!(%data_dir, %error, "failed to open the data directory");
-            ProcessExit::DataDirError
-        }
-    })
-}
-
 /// Starts the tasks that keep the store below its quota. They stop with the runtime.
 fn start_space_management(member: &Member, settings: &Config) -> Result<(), EarlyExit> {
     let handle = member
@@ -414,15 +257,6 @@ fn start_backups(
     Ok((Some(service.start(handle)), service))
 }
 
-/// Returns this member's peer URLs, unless it updates the member list with them automatically.
-fn fixed_peer_urls(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
-    if urls.peers.is_empty() || settings.peers.is_announced {
-        Vec::new()
-    } else {
-        member_pki::advertised(settings, urls)
-    }
-}
-
 /// Logs that the member serves requests, and notifies systemd.
 fn announce(urls: &AdvertisedUrls) {
     let console_url = urls.console.as_deref().unwrap_or_default();
@@ -434,38 +268,6 @@ fn announce(urls: &AdvertisedUrls) {
         "ready to serve client requests"
     );
     systemd::notify(&[NotifyState::Ready]);
-}
-
-/// Logs why the member stopped on its own and returns the exit code.
-fn report_exit(reason: ExitReason, settings: &Config) -> ProcessExit {
-    match reason {
-        ExitReason::StateCorrupt(reason) | ExitReason::DiskFailed(reason) => {
-            error!(reason, "disk failure; stopping");
-            ProcessExit::DiskFailed
-        }
-        ExitReason::Removed => {
-            let data_dir = settings.data_dir.display();
-            error!(
-                %data_dir,
-                "{REMOVED}; move its data directory aside before this host joins a cluster again"
-            );
-            ProcessExit::Removed
-        }
-        ExitReason::Fenced(reason) => {
-            error!(reason, "peers rejected this data directory; stopping");
-            systemd::notify(&[NotifyState::Status(&reason)]);
-            ProcessExit::DataDirError
-        }
-        ExitReason::LogCorrupt(reason) => {
-            error!(reason, "the log is corrupt; restarting to repair it");
-            process::restart()
-        }
-        ExitReason::Unsupported(reason) => {
-            error!(%reason, "this version is incompatible with the cluster; stopping");
-            ProcessExit::DataDirError
-        }
-        ExitReason::RebuildRequired(reason) => process::restart_for_rebuild(&reason),
-    }
 }
 
 /// Running member with its listeners.
@@ -570,6 +372,7 @@ impl RunningServer<'_> {
                     }
                     handle.notices().set(NoticeKind::DataLoss, data_loss::report(&settings.data_dir));
                     handle.notices().set(NoticeKind::Rebuilt, self_replacement::notice(&settings.data_dir));
+                    handle.notices().set(NoticeKind::KeptFiles, data_loss::kept_files_notice(&settings.data_dir));
                     let has_moved = address.as_mut().is_some_and(AddressMonitor::has_moved);
                     if !has_moved && !save_changed_role(&handle, settings) {
                         continue;
@@ -595,7 +398,7 @@ impl RunningServer<'_> {
                         // The flush makes the corrupt entries obsolete.
                         self.member.stop();
                     }
-                    return Ok(report_exit(reason, settings));
+                    return Ok(failure::stopped(reason, settings));
                 }
                 // Listeners, certificates and the published URLs all derive from the address and the role.
                 ServerEvent::Restart => {
@@ -613,7 +416,7 @@ impl RunningServer<'_> {
                 ServerEvent::SlowStart => {
                     is_slow = true;
                     if let Ok(handle) = self.member.handle() {
-                        slow_start::report(&handle, &fixed_peer_urls(settings, urls));
+                        slow_start::report(&handle, settings, urls);
                     }
                     continue;
                 }

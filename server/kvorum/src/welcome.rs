@@ -12,10 +12,10 @@ use kvorum_storage::data_dir::PKI;
 use tracing::info;
 
 use crate::config::{Config, default_data_dir};
+use crate::endpoints_file::own_endpoints;
 use crate::host::sudo;
 use crate::listeners::AdvertisedUrls;
 use crate::logging::SECRET_LOG_TARGET;
-use crate::member_pki::own_endpoints;
 
 const PROGRAM: &str = "kvorum";
 

@@ -77,6 +77,7 @@ pub use kvorum_core::watch::WatchFrame;
 pub use kvorum_pki::local_socket::is_trusted as is_local_admin;
 pub use kvorum_storage::panic_as_corruption;
 pub use lifecycle::Member;
+pub use member_files::inspect as inspect_data_dir;
 pub use member_status::MemberStatus;
 pub use metrics::recorder::{PeerHistory, resident_bytes};
 pub use metrics::requests::{RequestCounters, RequestType};

@@ -3,12 +3,17 @@
 use std::path::Path;
 
 use kvorum_core::raft_node::RaftStart;
-use kvorum_core::start_decision::{FileState, IdentityFile, Refusal, StartDecision, StartEvidence};
+use kvorum_core::start_decision::{
+    Certificates, FileState, Fleet, IdentityFile, Refusal, StartDecision, StartEvidence,
+};
 use kvorum_pki::secret_files;
 use kvorum_storage::data_dir::{
     IDENTITY, LOG, Marker, MemberFiles, OpenError, OpenLog, OpenOptions, OpenState, PKI, STATE,
+    may_exist,
 };
-use kvorum_storage::{DataDir, StateStoreOptions, StorageError, StoredMember};
+use kvorum_storage::{
+    DataDir, DataDirError, StateStoreOptions, StorageError, StoredIdentity, StoredMember,
+};
 
 use crate::cluster::bootstrap::verify_existing_member;
 use crate::cluster::identity::MemberIdentity;
@@ -31,10 +36,44 @@ pub(crate) struct OpenedStorage {
     pub(crate) members: Vec<StoredMember>,
 }
 
+/// Returns what the names of the files in a data directory show, and its identity if that is intact.
+///
+/// # Errors
+/// Fails if the directory or its identity cannot be read, or has another format.
+pub fn inspect(data_dir: &Path) -> Result<(StartEvidence, Option<StoredIdentity>), DataDirError> {
+    let (evidence, identity) = DataDir::inspect(data_dir)?;
+
+    let pki = data_dir.join(PKI);
+    let certificates = if !may_exist(&pki) {
+        Certificates::Missing
+    } else if pki.join(secret_files::JOINING_KEY).exists() {
+        Certificates::Joining
+    } else if !may_exist(&pki.join(secret_files::DOMAIN)) {
+        Certificates::Requested
+    } else if pki.join(secret_files::PENDING_CA).exists() {
+        Certificates::Pending
+    } else {
+        Certificates::Cluster
+    };
+    Ok((
+        StartEvidence {
+            certificates,
+            ..evidence
+        },
+        identity,
+    ))
+}
+
 /// Opens the data directory, after creating or rebuilding the member if necessary.
 pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, StartError> {
-    if let Some(reason) = Marker::Fenced.describe(&options.data_dir) {
-        return Err(StartError::Recovery(reason));
+    let (found, _) = inspect(&options.data_dir)?;
+    let fleet = options.fleet();
+    if found.is_fenced {
+        return Err(StartError::Recovery(
+            Marker::Fenced
+                .describe(&options.data_dir)
+                .unwrap_or_default(),
+        ));
     }
     let is_reexamined = self_replacement::may_be_obsolete(&options.data_dir);
     if !is_reexamined {
@@ -46,12 +85,19 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
         let mut files = MemberFiles::default();
         let corruption = match examine(&mut locked, &mut files, options) {
             Err(error) if error.is_corruption() => Some(error),
+            // The box has been another host of this or another site.
+            Err(StartError::Bootstrap(_)) if fleet == Fleet::Listed => {
+                return Err(StartError::Unusable(
+                    "they belong to a member with another name or address".to_owned(),
+                ));
+            }
             examined => examined.map(|()| None)?,
         };
 
         let identity = locked.as_ref().and_then(DataDir::identity);
         let evidence = StartEvidence {
-            has_cluster_certificates: has_cluster_certificates(&options.data_dir),
+            certificates: found.certificates,
+            fleet,
             has_peers: self_replacement::has_peers(options, peers, identity),
             is_join_requested: options.cluster_state == ClusterState::Existing,
             ..files.evidence
@@ -79,9 +125,17 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
                 self_replacement::rebuild(options, peers, &corruption.to_string())?;
                 None
             }
+            (StartDecision::Rejoin, ..) => {
+                return Err(StartError::Unusable(corruption.to_string()));
+            }
             (StartDecision::Refuse(Refusal::Corrupt), ..) => return Err(corruption),
             (StartDecision::Refuse(Refusal::OnlyCertificates), ..) => {
                 return Err(only_certificates_error(options));
+            }
+            (StartDecision::Apply | StartDecision::Refuse(Refusal::InterruptedJoin), ..) => {
+                return Err(StartError::Recovery(
+                    "this host has not completed its join".to_owned(),
+                ));
             }
             (StartDecision::Refuse(Refusal::LostEntries), Some(dir), _, Some(log)) => {
                 return Err(lost_entries_error(&dir, &log.start).into());
@@ -163,12 +217,6 @@ fn finish(
         log,
         members: stored.members,
     })
-}
-
-/// A CA that no cluster has replicated yet does not count: it is the request to create that cluster.
-fn has_cluster_certificates(data_dir: &Path) -> bool {
-    let has = |name| data_dir.join(PKI).join(name).exists();
-    has(secret_files::DOMAIN) && !has(secret_files::PENDING_CA)
 }
 
 fn open_dir(options: &MemberOptions) -> Result<DataDir, StartError> {

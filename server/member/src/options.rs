@@ -8,6 +8,7 @@ use kvorum_admin_api::settings::LocalSetting;
 use kvorum_core::compactor::Retention;
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::HostList;
+use kvorum_core::start_decision::Fleet;
 
 use crate::auth_tokens::AuthOptions;
 
@@ -157,6 +158,13 @@ impl Default for MemberOptions {
 const QUOTA_BYTES: i64 = 2 << 30;
 
 impl MemberOptions {
+    /// Returns the part of this host in a fleet.
+    pub(crate) fn fleet(&self) -> Fleet {
+        self.listed_hosts
+            .as_ref()
+            .map_or(Fleet::None, HostList::fleet)
+    }
+
     /// Returns the configured quota, in bytes. A cluster setting may replace it.
     #[must_use]
     pub fn quota_bytes(&self) -> i64 {

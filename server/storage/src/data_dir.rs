@@ -7,6 +7,7 @@ mod identity;
 mod layout;
 mod marker;
 mod member_files;
+mod replaced;
 
 #[cfg(test)]
 mod tests;
@@ -28,7 +29,10 @@ pub use marker::{Marker, may_exist};
 pub use member_files::{
     IndexLimits, MemberFiles, OpenError, OpenLog, OpenOptions, OpenState, build_index,
 };
+pub use replaced::kept_directories;
 use rustix::fs::OFlags;
+
+use kvorum_core::start_decision::{FileState, IdentityFile, StartEvidence};
 
 use crate::disk::{Disk, RealDisk};
 use crate::error::StorageError;
@@ -149,12 +153,54 @@ impl DataDir {
         })
     }
 
-    /// Locks a directory whose identity is lost, so that a recovery can give it a new one.
+    /// Returns what the names in the directory at `path` and its identity show, without locking or changing it. A state
+    /// store or a log that exists counts as usable. The caller adds the certificates and the settings.
     ///
     /// # Errors
-    /// Fails if the directory is in use or read-only.
+    /// Fails if the directory or its identity cannot be read, or has another format.
+    pub fn inspect(path: &Path) -> Result<(StartEvidence, Option<StoredIdentity>), DataDirError> {
+        match fs::read_dir(path) {
+            Err(error) if marker::is_absent(&error) => return Ok(Default::default()),
+            listed => listed.map_err(|error| StorageError::io(path, "list", error))?,
+        };
+
+        let (identity, stored) = match StoredIdentity::load(&RealDisk::new(path), IDENTITY) {
+            Ok(Some(stored)) => (stored.origin.into(), Some(stored)),
+            Ok(None) => (IdentityFile::Missing, None),
+            Err(error) if error.is_corruption() => (IdentityFile::Corrupt, None),
+            Err(error) => return Err(error.into()),
+        };
+        let has_log = match fs::read_dir(path.join(LOG)) {
+            Ok(mut segments) => segments.next().is_some(),
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        };
+        let presence = |exists| {
+            if exists {
+                FileState::Present
+            } else {
+                FileState::Missing
+            }
+        };
+
+        let evidence = StartEvidence {
+            identity,
+            state: presence(may_exist(&path.join(STATE))),
+            log: presence(has_log),
+            is_fenced: Marker::Fenced.is_set(path),
+            is_marked_unusable: Marker::Rebuild.is_set(path),
+            is_restoring: Marker::Restoring.is_set(path),
+            ..StartEvidence::default()
+        };
+        Ok((evidence, stored))
+    }
+
+    /// Locks a directory whose identity is lost or unusable, so that it can get a new one.
+    ///
+    /// # Errors
+    /// Fails if the directory is in use or read-only, or has the data of etcd.
     pub fn open_without_identity(path: &Path) -> Result<Self, DataDirError> {
         let path = create_dir(path)?;
+        reject_etcd_files(&path)?;
         Ok(Self {
             _lock: lock(&path)?,
             path,
@@ -279,27 +325,33 @@ fn unwritable(path: &Path, op: &'static str, error: io::Error) -> DataDirError {
     }
 }
 
-/// Rejects a directory with files that are neither kvorum's nor created by a file system.
-fn reject_unknown_files(path: &Path) -> Result<(), DataDirError> {
-    let entries = fs::read_dir(path).map_err(|e| StorageError::io(path, "list", e))?;
-    let names: Result<Vec<OsString>, _> = entries.map(|e| e.map(|e| e.file_name())).collect();
-    let mut names = names.map_err(|e| StorageError::io(path, "list", e))?;
-    names.sort_unstable();
-    if names.iter().any(|n| n == "member") && path.join("member/snap").is_dir() {
+fn reject_etcd_files(path: &Path) -> Result<(), DataDirError> {
+    if path.join("member/snap").is_dir() {
         return Err(DataDirError::UnknownFiles {
             path: path.to_path_buf(),
             found: "the data of an etcd member (member/snap)".to_owned(),
             action: "kvorum does not modify it: use another --data-dir, and import the data with `kvorum migrate import`",
         });
     }
+    Ok(())
+}
 
-    let has_identity = names.iter().any(|n| n == IDENTITY);
+/// Rejects a directory with files that are neither kvorum's nor created by a file system.
+fn reject_unknown_files(path: &Path) -> Result<(), DataDirError> {
+    let entries = fs::read_dir(path).map_err(|e| StorageError::io(path, "list", e))?;
+    let names: Result<Vec<OsString>, _> = entries.map(|e| e.map(|e| e.file_name())).collect();
+    let mut names = names.map_err(|e| StorageError::io(path, "list", e))?;
+    names.sort_unstable();
+    reject_etcd_files(path)?;
+
+    // Other files may be added once the directory is known to be kvorum's.
+    let is_claimed = names.iter().any(|n| n == IDENTITY || n == REPLACED);
     for name in &names {
         let name = name.to_string_lossy();
         let known = [LOCK, LOG, IDENTITY, STATE].contains(&name.as_ref());
         if known {
             check_file_type(path, &name)?;
-        } else if !has_identity && !layout::may_precede_identity(&name) {
+        } else if !is_claimed && !layout::may_precede_identity(&name) {
             return Err(DataDirError::UnknownFiles {
                 path: path.to_path_buf(),
                 found: format!("files that do not belong to kvorum, such as {name:?}"),

@@ -17,18 +17,18 @@ use crate::support::single_spaced;
 use crate::unattended::notifications::receiver;
 
 /// Returns the path of a file of one host.
-fn path(host: &Member, file: &str) -> PathBuf {
+pub(super) fn path(host: &Member, file: &str) -> PathBuf {
     host.dir().path().join(format!("{}-{file}", host.name()))
 }
 
-fn new_host(dir: &TestDir, name: &str) -> Member {
+pub(super) fn new_host(dir: &TestDir, name: &str) -> Member {
     let host = Member::with_ca(dir, name);
     set_secret(&host, 1);
     let config = format!("--config={}", path(&host, "kvorum.toml").display());
     host.flag(config)
 }
 
-fn set_secret(host: &Member, seed: u64) {
+pub(super) fn set_secret(host: &Member, seed: u64) {
     let mut random = Rng::new(seed);
     let secret = [(); 4].map(|()| format!("{:016x}", random.next())).concat();
     write_private(&path(host, "secret.new"), secret.as_bytes());
@@ -36,7 +36,7 @@ fn set_secret(host: &Member, seed: u64) {
 }
 
 /// Writes a host's file, with the application `shop` after `more`.
-fn configure(host: &Member, listed: &[Member], prefix: &str, more: &str) {
+pub(super) fn configure(host: &Member, listed: &[Member], prefix: &str, more: &str) {
     let members: Vec<_> = listed
         .iter()
         .map(|host| format!("{}={}", host.name(), host.peer_address()))
@@ -53,7 +53,7 @@ fn configure(host: &Member, listed: &[Member], prefix: &str, more: &str) {
 }
 
 #[track_caller]
-fn wait_status(host: &Member, parts: &[&str]) {
+pub(super) fn wait_status(host: &Member, parts: &[&str]) {
     until(|| {
         let status = single_spaced(&text(&host.run_cli(&["status"])));
         parts
@@ -64,13 +64,13 @@ fn wait_status(host: &Member, parts: &[&str]) {
     });
 }
 
-fn wipe(host: &mut Member) {
+pub(super) fn wipe(host: &mut Member) {
     host.kill();
     fs::remove_dir_all(&host.data_dir).expect("the data directory exists");
 }
 
 /// Runs one of etcdctl's commands with the managed certificate of a host.
-fn as_shop(host: &Member, args: &[&str]) -> Result<String, String> {
+pub(super) fn as_shop(host: &Member, args: &[&str]) -> Result<String, String> {
     let mut command = host.host.kvorum(&["ctl", "--endpoints", &host.url()]);
     succeeded(&output(
         command
@@ -179,7 +179,7 @@ fn secret_admits_only_listed_names_until_a_host_is_stolen() {
     let mut thief = new_host(&TestDir::new("formation-thief"), "b");
     configure(&thief, &hosts, "/", "");
     thief.spawn();
-    wait_status(&thief, &["a member named b is still connected"]);
+    wait_status(&thief, &["another host responds at"]);
     thief.kill();
 
     wipe(&mut hosts[2]);
@@ -214,11 +214,10 @@ fn second_restored_cluster_is_fenced() {
     until(|| as_shop(&hosts[1], &["put", "/order", "kept"]));
 
     // If it kept waiting, the next swapped host could complete its cluster.
-    hosts[2].start_failing();
-    wait_status(&hosts[2], &["serves clients on a, b", "is fenced"]);
-
-    wipe(&mut hosts[2]);
     hosts[2].spawn();
+    hosts[2].wait_log(|line| line.contains("serves clients on a, b") && line.contains("is fenced"));
+
+    wait_status(&hosts[2], &["Data loss", "replaced/kept-1"]);
     assert!(until(|| as_shop(&hosts[2], &["get", "/order"])).contains("kept"));
 }
 

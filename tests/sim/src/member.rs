@@ -20,7 +20,7 @@ use kvorum_core::replica::{
     META_CONF_STATE, MembershipOptions, Replica, ReplicaOptions, ReplicaOutput, StoreAccess,
     UpgradeOptions,
 };
-use kvorum_core::start_decision::{StartDecision, StartEvidence};
+use kvorum_core::start_decision::{Certificates, StartDecision, StartEvidence};
 use kvorum_core::state_machine::interrupted_compaction;
 use kvorum_core::watch::{EventBatch, WatchHub, WatchResponseHeader};
 use kvorum_core::{Index, MemberId, StateMachine, StateMachineOptions, Term};
@@ -360,7 +360,7 @@ impl Member {
         )?;
 
         let evidence = StartEvidence {
-            has_cluster_certificates: true,
+            certificates: Certificates::Cluster,
             has_peers: true,
             ..files.evidence
         };

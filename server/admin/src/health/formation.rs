@@ -1,7 +1,10 @@
 //! Checks of the hosts that join with a bootstrap secret.
 
+use std::collections::BTreeMap;
+
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
+use kvorum_core::ca::REPLACEMENTS_FREE;
 use kvorum_core::formation::ADMISSION_ACTOR;
 use kvorum_member::MemberHandle;
 use kvorum_proto::AuditOperation;
@@ -49,8 +52,8 @@ pub(super) fn replacements(handle: &MemberHandle) -> Vec<HealthCheck> {
     };
     let check = |event: &AuditEvent| {
         let detail = format!(
-            "A host at {} had no data, and has joined as {}. The old disk holds the cluster's keys: wipe it, or run \
-             `kvorum member remove` with the old ID and `--compromised`.",
+            "A host at {} had no usable data, and has joined as {}. If its disk was swapped, the old one holds the \
+             cluster's keys: wipe it, or run `kvorum member remove` with the old ID and `--compromised`.",
             event.from, event.detail
         );
         HealthCheck::new(CheckName::MemberReplaced, Advice, "Member replaced", detail)
@@ -61,5 +64,35 @@ pub(super) fn replacements(handle: &MemberHandle) -> Vec<HealthCheck> {
         .events(u64::MAX)
         .filter(is_recent)
         .map(check)
+        .chain(repeated_replacements(handle, now_ms))
         .collect()
+}
+
+/// Returns a warning for each host that keeps replacing its member.
+fn repeated_replacements(handle: &MemberHandle, now_ms: i64) -> Vec<HealthCheck> {
+    let ca_state = handle.ca().state();
+    let mut hosts: BTreeMap<&str, (usize, i64)> = BTreeMap::new();
+    for replacement in ca_state.recent_replacements(now_ms) {
+        let (count, last_ms) = hosts.entry(&replacement.name).or_default();
+        (*count, *last_ms) = (*count + 1, replacement.unix_ms);
+    }
+
+    // Longer than the longest delay, so that the warning lasts from one replacement to the next.
+    hosts.retain(|_, (count, last_ms)| {
+        *count > REPLACEMENTS_FREE && last_ms.abs_diff(now_ms) < 2 * REPLACED_WINDOW_MS
+    });
+    let check = |(name, (count, _))| {
+        let detail = format!(
+            "{name} was replaced {count} times within a day, so further replacements are delayed. Check its disk, and \
+             that no other host has its name and address. Then run `kvorum member admit {name}`."
+        );
+        HealthCheck::new(
+            CheckName::MemberReplaced,
+            Warning,
+            "Repeated replacements",
+            detail,
+        )
+        .about(name)
+    };
+    hosts.into_iter().map(check).collect()
 }

@@ -319,6 +319,7 @@ impl MemberChecks {
             (NoticeKind::LogDamaged, CheckName::DataLoss, None),
             (NoticeKind::DataLoss, CheckName::DataLoss, None),
             (NoticeKind::Rebuilt, CheckName::MemberRebuilt, None),
+            (NoticeKind::KeptFiles, CheckName::MemberRebuilt, None),
             (
                 NoticeKind::DeclaredApplications,
                 CheckName::SettingNotApplied,
@@ -340,7 +341,7 @@ impl MemberChecks {
             let detail = self.handle.notices().get(kind)?;
             let severity = match kind {
                 NoticeKind::ServerCertificate => Critical,
-                NoticeKind::Rebuilt => Advice,
+                NoticeKind::Rebuilt | NoticeKind::KeptFiles => Advice,
                 _ => Warning,
             };
             Some(HealthCheck {

@@ -2,7 +2,7 @@
 //! request cannot outlast a removal or a lockout.
 
 use bytes::Bytes;
-use kvorum_proto::kvorumpb::{AdmissionRecord, HostAdmission, MemberChange};
+use kvorum_proto::kvorumpb::{AdmissionRecord, HostAdmission, HostReplacement, MemberChange};
 
 use super::persistence::CaTableKey;
 use super::{CaError, CaState};
@@ -11,7 +11,42 @@ use crate::membership::ClusterMembership;
 use crate::mutants::{self, Mutant};
 use crate::types::MemberId;
 
+/// How long a replacement counts toward the delay of the next one.
+const REPLACEMENT_WINDOW_MS: u64 = 24 * 3600 * 1000;
+/// Number of recent replacements of one name that are ordinary, as during a test or a repair.
+pub const REPLACEMENTS_FREE: usize = 3;
+/// Delay after that many, which doubles with each further one up to the maximum.
+const REPLACEMENT_DELAY_MIN_MS: u64 = 5000;
+const REPLACEMENT_DELAY_MAX_MS: u64 = 3600 * 1000;
+
 impl CaState {
+    /// Returns the replacements of the day before `now_ms`, oldest first.
+    pub fn recent_replacements(
+        &self,
+        now_ms: i64,
+    ) -> impl Iterator<Item = &HostReplacement> + Clone {
+        let all = self.admission.replacements.iter();
+        all.filter(move |replacement| replacement.unix_ms.abs_diff(now_ms) < REPLACEMENT_WINDOW_MS)
+    }
+
+    /// Returns for how many more milliseconds the member `name` must not be replaced. Each replacement costs a snapshot,
+    /// so a host with a failing disk must not request one after the other.
+    #[must_use]
+    pub fn replacement_delay_ms(&self, name: &str, now_ms: i64) -> u64 {
+        let recent = self
+            .recent_replacements(now_ms)
+            .filter(|replacement| replacement.name == name);
+        let (Some(excess), Some(last)) = (
+            recent.clone().count().checked_sub(REPLACEMENTS_FREE),
+            recent.last(),
+        ) else {
+            return 0;
+        };
+
+        let delay_ms = (REPLACEMENT_DELAY_MIN_MS << excess.min(16)).min(REPLACEMENT_DELAY_MAX_MS);
+        delay_ms.saturating_sub(last.unix_ms.abs_diff(now_ms))
+    }
+
     /// Checks that a host may join under this name with this secret.
     pub fn check_admission(&self, host: &HostAdmission) -> Result<(), CaError> {
         if self.is_locking_out() {
@@ -52,6 +87,12 @@ impl CaState {
     ) {
         if let Some(host) = &change.admission {
             self.record_secret(&host.secret_id);
+            if before
+                .iter()
+                .any(|member| after.is_removed(MemberId(member.id)))
+            {
+                self.record_replacement(host);
+            }
         }
 
         for removed in before
@@ -72,7 +113,26 @@ impl CaState {
         writes.append(&mut self.writes);
     }
 
-    pub(super) fn lift_bar(&mut self, name: &str) {
+    fn record_replacement(&mut self, host: &HostAdmission) {
+        let mut replacements: Vec<_> = self.recent_replacements(host.unix_ms).cloned().collect();
+        replacements.push(HostReplacement {
+            name: host.name.clone(),
+            unix_ms: host.unix_ms,
+        });
+        self.update_admission(|record| record.replacements = replacements);
+    }
+
+    /// Lets the host `name` join at once, on the request of an administrator.
+    pub(super) fn admit_host(&mut self, name: &str) {
+        self.lift_bar(name);
+        self.update_admission(|record| {
+            record
+                .replacements
+                .retain(|replacement| replacement.name != name)
+        });
+    }
+
+    fn lift_bar(&mut self, name: &str) {
         self.update_admission(|record| record.barred_names.retain(|barred| barred != name));
     }
 
@@ -95,5 +155,32 @@ impl CaState {
             self.writes.push(CaTableKey::Admission.put(&record));
             self.admission = record;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replacements_of_one_name_back_off() {
+        let mut state = CaState::default();
+        let mut now_ms = 0;
+        let mut delays_s = Vec::new();
+        for _ in 0..15 {
+            let delay_ms = state.replacement_delay_ms("a", now_ms);
+            delays_s.push(delay_ms / 1000);
+            now_ms += delay_ms.cast_signed();
+
+            assert_eq!(state.replacement_delay_ms("a", now_ms), 0);
+            assert_eq!(state.replacement_delay_ms("b", now_ms), 0);
+            state.admission.replacements.push(HostReplacement {
+                name: "a".into(),
+                unix_ms: now_ms,
+            });
+        }
+
+        assert_eq!(delays_s[..6], [0, 0, 0, 5, 10, 20]);
+        assert_eq!(delays_s[13..], [3600, 3600]);
     }
 }

@@ -83,7 +83,7 @@ impl CaState {
             Op::LockoutBegin(request) => self.begin_lockout(request, members, now_unix_s)?,
             Op::LockoutAdvance(advance) => self.advance_lockout(advance, members, now_unix_s)?,
             Op::LockoutDismiss(_) => self.dismiss_lockout(),
-            Op::HostAdmit(name) => self.lift_bar(name),
+            Op::HostAdmit(name) => self.admit_host(name),
         }
         Ok(CommandResult::Done)
     }

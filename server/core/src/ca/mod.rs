@@ -33,6 +33,7 @@ use crate::backend::MetadataWrite;
 use crate::types::MemberId;
 
 pub use crate::ca_error::CaError;
+pub use admission::REPLACEMENTS_FREE;
 pub use client_keys::{
     APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, RenewalError, access_end, serials, was_on_host,
 };

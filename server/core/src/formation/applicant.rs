@@ -6,24 +6,17 @@
 //! numbers, all consents were valid between those rounds. (This is the double collect of an atomic snapshot: Afek et al.,
 //! "Atomic Snapshots of Shared Memory", 1993.) From then on no member exists that could admit a host, and only one host
 //! may create a cluster.
+//!
+//! A host with unusable files never consents, and joins only a cluster that `rejoin` accepts.
 
 use std::num::NonZeroU64;
 
-use kvorum_proto::kvorumpb::{EmptyHost, MemberHost};
+use kvorum_proto::kvorumpb::EmptyHost;
 
 use super::host_list::{HostList, ListedHost};
+use super::host_state::{HostState, is_same_cluster};
+use super::rejoin::OldMember;
 use crate::mutants::{self, Mutant};
-
-/// Result of querying another host.
-#[derive(Clone, Debug, PartialEq)]
-pub enum HostState {
-    /// It has not responded, for this reason. It may have data.
-    Unknown(String),
-    /// It has no data.
-    Empty(EmptyHost),
-    /// It runs a member.
-    Member(MemberHost),
-}
 
 /// What to do after a round.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +44,10 @@ pub enum WaitReason {
     DifferentList(String, String),
     /// This host has this evidence that the site has had a cluster.
     EarlierCluster(String, String),
+    /// This host has the files of a member that cannot run.
+    OldFiles(String),
+    /// This host has such files itself, and only these hosts serve clients.
+    NoMajority(Vec<String>),
     /// These hosts are empty, but have not seen all others yet.
     NoConsent(Vec<String>),
     /// All hosts agree, and this one is about to create the cluster.
@@ -64,6 +61,8 @@ pub struct Applicant {
     own: EmptyHost,
     /// Consents of all hosts in the previous round, if it allowed a new cluster.
     previous: Option<Vec<u64>>,
+    /// What this host's unusable files show, if it has any.
+    old: Option<OldMember>,
 }
 
 impl Applicant {
@@ -83,7 +82,23 @@ impl Applicant {
             hosts,
             own,
             previous: None,
+            old: None,
         }
+    }
+
+    /// Sets the random number by which a member tells this process from another one with its name.
+    #[must_use]
+    pub const fn with_instance(mut self, instance: u64) -> Self {
+        self.own.instance = instance;
+        self
+    }
+
+    /// Records that this host has the files of a member that cannot run.
+    #[must_use]
+    pub fn with_old_files(mut self, old: Option<OldMember>) -> Self {
+        self.own.has_old_files = old.is_some();
+        self.old = old;
+        self
     }
 
     /// Returns the response to the queries of other hosts.
@@ -120,6 +135,14 @@ impl Applicant {
     /// Panics unless there is one result for each of [`others`](Self::others), whose order they must have.
     pub fn decide(&mut self, states: &[HostState]) -> Step {
         assert_eq!(states.len(), self.others().count());
+        if let Some(old) = &self.old {
+            return old
+                .choose_cluster(&self.others().zip(states).collect::<Vec<_>>())
+                .map_or_else(
+                    |serving| Step::Wait(WaitReason::NoMajority(serving)),
+                    Step::Join,
+                );
+        }
         let previous = self.previous.take();
 
         let others = match self.all_empty(states) {
@@ -170,16 +193,18 @@ impl Applicant {
         }
 
         if let Some((first, cluster)) = members.first() {
-            let differs = |other: &MemberHost| {
-                (other.cluster_id, &other.domain) != (cluster.cluster_id, &cluster.domain)
-            };
-            return Err(match members.iter().find(|(_, other)| differs(other)) {
-                Some((other, _)) => Step::Wait(WaitReason::TwoClusters(
-                    first.name.clone(),
-                    other.name.clone(),
-                )),
-                None => Step::Join(members.iter().map(|(host, _)| (*host).clone()).collect()),
-            });
+            return Err(
+                match members
+                    .iter()
+                    .find(|(_, other)| !is_same_cluster(other, cluster))
+                {
+                    Some((other, _)) => Step::Wait(WaitReason::TwoClusters(
+                        first.name.clone(),
+                        other.name.clone(),
+                    )),
+                    None => Step::Join(members.iter().map(|(host, _)| (*host).clone()).collect()),
+                },
+            );
         }
 
         for (host, state) in &empty {
@@ -206,6 +231,10 @@ impl Applicant {
 
 /// Returns why empty hosts must not create a cluster yet.
 fn objection(all: &[&EmptyHost]) -> Option<WaitReason> {
+    if let Some(host) = all.iter().find(|host| host.has_old_files) {
+        return Some(WaitReason::OldFiles(host.name.clone()));
+    }
+
     let is_overruled =
         all.iter().any(|host| host.start_empty) || mutants::on(Mutant::CreatedDespiteEvidence);
     let witness = all.iter().find(|host| !host.earlier_cluster.is_empty());
@@ -223,6 +252,8 @@ fn objection(all: &[&EmptyHost]) -> Option<WaitReason> {
 
 #[cfg(test)]
 mod tests {
+    use kvorum_proto::kvorumpb::MemberHost;
+
     use super::*;
 
     /// The simulator covers boots, wipes and partitions. These are the inputs that it does not produce, or too rarely.

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::start_decision::Fleet;
+
 const HOSTS_MAX: usize = 64;
 
 /// Entry of a [`HostList`].
@@ -95,6 +97,16 @@ impl HostList {
         self.iter()
             .find(|host| !host.is_arbiter)
             .expect("checked by `new`")
+    }
+
+    /// Returns the part of a host that is in this list.
+    #[must_use]
+    pub fn fleet(&self) -> Fleet {
+        if self.iter().count() > 1 {
+            Fleet::Listed
+        } else {
+            Fleet::Alone
+        }
     }
 
     /// Returns the size of a majority of the hosts.

@@ -4,15 +4,20 @@
 //! the same list on all hosts, no sequence of boots, wipes and partitions gives two clusters.
 //!
 //! Start reading at [`Applicant`], which decides for a host without data. [`plan_admission`] decides for the member that
-//! such a host contacts, and [`superior_rival`] between two clusters that an administrator has created.
+//! such a host contacts, and [`superior_rival`] between two clusters that an administrator has created. [`OldMember`] decides
+//! for a host whose files are unusable.
 
 mod admission;
 mod applicant;
 mod host_list;
+mod host_state;
+mod rejoin;
 mod rival;
 
 pub(crate) use admission::audit_op;
 pub use admission::{ADMISSION_ACTOR, plan_admission};
-pub use applicant::{Applicant, HostState, Step, WaitReason};
+pub use applicant::{Applicant, Step, WaitReason};
 pub use host_list::{HostList, HostListError, ListedHost};
-pub use rival::superior_rival;
+pub use host_state::HostState;
+pub use rejoin::{Disposal, OldMember};
+pub use rival::{MajorityRejection, rejection_by_majority, superior_rival};

@@ -1,4 +1,4 @@
-//! What a member does when other listed hosts run a second cluster with its CA.
+//! What a member does when other listed hosts run a second cluster with its CA, or a cluster that rejects it.
 //!
 //! Listed hosts never create one, but an administrator can: by restoring on two hosts, or by a restore or a recovery
 //! whose old members return. Clients take both clusters for one, and the members never meet as Raft peers.
@@ -8,7 +8,7 @@
 
 use kvorum_proto::kvorumpb::MemberHost;
 
-use super::applicant::HostState;
+use super::host_state::{HostState, is_same_cluster};
 
 /// Returns the ID of the cluster for which the member `own` must be fenced, if there is one.
 ///
@@ -36,6 +36,49 @@ pub fn superior_rival(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
     serving.map(|member| member.cluster_id).find(is_superior)
 }
 
+/// Why the cluster that a majority of the listed hosts serves has no use for a member's files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MajorityRejection {
+    /// The files are from another site, or from before this one started anew.
+    OtherCa,
+    /// The cluster has removed the member.
+    Removed,
+    /// The member and its cluster no longer accept each other's certificates.
+    Untrusted,
+}
+
+/// Returns why the member `own` must make way for a new one on its host, if it must.
+///
+/// `hosts` has the state of every listed host. `is_untrusted` means that the member has no connection to any peer, and
+/// that certificates are the lasting cause.
+#[must_use]
+pub fn rejection_by_majority(
+    own: &MemberHost,
+    hosts: &[HostState],
+    is_untrusted: bool,
+) -> Option<MajorityRejection> {
+    let serving = hosts.iter().filter_map(HostState::serving);
+    let members_of = |cluster| {
+        serving
+            .clone()
+            .filter(move |member| is_same_cluster(member, cluster))
+    };
+    let majority = serving
+        .clone()
+        .find(|cluster| 2 * members_of(cluster).count() > hosts.len())?;
+
+    if majority.domain != own.domain {
+        Some(MajorityRejection::OtherCa)
+    } else if majority.cluster_id != own.cluster_id {
+        // That is for `superior_rival` to decide.
+        None
+    } else if members_of(majority).any(|member| member.has_removed_sender) {
+        Some(MajorityRejection::Removed)
+    } else {
+        is_untrusted.then_some(MajorityRejection::Untrusted)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -50,6 +93,7 @@ mod tests {
                 cluster_id,
                 domain: vec![u8::from(cluster_id == 3)].into(),
                 is_serving: cluster_id == 3 || case & cluster_id != 0,
+                ..MemberHost::default()
             };
             let state = |id: &u64| match id {
                 0 => HostState::Unknown(String::new()),
@@ -63,6 +107,16 @@ mod tests {
             let stops = |id| count(id) > 0 && superior_rival(&member(id), &hosts).is_some();
 
             assert!(!stops(3), "{hosts:?}");
+            for own in (1..=3).filter(|own| count(*own) > 0) {
+                let is_outvoted = (1..=3)
+                    .any(|other| (own == 3) != (other == 3) && serves(other) && count(other) >= 3);
+                let rejection = rejection_by_majority(&member(own), &hosts, false);
+                assert_eq!(
+                    rejection,
+                    is_outvoted.then_some(MajorityRejection::OtherCa),
+                    "{hosts:?}"
+                );
+            }
             if serves(1) && serves(2) {
                 assert_ne!(stops(1), stops(2), "{hosts:?}");
             }

@@ -23,7 +23,7 @@ use crate::commands::output::report::JsonFlag;
 use crate::commands::output::time;
 use crate::config::Config;
 use crate::data_dir::owner;
-use crate::member_pki;
+use crate::startup::certificates;
 
 const ROTATE_HELP: &str = "\
 A rotation has four steps: members trust the new root, the CA switches to it, member certificates
@@ -112,7 +112,7 @@ impl CaCommand {
 
 fn create(settings: &Config) -> Result<String> {
     owner::check(&settings.data_dir, "ca create ...")?;
-    let domain = member_pki::create(settings)?;
+    let domain = certificates::create(settings)?;
 
     Ok(format!(
         "created the certificate authority for trust domain {domain} and this member's certificates in {}\n\n\

@@ -10,6 +10,7 @@ use kvorum_pki::secret_files;
 use kvorum_storage::data_dir::{IDENTITY, PKI};
 
 use super::service;
+use crate::address_monitor;
 use crate::commands::admin::setup_link;
 use crate::commands::client::AdminClient;
 use crate::config::{self, Config, Flags, SingleAddress};
@@ -17,8 +18,8 @@ use crate::data_dir::owner;
 use crate::host::network::HostNetwork;
 use crate::host::sudo;
 use crate::listeners::AdvertisedUrls;
-use crate::startup::own_address;
-use crate::{member_pki, welcome};
+use crate::startup::{bind, transport};
+use crate::welcome;
 
 const AFTER_HELP: &str = "\
 Run as root on the first host only. Add other hosts with `kvorum token create` and `kvorum join`.
@@ -63,14 +64,14 @@ fn start_empty(data_dir: &Path) -> Result<String> {
 pub(super) fn already_member(flags: &Flags) -> Result<String> {
     let current = service::settings(&Vec::new())?;
     let requested = service::settings(flags)?;
-    if (&requested.name, member_pki::peer_urls(&requested))
-        != (&current.name, member_pki::peer_urls(&current))
+    if (&requested.name, transport::peer_urls(&requested))
+        != (&current.name, transport::peer_urls(&current))
     {
         bail!(
             "this host is already member {:?} at {}; to change that, set name or advertise in {} and run `systemctl restart \
              kvorum`",
             current.name,
-            member_pki::peer_urls(&current).join(","),
+            transport::peer_urls(&current).join(","),
             service::CONFIG_FILE
         );
     }
@@ -110,7 +111,7 @@ fn init(flags: Flags) -> Result<String> {
     owner::as_owner(data_dir, || {
         // `serve --existing` treats this directory as the sign of an initialized member.
         secret_files::create_dir(&data_dir.join(PKI))?;
-        member_pki::save_address(&settings);
+        address_monitor::save_address(&settings);
         Ok(())
     })?;
 
@@ -147,7 +148,7 @@ pub(super) fn settings(mut flags: Flags) -> Result<Config> {
     let settings = service::settings(&flags)?;
     if flags.iter().any(|(name, _)| *name == config::ADVERTISE) {
         return match &settings.advertise {
-            Some(_) => own_address::check_resolvable(&settings).map(|()| settings),
+            Some(_) => bind::check_resolvable(&settings).map(|()| settings),
             None => bail!(
                 "--advertise conflicts with the URLs in /etc/kvorum/kvorum.toml; change them there"
             ),

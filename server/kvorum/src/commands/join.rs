@@ -14,12 +14,12 @@ use kvorum_storage::data_dir::{IDENTITY, Marker, PKI, STATE};
 use super::client::AdminClient;
 use super::join_token::{JOIN_TIMEOUT, read_token};
 use super::{init, read_settings, service};
+use crate::address_monitor;
 use crate::cli_flags::SettingFlags;
 use crate::config::{self, Config, Flags, SingleAddress};
 use crate::data_dir::owner;
 use crate::host::{network, sudo};
-use crate::member_pki;
-use crate::startup::own_address;
+use crate::startup::{bind, certificates, transport};
 
 pub(super) const JOIN_HELP: &str = "\
 As root on a host with the kvorum package, this reads /etc/kvorum/kvorum.toml, starts the service
@@ -84,7 +84,7 @@ fn join(mut flags: Flags, token: &JoinToken) -> Result<String> {
         &settings.data_dir,
         &format!("join{} TOKEN", format_flags(&flags)),
     )?;
-    member_pki::check_new(&settings.data_dir)?;
+    certificates::check_new(&settings.data_dir)?;
 
     let JoinedMember {
         identity: joined,
@@ -116,7 +116,7 @@ fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String> {
     }
 
     let settings = &with_address(&mut flags, settings, token, service::settings)?;
-    member_pki::check_new(&settings.data_dir)?;
+    certificates::check_new(&settings.data_dir)?;
     service::prepare(settings)?;
 
     let JoinedMember {
@@ -166,7 +166,7 @@ fn with_address(
     token: &JoinToken,
     read: impl Fn(&Flags) -> Result<Config>,
 ) -> Result<Config> {
-    if !member_pki::peer_urls(&settings).is_empty() {
+    if !transport::peer_urls(&settings).is_empty() {
         return Ok(settings);
     }
     flags.push((
@@ -179,10 +179,10 @@ fn with_address(
 /// Redeems the token for the new member's certificates and writes its files.
 fn use_token(token: &JoinToken, settings: &Config) -> Result<JoinedMember> {
     // The name may resolve to a NAT gateway, so it need not be a local address.
-    own_address::check_resolvable(settings)?;
+    bind::check_resolvable(settings)?;
     owner::as_owner(&settings.data_dir, || {
         let joined = ca::join(token, &options(settings))?;
-        member_pki::save_address(settings);
+        address_monitor::save_address(settings);
         Ok(joined)
     })
 }
@@ -191,7 +191,7 @@ fn options(settings: &Config) -> JoinOptions {
     JoinOptions {
         data_dir: settings.data_dir.clone(),
         name: settings.name.clone(),
-        peer_urls: member_pki::peer_urls(settings),
+        peer_urls: transport::peer_urls(settings),
         retry_timeout: JOIN_TIMEOUT,
         on_retry: report_retry,
     }

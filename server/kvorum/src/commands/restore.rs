@@ -12,15 +12,16 @@ use kvorum_backup::{
 };
 use kvorum_core::formation::HostList;
 use kvorum_settings::{BACKUP_TARGET, CLUSTER_NAME};
+use kvorum_storage::DataDir;
 
 use super::backup::setup::read_recovery_key;
 use super::output::escape::escape_for_terminal;
 use super::{confirm, init, print, read_settings, service};
+use crate::address_monitor;
 use crate::backup::first_member;
 use crate::cli_flags::SettingFlags;
 use crate::config::{Config, Flags};
 use crate::data_dir::owner;
-use crate::member_pki;
 
 const JOIN_INSTRUCTIONS: &str = "  kvorum token create     on this host\n  kvorum join TOKEN       on each other host, \
                                  with an empty data directory\n";
@@ -62,6 +63,9 @@ pub(crate) struct RestoreArgs {
     /// Confirm that the original cluster never runs again, so that backups, retention and notifications resume
     #[arg(long)]
     original_is_gone: bool,
+    /// Move the files of the stopped member in the data directory to its folder `replaced`
+    #[arg(long)]
+    replace_files: bool,
     /// Only show what would be restored
     #[arg(long)]
     dry_run: bool,
@@ -77,13 +81,12 @@ impl RestoreArgs {
     pub(super) fn run(self) -> Result<String> {
         let flags = &self.settings.flags;
         let is_service = service::can_manage() && service::is_targeted_by(flags);
-        let configured = if is_service {
+        let current = if is_service {
             service::settings(flags)?
         } else {
             read_settings(flags)?
-        }
-        .backup
-        .target;
+        };
+        let configured = &current.backup.target;
         let from = self.from.as_ref().or(configured.as_ref());
         let from =
             from.context("specify the backup directory, bucket or snapshot file with --from")?;
@@ -133,7 +136,11 @@ impl RestoreArgs {
             || prepared
                 .as_ref()
                 .is_none_or(|prepared| prepared.setting(BACKUP_TARGET).is_some());
-        create_first_member(flags, |settings| {
+        let mut flags = flags.clone();
+        if self.replace_files {
+            set_files_aside(&current, &mut flags)?;
+        }
+        create_first_member(&flags, |settings| {
             let restored = self.restore(
                 settings,
                 from,
@@ -191,9 +198,31 @@ impl RestoreArgs {
             Some(prepared) => prepared.run(options)?,
             None => restore_snapshot_file(options)?,
         };
-        member_pki::save_address(settings);
+        address_monitor::save_address(settings);
         Ok(restored)
     }
+}
+
+/// Moves the member's files aside, and adds the name and the address that they had saved to `flags`.
+fn set_files_aside(settings: &Config, flags: &mut Flags) -> Result<()> {
+    let dir = &settings.data_dir;
+    if check_empty(dir).is_ok() {
+        return Ok(());
+    }
+
+    let kept = owner::as_owner(dir, || {
+        Ok(DataDir::open_without_identity(dir)?.set_aside(true)?)
+    })?;
+    print(&format!(
+        "Moved the member's files to {}.\n",
+        kept.display()
+    ));
+
+    let given = settings.explicit_flags();
+    let mut saved = settings.flags_for_new_data_dir();
+    saved.retain(|flag| !given.contains(flag));
+    flags.extend(saved);
+    Ok(())
 }
 
 /// Calls `create` to write the data directory of a new cluster's first member. If the flags refer to the installed

@@ -18,8 +18,8 @@ use crate::commands::client::AdminClient;
 use crate::commands::output::progress::Progress;
 use crate::config::{self, Config, DATA_DIR, Flags};
 use crate::host::file_owner::{ids, user};
-use crate::startup::own_address;
-use crate::{formation, listeners};
+use crate::listeners;
+use crate::startup::{bind, decide};
 
 const UNIT: &str = "kvorum.service";
 const UNIT_DIRS: [&str; 3] = [
@@ -81,7 +81,7 @@ pub(super) fn settings(flags: &Flags) -> Result<Config> {
 
 /// Checks that the service's ports are available and creates its data directory.
 pub(super) fn prepare(settings: &Config) -> Result<()> {
-    if unit_state()?.is("active") && !formation::must_wait(settings) {
+    if unit_state()?.is("active") && !decide::must_wait(settings) {
         bail!("the service is already running; see `kvorum status`");
     }
 
@@ -95,7 +95,7 @@ pub(super) fn prepare(settings: &Config) -> Result<()> {
 pub(super) fn check_ports(settings: &Config) -> Result<()> {
     listeners::bind(settings).map(drop).map_err(|error| {
         let remedy = format!("change {} in {CONFIG_FILE}", error.key);
-        anyhow!(own_address::describe(&error, &remedy))
+        anyhow!(bind::describe(&error, &remedy))
     })
 }
 

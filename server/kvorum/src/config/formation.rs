@@ -15,6 +15,7 @@ use zeroize::Zeroizing;
 use super::advertise::{PEER_PORT, parse_host};
 use super::error::{ConfigError, InvalidValue};
 use super::parser::{ConfigParser, split};
+use super::saved_name::host_name;
 use super::sources::{ConfigSource, MergedConfig, RawValue};
 use crate::host::network::HostNetwork;
 
@@ -27,11 +28,16 @@ pub(super) fn add_own_entry(merged: &mut MergedConfig) {
         return;
     };
 
-    // A name that was configured or saved stays; only the host name is a guess.
-    let own = if name.source == ConfigSource::Default {
-        find_own(&hosts, &name.value, is_local)
-    } else {
-        hosts.iter().find(|host| host.name == name.value)
+    let named = hosts.iter().find(|host| host.name == name.value);
+    let own = match name.source {
+        ConfigSource::Default => find_own(&hosts, &name.value, is_local),
+        // The box may have been another host of this or another site. Only that is worth the lookups.
+        ConfigSource::Saved(_)
+            if named.is_none_or(|host| ip_of(&host.host).is_some() && !is_local(host)) =>
+        {
+            find_own(&hosts, &host_name().unwrap_or_default(), is_local).or(named)
+        }
+        _ => named,
     };
     let Some(own) = own else { return };
     name.value.clone_from(&own.name);

@@ -8,6 +8,7 @@ use kvorum_admin::DeclaredApplication;
 use kvorum_console::Login;
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::HostList;
+use kvorum_core::start_decision::Fleet;
 use kvorum_member::CompactionPolicy;
 use kvorum_member::auth_tokens::AuthOptions;
 use kvorum_member::peer::FormationOptions;
@@ -154,6 +155,16 @@ impl Config {
     pub(crate) fn listed_hosts(&self) -> Option<&HostList> {
         let hosts = self.formation.as_ref().map(|options| &options.hosts);
         hosts.filter(|hosts| hosts.get(&self.name).is_some())
+    }
+
+    /// Returns the part of this host in a fleet.
+    pub(crate) fn fleet(&self) -> Fleet {
+        let unlisted = if self.formation.is_some() {
+            Fleet::Alone
+        } else {
+            Fleet::None
+        };
+        self.listed_hosts().map_or(unlisted, HostList::fleet)
     }
 
     pub(crate) fn bootstrap_secret_file(&self) -> Option<PathBuf> {

@@ -11,11 +11,11 @@ use rustls::ServerConfig;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::certificate_names::certificate_names;
 use crate::config::Config;
 use crate::config::InvalidValue;
 use crate::exit::{ProcessExit, system_error};
 use crate::listeners::AdvertisedUrls;
-use crate::member_pki;
 
 const PROTOCOL: &[u8] = b"http/1.1";
 
@@ -53,7 +53,7 @@ impl ConsoleCertificate {
         match certificates {
             Some(certificates) => Ok(Some(Self {
                 live: certificates.listeners.console.clone(),
-                names: member_pki::certificate_names(settings, urls),
+                names: certificate_names(settings, urls),
                 trust: Some(certificates.listeners.authenticator.clone()),
             })),
             None => Err(system_error(

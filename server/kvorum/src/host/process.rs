@@ -26,6 +26,24 @@ static DATA_DIR: OnceLock<PathBuf> = OnceLock::new();
 /// Set for a process that replaced an earlier one and inherited its arguments.
 const RESTARTED_VARIABLE: &str = "_KVORUM_RESTARTED";
 
+/// Passes to the restarted process why its files are unusable. Unlike a marker file, a variable does not outlive its
+/// cause: the next start of the service examines the files again.
+const REJOIN_VARIABLE: &str = "_KVORUM_REJOIN";
+
+/// Returns the reason that [`restart_to_rejoin`] was given.
+pub(crate) fn rejoin_reason() -> Option<String> {
+    std::env::var(REJOIN_VARIABLE).ok()
+}
+
+/// Restarts this process to rejoin its cluster, because its files are unusable. Returns only if that fails.
+pub(crate) fn restart_to_rejoin(reason: &str) {
+    warn!(
+        reason,
+        "the files of this member are unusable; restarting to rejoin"
+    );
+    exec(current_command().env(REJOIN_VARIABLE, reason.replace('\0', "")));
+}
+
 /// Returns `true` if this process restarted itself, so one-time flags have already been applied.
 pub(crate) fn has_restarted() -> bool {
     std::env::var_os(RESTARTED_VARIABLE).is_some()
@@ -187,6 +205,9 @@ fn command_for(program: &Path) -> Command {
         command.arg0(name);
     }
 
-    command.args(args).env(RESTARTED_VARIABLE, "1");
+    command
+        .args(args)
+        .env(RESTARTED_VARIABLE, "1")
+        .env_remove(REJOIN_VARIABLE);
     command
 }

@@ -4,6 +4,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 use kvorum_admin::{ClientTls, HostInfo, Launch, Supervisor};
+use kvorum_pki::shell_quote;
 
 use crate::config::{self, Config};
 use crate::host::file_owner;
@@ -24,6 +25,27 @@ pub(crate) fn host_info(settings: &Config) -> HostInfo {
         },
         launch: launch(settings),
     }
+}
+
+/// Returns a command line that runs a subcommand with the settings of this process.
+pub(super) fn command_line(settings: &Config, arguments: &str) -> String {
+    let flags = words(settings.explicit_flags(), &mut Vec::new());
+    let flags: String = flags
+        .iter()
+        .map(|flag| format!(" {}", shell_quote(flag)))
+        .collect();
+    let is_service = matches!(
+        supervisor(""),
+        Supervisor::Systemd {
+            is_user_unit: false,
+            ..
+        }
+    );
+    format!(
+        "{}{} {arguments}{flags}",
+        if is_service { "sudo " } else { "" },
+        shell_quote(&program())
+    )
 }
 
 fn launch(settings: &Config) -> Launch {

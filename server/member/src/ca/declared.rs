@@ -11,9 +11,10 @@ use kvorum_proto::kvorumpb::{
     CertificateIssueRequest, CertificateKind, ManagedCertificate, client_key::IssuedBy,
 };
 use kvorum_storage::data_dir::PKI;
+use zeroize::Zeroizing;
 
 use super::issue::KeyOrigin;
-use super::managed::{Managed, blocking};
+use super::managed::{Managed, blocking, is_recorded};
 use super::pki_dir::PkiDir;
 use crate::ca_key_store::{CaRequestError, MemberCertError};
 use crate::handle::CaHandle;
@@ -50,9 +51,10 @@ impl CaHandle<'_> {
     }
 }
 
-/// Writes a new key and returns its signing request, unless this member manages the certificate of the present one.
+/// Returns the signing request for the directory's key, unless this member manages its certificate already.
 ///
-/// A key that is left from an earlier member is not reused, because it may be the key of a revoked certificate.
+/// A key that is left from an earlier member stays if the cluster accepts it, because running applications use it. Any
+/// other is replaced.
 fn prepare(
     files: &PkiDir,
     wanted: &Managed,
@@ -67,6 +69,14 @@ fn prepare(
     let is_same = |known: &Managed| known.0.dir == wanted.0.dir && known.0.user == wanted.0.user;
     if !is_missing && Managed::load_all(files)?.iter().any(is_same) {
         return Ok(None);
+    }
+
+    let pem = secret_files::read_public(dir, &key_file).map(Zeroizing::new);
+    let left = pem
+        .ok()
+        .and_then(|pem| csr::create(&KeyPair::from_pem(&pem).ok()?).ok());
+    if let Some(csr_der) = left.filter(|csr_der| is_recorded(ca_state, csr_der, &wanted.0.user)) {
+        return Ok(Some(csr_der));
     }
 
     // First, so that an interrupted attempt is repeated instead of renewing the certificate of the old key.

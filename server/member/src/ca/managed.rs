@@ -27,6 +27,8 @@ use crate::inspect::notices::NoticeKind;
 
 /// Prefix of the files in `pki/`, one for each managed certificate.
 const PREFIX: &str = "managed-";
+/// Prefix of such files from an earlier member of this host, until the cluster has been checked for their keys.
+const INHERITED_PREFIX: &str = "inherited-";
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay after a failure. It is long because every attempt may add a certificate to the CA state.
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
@@ -129,6 +131,52 @@ impl Managed {
     }
 }
 
+/// Returns `true` if the cluster has recorded the key of a signing request for this user, and has not revoked it.
+pub(super) fn is_recorded(ca_state: &CaState, csr_der: &[u8], user: &str) -> bool {
+    let record = csr::key_sha256(csr_der)
+        .ok()
+        .and_then(|digest| ca_state.client_keys.get(&digest[..]));
+    record.is_some_and(|key| key.user == user && !ca_state.is_key_revoked(key))
+}
+
+/// Copies the managed certificates from the `pki/` directory of this host's earlier member. Those that cannot be read
+/// are skipped, because that directory may be corrupt.
+pub(super) fn inherit(old: &Path, files: &PkiDir) -> Result<(), MemberCertError> {
+    let Ok(old) = PkiDir::open(old) else {
+        return Ok(());
+    };
+
+    for prefix in [PREFIX, INHERITED_PREFIX] {
+        for name in old.list(prefix).unwrap_or_default() {
+            if let Ok(Some(content)) = old.read(&name) {
+                files.write(&name.replacen(prefix, INHERITED_PREFIX, 1), &content)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Continues the renewals of the inherited keys that this cluster knows. A renewal of any other key would grant the
+/// access that another site, or a revoked certificate, had.
+fn adopt_inherited(files: &PkiDir, ca_state: &CaState) -> Result<(), MemberCertError> {
+    for name in files.list(INHERITED_PREFIX)? {
+        let decoded = ManagedCertificate::decode(&files.read(&name)?.unwrap_or_default()[..]);
+        let managed = Managed(decoded.unwrap_or_default());
+        if is_recorded(ca_state, &managed.0.csr_der, &managed.0.user) {
+            managed.save(files)?;
+        } else {
+            let ManagedCertificate { user, dir, .. } = managed.0;
+            tracing::warn!(
+                user,
+                dir,
+                "this cluster does not accept the key of a managed certificate; not renewing it"
+            );
+        }
+        files.remove(&name)?;
+    }
+    Ok(())
+}
+
 /// Runs file operations on another thread: the directory may be on a stalled disk.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, MemberCertError> + Send + 'static,
@@ -142,7 +190,8 @@ pub(super) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<
     handle.ready().await;
     handle.ca().wait_created().await;
     loop {
-        let (all, mut failures) = match Managed::load_all(&files) {
+        let adopted = adopt_inherited(&files, &handle.ca().state());
+        let (all, mut failures) = match adopted.and_then(|()| Managed::load_all(&files)) {
             Ok(all) => (all, Vec::new()),
             Err(error) => (Vec::new(), vec![error.to_string()]),
         };

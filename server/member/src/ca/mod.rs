@@ -34,7 +34,7 @@ pub use crate::ca_key_store::{CaRequestError, CertificateLifetimes, MemberCertEr
 pub use admin::CaChange;
 pub use certificate_manager::CertificateManager;
 pub use client_auth::{ClientCertAuthenticator, ClientCertError, VerifiedClient};
-pub use formation::{FormationProgress, WaitingHost};
+pub use formation::{FormationProgress, OldFiles, WaitingHost};
 pub use issue::KeyOrigin;
 pub use join::{JoinError, JoinOptions, JoinedMember, enroll, join, rejoin, renew};
 /// Describes why a handshake failed and what to do.

@@ -2,8 +2,11 @@
 
 use std::path::Path;
 
+use kvorum_core::start_decision::Fleet;
 use kvorum_pki::shell_quote;
-use kvorum_storage::data_dir::{CORRUPT, LOG, Marker};
+use kvorum_storage::data_dir::{CORRUPT, LOG, Marker, REPLACED, kept_directories};
+
+use crate::options::MemberOptions;
 
 /// Returns the report of this member, if it has one.
 #[must_use]
@@ -35,13 +38,44 @@ pub(crate) fn report_unknown_end(data_dir: &Path) {
 }
 
 /// Reports that this member gives up a state that differs from the majority's, which need not be the wrong one.
-pub(crate) fn report_divergence(data_dir: &Path) {
+pub(crate) fn report_divergence(options: &MemberOptions) {
     let report = format!(
         "This member's data differed from that of the majority, and is replaced with theirs. If the other members were \
          reverted to a snapshot, acknowledged writes are lost, and their only copy is in {}.",
-        data_dir.join(CORRUPT).display()
+        options
+            .data_dir
+            .join(if options.fleet() == Fleet::Listed {
+                REPLACED
+            } else {
+                CORRUPT
+            })
+            .display()
+    );
+    save(&options.data_dir, &report);
+}
+
+/// Reports that the files in `kept` are from another history of this site, which its clients may have written to.
+pub(crate) fn report_other_history(data_dir: &Path, kept: &Path) {
+    let report = format!(
+        "This host had other data than the cluster that it has joined, as after a restore, a recovery or a reverted \
+         disk. Writes that it had acknowledged may exist only in {}.",
+        kept.display()
     );
     save(data_dir, &report);
+}
+
+/// Returns a notice for as long as files of an earlier member are kept for an administrator.
+#[must_use]
+pub fn kept_files_notice(data_dir: &Path) -> Option<String> {
+    let kept = kept_directories(data_dir);
+    let paths: Vec<_> = kept.iter().map(|path| path.display().to_string()).collect();
+    (!paths.is_empty()).then(|| {
+        format!(
+            "The files of this host's earlier member may hold writes that the cluster lacks, so they are \
+             kept. Once you no longer need them, remove {}.",
+            paths.join(" and ")
+        )
+    })
 }
 
 fn save(data_dir: &Path, report: &str) {

@@ -4,6 +4,7 @@
 //! The fence is a file, because the evidence does not last: a leader forgets this member's log position at the next
 //! election, and a peer may be unreachable at the next start.
 
+use kvorum_core::start_decision::Fleet;
 use kvorum_pki::shell_quote;
 use kvorum_storage::data_dir::{Marker, PKI};
 
@@ -14,13 +15,17 @@ use crate::options::MemberOptions;
 pub(crate) fn set(member: &str, options: &MemberOptions, reason: &str) -> String {
     let dir = &options.data_dir;
     let rejoin = rejoin_steps(member, options);
-    let text = format!(
-        "{reason}. This member is fenced: it must not continue under the same ID. Keep this directory: it may hold \
+    let text = if options.fleet() == Fleet::Listed {
+        format!("{reason}. This member is fenced")
+    } else {
+        format!(
+            "{reason}. This member is fenced: it must not continue under the same ID. Keep this directory: it may hold \
          the only copy of some writes. If it is a copy, and the original is running or can be put back, use only the original. Otherwise check \
          that the other members have your data, {rejoin}. To keep this member's data as a separate cluster \
          instead, run `kvorum recover force-single --sole-survivor --data-dir {}`",
-        shell_quote(&dir.display().to_string())
-    );
+            shell_quote(&dir.display().to_string())
+        )
+    };
 
     if let Err(error) = Marker::Fenced.set(dir, &text) {
         tracing::error!(%error, "failed to persist the fence");
@@ -46,7 +51,7 @@ fn rejoin_steps(member: &str, options: &MemberOptions) -> String {
 /// Like [`rejoin_steps`], for a member of a cluster with its own CA that is known by its name or ID.
 pub(crate) fn join_again(member: &str, options: &MemberOptions) -> String {
     if options.listed_hosts.is_some() {
-        return "move this directory aside, and start kvorum again, which then joins by itself"
+        return "add them to the members setting, and start kvorum again, which then joins by itself"
             .to_owned();
     }
 

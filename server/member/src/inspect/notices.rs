@@ -17,6 +17,8 @@ pub enum NoticeKind {
     DataLoss,
     /// The member has replaced its corrupt files, and still keeps them.
     Rebuilt,
+    /// The host has rejoined, and keeps files that only an administrator may remove.
+    KeptFiles,
     /// A clock is wrong. This notice covers all members.
     Clock,
     /// Managed client certificates cannot be renewed.
@@ -37,6 +39,7 @@ impl NoticeKind {
             Self::LogDamaged => "Log damaged",
             Self::DataLoss => "Data loss",
             Self::Rebuilt => "Member rebuilt",
+            Self::KeptFiles => "Earlier files kept",
             Self::Clock => "Wrong clock",
             Self::ManagedCertificates => "Renewal failed",
             Self::ClientCertificates => "Certificate expires",

@@ -31,7 +31,7 @@ use tower::util::BoxService;
 use super::codec::MESSAGE_BYTES_MAX;
 use super::error::TransportError;
 use super::generated::peer_transport_client::PeerTransportClient;
-use super::tls::{PresentedCertificate, describe_dial_error, formation_error};
+use super::tls::{PresentedCertificate, dial_error, formation_error};
 use super::transport_state::{RemotePeer, TransportState};
 
 /// HTTP/2 ping interval on an idle connection.
@@ -133,15 +133,23 @@ async fn introduce(state: &TransportState, io: BoxedPeerIo, to: MemberId) -> Res
 
 /// Metadata key that marks the status of a refused connection.
 const REFUSED: &str = "kvorum-refused";
+/// Metadata key that marks the status of a connection with a rejected certificate.
+const UNTRUSTED: &str = "kvorum-untrusted";
 
 fn connect_failure(url: &PeerUrl, error: &TransportError) -> Status {
     let mut status = Status::unavailable(format!("{url}: {error}"));
-    if matches!(error, TransportError::Io(error) if error.kind() == ErrorKind::ConnectionRefused) {
-        status
-            .metadata_mut()
-            .insert(REFUSED, MetadataValue::from(1));
-    }
+    let key = match error {
+        TransportError::Io(error) if error.kind() == ErrorKind::ConnectionRefused => REFUSED,
+        TransportError::Untrusted(_) => UNTRUSTED,
+        _ => return status,
+    };
+    status.metadata_mut().insert(key, MetadataValue::from(1));
     status
+}
+
+/// Returns `true` if a call failed because one side rejected the other's certificate.
+pub(crate) fn is_untrusted(status: &Status) -> bool {
+    status.metadata().contains_key(UNTRUSTED)
 }
 
 /// Returns `true` if a call failed because nothing listens at the peer's address, or only a process that is starting.
@@ -218,7 +226,7 @@ async fn connect(
     // With TLS 1.3, a rejection of this member's certificate is only reported on the first read.
     let mut stream = BufReader::with_capacity(1, stream);
     let first = stream.fill_buf().await;
-    match first.map_err(|error| TransportError::Tls(describe_dial_error(&error)))? {
+    match first.map_err(|error| dial_error(&error))? {
         [] => Err(TransportError::ClosedDuringHandshake),
         _ => Ok((Box::new(stream), certificate, address)),
     }

@@ -16,6 +16,9 @@ pub enum TransportError {
     /// TLS failure, described with the recommended action.
     #[error("{0}")]
     Tls(String),
+    /// One side has rejected the other's certificate, described with the recommended action.
+    #[error("{0}")]
+    Untrusted(String),
     /// TCP, HTTP/2 or gRPC failure, described by its root cause.
     #[error("{0}")]
     Connection(String),

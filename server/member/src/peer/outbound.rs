@@ -15,7 +15,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 use tonic::Streaming;
 
 use super::PeerEvent;
-use super::connection::{Call, PeerClient, call_peer, is_refused, rejection};
+use super::connection::{Call, PeerClient, call_peer, is_refused, is_untrusted, rejection};
 use super::error::{TransportError, describe};
 use super::history_feed::FeedPosition;
 use super::metrics::label;
@@ -67,6 +67,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
 
         let (input, stream) = messages;
         let call = call_peer(&state, &peer, move || stream.clone(), invoke).await;
+        peer.status.lock().is_untrusted = call.as_ref().is_err_and(is_untrusted);
         let address = call.as_ref().ok().and_then(|call| call.address);
         let (failure, reason) = match call {
             Ok(call) => match send(&state, &peer, channel, call, input).await {

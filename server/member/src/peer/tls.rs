@@ -243,9 +243,7 @@ impl PeerTls {
         let name = ip.or_else(|_| ServerName::try_from(host.to_owned()));
         let name = name.map_err(|_| TransportError::InvalidServerName(host.to_owned()))?;
         let stream = TlsConnector::from(config.client.clone()).connect(name, socket);
-        let stream = stream
-            .await
-            .map_err(|error| TransportError::Tls(describe_dial_error(&error)))?;
+        let stream = stream.await.map_err(|error| dial_error(&error))?;
         let certificate = config.present(stream.get_ref().1.peer_certificates(), changes)?;
         Ok((stream, Some(certificate)))
     }
@@ -340,8 +338,26 @@ impl PeerTlsConfig {
     }
 }
 
-/// Describes a TLS error on an outbound peer connection, with the recommended action.
-pub(super) fn describe_dial_error(error: &std::io::Error) -> String {
+/// Converts a TLS error on an outbound peer connection.
+pub(super) fn dial_error(error: &std::io::Error) -> TransportError {
+    let text = describe_dial_error(error);
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(
+            Error::InvalidCertificate(_)
+            | Error::AlertReceived(
+                Alert::BadCertificate
+                | Alert::CertificateRevoked
+                | Alert::CertificateUnknown
+                | Alert::DecryptError
+                | Alert::UnknownCA,
+            ),
+        ) => TransportError::Untrusted(text),
+        _ => TransportError::Tls(text),
+    }
+}
+
+/// Describes such an error, with the recommended action.
+fn describe_dial_error(error: &std::io::Error) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     let reason = match inner {
         Some(Error::AlertReceived(Alert::CertificateRevoked)) => {

@@ -107,6 +107,8 @@ pub struct PeerStatus {
     pub is_awaiting_replacement: bool,
     /// Time since which the peer has not followed this member's leader.
     pub(crate) apart_since: Option<Instant>,
+    /// True if the last attempt to connect failed because one side rejected the other's certificate.
+    pub(crate) is_untrusted: bool,
     /// Start of the peer's pending log write, if its disk has stalled.
     pub(crate) stalled_since: Option<Instant>,
 }
@@ -371,6 +373,7 @@ impl TransportState {
                 is_awaiting_replacement: false,
                 apart_since: None,
                 stalled_since: None,
+                is_untrusted: false,
                 round_trip: None,
                 build: None,
             }),

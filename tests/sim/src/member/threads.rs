@@ -115,7 +115,7 @@ impl Simulation {
         }
 
         let build = self.build_of(from);
-        let round_trip_ms = 2 * self.config.latency_us.0 / 1000;
+        let round_trip_ms = 2 * self.config.delay_us.0 / 1000;
         let Some((running, now_ms)) = self.running(to, now_us) else {
             return Ok(());
         };

@@ -17,7 +17,7 @@ use super::profile::Profile;
 use crate::commands::member_dir_parser;
 use crate::config::default_data_dir;
 use crate::data_dir::etcd::member_data_dir;
-use crate::member_pki::ENDPOINTS;
+use crate::endpoints_file::ENDPOINTS;
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 const DATA_DIR_VARIABLE: &str = "KVORUM_DATA_DIR";

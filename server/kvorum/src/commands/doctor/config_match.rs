@@ -9,8 +9,8 @@ use kvorum_pki::safe_path;
 use kvorum_storage::data_dir::PKI;
 
 use crate::config::Config;
+use crate::endpoints_file::{ENDPOINTS, own_endpoints};
 use crate::listeners::AdvertisedUrls;
-use crate::member_pki::{ENDPOINTS, own_endpoints};
 
 pub(super) fn check_settings_match(settings: &Config) -> Result<()> {
     let dir = &settings.data_dir;

@@ -10,6 +10,7 @@ use kvorum_backup::{
 };
 use kvorum_ctl::{Endpoint, save_snapshot};
 
+use crate::address_monitor;
 use crate::backup::first_member;
 use crate::cli_flags::SettingFlags;
 use crate::commands::block_on;
@@ -18,7 +19,6 @@ use crate::commands::restore::create_first_member;
 use crate::config::Config;
 use crate::data_dir::etcd::EtcdDir;
 use crate::data_dir::owner;
-use crate::member_pki;
 
 /// Keep-alive interval and timeout of the connection to etcd.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -84,7 +84,7 @@ fn import(args: &ImportArgs, settings: &Config) -> Result<String> {
         (restore_file(path, settings)?, 1)
     };
     drop(progress);
-    member_pki::save_address(settings);
+    address_monitor::save_address(settings);
 
     let mut text = describe(&restored, settings, start);
     if members > 1 {

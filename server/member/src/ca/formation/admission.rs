@@ -1,14 +1,16 @@
 //! A member's responses to the hosts that have its bootstrap secret.
 
 use kvorum_core::ca::CaError;
-use kvorum_core::formation::{ListedHost, plan_admission};
+use kvorum_core::formation::{HostState, ListedHost, plan_admission};
 use kvorum_core::{Error, MemberId};
 use kvorum_pki::{csr, shell_quote};
 use kvorum_proto::kvorumpb::{
-    HostAdmission, JoinAccepted, JoinErrorCode, JoinFailure, JoinResponse, MemberHost, ca_op::Op,
-    formation_response::Result as FormationResult, join_response::Result as JoinResult,
+    FormationRequest, HostAdmission, JoinAccepted, JoinErrorCode, JoinFailure, JoinResponse,
+    MemberHost, ca_op::Op, formation_response::Result as FormationResult,
+    join_response::Result as JoinResult,
 };
 
+use super::waiting_host::query;
 use crate::ca::join_server::{accepted_by, new_member_id, reason, rejected};
 use crate::ca_key_store::CaRequestError;
 use crate::handle::{CaHandle, MemberHandle};
@@ -20,7 +22,12 @@ const NAME_CHARS_MAX: usize = 64;
 /// Reports that this host has a cluster, which needs no quorum, or admits the sender to it.
 pub(in crate::ca) async fn respond(handle: MemberHandle, incoming: IncomingFormation) {
     if incoming.request.csr_der.is_empty() {
-        return incoming.respond(FormationResult::Member(own_state(&handle)));
+        let sender = MemberId(incoming.request.member_id);
+        let state = MemberHost {
+            has_removed_sender: handle.shared.view.read().removed.contains(&sender),
+            ..own_state(&handle)
+        };
+        return incoming.respond(FormationResult::Member(state));
     }
 
     let remote = incoming.from;
@@ -68,6 +75,8 @@ pub(super) fn own_state(handle: &MemberHandle) -> MemberHost {
         is_serving: has_quorum
             && handle.leader() != 0
             && handle.cluster().awaited_founders().is_none(),
+        has_removed_sender: false,
+        feature_level: handle.feature_level().level.0,
     }
 }
 
@@ -96,8 +105,7 @@ async fn admit(
         ));
     }
 
-    let added = add(handle, incoming, host, id).await;
-    added.map_err(|error| explain(handle, host, error))?;
+    add(handle, incoming, host, id).await?;
 
     let members = handle.members();
     let own = members
@@ -122,9 +130,10 @@ async fn add(
     incoming: &IncomingFormation,
     host: &ListedHost,
     id: MemberId,
-) -> Result<(), Error> {
+) -> Result<(), CaRequestError> {
+    let explain = |error| explain(handle, host, error);
     if handle.leader() == 0 {
-        return Err(Error::NoLeader);
+        return Err(explain(Error::NoLeader));
     }
 
     let admission = HostAdmission {
@@ -134,17 +143,58 @@ async fn add(
         unix_ms: handle.time().now_s() * 1000,
     };
     // The state machine checks again. This covers a retry, and keeps a barred host from filling the log.
-    handle
-        .ca()
-        .latest_state()
-        .await?
-        .check_admission(&admission)?;
+    let ca_state = handle.ca().latest_state().await.map_err(explain)?;
+    ca_state
+        .check_admission(&admission)
+        .map_err(|error| explain(error.into()))?;
 
-    if let Some(change) = plan_admission(&handle.cluster().member_table(), host, id, admission) {
-        handle.cluster().request_change(change).await?;
-        handle.read_barrier().await?;
+    let delay_ms = ca_state.replacement_delay_ms(&host.name, admission.unix_ms);
+    let Some(change) = plan_admission(&handle.cluster().member_table(), host, id, admission) else {
+        return Ok(());
+    };
+    if delay_ms > 0 {
+        let name = shell_quote(&host.name);
+        let text = format!(
+            "{name} was replaced repeatedly, so its next replacement is delayed by up to an hour; check its disk, or run \
+             `kvorum member admit {name}` on a member to end the delay"
+        );
+        return Err(rejected(JoinErrorCode::Unavailable, text));
     }
-    Ok(())
+    check_address(handle, host, incoming.request.instance).await?;
+
+    handle
+        .cluster()
+        .request_change(change)
+        .await
+        .map_err(explain)?;
+    handle.read_barrier().await.map_err(explain)
+}
+
+/// Checks that the listed address leads to the applicant. Otherwise a spare would evict a member that is restarting, and
+/// could never get a vote.
+async fn check_address(
+    handle: &MemberHandle,
+    host: &ListedHost,
+    instance: u64,
+) -> Result<(), CaRequestError> {
+    let request = FormationRequest {
+        name: handle.identity().name.clone(),
+        ..FormationRequest::default()
+    };
+    let address = host.address();
+    let text = match query(&handle.shared.peers, request, host).await {
+        HostState::Empty(found) if found.instance == instance => return Ok(()),
+        HostState::Empty(_) | HostState::Member(_) => {
+            format!(
+                "another host responds at {address}, the address of {}; stop one of the two",
+                host.name
+            )
+        }
+        HostState::Unknown(reason) => format!(
+            "it cannot connect back to {reason}; check that this host has that address, and that its firewall allows that port"
+        ),
+    };
+    Err(rejected(JoinErrorCode::Unavailable, text))
 }
 
 /// Adds the recommended action to the error of an admission.
@@ -176,7 +226,7 @@ fn explain(handle: &MemberHandle, host: &ListedHost, error: Error) -> CaRequestE
 }
 
 impl CaHandle<'_> {
-    /// Lets the listed host `name` join again after its removal.
+    /// Lets the listed host `name` join again after its removal, or at once after repeated replacements.
     pub async fn admit_host(self, name: &str) -> Result<(), CaRequestError> {
         let formation = self.handle.shared.peers.formation();
         let is_listed = formation.is_some_and(|options| options.hosts.get(name).is_some());

@@ -1,4 +1,4 @@
-//! A listed host without data: queries the other hosts, responds to them, and joins their cluster.
+//! A listed host without a member: queries the other hosts, responds to them, and joins their cluster.
 
 use std::num::NonZeroU64;
 use std::path::Path;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::{Applicant, HostList, HostState, ListedHost, Step, WaitReason};
 use kvorum_pki::{KeyPair, PkiError, csr};
 use kvorum_proto::kvorumpb::{
@@ -16,9 +17,11 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::old_files::OldFiles;
 use crate::ca::join::{JoinError, install};
 use crate::ca_key_store::MemberCertError;
 use crate::peer::{HostRequest, Peers, TransportError};
+use crate::version::supported_levels;
 
 /// Long enough for a name server that times out once.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(12);
@@ -38,20 +41,31 @@ pub enum FormationProgress {
     Rejected(String, String),
 }
 
-/// A listed host without data.
+/// A listed host without data, or with files that are unusable.
 pub struct WaitingHost {
     peers: Peers,
     name: String,
     applicant: Arc<Mutex<Applicant>>,
     /// Key of a request whose outcome is unknown. A retry with it does not replace the member that it may have added.
     key: Option<KeyPair>,
+    old_files: Option<OldFiles>,
 }
 
 impl WaitingHost {
     /// Starts responding to other hosts, in the current runtime. `peers` must have the bootstrap secret.
-    #[must_use]
-    pub fn start(peers: Peers, hosts: HostList, name: &str) -> Self {
-        let applicant = Arc::new(Mutex::new(Applicant::new(hosts, name)));
+    ///
+    /// # Errors
+    /// Fails if no random number is available.
+    pub fn start(
+        peers: Peers,
+        hosts: HostList,
+        name: &str,
+        old_files: Option<OldFiles>,
+    ) -> Result<Self, JoinError> {
+        let applicant = Applicant::new(hosts, name)
+            .with_instance(random()?)
+            .with_old_files(old_files.as_ref().map(|files| files.member.clone()));
+        let applicant = Arc::new(Mutex::new(applicant));
         let (sender, mut requests) = mpsc::channel(QUEUE_LEN);
         peers.serve_joins(sender);
 
@@ -63,12 +77,13 @@ impl WaitingHost {
                 }
             }
         });
-        Self {
+        Ok(Self {
             peers,
             name: name.to_owned(),
             applicant,
             key: None,
-        }
+            old_files,
+        })
     }
 
     /// See [`Applicant::start_empty`].
@@ -96,24 +111,36 @@ impl WaitingHost {
             let states = join_all(
                 others
                     .iter()
-                    .map(|host| query(&self.peers, &self.name, host)),
+                    .map(|host| query(&self.peers, self.request(), host)),
             )
             .await;
             let step = self.applicant.lock().decide(&states);
             match step {
-                Step::Join(members) => return self.join(data_dir, &members).await,
+                Step::Join(members) => {
+                    return match find_unsupported_level(&states) {
+                        Some(reason) => {
+                            Ok(FormationProgress::Rejected(members[0].name.clone(), reason))
+                        }
+                        None => self.join(data_dir, &members).await,
+                    };
+                }
                 Step::Create => return Ok(FormationProgress::Create),
                 Step::Wait(reason) => return Ok(FormationProgress::Waiting(reason)),
                 Step::Inspect => {
                     let evidence = find_earlier_cluster().await;
-                    let random = getrandom::u64()
-                        .map_err(PkiError::Random)
-                        .map_err(MemberCertError::from)?;
                     self.applicant
                         .lock()
-                        .consent(evidence, NonZeroU64::MIN | random);
+                        .consent(evidence, NonZeroU64::MIN | random()?);
                 }
             }
+        }
+    }
+
+    fn request(&self) -> FormationRequest {
+        FormationRequest {
+            name: self.name.clone(),
+            instance: self.applicant.lock().state().instance,
+            ..FormationRequest::default()
         }
     }
 
@@ -131,13 +158,21 @@ impl WaitingHost {
 
         let mut failures = Vec::new();
         for member in members {
-            let response = send(&self.peers, &self.name, member, &csr_der, JOIN_TIMEOUT).await;
+            let request = FormationRequest {
+                csr_der: csr_der.to_vec().into(),
+                ..self.request()
+            };
+            let response = send(&self.peers, request, member, JOIN_TIMEOUT).await;
             let (is_temporary, reason) = match response {
                 Ok(FormationResult::Join(JoinResponse {
                     result: Some(result),
                 })) => match result {
                     JoinResult::Accepted(accepted) => {
-                        install(data_dir, key, accepted)?;
+                        if let Some(files) = self.old_files.take() {
+                            files.make_way(accepted, key)?;
+                        } else {
+                            install(data_dir, key, accepted)?;
+                        }
                         return Ok(FormationProgress::Joined);
                     }
                     JoinResult::Rejected(failure) => {
@@ -158,24 +193,40 @@ impl WaitingHost {
     }
 }
 
+fn random() -> Result<u64, MemberCertError> {
+    Ok(getrandom::u64().map_err(PkiError::Random)?)
+}
+
+/// Describes a feature level at which this build could not run, so that it takes no member's place.
+fn find_unsupported_level(states: &[HostState]) -> Option<String> {
+    states.iter().find_map(|state| match state {
+        HostState::Member(member) => Some(
+            supported_levels()
+                .check(FeatureLevel(member.feature_level))
+                .err()?
+                .to_string(),
+        ),
+        _ => None,
+    })
+}
+
 async fn send(
     peers: &Peers,
-    name: &str,
+    request: FormationRequest,
     to: &ListedHost,
-    csr_der: &[u8],
     limit: Duration,
 ) -> Result<FormationResult, TransportError> {
-    let request = FormationRequest {
-        name: name.to_owned(),
-        csr_der: csr_der.to_vec().into(),
-    };
     let response = timeout(limit, peers.request_formation(&to.peer_url(), request)).await;
     response.unwrap_or(Err(TransportError::Timeout))
 }
 
-/// Requests the state of `host` on behalf of the listed host `name`.
-pub(super) async fn query(peers: &Peers, name: &str, host: &ListedHost) -> HostState {
-    match send(peers, name, host, &[], QUERY_TIMEOUT).await {
+/// Requests the state of `host`. `request` describes this host, and has no signing request.
+pub(super) async fn query(
+    peers: &Peers,
+    request: FormationRequest,
+    host: &ListedHost,
+) -> HostState {
+    match send(peers, request, host, QUERY_TIMEOUT).await {
         Ok(FormationResult::Empty(state)) => HostState::Empty(state),
         Ok(FormationResult::Member(cluster)) => HostState::Member(cluster),
         Ok(FormationResult::Join(_)) => HostState::Unknown("invalid response".to_owned()),

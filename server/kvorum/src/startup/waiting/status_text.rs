@@ -1,4 +1,4 @@
-//! What a host without data waits for, as shown by `kvorum status`, `systemctl status` and the log.
+//! What a host without a member waits for, as shown by `kvorum status`, `systemctl status` and the log.
 
 use kvorum_core::formation::WaitReason;
 
@@ -22,7 +22,7 @@ pub(super) fn unlisted(settings: &Config) -> String {
 }
 
 pub(super) fn waiting(settings: &Config, reason: &WaitReason) -> String {
-    let reason = match reason {
+    match reason {
         WaitReason::Unknown(hosts) => {
             let hosts: Vec<_> = hosts
                 .iter()
@@ -52,11 +52,37 @@ pub(super) fn waiting(settings: &Config, reason: &WaitReason) -> String {
              To get its data back, run `kvorum restore --recovery-key FILE --original-is-gone` on one host that is not an \
              arbiter. To start without it, run `kvorum init --start-empty` on one host. The others then join."
         ),
+        WaitReason::OldFiles(name) => {
+            format!(
+                "{name} has the files of an earlier cluster, which cannot run\nRun `kvorum status` there."
+            )
+        }
+        WaitReason::NoMajority(serving) => format!(
+            "waits until a majority of the listed hosts serve one cluster; {}\nStart the other hosts. If their data is \
+             lost, run `kvorum recover plan` on a member that still runs. If there is none, stop kvorum here, and run \
+             `kvorum restore --replace-files` or `kvorum recover force-single --sole-survivor`.",
+            match serving.as_slice() {
+                [] => "none does".to_owned(),
+                names => format!("so far: {}", names.join(", ")),
+            }
+        ),
         WaitReason::NoConsent(names) => format!(
             "waits for {} to reach all hosts and check the backup target\nIf this lasts, run `kvorum status` there.",
             names.join(" and ")
         ),
         WaitReason::Creator(name) => format!("waits for {name} to create the cluster"),
+    }
+}
+
+/// Returns the status of a host with this `progress`. `unusable` is why its files cannot run, if it has any.
+pub(super) fn describe(settings: &Config, unusable: Option<&str>, progress: &str) -> String {
+    let Some(reason) = unusable else {
+        return format!("this host has no data, and {progress}");
     };
-    format!("this host has no data, and {reason}")
+
+    format!(
+        "this host must rejoin its cluster, and {progress}\nIts files in {} are unusable: {reason}. They are moved aside \
+         once a cluster has admitted it.",
+        settings.data_dir.display()
+    )
 }

@@ -1,45 +1,24 @@
 //! A member's keys and certificates under the cluster CA: created on the first start and checked on every start. Start
-//! reading at [`open`].
-
-mod address;
-mod endpoints;
-mod names;
+//! reading at [`run`].
 
 use std::path::Path;
 
 use anyhow::{Result, bail};
 use kvorum_core::MemberId;
-use kvorum_member::ca::{self, CaOptions};
+use kvorum_member::ca::{self, CaOptions, CertificateManager};
 use kvorum_member::{ClusterState, PlannedIdentity, StartError, WallClock};
 use kvorum_pki::TrustDomain;
 use kvorum_pki::secret_files::{self, JOINING_KEY, PENDING_CA, SecretFileError};
-use kvorum_storage::data_dir::{IDENTITY, Marker, PKI};
-use sd_notify::NotifyState;
+use kvorum_storage::data_dir::{IDENTITY, PKI};
 use tracing::{error, info, warn};
 
+use super::{failure, transport};
+use crate::address_monitor::save_address;
+use crate::certificate_names::certificate_names;
 use crate::config::Config;
 use crate::data_dir::owner;
 use crate::exit::ProcessExit;
-use crate::host::systemd;
 use crate::listeners::AdvertisedUrls;
-use crate::peer_transport;
-
-pub(crate) use address::{AddressMonitor, save_address};
-pub(crate) use endpoints::{ENDPOINTS, EndpointsFile, own_endpoints};
-pub(crate) use names::certificate_names;
-
-/// Returns the advertised peer URLs that are known without binding.
-pub(crate) fn peer_urls(settings: &Config) -> Vec<String> {
-    let bound = || settings.listen.peers.iter();
-    if settings.peers.advertise.is_empty() {
-        bound()
-            .filter(|url| url.address.port() != 0 && !url.address.ip().is_unspecified())
-            .map(ToString::to_string)
-            .collect()
-    } else {
-        settings.peers.advertise.clone()
-    }
-}
 
 /// Checks that a data directory contains no member.
 pub(crate) fn check_new(data_dir: &Path) -> Result<()> {
@@ -62,26 +41,25 @@ pub(crate) fn check_new(data_dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns `true` if the data directory was initialized by `kvorum init`, `kvorum join` or an earlier start, or if
-/// `members` or `initial-cluster` is set. An inaccessible path counts as existing, so that startup reports the actual error.
-pub(crate) fn is_initialized(settings: &Config) -> bool {
-    let has = |name| settings.data_dir.join(name).try_exists().unwrap_or(true);
-    let exists = has(IDENTITY) || has(PKI) || Marker::Rebuild.is_set(&settings.data_dir);
-    exists || settings.formation.is_some() || !settings.cluster.initial.is_empty()
-}
-
-/// Explains in the log and in `systemctl status` why an uninitialized service does not start.
-pub(crate) fn report_uninitialized(settings: &Config) -> ProcessExit {
-    let advice = "this host is not a cluster member yet. To create a cluster, run `kvorum init`. To join one, run \
-                  `kvorum token create` on a member and then run the printed command here";
-    error!(data_dir = %settings.data_dir.display(), "{advice}");
-    systemd::notify(&[NotifyState::Status(advice)]);
-    ProcessExit::DataDirError
+/// Opens the certificates of this member, if the cluster has a CA.
+pub(super) fn run(
+    settings: &Config,
+    urls: &AdvertisedUrls,
+) -> Result<Option<CertificateManager>, ProcessExit> {
+    let options = open(settings, urls)?;
+    // Also with operator-provided certificates, so that no stale address remains.
+    save_address(settings);
+    let opened = options.map(CertificateManager::open).transpose();
+    opened.map_err(|error| {
+        failure::rejoin_if_listed(settings, &error);
+        error!(%error, "failed to load this member's keys");
+        ProcessExit::DataDirError
+    })
 }
 
 /// Returns this member's CA options, creating the CA on the first start. Returns `None` if the operator provides all
 /// certificates.
-pub(crate) fn open(
+pub(super) fn open(
     settings: &Config,
     urls: &AdvertisedUrls,
 ) -> Result<Option<CaOptions>, ProcessExit> {
@@ -94,31 +72,26 @@ pub(crate) fn open(
         error!(%reason, "failed to load this member's keys");
         ProcessExit::DataDirError
     };
-    check_files(&dir)
-        .map_err(|error| fail(&with_advice(settings, &error, error.is_owner_mismatch)))?;
-
-    if dir.join(JOINING_KEY).exists() && !settings.data_dir.join(IDENTITY).exists() {
-        return Err(fail(&format!(
-            "`kvorum join` was interrupted on this host; repeat `kvorum join` with the same token, or delete {} to \
-             start over",
-            dir.display()
-        )));
-    }
-
-    let planned = planned(settings, urls).map_err(|error| {
-        let is_denied = matches!(&error, StartError::Directory(e) if e.is_permission_denied());
-        let error = with_advice(settings, &error, is_denied);
-        let data_dir = settings.data_dir.display();
-        error!(%data_dir, %error, "failed to open the data directory");
-        ProcessExit::DataDirError
+    check_files(&dir).map_err(|error| {
+        let advice = error
+            .is_owner_mismatch
+            .then(|| owner::advice(&settings.data_dir))
+            .flatten();
+        fail(&advice.unwrap_or_else(|| error.to_string()))
     })?;
+
+    let planned =
+        planned(settings, urls).map_err(|error| failure::not_started(&error, settings))?;
     let options = options(settings, urls, planned.member_id);
     if dir.join(secret_files::DOMAIN).exists() {
         warn_unreachable(settings, &planned);
         return Ok(Some(options));
     }
 
-    check_can_create_ca(settings, &planned, &dir).map_err(|reason| fail(&reason))?;
+    check_can_create_ca(settings, &planned, &dir).map_err(|reason| {
+        failure::rejoin_if_listed(settings, &"their certificates are missing");
+        fail(&reason)
+    })?;
     let domain = ca::create_ca(&options, &settings.name).map_err(|error| fail(&error))?;
     info!(trust_domain = %domain, directory = %dir.display(), "created the cluster CA");
     Ok(Some(options))
@@ -256,24 +229,8 @@ fn flag_for(url: &str) -> String {
     }
 }
 
-/// Logs an error if another process is using the data directory. When a member is started twice, this is the real cause
-/// of the "address in use" error.
-pub(crate) fn report_data_dir_in_use(settings: &Config) -> Option<ProcessExit> {
-    if !settings.data_dir.exists() {
-        return None;
-    }
-    match kvorum_member::planned_identity(&settings.data_dir, &[], &settings.cluster.token) {
-        Err(StartError::Directory(error)) if error.is_in_use() => {
-            let data_dir = settings.data_dir.display();
-            error!(%data_dir, %error, "failed to open the data directory");
-            Some(ProcessExit::DataDirError)
-        }
-        _ => None,
-    }
-}
-
 fn planned(settings: &Config, urls: &AdvertisedUrls) -> Result<PlannedIdentity, StartError> {
-    let peer_urls = advertised(settings, urls);
+    let peer_urls = transport::identifying_urls(settings, urls);
     kvorum_member::planned_identity(&settings.data_dir, &peer_urls, &settings.cluster.token)
 }
 
@@ -305,23 +262,4 @@ pub(crate) fn create(settings: &Config) -> Result<TrustDomain> {
     check_files(&dir)?;
     let options = options(settings, &urls, planned.member_id);
     Ok(ca::create_ca(&options, &settings.name)?)
-}
-
-/// Describes an error. For an ownership problem, returns advice that covers the whole directory instead.
-fn with_advice(
-    settings: &Config,
-    error: &dyn std::error::Error,
-    is_owner_mismatch: bool,
-) -> String {
-    let advice = is_owner_mismatch.then(|| owner::advice(&settings.data_dir));
-    advice.flatten().unwrap_or_else(|| error.to_string())
-}
-
-/// Returns the peer URLs from which the member ID is derived.
-pub(crate) fn advertised(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
-    match peer_transport::advertised(settings, urls) {
-        // Without a peer URL, the ID is derived from etcd's default URL.
-        urls if urls.is_empty() => kvorum_member::MemberOptions::default().peer_urls,
-        urls => urls,
-    }
 }

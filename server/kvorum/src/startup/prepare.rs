@@ -7,12 +7,11 @@ use kvorum_storage::data_dir::{IDENTITY, PKI};
 
 use super::takeover_checks;
 use crate::config::{Config, EtcdSettings};
-use crate::data_dir::files::check_restored;
 use crate::host::{process, systemd};
 
 /// In etcd mode, takes over etcd's data and applies `force-new-cluster`. Also restricts the permissions of private
 /// keys.
-pub(crate) fn prepare(settings: &Config) -> Result<()> {
+pub(super) fn run(settings: &Config) -> Result<()> {
     if let Some(etcd) = &settings.etcd {
         prepare_as_etcd(settings, etcd)?;
     }
@@ -27,7 +26,7 @@ pub(crate) fn prepare(settings: &Config) -> Result<()> {
         }
     }
 
-    check_restored(&settings.data_dir)
+    Ok(())
 }
 
 fn prepare_as_etcd(settings: &Config, etcd: &EtcdSettings) -> Result<()> {

@@ -1,4 +1,4 @@
-//! The process of a listed host until it has a member. It serves only the peer port and the admin socket. Once it has
+//! The process of a listed host until it has a usable member. It serves only the peer port and the admin socket. Once it has
 //! joined or created a cluster, it restarts as that member. `kvorum_core::formation` makes the decisions.
 
 mod earlier_cluster;
@@ -11,46 +11,35 @@ use std::time::Duration;
 
 use kvorum_console::socket;
 use kvorum_member::arbiter;
-use kvorum_member::ca::{FormationProgress, WaitingHost};
+use kvorum_member::ca::{FormationProgress, OldFiles, WaitingHost};
 use kvorum_member::peer::{PeerOptions, PeerTls, Peers};
 use kvorum_pki::secret_files::{DOMAIN, JOINING_KEY};
-use kvorum_storage::data_dir::{IDENTITY, LOG, Marker, PKI, STATE};
+use kvorum_storage::data_dir::{Marker, PKI};
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
+use super::decide::must_wait;
+use super::{bind, certificates, failure};
 use crate::config::Config;
 use crate::exit::{ProcessExit, system_error};
 use crate::host::signals::Signals;
 use crate::host::{process, systemd};
 use crate::listeners::{self, AdvertisedUrls};
-use crate::member_pki;
 use crate::reload::ReadSettings;
-use crate::startup::own_address;
 
 /// The pause between rounds doubles from the first to the second while nothing changes.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Returns `true` if `members` is set, and the data directory has no trace of a member. What cannot be read counts as a
-/// trace, so that an ordinary start reports it.
-pub(crate) fn must_wait(settings: &Config) -> bool {
-    let dir = &settings.data_dir;
-    let has = |name: &str| dir.join(name).try_exists().unwrap_or(true);
-    let has_log = match fs::read_dir(dir.join(LOG)) {
-        Ok(mut segments) => segments.next().is_some(),
-        Err(error) => error.kind() != ErrorKind::NotFound,
-    };
-    let has_certificates = has(&format!("{PKI}/{DOMAIN}")) && !has(&format!("{PKI}/{JOINING_KEY}"));
-
-    let has_data =
-        has(IDENTITY) || has(STATE) || has_log || has_certificates || Marker::Rebuild.is_set(dir);
-    settings.formation.is_some() && !has_data
-}
-
 /// Waits until this host has a member, and restarts. Returns after an error or a shutdown signal.
-pub(crate) fn run(settings: &Config, read: ReadSettings<'_>) -> ProcessExit {
+/// `unusable` is why its files cannot run, if it has any.
+pub(super) fn run(
+    settings: &Config,
+    read: ReadSettings<'_>,
+    unusable: Option<&str>,
+) -> ProcessExit {
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -67,7 +56,7 @@ pub(crate) fn run(settings: &Config, read: ReadSettings<'_>) -> ProcessExit {
                 Err(error) => return system_error("register signal handlers", &error),
             };
         let formed = async {
-            let formed = form(settings, read).await;
+            let formed = form(settings, read, unusable).await;
             // Takes a signal that has arrived during the last step, which the restart would lose.
             tokio::task::yield_now().await;
             formed
@@ -87,25 +76,32 @@ pub(crate) fn run(settings: &Config, read: ReadSettings<'_>) -> ProcessExit {
 }
 
 /// Returns once the data directory has a member, or the settings have changed.
-async fn form(settings: &Config, read: ReadSettings<'_>) -> Result<(), ProcessExit> {
+async fn form(
+    settings: &Config,
+    read: ReadSettings<'_>,
+    unusable: Option<&str>,
+) -> Result<(), ProcessExit> {
     let dir = &settings.data_dir;
-    let mut host = listen(settings)?;
+    let old_files = unusable.map(|_| OldFiles::open(dir)).transpose();
+    let old_files = old_files
+        .map_err(|error| failure::inaccessible(settings, &error, error.is_permission_denied()))?;
+    let mut host = listen(settings, old_files)?;
+    let describe = |progress: &str| status_text::describe(settings, unusable, progress);
 
-    let (status, shown) =
-        watch::channel("this host has no data, and is contacting the other hosts".to_owned());
+    let (status, shown) = watch::channel(describe("is contacting the other hosts"));
     let (request, mut start_empty) = watch::channel(false);
     let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
     let serving =
         created.and_then(|()| socket::serve(dir, socket::waiting_router(shown.clone(), request)));
-    tokio::spawn(serving.map_err(|error| data_dir_error(settings, &error))?);
+    tokio::spawn(serving.map_err(|error| failure::inaccessible(settings, &error, false))?);
     tokio::spawn(report_to_systemd(shown));
 
     let mut pause = PAUSE_MIN;
     loop {
         // `kvorum restore` may fill the directory meanwhile.
         let is_restoring = || Marker::Restoring.is_set(dir);
-        let is_outdated =
-            !must_wait(settings) || read().is_ok_and(|new| !new.has_same_values(settings));
+        let is_outdated = (unusable.is_none() && !must_wait(settings))
+            || read().is_ok_and(|new| !new.has_same_values(settings));
         let text = match &mut host {
             host if is_restoring() => {
                 host.iter().for_each(WaitingHost::withdraw);
@@ -121,16 +117,18 @@ async fn form(settings: &Config, read: ReadSettings<'_>) -> Result<(), ProcessEx
                 let round = host
                     .run_round(dir, async || earlier_cluster::find(settings).await)
                     .await;
-                match round.map_err(|error| data_dir_error(settings, &error))? {
+                match round.map_err(|error| failure::inaccessible(settings, &error, false))? {
                     FormationProgress::Joined => {
                         info!("joined the cluster of the listed hosts");
                         return Ok(());
                     }
                     FormationProgress::Create if is_restoring() || !must_wait(settings) => continue,
                     FormationProgress::Create => return create(settings),
-                    FormationProgress::Waiting(reason) => status_text::waiting(settings, &reason),
+                    FormationProgress::Waiting(reason) => {
+                        describe(&status_text::waiting(settings, &reason))
+                    }
                     FormationProgress::Rejected(member, reason) => {
-                        format!("this host has no data, and {member} has not admitted it: {reason}")
+                        describe(&format!("{member} has not admitted it: {reason}"))
                     }
                 }
             }
@@ -147,7 +145,10 @@ async fn form(settings: &Config, read: ReadSettings<'_>) -> Result<(), ProcessEx
 }
 
 /// Opens the peer port. Returns `None` if this host has not found its entry in the list.
-fn listen(settings: &Config) -> Result<Option<WaitingHost>, ProcessExit> {
+fn listen(
+    settings: &Config,
+    old_files: Option<OldFiles>,
+) -> Result<Option<WaitingHost>, ProcessExit> {
     let Some(hosts) = settings.listed_hosts() else {
         return Ok(None);
     };
@@ -157,7 +158,7 @@ fn listen(settings: &Config) -> Result<Option<WaitingHost>, ProcessExit> {
     }
 
     // All ports, so that a host that could not start does not take the place of a member.
-    let bound = listeners::bind(settings).map_err(|error| own_address::report(settings, &error))?;
+    let bound = listeners::bind(settings).map_err(|error| bind::report(settings, &error))?;
     let tls = PeerTls::default();
     tls.set_formation(settings.formation.clone());
     let peers = Peers::start(PeerOptions {
@@ -167,11 +168,9 @@ fn listen(settings: &Config) -> Result<Option<WaitingHost>, ProcessExit> {
         ..PeerOptions::default()
     });
     let peers = peers.map_err(|error| system_error("start a thread", &error))?;
-    Ok(Some(WaitingHost::start(
-        peers,
-        hosts.clone(),
-        &settings.name,
-    )))
+    let host = WaitingHost::start(peers, hosts.clone(), &settings.name, old_files);
+    host.map(Some)
+        .map_err(|error| system_error("generate a random number", &error))
 }
 
 /// Creates the CA. From then on this host has data, and its next start creates the cluster.
@@ -186,14 +185,9 @@ fn create(settings: &Config) -> Result<(), ProcessExit> {
     };
     let cleared = arbiter::set_marked(&settings.data_dir, false)
         .and_then(|()| [DOMAIN, JOINING_KEY].into_iter().try_for_each(remove));
-    cleared.map_err(|error| data_dir_error(settings, &error))?;
+    cleared.map_err(|error| failure::inaccessible(settings, &error, false))?;
 
-    member_pki::open(settings, &AdvertisedUrls::unbound(settings)).map(drop)
-}
-
-fn data_dir_error(settings: &Config, error: &dyn std::fmt::Display) -> ProcessExit {
-    error!(data_dir = %settings.data_dir.display(), %error, "failed to open the data directory");
-    ProcessExit::DataDirError
+    certificates::open(settings, &AdvertisedUrls::unbound(settings)).map(drop)
 }
 
 async fn report_to_systemd(status: watch::Receiver<String>) {

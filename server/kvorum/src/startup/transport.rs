@@ -9,15 +9,37 @@ use crate::config::Config;
 use crate::listeners::AdvertisedUrls;
 
 /// Returns the advertised peer URLs; empty without a peer listener.
-pub(crate) fn advertised(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
+fn advertised(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
     match settings.peers.advertise.as_slice() {
         [] => urls.peers.clone(),
         urls => urls.to_vec(),
     }
 }
 
+/// Returns the advertised peer URLs that are known without binding.
+pub(crate) fn peer_urls(settings: &Config) -> Vec<String> {
+    let bound = || settings.listen.peers.iter();
+    if settings.peers.advertise.is_empty() {
+        bound()
+            .filter(|url| url.address.port() != 0 && !url.address.ip().is_unspecified())
+            .map(ToString::to_string)
+            .collect()
+    } else {
+        settings.peers.advertise.clone()
+    }
+}
+
+/// Returns the peer URLs from which the member ID is derived.
+pub(super) fn identifying_urls(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
+    match advertised(settings, urls) {
+        // Without a peer URL, the ID is derived from etcd's default URL.
+        urls if urls.is_empty() => kvorum_member::MemberOptions::default().peer_urls,
+        urls => urls,
+    }
+}
+
 /// Starts the transport. Certificate files take precedence over the cluster CA.
-pub(crate) fn start(
+pub(super) fn start(
     settings: &Config,
     urls: &AdvertisedUrls,
     listeners: Vec<PeerListener>,

@@ -5,11 +5,16 @@ use std::time::Duration;
 use kvorum_member::MemberHandle;
 use tracing::warn;
 
+use super::transport;
+use crate::config::Config;
+use crate::listeners::AdvertisedUrls;
+
 /// Time after which a member that is not ready logs what it is waiting for.
 pub(crate) const SLOW_START: Duration = Duration::from_secs(10);
 
-/// Logs the likely reason for the delay. `own_urls` is empty if the member updates its peer URLs automatically.
-pub(crate) fn report(handle: &MemberHandle, own_urls: &[String]) {
+/// Logs the likely reason for the delay.
+pub(crate) fn report(handle: &MemberHandle, settings: &Config, urls: &AdvertisedUrls) {
+    let own_urls = &fixed_peer_urls(settings, urls);
     let own = handle.identity().member_id.0;
     let members = handle.members();
     let listed = members.iter().find(|member| member.id == own);
@@ -49,6 +54,15 @@ pub(crate) fn report(handle: &MemberHandle, own_urls: &[String]) {
                   member relocate NAME=HOST ...` on one of them",
         "not ready: waiting for quorum"
     );
+}
+
+/// Returns this member's peer URLs, unless it updates the member list with them automatically.
+fn fixed_peer_urls(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
+    if urls.peers.is_empty() || settings.peers.is_announced {
+        Vec::new()
+    } else {
+        transport::identifying_urls(settings, urls)
+    }
 }
 
 fn has_moved(listed: &[String], own_urls: &[String]) -> bool {

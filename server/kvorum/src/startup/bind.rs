@@ -1,18 +1,48 @@
-//! Checks that listen and advertise addresses belong to this host, and explains bind failures.
+//! Binds the ports, checks that listen and advertise addresses belong to this host, and explains bind failures.
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::thread;
 
 use anyhow::{Result, anyhow, bail};
+use kvorum_member::StartError;
 use kvorum_storage::data_dir::PKI;
 use tracing::{error, warn};
 
 use crate::config::{Config, SAVED_ADDRESS_FILE};
+use crate::error_chain::error_chain;
 use crate::exit::ProcessExit;
 use crate::host::{network, port_user};
-use crate::listeners::BindError;
-use crate::member_pki;
+use crate::listeners::{self, BindError, Listeners};
+
+/// Binds all ports and Unix sockets of the settings.
+pub(super) fn run(settings: &Config) -> Result<Listeners, ProcessExit> {
+    let bound = listeners::bind(settings);
+    let mut listeners = bound.map_err(|error| report(settings, &error))?;
+    listeners.bind_unix(settings).map_err(|error| {
+        error!(error = error_chain(&error), "failed to bind listener");
+        ProcessExit::BindFailed
+    })?;
+
+    check_advertised_name(settings);
+    Ok(listeners)
+}
+
+/// Logs an error if another process is using the data directory. When a member is started twice, this is the real cause
+/// of the "address in use" error.
+fn report_data_dir_in_use(settings: &Config) -> Option<ProcessExit> {
+    if !settings.data_dir.exists() {
+        return None;
+    }
+    match kvorum_member::planned_identity(&settings.data_dir, &[], &settings.cluster.token) {
+        Err(StartError::Directory(error)) if error.is_in_use() => {
+            let data_dir = settings.data_dir.display();
+            error!(%data_dir, %error, "failed to open the data directory");
+            Some(ProcessExit::DataDirError)
+        }
+        _ => None,
+    }
+}
 
 /// Logs why an address cannot be bound, with the remedy.
 pub(crate) fn report(settings: &Config, bind_error: &BindError) -> ProcessExit {
@@ -20,7 +50,7 @@ pub(crate) fn report(settings: &Config, bind_error: &BindError) -> ProcessExit {
     let address = bind_error.address;
     let kind = bind_error.error.kind();
     if kind == io::ErrorKind::AddrInUse
-        && let Some(exit) = member_pki::report_data_dir_in_use(settings)
+        && let Some(exit) = report_data_dir_in_use(settings)
     {
         return exit;
     }
@@ -82,7 +112,7 @@ fn report_unavailable(settings: &Config, bind_error: &BindError) {
 
 /// Logs a warning if a name in `advertise` does not resolve to this host. This is not an error, because other hosts may
 /// use different DNS servers. The check runs in the background, because DNS may be unresponsive.
-pub(crate) fn check_advertised_name(settings: &Config) {
+fn check_advertised_name(settings: &Config) {
     let Some(hosts) = settings.advertise.as_ref().map(|saved| saved.hosts.clone()) else {
         return;
     };

@@ -1,0 +1,132 @@
+//! What ends a start or a run because of the data directory: a listed host restarts to rejoin, and any other exits.
+
+use std::fmt::Display;
+
+use kvorum_core::start_decision::Fleet;
+use kvorum_member::{BootstrapError, ExitReason, StartError};
+use sd_notify::NotifyState;
+use tracing::error;
+
+use super::launch;
+use crate::config::Config;
+use crate::data_dir::owner;
+use crate::exit::{ProcessExit, system_error};
+use crate::host::{process, systemd};
+
+/// etcd's log message, which scripts wait for.
+const REMOVED: &str = "the member has been permanently removed from the cluster";
+
+/// On a listed host, restarts the process to rejoin its cluster. Returns on any other.
+pub(super) fn rejoin_if_listed(settings: &Config, reason: &dyn Display) {
+    if settings.fleet() == Fleet::Listed {
+        process::restart_to_rejoin(&reason.to_string());
+    }
+}
+
+/// Logs why the directory cannot be opened. For an ownership problem, gives advice that covers all of it instead.
+pub(super) fn inaccessible(settings: &Config, error: &dyn Display, is_denied: bool) -> ProcessExit {
+    let advice = is_denied
+        .then(|| owner::advice(&settings.data_dir))
+        .flatten();
+    let error = advice.unwrap_or_else(|| error.to_string());
+    error!(data_dir = %settings.data_dir.display(), error, "failed to open the data directory");
+    ProcessExit::DataDirError
+}
+
+/// Handles a member that cannot start.
+pub(super) fn not_started(error: &StartError, settings: &Config) -> ProcessExit {
+    if error.is_corruption() || matches!(error, StartError::Unusable(_)) {
+        rejoin_if_listed(settings, error);
+    }
+
+    match error {
+        StartError::MemberReplaced => process::restart(),
+        StartError::System { .. } => system_error("start the member", error),
+        StartError::Bootstrap(BootstrapError::InvalidConfig(reason)) => {
+            error!(reason, "invalid bootstrap configuration");
+            ProcessExit::InvalidConfig
+        }
+        StartError::Bootstrap(BootstrapError::Removed(reason)) => {
+            error!(reason, "{REMOVED}");
+            ProcessExit::Removed
+        }
+        StartError::Bootstrap(BootstrapError::AlreadyStarted(reason)) => {
+            error!(reason, "member has already been bootstrapped");
+            ProcessExit::DataDirError
+        }
+        _ if error.is_corruption() => {
+            let advice = restore_advice(settings);
+            error!(data_dir = %settings.data_dir.display(), %error, advice, "failed to open the data directory");
+            systemd::notify(&[NotifyState::Status(&format!("{error}. {advice}"))]);
+            ProcessExit::DataDirError
+        }
+        _ => {
+            let is_denied =
+                matches!(error, StartError::Directory(error) if error.is_permission_denied());
+            inaccessible(settings, error, is_denied)
+        }
+    }
+}
+
+/// Handles a member that has stopped on its own.
+pub(crate) fn stopped(reason: ExitReason, settings: &Config) -> ProcessExit {
+    match reason {
+        ExitReason::StateCorrupt(reason) => {
+            error!(
+                reason,
+                advice = restore_advice(settings),
+                "disk failure; stopping"
+            );
+            ProcessExit::DiskFailed
+        }
+        ExitReason::DiskFailed(reason) => {
+            error!(reason, "disk failure; stopping");
+            ProcessExit::DiskFailed
+        }
+        ExitReason::Removed => {
+            rejoin_if_listed(settings, &"the cluster has removed their member");
+            let data_dir = settings.data_dir.display();
+            error!(
+                %data_dir,
+                "{REMOVED}; move its data directory aside before this host joins a cluster again"
+            );
+            ProcessExit::Removed
+        }
+        ExitReason::Fenced(reason) => {
+            rejoin_if_listed(settings, &reason);
+            error!(reason, "peers rejected this data directory; stopping");
+            systemd::notify(&[NotifyState::Status(&reason)]);
+            ProcessExit::DataDirError
+        }
+        ExitReason::LogCorrupt(reason) => {
+            error!(reason, "the log is corrupt; restarting to repair it");
+            process::restart()
+        }
+        ExitReason::Unsupported(reason) => {
+            error!(%reason, "this version is incompatible with the cluster; stopping");
+            ProcessExit::DataDirError
+        }
+        ExitReason::RebuildRequired(reason) => process::restart_for_rebuild(&reason),
+    }
+}
+
+/// Returns the command with which a member without peers gets its data back.
+fn restore_advice(settings: &Config) -> String {
+    if settings.etcd.is_some() {
+        return "If the cluster has no other member, restore a snapshot into a new data directory with `etcdutl snapshot \
+                restore`".to_owned();
+    }
+
+    let from = if settings.backup.target.is_some() {
+        ""
+    } else {
+        " --from BACKUP_TARGET"
+    };
+    let arguments = format!(
+        "restore --replace-files --original-is-gone --recovery-key RECOVERY_KEY_FILE{from}"
+    );
+    format!(
+        "If the cluster has no other member, restore its backup with `{}`",
+        launch::command_line(settings, &arguments)
+    )
+}

@@ -1,0 +1,88 @@
+//! Opens the member's files, and starts its replica.
+
+use kvorum_member::peer::Peers;
+use kvorum_member::{Member, MemberOptions};
+use tracing::info;
+
+use super::{failure, transport};
+use crate::config::Config;
+use crate::error_chain::error_chain;
+use crate::exit::{ProcessExit, system_error};
+use crate::host::memory_limits::{self, MemoryLimits};
+use crate::host::{process, systemd};
+use crate::listeners::AdvertisedUrls;
+
+/// Opens the files of the member, and starts it.
+pub(super) fn start(
+    settings: &Config,
+    urls: &AdvertisedUrls,
+    peers: Peers,
+) -> Result<Member, ProcessExit> {
+    let recovering = systemd::extend_start();
+    let member = Member::start(options(settings, urls), peers)
+        .map_err(|error| failure::not_started(&error, settings))?;
+    drop(recovering);
+    process::opened(&settings.data_dir);
+
+    if let Some(etcd) = &settings.etcd {
+        let written = etcd.dir.write_placeholders();
+        written
+            .map_err(|error| system_error("write etcd placeholder files", &error_chain(&error)))?;
+    }
+    Ok(member)
+}
+
+fn options(settings: &Config, urls: &AdvertisedUrls) -> MemberOptions {
+    let advertised = match settings.advertise_client_urls.as_slice() {
+        [] => urls.clients.clone(),
+        urls => urls.to_vec(),
+    };
+    let memory_limit_bytes = settings
+        .limits
+        .memory_limit_bytes
+        .unwrap_or_else(memory_limits::limit_bytes);
+    let mut budgets = MemoryLimits::new(memory_limit_bytes, settings.limits.large_request_bytes);
+    if settings.is_arbiter {
+        budgets = budgets.for_arbiter();
+    }
+
+    info!(
+        memory_limit_bytes,
+        value_cache_bytes = budgets.value_cache_bytes,
+        large_request_bytes = budgets.large_request_bytes,
+        "memory budgets configured"
+    );
+
+    let defaults = MemberOptions::default();
+    let peer_urls = transport::identifying_urls(settings, urls);
+    MemberOptions {
+        data_dir: settings.data_dir.clone(),
+        name: settings.name.clone(),
+        peer_urls,
+        client_urls: advertised,
+        cluster_token: settings.cluster.token.clone(),
+        initial_cluster: settings.cluster.initial.clone(),
+        cluster_state: settings.cluster.state,
+        listed_hosts: settings.listed_hosts().cloned(),
+        strict_reconfig_check: settings.cluster.strict,
+        learners_max: settings.cluster.learners_max,
+        auto_promote: settings.cluster.auto_promote,
+        feature_level_limit: settings.feature_level_limit,
+        quota_backend_bytes: settings.limits.quota_backend_bytes.cast_signed(),
+        may_move: settings.peers.is_announced,
+        compaction: settings.auto_compaction,
+        max_txn_ops: settings.limits.max_txn_ops,
+        max_request_bytes: settings.limits.max_request_bytes,
+        heartbeat_interval: settings.timing.heartbeat_interval,
+        election_timeout: settings.timing.election_timeout,
+        watch_progress_interval: settings.timing.watch_progress_notify_interval,
+        value_cache_bytes: budgets.value_cache_bytes,
+        unflushed_bytes_max: budgets.unflushed_bytes_max,
+        index_bytes_max: budgets.index_bytes_max,
+        index_bytes_fatal: memory_limits::index_bytes_fatal(memory_limit_bytes),
+        large_request_bytes: budgets.large_request_bytes,
+        auth: settings.auth.clone(),
+        local_settings: settings.local_settings(),
+        ..defaults
+    }
+}
