@@ -6,6 +6,7 @@
 //!   are reachable and know better.
 //! - Clients do not use a reverted member that believes it is the only voter until it has had contact with its peers.
 
+use std::fs;
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
@@ -17,7 +18,7 @@ use crate::invariant::{Invariant, Outcome};
 use crate::model::{Damage, Fault, HostId, Model, Role};
 use crate::operator;
 use crate::site::{Site, client_url};
-use crate::{checks, files};
+use crate::{checks, files, fleet};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Action {
@@ -51,6 +52,8 @@ pub(crate) const ACTIONS: &[Action] = &[
     action("crash", 3, always, crash),
     action("failover", 3, has_spare_voter, failover),
     action("power-failure", 3, always, power_failure),
+    action("torn-power-failure", 4, has_spare_voter, torn_power_failure),
+    action("stall-disk", 2, is_calm_with_peers, stall_disk),
     action("fill-disk", 3, always, fill_disk),
     action("use-tolerance", 2, is_calm_with_peers, use_tolerance),
     // Links.
@@ -89,11 +92,21 @@ pub(crate) const ACTIONS: &[Action] = &[
         |model| !model.is_listed && model.allows_damage(),
         empty_directory,
     ),
+    // Boxes of a fleet.
     action(
         "swap",
-        10,
+        6,
         |model| model.is_listed && has_peers(model) && model.allows_damage(),
-        swap,
+        fleet::swap,
+    ),
+    action("put-back", 4, is_calm_fleet, fleet::put_back),
+    action("foreign-box", 4, is_calm_fleet, fleet::foreign_box),
+    action("spare-box", 4, is_calm_fleet, fleet::spare_box),
+    action(
+        "swap-behind-firewall",
+        3,
+        is_calm_fleet,
+        fleet::swap_behind_firewall,
     ),
     // The operator.
     action("take-image", 1, Model::is_calm, take_image),
@@ -166,6 +179,10 @@ fn is_changeable(model: &Model) -> bool {
     model.is_calm() && !model.is_listed
 }
 
+fn is_calm_fleet(model: &Model) -> bool {
+    model.is_listed && is_calm_with_peers(model) && model.allows_damage()
+}
+
 fn has_spare_voter(model: &Model) -> bool {
     model.is_calm() && model.voters.len() > 2 && model.servers().len() > 1
 }
@@ -204,6 +221,63 @@ fn power_failure(site: &mut Site, _: HostId) -> Outcome {
         .hosts(|voter| voter.fault.is_none() && site.is_running(voter.host));
     hosts.iter().for_each(|host| site.kill(*host));
     hosts.iter().for_each(|host| site.start(*host));
+    Ok(())
+}
+
+/// Cuts the power of all hosts during a write of `host`, and leaves another one dead.
+fn torn_power_failure(site: &mut Site, host: HostId) -> Outcome {
+    operator::settle(site)?;
+    let others = site.model.hosts(|voter| voter.host != host);
+    others.iter().for_each(|other| site.signal(*other, "STOP"));
+    site.pause(Duration::from_millis(200))?;
+
+    // No one can acknowledge what a leader writes from here on.
+    let dir = site.data_dir(host);
+    let segment = files::last_segment(&dir);
+    let sync_marker = || fs::read(dir.join("log/sync-marker")).expect("the log has a marker");
+    let (before, marked) = (files::written_len(&segment), sync_marker());
+    let _unacknowledged = site.write(host);
+    site.model
+        .all()
+        .into_iter()
+        .for_each(|host| site.kill(host));
+
+    let end = files::written_len(&segment);
+    if end > before && sync_marker() == marked && files::last_segment(&dir) == segment {
+        files::flip_bits(&segment, end - 1..end, 1, &mut site.random);
+    }
+
+    let dead = site.pick(&others);
+    site.note(&format!("  m{dead} stays dead"));
+    site.model.voter_mut(dead).fault = Some(Fault::Down);
+    site.model
+        .intact()
+        .into_iter()
+        .for_each(|host| site.start(host));
+    Ok(())
+}
+
+/// Stalls the log writes of a member, and checks that no other member counts it as online.
+fn stall_disk(site: &mut Site, host: HostId) -> Outcome {
+    operator::settle(site)?;
+    site.stall_log(host);
+    site.model.voter_mut(host).fault = Some(Fault::Stalled);
+
+    for other in site.model.intact() {
+        site.wait(Invariant::TruthfulStatus, |site| {
+            let status = site.status(other)?;
+            let mut members = status["members"].as_array().into_iter().flatten();
+            let is_reported = members.any(|member| {
+                member["name"] == format!("m{host}") && member["is_disk_stalled"] == true
+            });
+            let line = format!("kvorum member can-restart m{other}");
+            let is_blocked = site.shell(other, &line).is_err();
+            (is_reported && is_blocked).then_some(()).ok_or(format!(
+                "m{other} overlooks the stalled disk: {}",
+                status["members"]
+            ))
+        })?;
+    }
     Ok(())
 }
 
@@ -381,13 +455,6 @@ fn empty_directory(site: &mut Site, host: HostId) -> Outcome {
     site.kill(host);
     files::remove(&site.data_dir(host));
     start_damaged(site, host, Damage::Evident)
-}
-
-/// Swaps a listed host for an empty one, which must rejoin without the operator.
-fn swap(site: &mut Site, host: HostId) -> Outcome {
-    site.model.record_damage(host, Damage::Evident);
-    operator::start_empty(site, host);
-    Ok(())
 }
 
 fn take_image(site: &mut Site, host: HostId) -> Outcome {

@@ -49,10 +49,11 @@ pub(crate) fn check_status(site: &mut Site) -> Outcome {
 
 /// Returns `true` if a status is healthy, or warns only about the recent past.
 pub(crate) fn has_recovered(status: &Value) -> bool {
-    const ABOUT_THE_PAST: [&str; 4] = [
+    const ABOUT_THE_PAST: [&str; 5] = [
         "error-rate",
         "forced-recovery",
         "frequent-elections",
+        "member-replaced",
         "slow-disk",
     ];
 

@@ -15,6 +15,7 @@ mod actions;
 mod checks;
 mod elections;
 mod files;
+mod fleet;
 pub mod history_check;
 mod invariant;
 pub mod load;

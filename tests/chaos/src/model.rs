@@ -20,6 +20,7 @@ pub(crate) enum Fault {
     Down,
     Frozen,
     DiskFull,
+    Stalled,
 }
 
 /// What was done to the files of a member. Only a member with such damage may stop or replace itself.

@@ -169,6 +169,7 @@ pub(crate) fn end_faults(site: &mut Site) {
         match site.model.voter_mut(host).fault {
             Some(Fault::Down) => site.start(host),
             Some(Fault::Frozen) => site.signal(host, "CONT"),
+            Some(Fault::Stalled) => site.resume_log(host),
             // The fault remains the cause of an exit that is under way, until the cluster has settled.
             Some(Fault::DiskFull) => {
                 files::free_disk(&site.disk(host));
@@ -292,6 +293,11 @@ fn accept_ids(site: &mut Site, ids: Vec<(HostId, String)>) -> Outcome {
             voter.damage = None;
         }
 
+        // A round replaces members much more often than a site would.
+        if is_replaced && site.model.is_listed && !site.model.is_single() {
+            run(site, host, &format!("kvorum member admit m{host}"))?;
+        }
+
         if !site.image(host).exists() {
             take_image(site, host);
         }
@@ -328,8 +334,9 @@ fn follow_advice(site: &mut Site, host: HostId) -> Outcome {
     }
 
     if site.model.is_listed {
-        start_empty(site, host);
-        return Ok(());
+        return Err(Invariant::Progress.violated(format!(
+            "the listed host m{host} needs an operator: {advice}"
+        )));
     }
 
     let through = site.pick(&site.model.hosts(|voter| voter.damage.is_none()));

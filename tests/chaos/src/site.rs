@@ -56,6 +56,8 @@ pub(crate) struct Site {
     /// Additional flags of every server.
     pub(crate) flags: Vec<String>,
     services: BTreeMap<HostId, Service>,
+    /// Tracers that hold up the log thread of a host.
+    stalls: BTreeMap<HostId, Child>,
     network: Network,
     load: Option<Load>,
     endpoints: Endpoints,
@@ -78,6 +80,7 @@ impl Site {
             dir: dir.to_owned(),
             flags: Vec::new(),
             services: (1..=HOSTS).map(|host| (host, Service::Stopped)).collect(),
+            stalls: BTreeMap::new(),
             network,
             load: None,
             endpoints: Endpoints {
@@ -199,6 +202,11 @@ impl Site {
     }
 
     pub(crate) fn start_with(&mut self, host: HostId, flags: &[&str]) {
+        self.start_as(host, host, flags);
+    }
+
+    /// Starts a server at the address of `host`, with the name of `named`.
+    pub(crate) fn start_as(&mut self, host: HostId, named: HostId, flags: &[&str]) {
         assert!(!self.is_running(host), "m{host} is already running");
 
         let mut command = self.command(host, &self.binary());
@@ -209,7 +217,10 @@ impl Site {
             "--log-format=json",
         ]);
         command.arg("--backup-allowed-paths").arg(&self.dir);
-        command.args(identity_flags(host).split(' ')).args(flags);
+        command
+            .arg(format!("--name=m{named}"))
+            .arg(format!("--advertise={}", address(host)))
+            .args(flags);
         command.args(&self.flags);
         command
             .stdout(self.append_to_log(host))
@@ -225,7 +236,44 @@ impl Site {
         }
     }
 
+    /// Keeps the log writes of a running server from returning. A tmpfs cannot be frozen, so this traces its log thread.
+    pub(crate) fn stall_log(&mut self, host: HostId) {
+        let Service::Running(child) = &self.services[&host] else {
+            panic!("m{host} is not running");
+        };
+        let threads =
+            fs::read_dir(format!("/proc/{}/task", child.id())).expect("the process exists");
+        let is_log = |thread: &fs::DirEntry| {
+            fs::read(thread.path().join("comm")).is_ok_and(|name| name == b"log\n")
+        };
+        let thread = threads
+            .flatten()
+            .find(is_log)
+            .expect("a member has a log thread");
+
+        let mut strace = Command::new("strace");
+        strace.args([
+            "-qq",
+            "-o/dev/null",
+            "-etrace=pwrite64",
+            "-einject=pwrite64:delay_enter=1000s",
+            "-p",
+        ]);
+        let tracer = strace.arg(thread.file_name()).spawn();
+        self.stalls
+            .insert(host, tracer.expect("failed to start strace"));
+    }
+
+    /// Reverses [`stall_log`](Self::stall_log), if it was called.
+    pub(crate) fn resume_log(&mut self, host: HostId) {
+        if let Some(mut tracer) = self.stalls.remove(&host) {
+            let killed = tracer.kill().and_then(|()| tracer.wait());
+            killed.expect("failed to kill strace");
+        }
+    }
+
     pub(crate) fn kill(&mut self, host: HostId) {
+        self.resume_log(host);
         if let Some(Service::Running(mut child)) = self.services.insert(host, Service::Stopped) {
             let killed = child.kill().and_then(|()| child.wait());
             killed.expect("failed to kill a member");
