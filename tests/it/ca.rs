@@ -18,6 +18,7 @@ pub(crate) mod known_ca;
 mod kubernetes;
 mod load;
 mod namespaces;
+mod rejoin;
 mod removed_member;
 mod renewal;
 mod restored;

@@ -19,6 +19,7 @@ mod graceful_stop;
 pub(crate) mod latency;
 mod membership;
 mod no_leader;
+mod ordinary_faults;
 mod overload;
 mod partitions;
 mod self_replacement;

@@ -1,6 +1,13 @@
 //! A single-member cluster whose files are corrupt or missing.
 
 use std::fs;
+use std::process::Command;
+
+use kvorum_tests::backup::BackupKeys;
+use kvorum_tests::cli::{output, succeeded};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::until::until;
 
 use super::site::Site;
 
@@ -17,4 +24,34 @@ fn missing_state_store_fails_startup() {
 
     let exit = site.member_mut(1).wait_exit();
     assert_eq!(exit.code(), Some(3));
+}
+
+#[test]
+fn corrupt_member_prints_the_command_that_restores_it() {
+    let dir = TestDir::new("corrupt-single");
+    let target = dir.path().join("backups");
+    fs::create_dir(&target).expect("creates");
+    let keys = BackupKeys::new(&dir);
+    let mut member = Member::with_ca(&dir, "only")
+        .flag(format!("--backup-target={}", target.display()))
+        .flag(keys.member_flag())
+        .started();
+    member.run_ok(&["put", "k", "saved"]);
+    until(|| succeeded(&member.run_cli(&["backup", "now"])));
+    member.stop();
+    fs::write(member.data_dir.join("state.redb"), "corrupt").expect("writes");
+
+    let (exit, log) = member.start_failing();
+    assert_eq!(exit.code(), Some(3));
+    let command = log
+        .split('`')
+        .find(|quoted| quoted.contains(" restore --replace-files"));
+    let command = command.unwrap_or_else(|| panic!("no command in {log}"));
+    let command = command.replace("--recovery-key RECOVERY_KEY_FILE", &keys.recovery_flag());
+    succeeded(&output(Command::new("sh").args(["-c", &command]))).expect("restores");
+
+    member.start();
+    assert!(member.run_ok(&["get", "k"]).contains("saved"));
+    let kept = member.data_dir.join("replaced/kept-1/state.redb");
+    assert_eq!(fs::read(kept).expect("is kept"), b"corrupt");
 }

@@ -1,0 +1,185 @@
+//! Listed hosts whose files are unusable. `cargo xtask chaos` has such boxes under load, and spares at other addresses.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use kvorum_tests::cli::{output, succeeded};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::until::until;
+
+use super::formation::{as_shop, configure, new_host, path, wait_status};
+use crate::support::files::tree;
+
+type Damage = fn(&Path);
+
+/// Starts a fleet of three, and returns once each host has served its application.
+fn fleet(name: &str) -> [Member; 3] {
+    let dir = TestDir::new(name);
+    let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
+    hosts
+        .iter()
+        .for_each(|host| configure(host, &hosts, "/", ""));
+    hosts.iter_mut().for_each(Member::spawn);
+    hosts.iter().for_each(wait_voter);
+    hosts
+}
+
+fn wait_voter(host: &Member) {
+    wait_status(host, &["3 of 3 voters online"]);
+    until(|| as_shop(host, &["put", "/order", "kept"]));
+}
+
+fn copy(from: &Path, to: &Path) {
+    succeeded(&output(Command::new("cp").arg("-a").args([from, to]))).expect("copies");
+}
+
+fn replace(dir: &Path, with: &Path) {
+    fs::remove_dir_all(dir).expect("exists");
+    copy(with, dir);
+}
+
+#[test]
+fn box_rejoins_with_its_applications_once_a_majority_serves() {
+    let [mut a, b, mut c] = fleet("rejoin");
+    let managed = path(&c, "managed");
+    c.issue(&managed, "till", &["--all-keys", "--managed"]);
+    let key_files = [path(&c, "shop").join("shop.key"), managed.join("till.key")];
+    let keys = || {
+        key_files
+            .each_ref()
+            .map(|key| fs::read(key).expect("exists"))
+    };
+    let before = keys();
+
+    // Without a quorum, these files could be the last copy.
+    a.kill();
+    c.kill();
+    let state = c.data_dir.join("state.redb");
+    fs::write(&state, "corrupt").expect("writes");
+    wait_status(&b, &["No quorum"]);
+    c.spawn();
+    wait_status(&c, &["must rejoin", "none does", "state.redb"]);
+    assert_eq!(fs::read(&state).expect("is in place"), b"corrupt");
+
+    // The member writes a missing certificate again if it still manages it.
+    fs::remove_file(managed.join("till.crt")).expect("exists");
+    a.spawn();
+    wait_voter(&c);
+    assert_eq!(
+        fs::read(c.data_dir.join("replaced/last/state.redb")).expect("is moved"),
+        b"corrupt"
+    );
+    until(|| fs::metadata(managed.join("till.crt")));
+    assert!(keys() == before, "an application's key was replaced");
+    assert!(b.run_ok(&["events"]).contains("member replaced"));
+}
+
+#[test]
+fn stale_and_foreign_boxes_rejoin_and_keep_their_files() {
+    let [a, _b, mut c] = fleet("rejoin-stale");
+    let image = path(&c, "image");
+    c.stop();
+    copy(&c.data_dir, &image);
+    c.spawn();
+    wait_voter(&c);
+
+    // The leader remembers more than the image has.
+    c.kill();
+    replace(&c.data_dir, &image);
+    c.spawn();
+    wait_status(&c, &["Earlier files kept", "replaced/kept-1"]);
+    wait_voter(&c);
+
+    // By now, the cluster has removed the member of that image.
+    c.kill();
+    replace(&c.data_dir, &image);
+    c.spawn();
+    until(|| fs::metadata(c.data_dir.join("replaced")));
+    wait_voter(&c);
+
+    // A box of another site, whose application has the same name and directory.
+    let [_, _, mut foreign] = fleet("rejoin-foreign");
+    foreign.kill();
+    c.kill();
+    replace(&c.data_dir, &foreign.data_dir);
+    replace(&path(&c, "shop"), &path(&foreign, "shop"));
+    c.spawn();
+    wait_status(&c, &["Earlier files kept", "replaced/kept-1"]);
+    wait_voter(&c);
+    assert!(
+        fs::read(path(&c, "shop").join("shop.key")).ok()
+            != fs::read(path(&foreign, "shop").join("shop.key")).ok()
+    );
+
+    fs::remove_dir_all(c.data_dir.join("replaced/kept-1")).expect("exists");
+    until(|| {
+        let status = a.run_cli(&["status"]);
+        succeeded(&status).and_then(|status| {
+            (!status.contains("Earlier files"))
+                .then_some(())
+                .ok_or(status)
+        })
+    });
+
+    // That was the third replacement.
+    c.kill();
+    replace(&c.data_dir, &image);
+    c.spawn();
+    wait_status(&a, &["Repeated replacements", "kvorum member admit c"]);
+    a.run_ok(&["member", "admit", "c"]);
+    wait_status(&a, &["Healthy"]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn host_becomes_a_voter_whichever_file_is_damaged() {
+    let [a, _b, mut c] = fleet("rejoin-files");
+    c.stop();
+    let files = |dir: &Path| -> Vec<_> {
+        let all = tree(dir).into_keys();
+        all.filter(|file| file.is_file() && !file.starts_with(dir.join("replaced")))
+            .collect()
+    };
+    // A segment has another name after each replacement, and so do the others of its kind.
+    let kind = |file: &Path| {
+        file.display()
+            .to_string()
+            .replace(|c: char| c.is_ascii_digit(), "")
+    };
+    let mut kinds: Vec<_> = files(&c.data_dir).iter().map(|file| kind(file)).collect();
+    kinds.dedup();
+    assert!(kinds.len() > 12, "{kinds:?}");
+
+    let damages: [(&str, Damage); 3] = [
+        ("deleted", |file| fs::remove_file(file).expect("exists")),
+        ("emptied", |file| fs::write(file, "").expect("writes")),
+        ("with flipped bits", flip_bits),
+    ];
+    for (kind_name, (damage_name, damage)) in kinds
+        .iter()
+        .flat_map(|kind| damages.map(|damage| (kind, damage)))
+    {
+        println!("{kind_name} {damage_name}");
+        files(&c.data_dir)
+            .iter()
+            .filter(|file| kind(file) == *kind_name)
+            .for_each(|file| damage(file));
+        c.spawn();
+        wait_voter(&c);
+
+        until(|| succeeded(&a.run_cli(&["member", "admit", "c"])));
+        c.stop();
+    }
+}
+
+/// Flips the lowest bit of three bytes that are in use, which keeps most text printable.
+fn flip_bits(file: &Path) {
+    let mut bytes = fs::read(file).expect("exists");
+    let used: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
+    for at in used.iter().skip(used.len() / 4).step_by(used.len() / 4 + 1) {
+        bytes[*at] ^= 1;
+    }
+    fs::write(file, bytes).expect("writes");
+}
