@@ -1,7 +1,8 @@
 //! What a listed host does with the files of a member that cannot run: stale, corrupt, fenced, or another site's.
 //!
 //! **Invariant: the files stay in place until a cluster with a better right has admitted the host, and are never deleted
-//! unless that cluster is certain to have their writes.** A host's own doubt, a wrong secret or a single rival moves nothing.
+//! unless that cluster is certain to have their writes.** A host's own doubt or a wrong secret moves nothing, and neither does a
+//! single rival while another host may have a better cluster.
 
 use bytes::Bytes;
 
@@ -67,7 +68,29 @@ impl OldMember {
             || clusters.find(|cluster| self.was_follower_of(cluster.cluster_id, &cluster.domain));
 
         let names = || serving.clone().map(|(host, _)| host.name.clone()).collect();
-        majority.or_else(own).map(hosts_of).ok_or_else(names)
+        let chosen = majority.or_else(own).map(hosts_of);
+        chosen.or_else(|| self.successor(others)).ok_or_else(names)
+    }
+
+    /// Returns the hosts of the cluster that a restore or a recovery has created with this site's CA, if all other hosts
+    /// are known to have no cluster. It need not serve yet, because a restored cluster waits for a second voter.
+    fn successor(&self, others: &[(&ListedHost, &HostState)]) -> Option<Vec<ListedHost>> {
+        let mut members = Vec::new();
+        for (host, state) in others {
+            match state {
+                HostState::Member(member) => members.push((*host, member)),
+                HostState::Empty(_) => {}
+                HostState::Unknown(_) => return None,
+            }
+        }
+
+        let (_, cluster) = members.first()?;
+        let is_successor = self.domain.as_ref() == Some(&cluster.domain)
+            && self.cluster_id.is_some_and(|own| own != cluster.cluster_id)
+            && members
+                .iter()
+                .all(|(_, other)| is_same_cluster(other, cluster));
+        is_successor.then(|| members.iter().map(|(host, _)| (*host).clone()).collect())
     }
 
     /// Decides on the files, once the cluster with this ID and trust domain has admitted the host.
@@ -125,12 +148,12 @@ mod tests {
                 "{old:?}"
             );
 
-            // A host is silent, serves cluster 1, serves cluster 3, or is a member of cluster 1 without a quorum.
+            // A host is silent, serves cluster 1, serves cluster 3, is a member of cluster 1 without a quorum, or waits.
             for (count, states) in
-                (1..=4).flat_map(|count| (0..4_u64.pow(count)).map(move |states| (count, states)))
+                (1..=4).flat_map(|count| (0..5_u64.pow(count)).map(move |states| (count, states)))
             {
                 let kinds: Vec<u64> = (0..count)
-                    .map(|host| states / 4_u64.pow(host) % 4)
+                    .map(|host| states / 5_u64.pow(host) % 5)
                     .collect();
                 let entry = |kind: &u64| {
                     let host = ListedHost {
@@ -147,10 +170,10 @@ mod tests {
                     };
                     (
                         host,
-                        if *kind == 0 {
-                            HostState::Unknown(String::new())
-                        } else {
-                            HostState::Member(member)
+                        match kind {
+                            0 => HostState::Unknown(String::new()),
+                            4 => HostState::Empty(Default::default()),
+                            _ => HostState::Member(member),
                         },
                     )
                 };
@@ -166,7 +189,16 @@ mod tests {
                 let majority = [1, 2]
                     .into_iter()
                     .find(|kind| size(*kind) == kinds.len() || 2 * size(*kind) > kinds.len() + 1);
-                let expected = majority.or((is_own && size(1) > 0).then_some(1));
+                let has_successor = old.cluster_id == Some(2)
+                    && old.domain == Some(domain(1))
+                    && size(0) + size(2) == 0;
+                let successor = kinds
+                    .iter()
+                    .copied()
+                    .find(|kind| has_successor && *kind != 4);
+                let expected = majority
+                    .or((is_own && size(1) > 0).then_some(1))
+                    .or(successor);
                 let chosen = chosen.ok().map(|hosts| hosts[0].name.clone());
                 assert_eq!(
                     chosen,

@@ -57,15 +57,23 @@ pub(super) fn waiting(settings: &Config, reason: &WaitReason) -> String {
                 "{name} has the files of an earlier cluster, which cannot run\nRun `kvorum status` there."
             )
         }
-        WaitReason::NoMajority(serving) => format!(
-            "waits until a majority of the listed hosts serve one cluster; {}\nStart the other hosts. If their data is \
-             lost, run `kvorum recover plan` on a member that still runs. If there is none, stop kvorum here, and run \
-             `kvorum restore --replace-files` or `kvorum recover force-single --sole-survivor`.",
-            match serving.as_slice() {
+        WaitReason::NoMajority(serving) => {
+            let advice = if serving.is_empty() {
+                "If their data is lost, run `kvorum recover plan` on a member that still runs. If there is none, stop \
+                 kvorum on one host, and run `kvorum restore --replace-files` or `kvorum recover force-single \
+                 --sole-survivor` there. After that, stop kvorum on each host that still waits, and move its data \
+                 directory aside."
+            } else {
+                "To join that cluster without them, stop kvorum here, move its data directory aside, and start it again."
+            };
+            let serving = match serving.as_slice() {
                 [] => "none does".to_owned(),
                 names => format!("so far: {}", names.join(", ")),
-            }
-        ),
+            };
+            format!(
+                "waits until a majority of the listed hosts serve one cluster; {serving}\nStart the other hosts. {advice}"
+            )
+        }
         WaitReason::NoConsent(names) => format!(
             "waits for {} to reach all hosts and check the backup target\nIf this lasts, run `kvorum status` there.",
             names.join(" and ")
