@@ -37,6 +37,10 @@ pub(super) fn add_own_entry(merged: &mut MergedConfig) {
         {
             find_own(&hosts, &host_name().unwrap_or_default(), is_local).or(named)
         }
+        // A DNS name cannot be checked without a lookup, but the host name can.
+        ConfigSource::Saved(_) => {
+            find_own(&hosts, &host_name().unwrap_or_default(), |_| false).or(named)
+        }
         _ => named,
     };
     let Some(own) = own else { return };
