@@ -208,7 +208,7 @@ impl MembershipCommand {
                     .client()?
                     .post("/admin/v1/members/admit", &request)?;
                 Ok(format!(
-                    "{} may join; it does so when it starts with an empty data directory\n",
+                    "{} may join; it does so as soon as kvorum runs on it\n",
                     request.name
                 ))
             }
