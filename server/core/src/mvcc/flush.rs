@@ -186,6 +186,7 @@ impl MvccStore {
 
         for key in removed_keys {
             self.index.remove(&key);
+            self.counts.on_removed(&key);
             self.key_bytes -= key.len();
         }
         cursor.next.is_some()

@@ -8,6 +8,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use super::encoding::KeyValueMeta;
+use super::key_counts::KeyCounts;
 use super::key_index::{KeyIndex, LatestVersion, index_bytes};
 use super::store::MvccStore;
 use crate::backend::RecordReader;
@@ -156,6 +157,7 @@ impl IndexBuilder {
 
         let mut store = MvccStore::new(records, recent_bytes);
         store.size.set(self.count, self.kv_bytes);
+        store.counts = KeyCounts::new(&self.index);
         store.index = self.index;
         store.key_bytes = self.key_bytes;
 

@@ -123,11 +123,17 @@ impl KeyIndex {
     /// Returns the revision visible at main revision `at`, or `None` if the key did not exist then.
     #[must_use]
     pub fn revision_at(&self, at: i64) -> Option<Revision> {
-        if self.current.main <= at {
+        self.revision_before(Revision::last_of(at))
+    }
+
+    /// Returns the revision visible just before the change `end`, or `None` if the key did not exist then.
+    #[must_use]
+    pub fn revision_before(&self, end: Revision) -> Option<Revision> {
+        if self.current < end {
             return (self.version != 0).then_some(self.current);
         }
         let older = self.older.as_ref()?;
-        let after = older.partition_point(|c| c.main <= at);
+        let after = older.partition_point(|c| c.revision() < end);
         let visible = older.get(after.checked_sub(1)?)?;
         (!visible.tombstone).then_some(visible.revision())
     }

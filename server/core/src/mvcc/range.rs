@@ -3,6 +3,7 @@
 //! Long reads are split into pages so that they do not block writes. Each page is collected under the lock; pairs that
 //! are not in memory are loaded after it is released.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -11,7 +12,7 @@ use kvorum_proto::mvccpb::KeyValue;
 use prost::Message;
 
 use super::encoding::{self, KeyValueRef};
-use super::interval::Interval;
+use super::interval::{Interval, KeyBounds};
 use super::key_index::{KeyIndex, LatestVersion};
 use super::store::MvccStore;
 use crate::backend::{BackendError, RecordReader};
@@ -102,14 +103,16 @@ pub fn fetch(rows: &[RangeRow], records: &Arc<dyn RecordReader>) -> Result<Vec<B
 pub struct RangeScan<'r> {
     request: &'r pb::RangeRequest,
     revision: i64,
-    latest: bool,
+    /// First change that the read does not see.
+    end: Revision,
     header_revision: i64,
     rows: Vec<RangeRow>,
     /// Number of rows already taken by the caller.
     taken_rows: usize,
     count: i64,
     counts_all: bool,
-    after: Option<Box<[u8]>>,
+    /// First key of the next page.
+    next: Option<Box<[u8]>>,
     arena: BytesMut,
 }
 
@@ -129,31 +132,30 @@ impl<'r> RangeScan<'r> {
         if request.revision > 0 && request.revision < store.compacted() {
             return Err(Error::Compacted);
         }
-        Ok(Self::pinned(request, current))
+        Ok(Self::before(request, Revision::first_of(current + 1)))
     }
 
-    /// Starts a read inside a transaction, which sees the transaction's own writes up to `visible_revision`.
+    /// Starts a read of the state just before the change `end`, which may be in the middle of a transaction. The caller
+    /// has checked the revision of the request.
     #[must_use]
-    pub fn in_txn(request: &'r pb::RangeRequest, visible_revision: i64) -> Self {
-        Self::pinned(request, visible_revision)
-    }
+    pub fn before(request: &'r pb::RangeRequest, end: Revision) -> Self {
+        let visible_revision = end.main - i64::from(end.sub == 0);
+        let (revision, end) = if (1..visible_revision).contains(&request.revision) {
+            (request.revision, Revision::first_of(request.revision + 1))
+        } else {
+            (visible_revision, end)
+        };
 
-    fn pinned(request: &'r pb::RangeRequest, visible_revision: i64) -> Self {
-        let latest = request.revision <= 0 || request.revision >= visible_revision;
         Self {
             request,
-            revision: if latest {
-                visible_revision
-            } else {
-                request.revision
-            },
-            latest,
+            revision,
+            end,
             header_revision: visible_revision,
             rows: Vec::new(),
             taken_rows: 0,
             count: 0,
             counts_all: true,
-            after: None,
+            next: None,
             arena: BytesMut::new(),
         }
     }
@@ -196,54 +198,46 @@ impl<'r> RangeScan<'r> {
             return Ok(false);
         }
 
-        let after = self.after.take();
-        let bounds = match &after {
-            Some(key) => interval.bounds_after(key),
-            None => interval.bounds(),
-        };
-        let Some(bounds) = bounds else {
+        let Some((from, to)) = interval.bounds() else {
             return Ok(false);
         };
+        let next = self.next.take();
+        let from = next.as_deref().map_or(from, Bound::Included);
 
         let rows_needed = self.rows_needed();
-        for (visited, (key, index)) in store.index.range::<[u8], _>(bounds).enumerate() {
-            if visited == PAGE_KEYS {
-                return Ok(true);
-            }
-
-            let visible = if self.is_latest(store) {
-                index.latest().map(|l| l.revision)
-            } else {
-                index.revision_at(self.revision)
-            };
-            if let Some(revision) = visible {
-                self.count += 1;
-                if self.taken_rows + self.rows.len() < rows_needed {
-                    self.collect(store, key, index, revision);
-                } else if !self.counts_all {
-                    break;
+        for (visited, (key, index)) in store.index.range::<[u8], _>((from, to)).enumerate() {
+            if self.taken_rows + self.rows.len() >= rows_needed {
+                if self.counts_all {
+                    self.count_page(store, (Bound::Included(key), to));
                 }
+                break;
+            }
+            if visited == PAGE_KEYS {
+                self.next = Some(key.clone());
+                break;
             }
 
-            if visited + 1 == PAGE_KEYS {
-                self.after = Some(key.clone());
+            if let Some(revision) = index.revision_before(self.end) {
+                self.count += 1;
+                self.collect(store, key, index, revision);
             }
         }
 
-        self.after = None;
-        Ok(false)
+        Ok(self.next.is_some())
     }
 
-    /// Returns `true` if nothing was written since the read started, so that the latest version in the index is valid.
-    fn is_latest(&self, store: &MvccStore) -> bool {
-        self.latest && store.current() <= self.revision
+    /// Counts keys after the last row that the request needs.
+    fn count_page(&mut self, store: &MvccStore, rest: KeyBounds<'_>) {
+        let counted = store.counts.count(&store.index, rest, self.end, PAGE_KEYS);
+        self.count += i64::try_from(counted.live).expect("sizes are below 2^63");
+        self.next = counted.rest.map(Box::from);
     }
 
     fn visit_one(&mut self, store: &MvccStore, key: &[u8]) {
         let Some(index) = store.index.get(key) else {
             return;
         };
-        if let Some(revision) = index.revision_at(self.revision) {
+        if let Some(revision) = index.revision_before(self.end) {
             self.count = 1;
             if self.rows_needed() > 0 {
                 self.collect(store, key, index, revision);

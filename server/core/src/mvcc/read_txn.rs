@@ -8,6 +8,7 @@ use super::op_counts::OpCounts;
 use super::range::{RangeScan, ReadError};
 use super::store::MvccStore;
 use crate::error::Error;
+use crate::types::Revision;
 
 /// Range scans of a read-only transaction after its compares were evaluated.
 #[derive(Debug)]
@@ -58,7 +59,8 @@ impl<'r> ReadTxn<'r> {
     /// Returns the range scans, to be run one after the other.
     pub fn range_scans(&self) -> impl Iterator<Item = (&'r pb::RangeRequest, RangeScan<'r>)> {
         let ranges = self.ranges.iter();
-        ranges.map(|range| (*range, RangeScan::in_txn(range, self.revision)))
+        let end = Revision::first_of(self.revision + 1);
+        ranges.map(move |range| (*range, RangeScan::before(range, end)))
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::encoding::{self, KeyValueRef};
+use super::key_counts::KeyCounts;
 use super::key_index::{KeyIndex, LatestVersion, index_bytes};
 use super::logical_size::LogicalSize;
 use super::recent_records::RecentRecords;
@@ -49,6 +50,7 @@ pub(super) struct AppliedState {
 /// In-memory part of the multi-version store: key index, latest records and counters.
 pub struct MvccStore {
     pub(super) index: BTreeMap<Box<[u8]>, KeyIndex>,
+    pub(super) counts: KeyCounts,
     /// Total length of the keys in the index.
     pub(super) key_bytes: usize,
     pub(crate) recent: RecentRecords,
@@ -85,7 +87,8 @@ pub struct OpenRevision {
 }
 
 impl OpenRevision {
-    fn next(&self) -> Revision {
+    /// Returns the revision of the next change.
+    pub(super) fn next(&self) -> Revision {
         let sub = u32::try_from(self.events.len()).expect("2^32 changes do not fit into memory");
         Revision {
             main: self.main,
@@ -100,6 +103,7 @@ impl MvccStore {
     pub fn new(records: Arc<dyn RecordReader>, recent_bytes: usize) -> Self {
         Self {
             index: BTreeMap::new(),
+            counts: KeyCounts::new(&BTreeMap::new()),
             key_bytes: 0,
             recent: RecentRecords::new(Revision::last_of(1), recent_bytes),
             records,
@@ -314,6 +318,7 @@ impl MvccStore {
         lease: i64,
     ) -> Option<LatestVersion> {
         let revision = write.next();
+        let entries = self.index.len();
         // Try `get_mut` first, because `entry` would allocate a copy of an existing key.
         let entry = match self.index.get_mut(key) {
             Some(entry) => entry,
@@ -324,6 +329,11 @@ impl MvccStore {
         };
         let before = entry.latest();
         let after = entry.put(revision, lease);
+        if before.is_none() {
+            let is_new_entry = self.index.len() > entries;
+            self.counts
+                .on_created(&self.index, key, revision.main, is_new_entry);
+        }
 
         let key_value = KeyValueRef {
             key,
@@ -353,6 +363,7 @@ impl MvccStore {
         let entry = self.index.get_mut(key)?;
         let before = entry.latest()?;
         entry.tombstone(revision);
+        self.counts.on_deleted(key, revision.main);
 
         let key_value = KeyValueRef {
             key,

@@ -239,7 +239,7 @@ impl<'a> WriteTxn<'a> {
                 Some(Op::RequestRange(_)) if mutants::on(Mutant::UncheckedRange) => None,
                 Some(Op::RequestRange(r)) => {
                     self.run_ops.ranges += 1;
-                    let scan = RangeScan::in_txn(r, self.visible_revision());
+                    let scan = RangeScan::before(r, self.revision_writes.next());
                     let result = range::read_range(self.store, scan)?;
                     Some(Response::ResponseRange(range::to_range_response(result)))
                 }
