@@ -244,6 +244,7 @@ impl CoreUnderTest {
             index: self.index.0,
             term: self.term,
             now_ms: self.now_ms,
+            unix_ms: None,
         };
         self.log.push((self.index, context, command.clone()));
 

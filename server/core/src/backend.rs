@@ -13,6 +13,16 @@ pub struct Record {
     pub tombstone: bool,
     /// Encoded `mvccpb.KeyValue` in canonical form: fields in number order, zero fields omitted.
     pub kv: Bytes,
+    /// Encoded time and user of the change (see [`crate::mvcc::stamp`]); empty for imported data.
+    pub stamp: Bytes,
+}
+
+impl Record {
+    /// Returns the length of the pair and the stamp, in bytes.
+    #[must_use]
+    pub fn stored_len(&self) -> usize {
+        self.kv.len() + self.stamp.len()
+    }
 }
 
 /// Returns an upper bound on the disk space, in bytes, that a record takes in the state store, given the size of its

@@ -21,6 +21,7 @@ use crate::lease::Lessor;
 use crate::lockout;
 use crate::membership::ClusterMembership;
 use crate::mvcc::flush::decode_meta_i64;
+use crate::mvcc::stamp::Cause;
 use crate::mvcc::store::{
     META_DIGEST, META_FINISHED_COMPACT, META_HISTORY_DIGEST, META_SCHEDULED_COMPACT,
 };
@@ -74,6 +75,8 @@ pub struct ApplyContext {
     pub term: u64,
     /// Clock of this member, in milliseconds. Used only for the lease deadlines of the leader.
     pub now_ms: u64,
+    /// Time of the entry's proposal, in milliseconds since the Unix epoch; `None` for an entry imported from etcd.
+    pub unix_ms: Option<i64>,
 }
 
 /// Replicated state except the keys.
@@ -223,6 +226,11 @@ impl StateMachine {
         let result = match command.op.as_ref().filter(|_| is_new) {
             Some(op) => match self.check_preconditions(store, command, op) {
                 Ok(quota) => {
+                    if let Some(cause) = change_cause(op, command.caller.is_some()) {
+                        let user = command.caller.as_ref().map_or("", |caller| &caller.user);
+                        store.set_stamp(context.unix_ms, user, cause);
+                    }
+
                     let result = self.apply_op(store, context, op, &mut effects);
                     // As in etcd, a put that exceeds the quota is applied, but the client receives an error. This keeps
                     // members with different quotas from diverging.
@@ -661,6 +669,17 @@ fn header(store: &MvccStore) -> Option<pb::ResponseHeader> {
         revision: store.current(),
         ..Default::default()
     })
+}
+
+/// Returns how a command changes keys; `None` if it cannot.
+fn change_cause(op: &Op, has_caller: bool) -> Option<Cause> {
+    match op {
+        Op::Put(_) | Op::DeleteRange(_) | Op::Txn(_) if has_caller => Some(Cause::Write),
+        Op::Put(_) | Op::DeleteRange(_) | Op::Txn(_) => Some(Cause::Local),
+        Op::LeaseRevoke(_) => Some(Cause::LeaseRevoked),
+        Op::LeaseExpire(_) => Some(Cause::LeaseExpired),
+        _ => None,
+    }
 }
 
 /// Estimates how much a command adds to the store, in bytes; 0 for commands without a quota check.

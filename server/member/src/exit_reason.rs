@@ -84,6 +84,7 @@ mod tests {
             revision,
             tombstone: false,
             kv: Bytes::from_static(VALUE),
+            stamp: Bytes::new(),
         };
         let flushed = open(&disk).flush([record].into_iter(), &FlushMetadata::default());
         flushed.expect("the record is written");

@@ -137,6 +137,7 @@ fn entry_batch_round_trips() {
         caller: None,
     };
     let batch = kvorumpb::EntryBatch {
+        unix_ms: None,
         commands: vec![command],
     };
     assert_eq!(

@@ -33,8 +33,8 @@ pub use state_store::snapshot::{
     SnapshotChunkError, SnapshotHeader, SnapshotReader, SnapshotWriter, StagedDatabase,
 };
 pub use state_store::{
-    DefragStep, Defragmenter, FlushStats, FullDiskWait, LostRecords, StateStore, StateStoreOptions,
-    StateView, catch_panic, panic_as_corruption, salvage,
+    DefragStep, Defragmenter, FlushStats, FullDiskWait, LostRecords, RecordRef, StateStore,
+    StateStoreOptions, StateView, catch_panic, panic_as_corruption, salvage,
 };
 pub use verify::{ScrubStats, ScrubStep, Scrubber, VerifyReport, verify, verify_disks};
 

@@ -53,6 +53,7 @@ use panic_context::RedbCallGuard;
 use read_guard::ReadTxnGuard;
 
 pub use catch_panic::catch_panic;
+pub use codec::RecordRef;
 pub(crate) use database_file::is_incoming;
 pub use defrag::{DefragStep, Defragmenter};
 pub use full_disk::FullDiskWait;
@@ -241,7 +242,8 @@ impl StateStore {
                     .map_err(|e| self.storage_error("remove", e))?
                     // A corrupt record is removed like any other, but its length is unknown.
                     .map(|old| {
-                        codec::decode_record(*revision, old.value()).map_or(0, |(_, kv)| kv.len())
+                        codec::decode_record(*revision, old.value())
+                            .map_or(0, |record| record.kv.len())
                     });
                 if old.is_none() {
                     self.check_absence(&table, *revision)?;
@@ -270,8 +272,8 @@ impl StateStore {
     /// Returns an error if the disk fails, a checksum does not match or records are missing. Corruption inside redb's
     /// tree can hide intact records, so their order and number are checked too.
     pub fn scan_all(&self, mut f: impl FnMut(Revision, bool, &[u8])) -> Result<(), StorageError> {
-        self.view()?.records(|revision, tombstone, kv| {
-            f(revision, tombstone, kv);
+        self.view()?.records(|record| {
+            f(record.revision, record.tombstone, record.kv);
             Ok(())
         })
     }
@@ -400,7 +402,7 @@ impl StateStore {
             .map_err(|e| self.storage_error("read", e))?;
         let mut value = Vec::new();
         for record in records {
-            codec::encode_record(&mut value, record.revision, record.tombstone, &record.kv);
+            codec::encode_record(&mut value, &record);
             cursor
                 .insert_before(record.revision, value.as_slice())
                 .map_err(|e| match e {
@@ -463,7 +465,7 @@ impl StateStore {
         &self,
         revision: Revision,
         value: &'a [u8],
-    ) -> Result<(bool, &'a [u8]), StorageError> {
+    ) -> Result<RecordRef<'a>, StorageError> {
         codec::decode_record(revision, value).ok_or_else(|| {
             self.bad_checksum(&format!(
                 "the record of revision {}.{}",
@@ -473,12 +475,7 @@ impl StateStore {
     }
 
     fn copy_record(&self, revision: Revision, value: &[u8]) -> Result<Record, StorageError> {
-        let (tombstone, kv) = self.decode_record(revision, value)?;
-        Ok(Record {
-            revision,
-            tombstone,
-            kv: Bytes::copy_from_slice(kv),
-        })
+        Ok(self.decode_record(revision, value)?.to_record())
     }
 
     fn decode_row(

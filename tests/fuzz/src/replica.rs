@@ -117,6 +117,7 @@ fn raft_message(input: &mut Input<'_>) -> RaftMessage {
         [19, 5, 6, 6, 12, 12, 2, 4].map(|limit| input.u8() % limit);
     let data = Bytes::from(
         EntryBatch {
+            unix_ms: None,
             commands: vec![put()],
         }
         .encode_to_vec(),

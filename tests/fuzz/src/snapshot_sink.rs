@@ -57,6 +57,7 @@ fn chunks(records: i64, len: usize) -> Chunks {
         revision: Revision::first_of(main),
         tombstone: false,
         kv: Bytes::from(vec![main as u8; len]),
+        stamp: Bytes::new(),
     });
     store.flush(records, &metadata).expect("in-memory I/O");
 

@@ -75,6 +75,7 @@ fn append(data: &Path, last: u64, commit: u64) {
             op: Some(Op::Put(put(&format!("tail/{index}"), "v"))),
         };
         let batch = EntryBatch {
+            unix_ms: None,
             commands: vec![command],
         };
 

@@ -641,6 +641,8 @@ fn applied(result: CommandResult) -> Outcome {
         CommandResult::LeaseGrant(r) => Outcome::Done(r.ttl),
         // The command was already applied, and its result is no longer available.
         CommandResult::Done => Outcome::Unknown,
+        // The simulated client does not read the rest of a large response.
+        CommandResult::Partial(_) => Outcome::Unknown,
         _ => Outcome::Done(0),
     }
 }

@@ -241,6 +241,7 @@ impl ViewWriter<'_, '_, '_> {
                     revision,
                     tombstone,
                     kv,
+                    ..
                 } => self.add(revision.main, tombstone, &kv),
                 _ => Ok(()),
             };

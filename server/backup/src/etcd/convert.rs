@@ -185,7 +185,7 @@ fn write_database(
     let (unflushed, metadata) = replay.take_unflushed();
     let view = files.state.view()?;
     writer.records(|out| {
-        view.records(|revision, tombstone, kv| out.record(revision, tombstone, kv))?;
+        view.records(|record| out.record(record.revision, record.tombstone, record.kv))?;
         let mut later = unflushed.iter();
         later.try_for_each(|record| out.record(record.revision, record.tombstone, &record.kv))
     })?;

@@ -142,7 +142,12 @@ fn batch(command: Option<kv::Command>) -> (EntryKind, Bytes) {
     let commands = command.into_iter().collect();
     (
         EntryKind::Normal,
-        kv::EntryBatch { commands }.encode_to_vec().into(),
+        kv::EntryBatch {
+            commands,
+            unix_ms: None,
+        }
+        .encode_to_vec()
+        .into(),
     )
 }
 

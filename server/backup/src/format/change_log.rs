@@ -3,6 +3,7 @@
 use bytes::{BufMut as _, Bytes, BytesMut};
 use kvorum_core::Revision;
 use kvorum_core::backend::Record;
+use kvorum_core::mvcc::stamp::STAMP_BYTES_MAX;
 use kvorum_proto::leasepb::Lease;
 use prost::Message;
 
@@ -49,6 +50,9 @@ struct Change {
     /// Encoded `mvccpb.KeyValue`.
     #[prost(bytes = "bytes", tag = "3")]
     kv: Bytes,
+    /// Encoded `kvorumpb.ChangeStamp`.
+    #[prost(bytes = "bytes", tag = "4")]
+    stamp: Bytes,
 }
 
 /// Error decoding a change log.
@@ -69,6 +73,7 @@ impl ChangeLog {
             revision: record.revision.main,
             deleted: record.tombstone,
             kv: record.kv.clone(),
+            stamp: record.stamp.clone(),
         });
         let body = Body {
             marks: self.marks.clone(),
@@ -98,6 +103,10 @@ impl ChangeLog {
         let body = Body::decode(file.slice(HEADER_BYTES..)).map_err(|_| ChangeLogError::Corrupt)?;
         let mut records: Vec<Record> = Vec::with_capacity(body.changes.len());
         for change in body.changes {
+            if change.stamp.len() > STAMP_BYTES_MAX {
+                return Err(ChangeLogError::Corrupt);
+            }
+
             let revision = match records.last().map(|last| last.revision) {
                 Some(last) if last.main == change.revision => Revision {
                     sub: last.sub + 1,
@@ -112,6 +121,7 @@ impl ChangeLog {
                 revision,
                 tombstone: change.deleted,
                 kv: change.kv,
+                stamp: change.stamp,
             });
         }
 
@@ -154,6 +164,7 @@ mod tests {
             revision: Revision { main, sub },
             tombstone: sub == 1,
             kv: Bytes::from_static(kv),
+            stamp: Bytes::from_static(b"stamp"),
         };
         let log = ChangeLog {
             marks: [(5, 1000), (6, 2000)]

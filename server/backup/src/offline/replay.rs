@@ -46,15 +46,17 @@ impl Replay {
         entry: &Entry,
     ) -> Result<Vec<(Command, ApplyResult)>, OfflineError> {
         let Self { store, machine } = self;
-        let context = ApplyContext {
-            index: entry.index,
-            term: entry.term,
-            now_ms: 0,
-        };
-
         let mut results = Vec::new();
         if entry.kind == EntryKind::Normal {
-            for command in decode_batch(entry, supported_levels())?.commands {
+            let batch = decode_batch(entry, supported_levels())?;
+            let context = ApplyContext {
+                index: entry.index,
+                term: entry.term,
+                now_ms: 0,
+                unix_ms: batch.unix_ms,
+            };
+
+            for command in batch.commands {
                 let applied = machine.apply(store, context, &command);
                 results.push((command, applied.map_err(|e| rejected(e.to_string()))?));
             }

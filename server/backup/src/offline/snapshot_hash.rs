@@ -23,6 +23,7 @@ pub(crate) fn canonical_record(
     revision: Revision,
     tombstone: bool,
     kv: &KeyValue,
+    stamp: bytes::Bytes,
 ) -> Record {
     let pair = if tombstone {
         KeyValueRef {
@@ -47,6 +48,7 @@ pub(crate) fn canonical_record(
         revision,
         tombstone,
         kv: encoding::encode(arena, &pair),
+        stamp,
     }
 }
 
@@ -62,6 +64,7 @@ pub fn file_hash(path: &Path, revision: Option<i64>) -> Result<StoreHash, Offlin
                 revision,
                 tombstone,
                 kv,
+                ..
             } if revision.main <= end => {
                 if tombstone {
                     live_keys.remove(&hasher.hash_one(&kv.key[..]));
@@ -130,7 +133,7 @@ fn hash_records(
     for_each_record(path, ChecksumPolicy::Ignored, |revision, tombstone, kv| {
         let is_included = revision.main <= compact
             && included.get(&hasher.hash_one(&kv.key[..])) == Some(&revision);
-        let record = canonical_record(&mut arena, revision, tombstone, kv);
+        let record = canonical_record(&mut arena, revision, tombstone, kv, bytes::Bytes::new());
         hash.add(&record, is_included);
     })?;
     Ok(hash.finish())
@@ -147,6 +150,7 @@ fn for_each_record(
             revision,
             tombstone,
             kv,
+            ..
         } = &item
         {
             visit(*revision, *tombstone, kv);

@@ -17,7 +17,7 @@ use kvorum_core::membership::ClusterMembership;
 use kvorum_core::mvcc::encoding::decode_meta;
 use kvorum_core::mvcc::flush::encode_meta_i64;
 use kvorum_core::mvcc::store::{META_FINISHED_COMPACT, META_SCHEDULED_COMPACT};
-use kvorum_core::{ClusterId, Index, LeaseId, MemberId, Revision, Term};
+use kvorum_core::{ClusterId, Index, LeaseId, MemberId, Term};
 use kvorum_etcd_files::bbolt::{
     ChecksumPolicy, SnapshotItem, SnapshotSummary, SnapshotTables, read_snapshot,
 };
@@ -25,7 +25,6 @@ use kvorum_member::SiteState;
 use kvorum_member::internals::known_member;
 use kvorum_proto::etcdserverpb::{AlarmRequest, alarm_request::AlarmAction};
 use kvorum_proto::leasepb::Lease;
-use kvorum_proto::mvccpb::KeyValue;
 use kvorum_storage::data_dir::{IDENTITY, Marker, is_host_entry};
 use kvorum_storage::temp_file::is_temp_file;
 use kvorum_storage::{DataDir, StateStore, StateStoreOptions, StorageError, StoredIdentity};
@@ -322,7 +321,11 @@ impl RestoreJob {
                 revision,
                 tombstone,
                 kv,
-            } => self.record(revision, tombstone, &kv),
+                stamp,
+            } => {
+                let record = canonical_record(&mut self.arena, revision, tombstone, &kv, stamp);
+                self.push(record)
+            }
             SnapshotItem::RevisionBump(main) => {
                 self.bumped_revision = self.bumped_revision.max(main);
                 Ok(())
@@ -380,16 +383,6 @@ impl RestoreJob {
 
         summary.leases = self.leases.len() as u64;
         Ok(())
-    }
-
-    fn record(
-        &mut self,
-        revision: Revision,
-        tombstone: bool,
-        kv: &KeyValue,
-    ) -> Result<(), StorageError> {
-        let record = canonical_record(&mut self.arena, revision, tombstone, kv);
-        self.push(record)
     }
 
     fn push(&mut self, record: Record) -> Result<(), StorageError> {

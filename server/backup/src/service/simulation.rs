@@ -46,6 +46,7 @@ impl Store {
             revision: Revision::first_of(revision),
             tombstone: false,
             kv: Bytes::copy_from_slice(change),
+            stamp: Bytes::new(),
         });
         all.filter(move |record| record.revision.main >= from)
     }

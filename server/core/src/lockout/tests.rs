@@ -87,6 +87,7 @@ impl Cluster {
             index: self.index,
             term: 1,
             now_ms: 0,
+            unix_ms: None,
         };
         let command = Command {
             op: Some(op),

@@ -116,7 +116,7 @@ impl MvccStore {
     /// Estimates the memory that the latest records of all keys would need, in bytes.
     fn live_bytes(&self) -> usize {
         let keys = usize::try_from(self.key_count()).unwrap_or(usize::MAX);
-        keys.saturating_mul(self.size.mean_kv_bytes() + SLOT_BYTES)
+        keys.saturating_mul(self.size.mean_kv_bytes() + self.stamp.len() + SLOT_BYTES)
     }
 
     /// Returns the part of the cache's budget that can hold records from the state store, in bytes. It follows the live

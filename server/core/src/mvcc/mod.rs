@@ -22,6 +22,7 @@ pub mod prefix_usage;
 pub mod range;
 pub mod read_txn;
 pub mod recent_records;
+pub mod stamp;
 mod state_digest;
 pub mod store;
 pub mod txn;

@@ -40,9 +40,9 @@ impl RecentRecords {
 
     /// Appends a record. Call in revision order.
     pub fn push(&mut self, record: Record) {
-        self.bytes += record.kv.len() + SLOT_BYTES;
-        self.bytes_since_flush += record.kv.len() + SLOT_BYTES;
-        self.flush_bytes_max += stored_bytes_max(record.kv.len());
+        self.bytes += record.stored_len() + SLOT_BYTES;
+        self.bytes_since_flush += record.stored_len() + SLOT_BYTES;
+        self.flush_bytes_max += stored_bytes_max(record.stored_len());
         self.records.push_back(record);
     }
 
@@ -190,7 +190,7 @@ impl RecentRecords {
                 }
                 return false;
             };
-            self.bytes -= record.kv.len() + SLOT_BYTES;
+            self.bytes -= record.stored_len() + SLOT_BYTES;
         }
 
         true

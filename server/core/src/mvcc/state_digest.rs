@@ -45,6 +45,7 @@ impl StateDigest {
         hash.add_word(record.revision.main.cast_unsigned());
         hash.add_word(u64::from(record.revision.sub) << 1 | u64::from(record.tombstone));
         hash.add_bytes(&record.kv);
+        hash.add_bytes(&record.stamp);
 
         self.add_word(hash.0);
         hash.0

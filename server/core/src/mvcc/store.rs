@@ -13,6 +13,7 @@ use super::key_counts::KeyCounts;
 use super::key_index::{KeyIndex, LatestVersion, index_bytes};
 use super::logical_size::LogicalSize;
 use super::recent_records::RecentRecords;
+use super::stamp::{self, Cause};
 use super::state_digest::{HistoryPosition, StateDigest};
 use crate::backend::{BackendError, MetadataWrite, Record, RecordReader};
 use crate::types::{Index, Revision, Term};
@@ -62,6 +63,9 @@ pub struct MvccStore {
     live_keys: u64,
     applied_state: AppliedState,
     arena: BytesMut,
+    /// Stamp of the changes from now on.
+    pub(super) stamp: Bytes,
+    stamp_arena: BytesMut,
     /// Rolling digest of all effects of entries on the store and the metadata.
     digest: StateDigest,
     /// Rolling digest of the key changes only. Unlike `digest`, it can be recomputed from the records.
@@ -114,6 +118,8 @@ impl MvccStore {
             live_keys: 0,
             applied_state: AppliedState::default(),
             arena: BytesMut::new(),
+            stamp: Bytes::new(),
+            stamp_arena: BytesMut::new(),
             digest: StateDigest::default(),
             history_digest: StateDigest::default(),
         }
@@ -267,6 +273,12 @@ impl MvccStore {
         self.recent.get(revision).map(|r| r.kv.clone())
     }
 
+    /// Returns the first record with `from <= revision <= to` that is in memory.
+    #[must_use]
+    pub fn recent_record(&self, from: Revision, to: Revision) -> Option<Record> {
+        self.recent.scan(from, to, 1).next().cloned()
+    }
+
     /// Returns the encoded pair at `revision` from memory or from the state store; `None` if it was compacted.
     pub fn load(&self, revision: Revision) -> Result<Option<Bytes>, BackendError> {
         match self.recent_kv(revision) {
@@ -287,6 +299,12 @@ impl MvccStore {
                 "the record at revision {main}.{sub} is missing; restore this member"
             ))
         })
+    }
+
+    /// Sets the time and the user of the changes that follow. Without a time, they get no stamp.
+    pub fn set_stamp(&mut self, unix_ms: Option<i64>, user: &str, cause: Cause) {
+        let encode = |unix_ms| stamp::encode(&mut self.stamp_arena, unix_ms, user, cause);
+        self.stamp = unix_ms.map(encode).unwrap_or_default();
     }
 
     /// Starts a write transaction. Has no effect until there is a change.
@@ -351,6 +369,7 @@ impl MvccStore {
                 revision,
                 tombstone: false,
                 kv,
+                stamp: self.stamp.clone(),
             },
             before,
         );
@@ -381,6 +400,7 @@ impl MvccStore {
                 revision,
                 tombstone: true,
                 kv,
+                stamp: self.stamp.clone(),
             },
             Some(before),
         );

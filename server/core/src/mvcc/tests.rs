@@ -46,6 +46,7 @@ fn record(main: i64, sub: u32) -> Record {
         revision: Revision { main, sub },
         tombstone: false,
         kv: Bytes::from_static(b"x"),
+        stamp: Bytes::new(),
     }
 }
 
@@ -311,6 +312,7 @@ fn first_corruption_check_resets_imported_digest() {
                     index,
                     term,
                     now_ms,
+                    unix_ms: None,
                 },
                 &check,
             )

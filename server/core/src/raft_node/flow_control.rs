@@ -170,7 +170,7 @@ mod tests {
                 ..Default::default()
             };
             leader
-                .propose(vec![command; BACKLOG])
+                .propose(vec![command; BACKLOG], 0)
                 .expect("the node is the leader");
             if is_probe_lost {
                 take_messages(&mut leader);

@@ -308,11 +308,15 @@ impl RaftNode {
         self.raw.raft.raft_log.persisted > 1
     }
 
-    /// Proposes commands in as few entries as possible.
+    /// Proposes commands in as few entries as possible. `unix_ms` is the time that their changes record.
     ///
     /// # Errors
     /// Returns an error if this member is not the leader. In that case, no command was proposed.
-    pub fn propose(&mut self, mut commands: Vec<kvorumpb::Command>) -> Result<(), Error> {
+    pub fn propose(
+        &mut self,
+        mut commands: Vec<kvorumpb::Command>,
+        unix_ms: i64,
+    ) -> Result<(), Error> {
         if self.raw.raft.state != StateRole::Leader {
             return Err(if self.raw.raft.leader_id == 0 {
                 Error::NoLeader
@@ -323,7 +327,10 @@ impl RaftNode {
 
         while !commands.is_empty() {
             let rest = commands.split_off(first_entry_len(&commands));
-            self.propose_batch(&kvorumpb::EntryBatch { commands })?;
+            self.propose_batch(&kvorumpb::EntryBatch {
+                commands,
+                unix_ms: Some(unix_ms),
+            })?;
             commands = rest;
         }
 

@@ -76,7 +76,7 @@ fn ids(entries: &[Entry]) -> Vec<u64> {
 #[test]
 fn sole_voter_leads_after_first_tick() {
     let mut node = node(RaftStart::default());
-    assert_eq!(node.propose(vec![command(1)]), Err(Error::NoLeader));
+    assert_eq!(node.propose(vec![command(1)], 0), Err(Error::NoLeader));
     node.tick(true);
     run_until_idle(&mut node);
     assert!(node.leadership().is_leader && node.has_committed_in_term() && node.is_sole_voter());
@@ -87,7 +87,7 @@ fn commits_only_durable_entries() {
     let mut node = node(RaftStart::default());
     node.tick(true);
     run_until_idle(&mut node);
-    node.propose(vec![command(1), command(2)])
+    node.propose(vec![command(1), command(2)], 0)
         .expect("node is leader");
 
     let mut ready = Ready::default();
@@ -123,7 +123,7 @@ fn batches_commands_up_to_entry_size() {
             caller: None,
         }
     };
-    node.propose((1..=5).map(put).collect())
+    node.propose((1..=5).map(put).collect(), 0)
         .expect("node is leader");
 
     let (_, committed) = run_until_idle(&mut node);
@@ -140,7 +140,7 @@ fn restart_replays_log() {
     let mut first = node(RaftStart::default());
     first.tick(true);
     let (mut batches, _) = run_until_idle(&mut first);
-    first.propose(vec![command(1)]).expect("node is leader");
+    first.propose(vec![command(1)], 0).expect("node is leader");
     batches.extend(run_until_idle(&mut first).0);
 
     let entries: Vec<Entry> = batches

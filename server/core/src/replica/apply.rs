@@ -95,6 +95,7 @@ impl Replica {
             index: entry.index,
             term: entry.term,
             now_ms,
+            unix_ms: batch.unix_ms,
         };
         observer.begin();
         for chunk in batch.commands.chunks(COMMANDS_PER_LOCK) {

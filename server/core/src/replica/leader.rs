@@ -42,7 +42,7 @@ impl Replica {
     }
 
     /// Proposes the pending commands.
-    pub(super) fn propose_commands(&mut self, out: &mut ReplicaOutput) {
+    pub(super) fn propose_commands(&mut self, now_ms: u64, out: &mut ReplicaOutput) {
         if !self.can_propose() {
             return;
         }
@@ -57,7 +57,9 @@ impl Replica {
             .map(|c| RequestId(c.request_id))
             .collect();
 
-        match self.node.propose(commands) {
+        let offset_ms = self.unix_offset_ms;
+        let unix_ms = offset_ms.map_or(0, |offset_ms| offset_ms.saturating_add_unsigned(now_ms));
+        match self.node.propose(commands, unix_ms) {
             Ok(()) => self.proposed_term = Some(self.node.leadership().term),
             Err(error) => {
                 for id in non_retryable {

@@ -141,6 +141,8 @@ pub struct Replica {
     last_tick_ms: u64,
     /// True while proposals, and entries from the leader, wait for the state store.
     has_backpressure: bool,
+    /// Wall-clock time minus monotonic time, in milliseconds.
+    unix_offset_ms: Option<i64>,
     /// Time before which this member does not elect itself as the sole voter.
     sole_election_ms: u64,
 }
@@ -202,6 +204,7 @@ impl Replica {
             upgrade_step_since_ms: None,
             last_tick_ms: 0,
             has_backpressure: false,
+            unix_offset_ms: None,
             sole_election_ms: 0,
             options,
         })
@@ -282,6 +285,12 @@ impl Replica {
     /// Pauses proposals, and the acceptance of entries from the leader, while the state store is too far behind.
     pub fn set_backpressure(&mut self, has_backpressure: bool) {
         self.has_backpressure = has_backpressure;
+    }
+
+    /// Reports the wall-clock time at `now_ms`, in milliseconds since the Unix epoch; `None` if it is unknown. A leader
+    /// records it in its entries.
+    pub fn set_wall_clock(&mut self, unix_ms: Option<i64>, now_ms: u64) {
+        self.unix_offset_ms = unix_ms.map(|unix_ms| unix_ms.saturating_sub_unsigned(now_ms));
     }
 
     /// Returns `true` if proposals wait for the state store.
@@ -602,7 +611,7 @@ impl Replica {
         if self.leadership.is_leader {
             self.handle_own_requests(now_ms, out);
             self.propose_changes(now_ms, out);
-            self.propose_commands(out);
+            self.propose_commands(now_ms, out);
         } else if self.pending_requests.has_unsent() && self.can_reach_leader() {
             let to = MemberId(self.leadership.leader);
             let requests = self.pending_requests.take_unsent(now_ms);

@@ -186,6 +186,7 @@ mod tests {
             },
             tombstone: false,
             kv: Bytes::new(),
+            stamp: Bytes::new(),
         };
         HistoryPage {
             records: revisions.iter().map(record).collect(),

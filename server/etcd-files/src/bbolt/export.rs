@@ -1,5 +1,5 @@
-//! Exports a member's state as a snapshot that etcd can restore: all ten buckets, in the format of etcd 3.6. If the
-//! cluster has its own CA, an eleventh bucket holds the CA state; etcd ignores it.
+//! Exports a member's state as a snapshot that etcd can restore: all ten buckets, in the format of etcd 3.6. Further
+//! buckets, which etcd ignores, hold the CA state and the times and users of the revisions.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,8 +15,9 @@ use prost::Message;
 use super::schema::{
     ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, AUTH_ROLES, AUTH_USERS, CA, CLUSTER, CLUSTER_VERSION,
     CONF_STATE, CONSISTENT_INDEX, FINISHED_COMPACT, KEY, LEASE, MEMBERS, MEMBERS_REMOVED, META,
-    SCHEDULED_COMPACT, STORAGE_VERSION, SnapshotTables, TERM, json, revision_key,
+    SCHEDULED_COMPACT, STAMPS, STORAGE_VERSION, SnapshotTables, TERM, json, revision_key,
 };
+use super::stamps::StampWriter;
 use super::writer::{BoltWriter, BucketWriter};
 
 /// Writer of an etcd snapshot.
@@ -73,6 +74,16 @@ impl EtcdSnapshotWriter {
         };
         write_records(&mut records)?;
         records.bucket.finish()
+    }
+
+    /// Writes the stamps that `write_stamps` supplies.
+    pub fn stamps(
+        &mut self,
+        write_stamps: impl FnOnce(&mut StampWriter<'_>) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut stamps = StampWriter::new(self.file.bucket(STAMPS));
+        write_stamps(&mut stamps)?;
+        stamps.finish()
     }
 
     /// Writes the encoded leases.

@@ -16,8 +16,9 @@ use super::reader::BoltFile;
 use super::schema::{
     ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, AUTH_ROLES, AUTH_USERS, CA, CLUSTER, CLUSTER_VERSION,
     CONF_STATE, CONSISTENT_INDEX, FINISHED_COMPACT, KEY, LEASE, MEMBERS, MEMBERS_REMOVED, META,
-    SCHEDULED_COMPACT, STORAGE_VERSION, SnapshotTables, TERM, read_revision,
+    SCHEDULED_COMPACT, STAMPS, STORAGE_VERSION, SnapshotTables, TERM, read_revision,
 };
+use super::stamps::StampReader;
 
 /// Maximum number of members, alarms and removed members to read. They are kept in memory; no real cluster comes close.
 const SMALL_TABLE_MAX: usize = 65_536;
@@ -33,6 +34,8 @@ pub enum SnapshotItem {
         /// True for a delete.
         tombstone: bool,
         kv: KeyValue,
+        /// Encoded time and user of the change; empty if etcd made it.
+        stamp: Bytes,
     },
     /// The revision was advanced to this value by a restore, without a change of any key.
     RevisionBump(i64),
@@ -79,6 +82,17 @@ pub fn read_snapshot<S: ReadAt>(
         }
     }
 
+    // The records need their stamps, which follow them. A bucket can be read only once, so its rows are kept for the hash.
+    let (mut stamps, mut stamp_rows) = (StampReader::default(), Vec::new());
+    if let Some(bucket) = buckets.iter().find(|bucket| bucket.name == STAMPS) {
+        file.for_each(bucket, |key, value| {
+            let value = Bytes::copy_from_slice(value);
+            stamp_rows.extend([Bytes::copy_from_slice(key), value.clone()]);
+            let added = stamps.add_row(key, value);
+            added.ok_or_else(|| corrupt(name, "the times of the revisions are invalid".to_owned()))
+        })?;
+    }
+
     let mut summary = SnapshotSummary {
         bytes: file.bytes(),
         revision: 1,
@@ -86,6 +100,11 @@ pub fn read_snapshot<S: ReadAt>(
     };
     for bucket in &buckets {
         summary.update(&bucket.name);
+        if bucket.name == STAMPS {
+            stamp_rows.iter().for_each(|part| summary.update(part));
+            continue;
+        }
+
         file.for_each(bucket, |key, value| {
             summary.update(key);
             summary.update(value);
@@ -95,7 +114,7 @@ pub fn read_snapshot<S: ReadAt>(
                 key,
                 value,
             };
-            match summary.add(&entry)? {
+            match summary.add(&entry, &mut stamps)? {
                 Some(item) => visit(item),
                 None => Ok(()),
             }
@@ -179,7 +198,7 @@ impl BucketEntry<'_> {
         }
     }
 
-    fn record(&self) -> Result<SnapshotItem, StorageError> {
+    fn record(&self, stamps: &mut StampReader) -> Result<SnapshotItem, StorageError> {
         let (revision, tombstone) = read_revision(self.key)
             .filter(|(revision, _)| revision.main > 0)
             .ok_or_else(|| self.invalid("is not a revision"))?;
@@ -201,6 +220,7 @@ impl BucketEntry<'_> {
             revision,
             tombstone,
             kv,
+            stamp: stamps.stamp_of(revision.main),
         })
     }
 
@@ -226,10 +246,14 @@ impl SnapshotSummary {
     }
 
     /// Stores an entry of a small table in the summary; returns any other entry.
-    fn add(&mut self, entry: &BucketEntry<'_>) -> Result<Option<SnapshotItem>, StorageError> {
+    fn add(
+        &mut self,
+        entry: &BucketEntry<'_>,
+        stamps: &mut StampReader,
+    ) -> Result<Option<SnapshotItem>, StorageError> {
         let item = match entry.bucket {
             KEY => {
-                let item = entry.record()?;
+                let item = entry.record(stamps)?;
                 if let SnapshotItem::Record {
                     revision: Revision { main, .. },
                     ..

@@ -12,6 +12,7 @@
 //! | `reader` | reads and validates untrusted files |
 //! | `schema` | names of etcd's buckets and the encoding of their keys and values |
 //! | `export`, `import` | a complete snapshot from a member's state, and back into entries |
+//! | `stamps` | times and users of the revisions |
 //! | `checksum` | trailer of a snapshot file |
 
 mod checksum;
@@ -21,6 +22,7 @@ mod page;
 mod read_at;
 mod reader;
 mod schema;
+mod stamps;
 mod writer;
 
 #[cfg(test)]

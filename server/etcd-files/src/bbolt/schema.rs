@@ -18,6 +18,8 @@ pub(super) const MEMBERS_REMOVED: &[u8] = b"members_removed";
 pub(super) const META: &[u8] = b"meta";
 /// Bucket with the cluster CA. Specific to kvorum; etcd ignores it.
 pub(super) const CA: &[u8] = b"kvorumCa";
+/// Bucket with the times and users of the revisions. Specific to kvorum, too.
+pub(super) const STAMPS: &[u8] = b"kvorumStamps";
 
 pub(super) const AUTH_REVISION: &[u8] = b"authRevision";
 pub(super) const AUTH_ENABLED: &[u8] = b"authEnabled";

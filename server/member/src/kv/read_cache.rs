@@ -20,7 +20,7 @@ const ENTRY_BYTES: usize =
 /// before it reads it again.
 const ADMISSION_INTERVAL: usize = 16;
 
-/// Reader that caches lookups by revision. Scans bypass it.
+/// Reader that caches lookups by revision. Scans bypass it. It serves reads of values, so it does not keep the stamps.
 pub(crate) struct ReadCache {
     source: Arc<dyn RecordReader>,
     entries: RwLock<Entries>,
@@ -71,6 +71,7 @@ impl Entries {
             revision,
             tombstone: false,
             kv,
+            stamp: Bytes::new(),
         })
     }
 
@@ -175,6 +176,7 @@ mod tests {
                 revision,
                 tombstone: false,
                 kv,
+                stamp: Bytes::new(),
             }))
         }
 

@@ -101,7 +101,10 @@ impl ReplicaThread {
             let now = Instant::now();
             if now >= next_tick {
                 next_tick = now + tick;
-                self.replica.tick(self.shared.clock.now_ms());
+                let (time, now_ms) = (self.shared.wall_clock().time(), self.shared.clock.now_ms());
+                self.replica
+                    .set_wall_clock(time.is_known.then_some(time.now_ms), now_ms);
+                self.replica.tick(now_ms);
                 *self.shared.log_retention.lock() = self.replica.log_retention();
                 self.update_timeouts(now);
             }

@@ -237,6 +237,9 @@ fn write_temp_file(
     }
 
     let latest = records?;
+    // A second pass, because buckets are written one after the other, and the stamps may not fit into memory.
+    writer.stamps(|out| view.records(|record| out.stamp(record.revision.main, record.stamp)))?;
+
     let restored = view.tables()?;
     writer.leases(&restored.leases)?;
     let tables = tables(shared, &restored)?;
@@ -270,7 +273,7 @@ fn write_records(
     // An empty store is at revision 1.
     let mut latest = 1;
     writer.records(|out| {
-        view.records(|revision, tombstone, kv| {
+        view.records(|record| {
             count += 1;
             if count.is_multiple_of(CANCEL_CHECK_RECORDS) {
                 if sender.is_closed() {
@@ -290,8 +293,8 @@ fn write_records(
             if aborted.is_some() {
                 return Err(StorageError::OutOfOrder("canceled a snapshot".into()));
             }
-            latest = revision.main;
-            out.record(revision, tombstone, kv)
+            latest = record.revision.main;
+            out.record(record.revision, record.tombstone, record.kv)
         })
     })?;
     Ok(latest)

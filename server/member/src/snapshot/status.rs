@@ -38,6 +38,7 @@ pub fn read_status(
                 revision,
                 tombstone,
                 kv,
+                ..
             } => {
                 latest = latest.max(revision.main);
                 (&kv.key[..], !tombstone)

@@ -2,7 +2,7 @@
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | records | `main` (sign bit flipped), `sub`: sorts like revisions | CRC, 1 for a tombstone or 0, `KeyValue` |
+//! | records | `main` (sign bit flipped), `sub`: sorts like revisions | CRC, 1 for a tombstone or 0, length of the stamp (u8), stamp, `KeyValue` |
 //! | leases, meta | ID, name | CRC, bytes |
 //! | header | name | CRC, little-endian u64 |
 //!
@@ -10,14 +10,16 @@
 
 use std::cmp::Ordering;
 
+use bytes::Bytes;
+use kvorum_core::backend::Record;
 use kvorum_core::types::Revision;
 use redb::{Key, TypeName, Value};
 
 use crate::byte_array::{array4, array8};
 
 pub(super) const KEY_LEN: usize = 12;
-/// Length of the checksum and the tombstone flag before the key-value pair.
-pub(super) const RECORD_HEAD_LEN: usize = CRC_LEN + 1;
+/// Length of the checksum, the tombstone flag and the length of the stamp.
+pub(super) const RECORD_HEAD_LEN: usize = CRC_LEN + 2;
 const CRC_LEN: usize = 4;
 const SIGN: u64 = 1 << 63;
 
@@ -68,19 +70,53 @@ impl Key for RevisionKey {
     }
 }
 
-pub(super) fn encode_record(out: &mut Vec<u8>, revision: Revision, tombstone: bool, kv: &[u8]) {
-    out.clear();
-    out.extend_from_slice(&[0; CRC_LEN]);
-    out.push(u8::from(tombstone));
-    out.extend_from_slice(kv);
-    set_crc(out, &encode(revision));
+/// Record as it is stored, without a copy.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordRef<'a> {
+    /// Revision of the change.
+    pub revision: Revision,
+    /// True for a delete.
+    pub tombstone: bool,
+    /// Encoded `KeyValue`.
+    pub kv: &'a [u8],
+    /// Encoded time and user; empty for imported data.
+    pub stamp: &'a [u8],
 }
 
-/// Verifies and decodes a record: tombstone flag and encoded key-value pair. Returns `None` if the checksum does not
-/// match.
-pub(super) fn decode_record(revision: Revision, value: &[u8]) -> Option<(bool, &[u8])> {
-    let (tombstone, kv) = decode_row(&encode(revision), value)?.split_first()?;
-    Some((*tombstone != 0, kv))
+impl RecordRef<'_> {
+    /// Copies the record.
+    #[must_use]
+    pub fn to_record(self) -> Record {
+        Record {
+            revision: self.revision,
+            tombstone: self.tombstone,
+            kv: Bytes::copy_from_slice(self.kv),
+            stamp: Bytes::copy_from_slice(self.stamp),
+        }
+    }
+}
+
+pub(super) fn encode_record(out: &mut Vec<u8>, record: &Record) {
+    out.clear();
+    out.extend_from_slice(&[0; CRC_LEN]);
+    out.push(u8::from(record.tombstone));
+    out.push(u8::try_from(record.stamp.len()).expect("the length of a stamp is limited"));
+    out.extend_from_slice(&record.stamp);
+    out.extend_from_slice(&record.kv);
+    set_crc(out, &encode(record.revision));
+}
+
+/// Verifies and decodes a record. Returns `None` if the checksum does not match.
+pub(super) fn decode_record(revision: Revision, value: &[u8]) -> Option<RecordRef<'_>> {
+    let ([tombstone, stamp_len], rest) =
+        decode_row(&encode(revision), value)?.split_first_chunk()?;
+    let (stamp, kv) = rest.split_at_checked(usize::from(*stamp_len))?;
+    Some(RecordRef {
+        revision,
+        tombstone: *tombstone != 0,
+        kv,
+        stamp,
+    })
 }
 
 pub(super) fn encode_row(out: &mut Vec<u8>, key: &[u8], bytes: &[u8]) {

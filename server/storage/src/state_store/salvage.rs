@@ -211,13 +211,7 @@ impl StateStore {
         for item in range.map_err(|e| self.storage_error("read", e))? {
             let (key, value) = item.map_err(|e| self.storage_error("read", e))?;
             let revision = key.value();
-            f(
-                codec::decode_record(revision, value.value()).map(|(tombstone, kv)| Record {
-                    revision,
-                    tombstone,
-                    kv: Bytes::copy_from_slice(kv),
-                }),
-            );
+            f(codec::decode_record(revision, value.value()).map(codec::RecordRef::to_record));
 
             bytes += value.value().len();
             if bytes >= PAGE_BYTES {

@@ -41,6 +41,7 @@ fn record(main: i64, sub: u32, len: usize) -> Record {
         revision,
         tombstone: main % 7 == 0,
         kv: Bytes::from(vec![byte; len]),
+        stamp: Bytes::new(),
     }
 }
 
@@ -59,6 +60,7 @@ fn all(store: &StateStore) -> Vec<Record> {
             revision,
             tombstone,
             kv: Bytes::copy_from_slice(kv),
+            stamp: Bytes::new(),
         });
     });
     scanned.expect("scan");
@@ -508,6 +510,7 @@ fn bit_flip_never_changes_recovered_state() {
                     revision,
                     tombstone,
                     kv: Bytes::copy_from_slice(kv),
+                    stamp: Bytes::new(),
                 });
             })?;
             Ok::<_, StorageError>((restored, records))

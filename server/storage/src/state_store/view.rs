@@ -49,14 +49,14 @@ impl StateView<'_> {
         table.len().map_err(|e| self.store.storage_error("read", e))
     }
 
-    /// Passes all records to `f` in revision order, without copying: revision, tombstone flag, encoded `KeyValue`.
+    /// Passes all records to `f` in revision order, without copying.
     ///
     /// # Errors
     /// Returns the error of `f`, or an error if the disk fails, a checksum does not match or records are missing.
     /// Corruption inside redb's tree can hide intact records, so their order and number are checked too.
     pub fn records(
         &self,
-        mut f: impl FnMut(Revision, bool, &[u8]) -> Result<(), StorageError>,
+        mut f: impl FnMut(super::RecordRef<'_>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let _guard = RedbCallGuard::enter();
         let store = self.store;
@@ -74,14 +74,14 @@ impl StateView<'_> {
             let (key, value) = item.map_err(|e| store.storage_error("read", e))?;
             let revision = key.value();
             let value = value.value();
-            let (tombstone, kv) = store.decode_record(revision, value)?;
+            let record = store.decode_record(revision, value)?;
             if last >= Some(revision) {
                 return Err(store.out_of_order());
             }
 
             last = Some(revision);
             seen += 1;
-            f(revision, tombstone, kv)?;
+            f(record)?;
         }
 
         store.check_count("records", seen, &table)
@@ -123,7 +123,7 @@ impl StateStore {
         for item in range {
             let (key, value) = item.map_err(|e| self.storage_error("read", e))?;
             let revision = key.value();
-            let (_, kv) = self.decode_record(revision, value.value())?;
+            let kv = self.decode_record(revision, value.value())?.kv;
 
             // A lookup must find each record that the scan returns.
             let found = table

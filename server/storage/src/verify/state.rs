@@ -83,7 +83,8 @@ fn read_all(disk: Arc<dyn Disk>) -> Result<StateCheck, StorageError> {
     let mut findings = check_tables(&store, &restored);
     let mut records = 0;
     let mut revision = 0;
-    store.view()?.records(|at, _, kv| {
+    store.view()?.records(|record| {
+        let (at, kv) = (record.revision, record.kv);
         records += 1;
         revision = at.main;
         let created = decode_meta(kv).map(|n| n.create_revision);

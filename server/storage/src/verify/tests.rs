@@ -45,6 +45,7 @@ fn record(main: i64) -> Record {
         revision: Revision::first_of(main),
         tombstone: false,
         kv: encode(&mut bytes::BytesMut::new(), &pair),
+        stamp: Bytes::new(),
     }
 }
 
@@ -217,6 +218,7 @@ fn start(state: &MemDisk, log: &MemDisk) -> Option<(Vec<Record>, Vec<Entry>)> {
             revision,
             tombstone,
             kv: Bytes::copy_from_slice(kv),
+            stamp: Bytes::new(),
         });
     });
     scanned.ok()?;

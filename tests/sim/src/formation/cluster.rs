@@ -149,6 +149,7 @@ impl Cluster {
             index: 1,
             term: 1,
             now_ms: 0,
+            unix_ms: None,
         };
         let command = Command {
             op: Some(op),

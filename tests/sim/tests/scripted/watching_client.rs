@@ -45,6 +45,7 @@ impl AppliedHistory {
             index: self.applied.0,
             term: 1,
             now_ms: 0,
+            unix_ms: None,
         };
 
         let applied = self

@@ -75,6 +75,7 @@ impl Fixture {
             index: self.index,
             term: 1,
             now_ms: 0,
+            unix_ms: None,
         };
 
         let command = Command {

@@ -179,11 +179,13 @@ fn snapshot_round_trips() {
             revision: Revision::first_of(2),
             tombstone: false,
             kv: kv("a", 2, b"1"),
+            stamp: bytes::Bytes::new(),
         },
         SnapshotItem::Record {
             revision: Revision { main: 4, sub: 1 },
             tombstone: true,
             kv: deletion,
+            stamp: bytes::Bytes::new(),
         },
         SnapshotItem::Lease(Lease {
             id: 77,

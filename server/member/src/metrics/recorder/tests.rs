@@ -224,7 +224,6 @@ fn slot_holds_every_metric() {
         ..point.clone()
     };
     assert_eq!(point_slot::decode(&slot), Some(expected));
-    assert_eq!(point_slot::revision(&slot), Some((START + 7, 70)));
 
     let codes: Vec<_> = point.errors.iter().map(|error| error.name()).collect();
     assert_eq!(codes, ["PermissionDenied", "Unavailable", "OutOfRange"]);

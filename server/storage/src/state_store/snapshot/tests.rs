@@ -27,6 +27,7 @@ fn record(main: i64, len: usize) -> Record {
         revision: Revision { main, sub: 1 },
         tombstone: main % 5 == 0,
         kv: Bytes::from(vec![(main % 251) as u8; len]),
+        stamp: Bytes::from_static(b"stamp"),
     }
 }
 
@@ -74,12 +75,8 @@ fn stage(disk: &MemDisk, chunks: &[Bytes]) -> StagedDatabase {
 fn content(store: &StateStore) -> (RecoveredState, Vec<Record>) {
     let view = store.view().expect("view");
     let mut records = Vec::new();
-    view.records(|revision, tombstone, kv| {
-        records.push(Record {
-            revision,
-            tombstone,
-            kv: Bytes::copy_from_slice(kv),
-        });
+    view.records(|record| {
+        records.push(record.to_record());
         Ok(())
     })
     .expect("scan");

@@ -205,6 +205,10 @@ impl SnapshotWriter {
             }
 
             let revision = codec::RevisionKey::from_bytes(key);
+            if codec::decode_record(revision, value).is_none() {
+                return Err(inconsistent("truncated record"));
+            }
+
             self.summary.revision = self.summary.revision.max(revision.main);
             cursor.insert_before(revision, value).map_err(|e| match e {
                 redb::CursorError::Storage(e) => convert_storage_error(&path, "write", e).into(),

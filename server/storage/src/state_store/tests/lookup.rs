@@ -107,7 +107,8 @@ fn bit_flip_never_hides_record_silently() {
         let context = format!("bit {bit} of byte {offset}");
         let seed = rng.below(u64::MAX);
         let result = catch_unwind(|| {
-            let (store, _) = open(&copy).ok()?;
+            // Closing a corrupt file can make redb panic while it unwinds. A member exits at the first panic instead.
+            let store = std::mem::ManuallyDrop::new(open(&copy).ok()?.0);
             Some(run_lookups(
                 &store,
                 &model,
