@@ -274,6 +274,7 @@ fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
     assert!(session.ok("backup browse").contains("motd"));
     session.ok("keys restore motd --yes");
     assert!(session.ok("keys export motd").contains("hello"));
+    assert!(session.ok("keys history motd").contains("hello"));
     session.ok("keys import /dev/null");
     session.ok("config set backup-retention=48h");
     session.ok("config unset backup-target");

@@ -65,8 +65,9 @@ pub use history::{
 };
 pub use keys::mask::{KUBERNETES_PREFIX, KeyMask};
 pub use keys::{
-    ChangeKind, CommonPrefix, DeleteKeyRequest, KeyChangeResponse, KeyDetail, KeyHistory,
-    KeyListing, KeyOutline, KeySearchPage, KeySummary, KeyVersion, PutKeyRequest, RevisionTime,
+    ChangeAuthor, ChangeKind, CommonPrefix, DeleteKeyRequest, KeyChangeResponse, KeyDetail,
+    KeyHistory, KeyListing, KeyOutline, KeySearchPage, KeySummary, KeyVersion, PutKeyRequest,
+    RevisionTime,
 };
 pub use leases::{
     GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, LeaseSummary, LockEntry, LockReport,

@@ -60,6 +60,7 @@ pub use inspect::inspector::Inspector;
 pub use inspect::key_search;
 pub use inspect::notices::{NoticeKind, Notices};
 pub use inspect::prefix_listing;
+pub use inspect::revision_times::RevisionAtTime;
 pub use inspect::slow_requests::{CompletedRequest, SLOW_REQUEST};
 pub use inspect::traffic::{TrafficRecorder, TrafficSample};
 pub use inspect::watch_list::{ClientWatch, WatchClient, WatchList, WatchRef, WatchRefError};

@@ -41,7 +41,7 @@ async fn history_survives_restart_and_tolerates_corruption() {
     let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 
-    // A revision has a timestamp only if the previous revision was sampled.
+    // A rate needs an earlier sample.
     wait_points(&mut browser, |point| point["revision"] == 1);
     let writer = server.rpc().await;
     writer.call(put("a", "1")).await.expect("written");
@@ -50,7 +50,7 @@ async fn history_survives_restart_and_tolerates_corruption() {
     let busy = wait_points(&mut browser, is_busy);
     let busy = busy.into_iter().find(is_busy).expect("a matching point");
     let key = browser.get("/admin/v1/key/history?key=a").body;
-    assert!(key["versions"][0]["unix_s"].is_u64(), "{key}");
+    assert!(key["versions"][0]["unix_ms"].is_u64(), "{key}");
 
     let first = terms(&mut browser);
     assert_eq!(first.len(), 1);

@@ -174,8 +174,7 @@ pub struct KeyChangeResponse {
 pub struct RevisionTime {
     /// The revision.
     pub revision: i64,
-    /// Approximate time of the write in Unix seconds, or `None` if unknown. The resolution is 1 s for the last ten
-    /// minutes, 10 s for six hours, and 60 s for two weeks.
+    /// Time of the write in Unix seconds, or `None` if it was not recorded.
     pub unix_s: Option<u64>,
 }
 
@@ -201,11 +200,49 @@ pub struct KeyHistory {
 pub struct KeyVersion {
     /// Revision of the change.
     pub revision: i64,
-    /// Approximate time of the change in Unix seconds, or `None` if unknown. The resolution is 1 s for the last ten
-    /// minutes, 10 s for six hours, and 60 s for two weeks.
-    pub unix_s: Option<u64>,
+    /// Time of the change in Unix milliseconds, or `None` if it was imported or no member's clock was set.
+    pub unix_ms: Option<u64>,
+    /// Who made the change.
+    pub author: ChangeAuthor,
     /// Type of the change.
     pub change: ChangeKind,
+}
+
+/// Origin of a change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeAuthor {
+    /// A client wrote or deleted the key.
+    Client {
+        /// User of the request; `None` without authentication.
+        user: Option<String>,
+    },
+    /// An administrator on a member's host, or the member itself, wrote or deleted the key.
+    Local,
+    /// A client revoked the key's lease.
+    LeaseRevoked {
+        /// User of the request; `None` without authentication.
+        user: Option<String>,
+    },
+    /// The key's lease expired.
+    LeaseExpired,
+    /// The change was imported from etcd, which records no users.
+    NotRecorded,
+}
+
+impl std::fmt::Display for ChangeAuthor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Client { user: Some(user) } => f.write_str(user),
+            Self::Client { user: None } => f.write_str("(anonymous)"),
+            Self::LeaseRevoked { user: Some(user) } => write!(f, "{user} (lease revoked)"),
+            Self::LeaseRevoked { user: None } => f.write_str("(lease revoked)"),
+            Self::Local => f.write_str("(local)"),
+            Self::LeaseExpired => f.write_str("(lease expired)"),
+            Self::NotRecorded => f.write_str("(imported; not recorded)"),
+        }
+    }
 }
 
 /// Type of a change, with its data.

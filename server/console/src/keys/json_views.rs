@@ -2,12 +2,13 @@
 
 use kvorum_admin::text::truncate_utf8;
 use kvorum_admin_api::{
-    ByteString, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask, KeyOutline,
-    KeySearchPage, KeySummary, KeyVersion, base64,
+    ByteString, ChangeAuthor, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask,
+    KeyOutline, KeySearchPage, KeySummary, KeyVersion, base64,
 };
 use kvorum_core::mvcc::listing_outline::ListingOutline;
 use kvorum_member::key_search::KeySearchResult;
 use kvorum_member::prefix_listing::{self, KeyListingEntry};
+use kvorum_proto::kvorumpb::{ChangeStamp, change_stamp::Cause};
 use kvorum_proto::mvccpb::KeyValue;
 
 use crate::keys::value_text;
@@ -80,20 +81,26 @@ pub(crate) fn history(key: &[u8], revisions: &KeyRevisions, mask: &KeyMask) -> K
     let is_masked = mask.is_masked(key);
     let change = |index: usize, kv: &KeyValue| {
         let older = revisions.changes.get(index + 1);
-        let before = older.and_then(|(_, older)| Some(&*older.as_ref()?.value));
+        let before = older.and_then(|older| Some(&*older.kv.as_ref()?.value));
         let row = row(kv, kv.value.len(), HISTORY_BYTES, is_masked, || {
             value_text::describe_change(before, &kv.value)
         });
         ChangeKind::Put { summary: row }
     };
 
-    let versions = revisions.changes.iter().zip(&revisions.times).enumerate();
-    let versions = versions.map(|(index, ((revision, found), unix_s))| KeyVersion {
-        revision: *revision,
-        unix_s: *unix_s,
-        change: found
-            .as_ref()
-            .map_or(ChangeKind::Delete, |kv| change(index, kv)),
+    let versions = revisions.changes.iter().enumerate();
+    let versions = versions.map(|(index, version)| {
+        let stamp = version.stamp.as_ref();
+        KeyVersion {
+            revision: version.revision.main,
+            unix_ms: stamp
+                .and_then(|stamp| u64::try_from(stamp.unix_ms).ok().filter(|time| *time > 0)),
+            author: stamp.map_or(ChangeAuthor::NotRecorded, author),
+            change: version
+                .kv
+                .as_ref()
+                .map_or(ChangeKind::Delete, |kv| change(index, kv)),
+        }
     });
     KeyHistory {
         key: ByteString::new(key),
@@ -101,6 +108,16 @@ pub(crate) fn history(key: &[u8], revisions: &KeyRevisions, mask: &KeyMask) -> K
         compact_revision: revisions.compact_revision,
         current_revision: revisions.current_revision,
         is_truncated: revisions.is_truncated,
+    }
+}
+
+fn author(stamp: &ChangeStamp) -> ChangeAuthor {
+    let user = Some(stamp.user.clone()).filter(|user| !user.is_empty());
+    match stamp.cause() {
+        Cause::Write => ChangeAuthor::Client { user },
+        Cause::LeaseRevoked => ChangeAuthor::LeaseRevoked { user },
+        Cause::Local => ChangeAuthor::Local,
+        Cause::LeaseExpired => ChangeAuthor::LeaseExpired,
     }
 }
 

@@ -1,13 +1,15 @@
-//! Conversion between revisions and times, based on this member's metrics history.
+//! Conversion between revisions and times.
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
 use kvorum_admin_api::{ErrorCode, RevisionTime, format};
+use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
+use kvorum_member::RevisionAtTime;
 use serde::Deserialize;
 
 use crate::error::ApiError;
-use crate::state::ConsoleStateExt;
+use crate::state::{ConsoleState, ConsoleStateExt};
 use crate::web::response::{json_response, parameters};
 
 /// Parameters of `/admin/v1/keys/revision`: a revision or a time.
@@ -29,17 +31,13 @@ pub(crate) async fn revision(
     query: Result<Query<RevisionQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let query = parameters(query)?;
-    let inspector = console.member.inspector();
     let revision = match (query.revision, query.unix_s) {
         (Some(revision @ 1..), None) => revision,
         (Some(revision), None) => {
             let message = format!("invalid revision {revision}: must be a positive number");
             return Err(ApiError::invalid(message));
         }
-        (None, Some(unix_s)) => {
-            let revision = inspector.revision_at_time(unix_s.into());
-            revision.ok_or_else(|| unknown_time(unix_s))?
-        }
+        (None, Some(unix_s)) => revision_at(&console, i64::from(unix_s) * 1000).await?,
         _ => return Err(ApiError::unprocessable("specify either revision or unix_s")),
     };
 
@@ -60,15 +58,28 @@ pub(crate) async fn revision(
         return unreadable(ErrorCode::FutureRevision, problem, status.revision);
     }
 
-    let unix_s = inspector.revision_times(&[revision]).pop().flatten();
+    let unix_s = console.store.revision_time(revision).await?;
     Ok(json_response(&RevisionTime { revision, unix_s }))
 }
 
-fn unknown_time(unix_s: u32) -> ApiError {
-    let message = format!(
-        "no revision is recorded for {}: the time is in the future or more than two weeks ago, or this member was \
-         not running; choose another time, or enter a revision",
-        format::moment(i64::from(unix_s) * 1000)
-    );
-    ApiError::new(ErrorCode::NotFound, message)
+/// Returns the revision at the start of a second, so that a change at 14:05:00.3 is not part of the state at 14:05.
+async fn revision_at(console: &ConsoleState, unix_ms: i64) -> Result<i64, ApiError> {
+    let unknown = |reason: &str| {
+        let time = format::moment(unix_ms);
+        let message = format!("no revision is recorded for {time}: {reason}");
+        Err(ApiError::new(ErrorCode::NotFound, message))
+    };
+    if unix_ms > console.member.wall_clock().time().now_ms + CLOCK_TOLERANCE_MS {
+        return unknown("that time is in the future");
+    }
+
+    match console.store.revision_at_time(unix_ms).await? {
+        RevisionAtTime::Found(revision) => Ok(revision),
+        RevisionAtTime::Compacted => unknown(
+            "the history of that time has been compacted; choose a later time, or browse the backups",
+        ),
+        RevisionAtTime::NotRecorded => unknown(
+            "the changes of that time were imported, or no clock was set; enter a revision instead",
+        ),
+    }
 }

@@ -56,10 +56,8 @@ pub(crate) struct KeyAt {
 /// Retained history of a key.
 #[derive(Debug)]
 pub(crate) struct KeyRevisions {
-    /// Changes with their revisions, newest first; `None` is a deletion.
-    pub(crate) changes: Vec<(i64, Option<KeyValue>)>,
-    /// Time of each change in Unix seconds, if known.
-    pub(crate) times: Vec<Option<u64>>,
+    /// Changes, newest first.
+    pub(crate) changes: Vec<kvorum_member::KeyVersion>,
     /// Whether older retained changes were omitted.
     pub(crate) is_truncated: bool,
     /// −1 if the store was never compacted.
@@ -197,25 +195,35 @@ impl KeyStore {
 
         // Versions that are not cached are read from disk one by one.
         blocking(move || {
-            let inspector = member.inspector();
-            let versions = inspector.key_history(&auth_info, &key)?;
+            let versions = member
+                .inspector()
+                .key_history(&auth_info, &key, limit + 1)?;
             let status = member.status();
             let is_truncated = versions.len() > limit;
-            let latest = versions.into_iter().rev().take(limit);
-            let changes: Vec<_> = latest
-                .map(|version| (version.revision.main, version.kv))
-                .collect();
-            let revisions: Vec<i64> = changes.iter().map(|(revision, _)| *revision).collect();
 
             Ok(KeyRevisions {
-                changes,
-                times: inspector.revision_times(&revisions),
+                changes: versions.into_iter().rev().take(limit).collect(),
                 is_truncated,
                 compact_revision: status.compact_revision,
                 current_revision: status.revision,
             })
         })
         .await
+    }
+
+    /// Returns the revision that the store had at a time, in Unix milliseconds.
+    pub(crate) async fn revision_at_time(
+        &self,
+        unix_ms: i64,
+    ) -> Result<kvorum_member::RevisionAtTime, StoreError> {
+        let inspector = self.member.inspector();
+        blocking(move || Ok(inspector.revision_at_time(unix_ms)?)).await
+    }
+
+    /// Returns the time of a revision in Unix seconds, if it has one.
+    pub(crate) async fn revision_time(&self, revision: i64) -> Result<Option<u64>, StoreError> {
+        let inspector = self.member.inspector();
+        blocking(move || Ok(inspector.revision_times(&[revision])?.pop().flatten())).await
     }
 
     /// Applies all changes atomically and returns their revision. A put keeps the key's lease.

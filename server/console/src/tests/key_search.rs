@@ -137,7 +137,7 @@ async fn revision_lookup_explains_unreadable_revisions() {
             ErrorCode::FutureRevision,
             "latest revision is 9",
         ),
-        ("unix_s=1000", ErrorCode::NotFound, "1970-01-01T00:16:40Z"),
+        ("unix_s=4000000000", ErrorCode::NotFound, "in the future"),
         ("", ErrorCode::Unprocessable, "either"),
     ] {
         let (_, body) = get_error(&console, &format!("/admin/v1/keys/revision?{query}")).await;

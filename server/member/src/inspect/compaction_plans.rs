@@ -1,17 +1,14 @@
 //! Previews of the compactions that an administrator can choose from.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use kvorum_admin_api::{CompactionPlan, HistoryRetention};
 use kvorum_core::Error;
 use kvorum_core::mvcc::compaction_preview::CompactionPreview;
 
 use crate::inspect::inspector::Inspector;
 use crate::inspect::prefix_usage::RECORD_BYTES;
+use crate::inspect::revision_times::RevisionAtTime;
 
-const HOUR_S: u64 = 3600;
-/// How far before the last hour to search for a recorded revision, in seconds.
-const SEARCH_S: u64 = 600;
+const HOUR_MS: i64 = 3_600_000;
 
 impl Inspector {
     /// Previews one compaction per entry of `retention`, skipping those that would remove nothing. Sizes are estimated
@@ -26,9 +23,10 @@ impl Inspector {
             let store = self.handle.shared.store.read();
             (store.current(), store.compacted())
         };
+        let an_hour_ago = self.revision_an_hour_ago()?;
         let planned = retention.iter().filter_map(|retention| {
             let at = match retention {
-                HistoryRetention::LastHour => self.revision_an_hour_ago()?,
+                HistoryRetention::LastHour => an_hour_ago?,
                 HistoryRetention::Revisions(count) => current.checked_sub_unsigned(*count)?,
             };
             // Nothing precedes the first revision.
@@ -39,7 +37,7 @@ impl Inspector {
 
         let mut preview = CompactionPreview::new(&revisions);
         while preview.page(&self.handle.shared.store.read()) {}
-        let times = self.revision_times(&revisions);
+        let times = self.revision_times(&revisions)?;
         let mut plans = Vec::new();
         let removed = preview.finish().into_iter().zip(times);
         for ((retention, revision), (removed, unix_s)) in planned.into_iter().zip(removed) {
@@ -60,14 +58,12 @@ impl Inspector {
         Ok(plans)
     }
 
-    /// Returns the latest revision known to be an hour old, or `None` if the member was not running then.
-    fn revision_an_hour_ago(&self) -> Option<i64> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now_unix_s = now.unwrap_or_default().as_secs();
-        let (_, points) = self.history(now_unix_s, HOUR_S + SEARCH_S);
-        let is_old = |unix_s: u64| unix_s + HOUR_S <= now_unix_s;
-        let mut points = points.iter().rev();
-        let point = points.find(|point| point.revision > 0 && is_old(point.unix_s))?;
-        Some(point.revision)
+    /// Returns the latest revision known to be an hour old.
+    fn revision_an_hour_ago(&self) -> Result<Option<i64>, Error> {
+        let unix_ms = self.handle.wall_clock().time().now_ms - HOUR_MS;
+        Ok(match self.revision_at_time(unix_ms)? {
+            RevisionAtTime::Found(revision) => Some(revision),
+            RevisionAtTime::Compacted | RevisionAtTime::NotRecorded => None,
+        })
     }
 }

@@ -45,14 +45,19 @@ impl Inspector {
         )
     }
 
-    /// Returns all retained changes of a key, including deletions, oldest first.
+    /// Returns the latest `limit` retained changes of a key, including deletions, oldest first.
     ///
     /// # Errors
     /// Returns an error if the caller may not read the key or the state store has failed.
-    pub fn key_history(&self, caller: &AuthInfo, key: &[u8]) -> Result<Vec<KeyVersion>, Error> {
+    pub fn key_history(
+        &self,
+        caller: &AuthInfo,
+        key: &[u8],
+        limit: usize,
+    ) -> Result<Vec<KeyVersion>, Error> {
         let required = || vec![RequiredPermission::read(key, &[])];
         let permit = self.handle.begin_read(caller, required)?;
-        let versions = StoreHistory(&self.handle.shared).versions(key);
+        let versions = StoreHistory(&self.handle.shared).versions(key, limit);
         let versions = versions.map_err(|error| self.handle.storage_failed(error))?;
         self.handle.finish_read(caller, permit, required)?;
         Ok(versions)

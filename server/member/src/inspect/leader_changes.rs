@@ -1,4 +1,4 @@
-//! Recorded history: leader changes with their causes, metrics and revision times.
+//! Recorded history: leader changes with their causes, and metrics.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -120,28 +120,5 @@ impl Inspector {
     #[must_use]
     pub fn latest_metrics(&self) -> HistoryPoint {
         self.handle.shared.recorder.lock().latest().clone()
-    }
-
-    /// Returns the approximate write time of each revision in Unix seconds, or `None` if unknown. The resolution is 1 s
-    /// for the last ten minutes, 10 s for six hours, and 60 s for two weeks.
-    #[must_use]
-    pub fn revision_times(&self, revisions: &[i64]) -> Vec<Option<u64>> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now_unix_s = now.unwrap_or_default().as_secs();
-        let recorder = self.handle.shared.recorder.lock();
-        recorder.revision_times(now_unix_s, revisions)
-    }
-
-    /// Returns the revision of the store at a time, rounded down to the resolution of [`Self::revision_times`], or
-    /// `None` if unknown.
-    #[must_use]
-    pub fn revision_at_time(&self, unix_s: u64) -> Option<i64> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = (
-            now.unwrap_or_default().as_secs(),
-            self.handle.status().revision,
-        );
-        let recorder = self.handle.shared.recorder.lock();
-        recorder.revision_at_time(now, unix_s)
     }
 }

@@ -124,7 +124,7 @@ impl Inspector {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now_unix_s = now.unwrap_or_default().as_secs();
         let created: Vec<i64> = entries.iter().map(|entry| entry.create_revision).collect();
-        let created = self.revision_times(&created);
+        let created = self.revision_times(&created)?;
         let revisions: Vec<Revision> = entries.iter().map(|entry| entry.revision).collect();
         let mut values = Vec::with_capacity(entries.len());
 

@@ -18,6 +18,7 @@ pub(crate) mod notices;
 pub mod prefix_listing;
 pub(crate) mod prefix_usage;
 pub(crate) mod recent_renewals;
+pub(crate) mod revision_times;
 pub(crate) mod slow_requests;
 pub(crate) mod traffic;
 pub(crate) mod watch_list;

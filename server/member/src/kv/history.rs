@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use kvorum_core::Revision;
-use kvorum_core::backend::BackendError;
+use kvorum_core::backend::{BackendError, Record};
+use kvorum_core::mvcc::stamp::{self, ChangeStamp};
 use kvorum_core::watch::{HistoryPage, HistoryReader, missing_history, read_whole_revisions};
 use kvorum_proto::mvccpb::KeyValue;
 use prost::Message;
@@ -16,6 +17,8 @@ pub struct KeyVersion {
     pub revision: Revision,
     /// Key-value pair, `None` for a deletion.
     pub kv: Option<KeyValue>,
+    /// Time and user of the change, `None` for imported data.
+    pub stamp: Option<ChangeStamp>,
 }
 
 /// [`HistoryReader`] over the shared store.
@@ -50,23 +53,44 @@ impl StoreHistory<'_> {
         Err(missing_history(from, page.complete_to))
     }
 
-    /// Returns all retained changes of a key, oldest first.
-    pub(crate) fn versions(&self, key: &[u8]) -> Result<Vec<KeyVersion>, BackendError> {
+    /// Returns a retained record with `from <= revision <= to`.
+    fn any_record(&self, from: Revision, to: Revision) -> Result<Option<Record>, BackendError> {
+        let store = self.0.store.read();
+        if let Some(record) = store.recent_record(from, to) {
+            return Ok(Some(record));
+        }
+        let records = store.records().clone();
+        drop(store);
+        Ok(records.scan(from, to, 1)?.pop())
+    }
+
+    /// Returns the time of a main revision in Unix milliseconds, or `None` if it has none or no change of it is left.
+    pub(crate) fn time_of(&self, main: i64) -> Result<Option<i64>, BackendError> {
+        let record = self.any_record(Revision::first_of(main), Revision::last_of(main))?;
+        let stamp = record.and_then(|record| stamp::decode(&record.stamp));
+        Ok(stamp.map(|stamp| stamp.unix_ms).filter(|time| *time > 0))
+    }
+
+    /// Returns the latest `limit` retained changes of a key, oldest first.
+    pub(crate) fn versions(
+        &self,
+        key: &[u8],
+        limit: usize,
+    ) -> Result<Vec<KeyVersion>, BackendError> {
         let changes = self.0.store.read().history(key);
-        let mut versions = Vec::with_capacity(changes.len());
-        for change in changes {
-            let kv = if change.tombstone {
-                None
-            } else {
-                // Compacted since the index was read: no longer part of the history.
-                let Some(kv) = self.load(change.revision)? else {
-                    continue;
-                };
-                KeyValue::decode(kv).ok()
+        let mut versions = Vec::new();
+
+        for change in changes.iter().skip(changes.len().saturating_sub(limit)) {
+            // Compacted since the index was read: no longer part of the history.
+            let Some(record) = self.any_record(change.revision, change.revision)? else {
+                continue;
             };
             versions.push(KeyVersion {
                 revision: change.revision,
-                kv,
+                kv: KeyValue::decode(record.kv)
+                    .ok()
+                    .filter(|_| !record.tombstone),
+                stamp: stamp::decode(&record.stamp),
             });
         }
 

@@ -215,50 +215,6 @@ impl Recorder {
         selection.finish()
     }
 
-    /// Returns the step of each tier, and the times and revisions of its points followed by `now`, oldest first.
-    fn revision_samples(&self, now: (u64, i64)) -> [(u64, Vec<(u64, i64)>); TIERS.len()] {
-        TIERS.map(|tier| {
-            let known = tier.of(&self.slots).iter().filter_map(point_slot::revision);
-            let mut known: Vec<_> = known.filter(|(at, _)| *at < now.0).collect();
-            known.push(now);
-            known.sort_unstable();
-            (tier.step_s, known)
-        })
-    }
-
-    /// Returns the last revision that was recorded at or before `unix_s`. `now` is the current time and revision.
-    ///
-    /// Returns `None` for a time outside the history, or in a gap during which the revision changed.
-    pub(crate) fn revision_at_time(&self, now: (u64, i64), unix_s: u64) -> Option<i64> {
-        let known = self.revision_samples(now);
-        known.iter().find_map(|(step_s, known)| {
-            let after = known.partition_point(|(at, _)| *at <= unix_s);
-            let before = known.get(after.checked_sub(1)?)?;
-            if before.0 == unix_s {
-                return Some(before.1);
-            }
-
-            let after = known.get(after)?;
-            (after.1 == before.1 || after.0 - before.0 <= 3 * step_s).then_some(before.1)
-        })
-    }
-
-    /// Returns the Unix time at which each revision was written, at the resolution of the history, or `None` if the
-    /// member was down then or the revision is too old.
-    pub(crate) fn revision_times(&self, now_unix_s: u64, revisions: &[i64]) -> Vec<Option<u64>> {
-        // The latest revisions are not in any point yet, but all of them exist now.
-        let known = self.revision_samples((now_unix_s, i64::MAX));
-        let time = |revision: i64| {
-            known.iter().find_map(|(step_s, known)| {
-                let after = known.partition_point(|(_, at)| *at < revision);
-                let before = known.get(after.checked_sub(1)?)?;
-                let after = known.get(after)?;
-                (after.0.saturating_sub(before.0) <= 3 * step_s).then_some(after.0)
-            })
-        };
-        revisions.iter().map(|revision| time(*revision)).collect()
-    }
-
     /// Takes the unwritten slots as runs of consecutive slots, each with the index of its first slot.
     pub(crate) fn take_unwritten(&mut self) -> Vec<(usize, Vec<SlotData>)> {
         let mut series: Vec<(usize, Vec<SlotData>)> = Vec::new();

@@ -292,9 +292,9 @@ async fn enforces_key_permissions() {
         .list_prefix(&user, children(""), 10)
         .await;
     assert_eq!(listed.err(), denied);
-    assert_eq!(handle.inspector().key_history(&user, b"r/a").err(), None);
+    assert_eq!(handle.inspector().key_history(&user, b"r/a", 1).err(), None);
     assert_eq!(
-        handle.inspector().key_history(&user, b"secret").err(),
+        handle.inspector().key_history(&user, b"secret", 1).err(),
         denied
     );
 

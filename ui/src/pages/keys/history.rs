@@ -106,9 +106,9 @@ fn entry(url: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl IntoV
         <li data-kind=kind>
             <a href=href prop:replace=true data-noscroll="" class="row" aria-current=current>
                 <b>{format::signed(mod_revision)}</b>
-                <span class="event-type">{action}</span>
+                <span class="event-type" title=format!("Changed by {}", version.author)>{action}</span>
                 <span class="preview" title=title>{text}</span>
-                {version.unix_s.map(|unix_s| view! { <Timestamp unix_ms=unix_s * 1000/> })}
+                {version.unix_ms.map(|unix_ms| view! { <Timestamp unix_ms=unix_ms/> })}
             </a>
             <a
                 href=compare

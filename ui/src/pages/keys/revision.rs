@@ -181,6 +181,6 @@ fn WriteTime(revision: i64) -> impl IntoView {
 
     move || {
         let unix_s = found.with(|found| found.value?.unix_s)?;
-        Some(view! { ", written at about "<Timestamp unix_ms=unix_s * 1000/> })
+        Some(view! { ", written at "<Timestamp unix_ms=unix_s * 1000/> })
     }
 }

@@ -1,5 +1,6 @@
-//! `kvorum keys`: operations on many keys.
+//! `kvorum keys`: operations on keys that etcdctl does not have.
 
+mod history;
 mod revision_at;
 mod transfer;
 
@@ -12,6 +13,8 @@ use super::backup::RestoreKeysArgs;
 pub(crate) enum KeysCommand {
     /// Print keys and values in a format that can be edited and imported
     Export(transfer::ExportArgs),
+    /// Show who changed a key, and when
+    History(history::HistoryArgs),
     /// Write the keys of an exported file
     Import(transfer::ImportArgs),
     /// Restore a key or a prefix from the backups into the running cluster
@@ -24,6 +27,7 @@ impl KeysCommand {
     pub(super) fn run(self) -> Result<String> {
         match self {
             Self::Export(args) => args.run(),
+            Self::History(args) => args.run(),
             Self::Import(args) => args.run(),
             Self::Restore(args) => args.run(),
             Self::RevisionAt(args) => args.run(),

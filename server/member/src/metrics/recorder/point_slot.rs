@@ -14,9 +14,6 @@ use crate::metrics::latency::{self, DOUBLINGS};
 pub(super) const ERROR_CODES: usize = 3;
 pub(super) const ROUND_TRIPS: usize = 5;
 
-/// Offset of the revision in a slot.
-const REVISION: usize = 17;
-
 /// Latency bucket that is encoded as 0, which stands for "no samples". It ends at 288 ns.
 const FIRST_BUCKET: usize = 40;
 const MANTISSA_BITS: u32 = 12;
@@ -90,12 +87,6 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
 /// Returns the time of a point in Unix seconds; 0 for an empty slot.
 pub(super) fn unix_s(slot: &SlotData) -> u64 {
     (&slot[..]).get_u32_le().into()
-}
-
-/// Returns time and revision of a point; `None` for an empty slot or an unknown revision.
-pub(super) fn revision(slot: &SlotData) -> Option<(u64, i64)> {
-    let revision = slot.get(REVISION..)?.get_i64_le();
-    Some((unix_s(slot), revision)).filter(|(_, revision)| *revision != 0)
 }
 
 /// Returns the point in a slot; `None` if it is empty.

@@ -104,57 +104,6 @@ fn records_interval_interrupted_by_restart() {
 }
 
 #[test]
-fn revision_at_time_rounds_down_and_skips_gaps() {
-    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
-    let (mut recorder, _) = Recorder::open(&disk);
-    let end = START + 7 * 3600;
-    record(&mut recorder, START + 1..end + 1);
-
-    let revision = |unix_s: u64| i64::try_from(unix_s - START).expect("small") * 10;
-    let now = (end, revision(end));
-    for (ago_s, step_s) in [(0, 1), (5, 1), (1003, 10), (6 * 3600 + 1807, 60)] {
-        let expected = revision((end - ago_s) / step_s * step_s);
-        assert_eq!(recorder.revision_at_time(now, end - ago_s), Some(expected));
-    }
-    assert_eq!(recorder.revision_at_time(now, end + 1), None, "future");
-    assert_eq!(recorder.revision_at_time(now, START - 1), None, "too old");
-
-    let during_downtime = |latest| recorder.revision_at_time((end + 7200, latest), end + 3600);
-    assert_eq!(during_downtime(revision(end)), Some(revision(end)));
-    assert_eq!(during_downtime(revision(end) + 1), None);
-}
-
-#[test]
-fn revision_time_is_known_unless_member_was_down() {
-    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
-    let (mut recorder, _) = Recorder::open(&disk);
-    let end = START + 5 * 3600;
-    record(&mut recorder, START + 1..end + 1);
-
-    let written = |ago_s: u64| i64::try_from(end - START - ago_s).expect("small") * 10 - 5;
-    let time = |recorder: &Recorder, now, revision| recorder.revision_times(now, &[revision])[0];
-    for (ago_s, error_s) in [(5, 0), (1000, 10), (4 * 3600, 10)] {
-        let at = time(&recorder, end, written(ago_s));
-        let late_s = at.expect("recorded") - (end - ago_s);
-        assert!(late_s <= error_s, "{ago_s} s ago: {late_s} s late");
-    }
-
-    assert_eq!(
-        time(&recorder, end + 1, i64::MAX - 1),
-        Some(end + 1),
-        "just written"
-    );
-
-    let later = end + 7200;
-    recorder.push(later, &second(later), &gauges(later));
-    assert_eq!(
-        time(&recorder, later, written(0) + 100),
-        None,
-        "the member was off"
-    );
-}
-
-#[test]
 fn elections_survive_restart() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let (mut recorder, file) = Recorder::open(&disk);
