@@ -245,6 +245,7 @@ impl CoreUnderTest {
             term: self.term,
             now_ms: self.now_ms,
             unix_ms: None,
+            response_bytes_max: Some(usize::MAX),
         };
         self.log.push((self.index, context, command.clone()));
 

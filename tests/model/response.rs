@@ -42,6 +42,7 @@ impl From<CommandResult> for Response {
             | CommandResult::TokenRedeemed(_)
             | CommandResult::Console(_)
             | CommandResult::Done => Self::Nothing,
+            CommandResult::Partial(_) => unreachable!("responses have no size limit here"),
         }
     }
 }

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb;
 
+use crate::types::Revision;
+
 /// Result of a range request. The key-value pairs stay encoded, so that they can be forwarded without decoding.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RangeResult {
@@ -26,6 +28,8 @@ pub enum CommandResult {
     DeleteRange(pb::DeleteRangeResponse),
     /// Response to a transaction.
     Txn(pb::TxnResponse),
+    /// Response to a put, a delete or a transaction that is too large to be built while the entry is applied.
+    Partial(Box<PartialResult>),
     /// Response to a compaction.
     Compaction(pb::CompactionResponse),
     /// Response to a lease grant.
@@ -44,6 +48,24 @@ pub enum CommandResult {
     Console(Result<(), crate::console_error::ConsoleError>),
     /// An internal command succeeded.
     Done,
+}
+
+/// Read that a response still lacks.
+#[derive(Clone, Debug, PartialEq)]
+pub enum DeferredRead {
+    /// A range, as it was just before this change.
+    Range(pb::RangeRequest, Revision),
+    /// The pairs at these revisions, which a put or a delete has replaced.
+    Previous(Vec<Revision>),
+}
+
+/// Result of an applied write whose response is incomplete.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PartialResult {
+    /// Result of a put, a delete or a transaction, with empty fields in place of the missing reads.
+    pub result: CommandResult,
+    /// One item for each range, put and delete, in execution order; `None` if that is complete.
+    pub reads: Vec<Option<DeferredRead>>,
 }
 
 /// Result of a user or role change.

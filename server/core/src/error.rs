@@ -89,6 +89,21 @@ pub enum Error {
     /// The memory budget for large requests is exhausted.
     #[error("memory limit for large requests reached")]
     MemoryLimit,
+    /// The response to a read cannot fit into the memory limit.
+    #[error("response exceeds the memory limit")]
+    ResponseTooLarge,
+    /// A write was applied, but its response could not be built.
+    #[error("request was applied, but its response is not available")]
+    ResponseOmitted,
+    /// Applying a request would take every member too much memory or time.
+    #[error("request affects too many keys")]
+    TooManyKeys,
+    /// The watchers have reached their share of the memory limit.
+    #[error("too many watchers")]
+    TooManyWatchers,
+    /// The leases have reached their share of the memory limit.
+    #[error("too many leases")]
+    TooManyLeases,
     /// The request timed out.
     #[error("request timed out")]
     Timeout,
@@ -182,7 +197,7 @@ pub enum Error {
 }
 
 /// All errors, in the order of their codes in messages between members. Append new ones at the end.
-const CODES: [Error; 75] = [
+const CODES: [Error; 80] = [
     Error::EmptyKey,
     Error::KeyNotFound,
     Error::ValueProvided,
@@ -258,6 +273,11 @@ const CODES: [Error; 75] = [
     Error::NotExecuted,
     Error::TransfereeIsArbiter,
     Error::OnlyArbitersLeft,
+    Error::ResponseTooLarge,
+    Error::ResponseOmitted,
+    Error::TooManyKeys,
+    Error::TooManyWatchers,
+    Error::TooManyLeases,
 ];
 
 impl Error {

@@ -77,6 +77,9 @@ pub struct ApplyContext {
     pub now_ms: u64,
     /// Time of the entry's proposal, in milliseconds since the Unix epoch; `None` for an entry imported from etcd.
     pub unix_ms: Option<i64>,
+    /// Memory for the stored values in a response, in bytes, beyond which the result is partial. `None` if no client
+    /// waits on this member: the result then lacks them.
+    pub response_bytes_max: Option<usize>,
 }
 
 /// Replicated state except the keys.
@@ -99,6 +102,7 @@ pub struct StateMachine {
 /// Effects of a command in progress.
 #[derive(Default)]
 struct CommandEffects {
+    response_bytes_max: Option<usize>,
     events: Vec<Event>,
     compacted: Option<i64>,
     ops: OpCounts,
@@ -220,7 +224,10 @@ impl StateMachine {
         command: &kvorumpb::Command,
     ) -> Result<ApplyResult, BackendError> {
         assert!(command.op.is_some(), "unknown commands are never applied");
-        let mut effects = CommandEffects::default();
+        let mut effects = CommandEffects {
+            response_bytes_max: context.response_bytes_max,
+            ..CommandEffects::default()
+        };
         let proposal_id = command.proposal_id.as_ref();
         let is_new = proposal_id.is_none_or(|s| self.sessions.record(s, context.index));
         let result = match command.op.as_ref().filter(|_| is_new) {
@@ -420,8 +427,8 @@ impl StateMachine {
         effects: &mut CommandEffects,
         run: impl FnOnce(&mut WriteTxn<'_>) -> Result<CommandResult, ReadError>,
     ) -> Result<CommandResult, ReadError> {
-        let mut txn = WriteTxn::new(store, &mut self.lessor);
-        let response = run(&mut txn);
+        let mut txn = WriteTxn::new(store, &mut self.lessor, effects.response_bytes_max);
+        let response = run(&mut txn).map(|result| txn.result(result));
         effects.ops = txn.ops();
         effects.events = txn.commit();
         response

@@ -73,8 +73,13 @@ impl MemberHandle {
 
         // Two hubs at their limit together use as much memory as the budget for large requests.
         let buffered_bytes_max = (shared.options.large_request_bytes / 2).min(32 << 20);
-        let watch_service =
-            WatchService::new(header, buffered_bytes_max, &shared.auth, channel.clone());
+        let watch_service = WatchService::new(
+            header,
+            buffered_bytes_max,
+            &shared.auth,
+            channel.clone(),
+            shared.watcher_memory.clone(),
+        );
         let watch_service = Arc::new(watch_service);
         shared.hubs.write().push(watch_service.clone());
 

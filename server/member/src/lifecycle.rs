@@ -116,6 +116,7 @@ impl Member {
             authentication,
             budget: MemoryBudget::new(response_bytes, REPLY_FREE_BYTES, timeout),
             receive_budget: MemoryBudget::new(receive_bytes, RECEIVE_FREE_BYTES, timeout),
+            watcher_memory: Arc::default(),
             channels: RwLock::default(),
             hubs: RwLock::default(),
             metrics,
@@ -139,6 +140,8 @@ impl Member {
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             snapshot_uploads: Arc::new(Semaphore::new(1)),
         });
+
+        crate::runtime::client_memory::refresh(&shared);
 
         let flushed = restored.applied;
         let replica = ReplicaThread::new(shared.clone(), replica);

@@ -77,6 +77,8 @@ pub struct MemberOptions {
     /// Maximum value cache size in bytes, excluding the index: three quarters for recent records, the rest for state store
     /// pages.
     pub value_cache_bytes: usize,
+    /// Memory limit without the memory of an empty process, in bytes.
+    pub memory_bytes: usize,
     /// Size of the key index at which puts are rejected, in bytes. History is compacted earlier if the policy allows it.
     pub index_bytes_max: usize,
     /// Size of the key index in bytes above which the member does not start, because the host lacks the memory.
@@ -142,6 +144,7 @@ impl Default for MemberOptions {
             election_timeout: Duration::from_millis(1000),
             watch_progress_interval: Duration::from_secs(600),
             value_cache_bytes: 128 << 20,
+            memory_bytes: usize::MAX,
             index_bytes_max: usize::MAX,
             index_bytes_fatal: usize::MAX,
             large_request_bytes: 1 << 30,

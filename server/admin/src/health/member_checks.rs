@@ -316,6 +316,16 @@ impl MemberChecks {
                 CheckName::MemoryLimit,
                 Some(("View storage", "/storage")),
             ),
+            (
+                NoticeKind::TooManyWatchers,
+                CheckName::MemoryLimit,
+                Some(("View watches", "/watches")),
+            ),
+            (
+                NoticeKind::TooManyLeases,
+                CheckName::MemoryLimit,
+                Some(("View leases", "/leases")),
+            ),
             (NoticeKind::LogDamaged, CheckName::DataLoss, None),
             (NoticeKind::DataLoss, CheckName::DataLoss, None),
             (NoticeKind::Rebuilt, CheckName::MemberRebuilt, None),

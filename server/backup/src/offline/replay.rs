@@ -54,6 +54,7 @@ impl Replay {
                 term: entry.term,
                 now_ms: 0,
                 unix_ms: batch.unix_ms,
+                response_bytes_max: None,
             };
 
             for command in batch.commands {

@@ -88,6 +88,7 @@ impl Cluster {
             term: 1,
             now_ms: 0,
             unix_ms: None,
+            response_bytes_max: Some(usize::MAX),
         };
         let command = Command {
             op: Some(op),

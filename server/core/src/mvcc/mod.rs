@@ -22,12 +22,14 @@ pub mod prefix_usage;
 pub mod range;
 pub mod read_txn;
 pub mod recent_records;
+pub mod response;
 pub mod stamp;
 mod state_digest;
 pub mod store;
 pub mod txn;
 pub mod validate;
 pub mod version_sample;
+pub mod write_cost;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -53,6 +53,16 @@ pub struct RangeRow {
 }
 
 impl RangeRow {
+    /// Creates a row whose pair still has to be loaded.
+    #[must_use]
+    pub fn at(revision: Revision) -> Self {
+        Self {
+            revision,
+            kv: None,
+            is_cached: false,
+        }
+    }
+
     /// Returns the length of the encoded pair, if it is in memory.
     #[must_use]
     pub fn pair_bytes(&self) -> Option<usize> {
@@ -307,6 +317,24 @@ impl<'r> RangeScan<'r> {
         std::mem::take(&mut self.rows)
     }
 
+    /// Loads the pairs of the collected rows one by one, as long as `fits` accepts them. Returns `true` if it accepted all.
+    pub(super) fn load_while(
+        &mut self,
+        store: &MvccStore,
+        mut fits: impl FnMut(&Bytes) -> bool,
+    ) -> Result<bool, BackendError> {
+        for row in &mut self.rows {
+            let kv = match row.kv.take() {
+                Some(kv) => kv,
+                None => store.load_latest(row.revision)?,
+            };
+            if !fits(row.kv.insert(kv)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Loads missing pairs, then filters, sorts and truncates the result.
     ///
     /// # Errors
@@ -416,6 +444,13 @@ pub fn strip_value(kv: &mut Bytes) {
     }
 }
 
+pub fn decode_pairs(pairs: Vec<Bytes>) -> Vec<KeyValue> {
+    pairs
+        .into_iter()
+        .filter_map(|kv| KeyValue::decode(kv).ok())
+        .collect()
+}
+
 /// Converts the result to a message, for use inside another message.
 #[must_use]
 pub fn to_range_response(result: RangeResult) -> pb::RangeResponse {
@@ -424,11 +459,7 @@ pub fn to_range_response(result: RangeResult) -> pb::RangeResponse {
             revision: result.revision,
             ..Default::default()
         }),
-        kvs: result
-            .kvs
-            .into_iter()
-            .filter_map(|kv| KeyValue::decode(kv).ok())
-            .collect(),
+        kvs: decode_pairs(result.kvs),
         more: result.more,
         count: result.count,
     }

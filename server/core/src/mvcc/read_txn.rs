@@ -26,9 +26,11 @@ impl<'r> ReadTxn<'r> {
     /// Evaluates the compares and checks the ranges.
     ///
     /// # Errors
-    /// Returns an error if the revision of a range is compacted or in the future, or if the state store cannot be
-    /// read.
+    /// Returns an error if the revision of a range is compacted or in the future, if the compares cover too many keys,
+    /// or if the state store cannot be read.
     pub fn new(store: &MvccStore, request: &'r pb::TxnRequest) -> Result<Self, ReadError> {
+        super::write_cost::check_read_only(store, request)?;
+
         let mut branches = Vec::new();
         let compared = compare::evaluate_compares(store, request, &mut branches)?;
         let succeeded = branches.first().copied().unwrap_or_default();

@@ -313,6 +313,7 @@ fn first_corruption_check_resets_imported_digest() {
                     term,
                     now_ms,
                     unix_ms: None,
+                    response_bytes_max: Some(usize::MAX),
                 },
                 &check,
             )

@@ -11,10 +11,12 @@ use prost::Message;
 use super::compare;
 use super::interval::Interval;
 use super::op_counts::OpCounts;
-use super::range::{self, RangeScan, ReadError};
+use super::range::{self, ReadError};
 use super::read_txn::{ReadTxn, check_range_revision};
+use super::response::ResponseReader;
 use super::store::{Event, MvccStore, OpenRevision};
 use crate::backend::BackendError;
+use crate::command_result::CommandResult;
 use crate::error::Error;
 use crate::lease::Lessor;
 use crate::mutants::{self, Mutant};
@@ -25,6 +27,7 @@ pub struct WriteTxn<'a> {
     store: &'a mut MvccStore,
     lessor: &'a mut Lessor,
     revision_writes: OpenRevision,
+    response: ResponseReader,
     /// Ranges read during the checks. etcd counts them as a separate transaction.
     check_ops: OpCounts,
     run_ops: OpCounts,
@@ -42,13 +45,18 @@ fn decode(kv: Bytes) -> Option<KeyValue> {
 }
 
 impl<'a> WriteTxn<'a> {
-    /// Starts a write transaction.
-    pub fn new(store: &'a mut MvccStore, lessor: &'a mut Lessor) -> Self {
+    /// Starts a write transaction. Its response has up to `response_bytes_max` of stored values, or none at all.
+    pub fn new(
+        store: &'a mut MvccStore,
+        lessor: &'a mut Lessor,
+        response_bytes_max: Option<usize>,
+    ) -> Self {
         let write = store.begin();
         Self {
             store,
             lessor,
             revision_writes: write,
+            response: ResponseReader::new(response_bytes_max),
             check_ops: OpCounts::default(),
             run_ops: OpCounts::default(),
         }
@@ -58,6 +66,11 @@ impl<'a> WriteTxn<'a> {
     pub fn commit(self) -> Vec<Event> {
         self.store.commit(&self.revision_writes);
         self.revision_writes.events
+    }
+
+    /// Adds the reads that did not fit into the response to the transaction's result.
+    pub fn result(&mut self, result: CommandResult) -> CommandResult {
+        self.response.finish(result)
     }
 
     /// Returns the operation counts so far.
@@ -103,21 +116,16 @@ impl<'a> WriteTxn<'a> {
     }
 
     fn run_put(&mut self, r: &pb::PutRequest) -> Result<pb::PutResponse, BackendError> {
-        let reads = r.prev_kv || r.ignore_value || r.ignore_lease;
-        self.run_ops.ranges += u64::from(reads);
+        let reads = r.ignore_value || r.ignore_lease;
+        self.run_ops.ranges += u64::from(reads || r.prev_kv);
 
         // The index lookup dominates the cost of a put, so skip this extra one unless the request needs it.
         let before = reads.then(|| self.store.latest(&r.key)).flatten();
-        let old = match before {
-            Some(latest) if r.prev_kv || r.ignore_value => {
-                decode(self.store.load_latest(latest.revision)?)
-            }
+        let kept = match before {
+            Some(latest) if r.ignore_value => decode(self.store.load_latest(latest.revision)?),
             _ => None,
         };
-        let value = match &old {
-            Some(kv) if r.ignore_value => &kv.value,
-            _ => &r.value,
-        };
+        let value = kept.as_ref().map_or(&r.value, |kv| &kv.value);
 
         let lease = if r.ignore_lease {
             before.map_or(0, |latest| latest.lease)
@@ -138,8 +146,19 @@ impl<'a> WriteTxn<'a> {
 
         Ok(pb::PutResponse {
             header: header(self.visible_revision()),
-            prev_kv: old.filter(|_| r.prev_kv),
+            prev_kv: self.previous_pairs(1, r.prev_kv)?.pop(),
         })
+    }
+
+    /// Returns the pairs that the last `count` changes have replaced, as far as the response has them.
+    fn previous_pairs(
+        &mut self,
+        count: usize,
+        is_requested: bool,
+    ) -> Result<Vec<KeyValue>, BackendError> {
+        let events = &self.revision_writes.events;
+        let changes = &events[events.len() - count..];
+        self.response.previous(self.store, changes, is_requested)
     }
 
     /// Applies a delete.
@@ -158,15 +177,10 @@ impl<'a> WriteTxn<'a> {
             );
         }
 
-        let mut prev_kvs = Vec::new();
         for key in &keys {
-            if r.prev_kv
-                && let Some(latest) = self.store.latest(key)
-            {
-                prev_kvs.extend(decode(self.store.load_latest(latest.revision)?));
-            }
             self.remove(key);
         }
+        let prev_kvs = self.previous_pairs(keys.len(), r.prev_kv)?;
 
         let deleted = i64::try_from(keys.len()).expect("sizes are below 2^63");
         Ok(pb::DeleteRangeResponse {
@@ -239,9 +253,10 @@ impl<'a> WriteTxn<'a> {
                 Some(Op::RequestRange(_)) if mutants::on(Mutant::UncheckedRange) => None,
                 Some(Op::RequestRange(r)) => {
                     self.run_ops.ranges += 1;
-                    let scan = RangeScan::before(r, self.revision_writes.next());
-                    let result = range::read_range(self.store, scan)?;
-                    Some(Response::ResponseRange(range::to_range_response(result)))
+                    let end = self.revision_writes.next();
+                    Some(Response::ResponseRange(
+                        self.response.range(self.store, r, end)?,
+                    ))
                 }
                 Some(Op::RequestPut(r)) => Some(Response::ResponsePut(self.run_put(r)?)),
                 Some(Op::RequestDeleteRange(r)) => {

@@ -20,6 +20,8 @@ use crate::types::{Index, RequestId, Term};
 const COMMANDS_PER_LOCK: usize = 32;
 /// Number of events after which they are published before more entries are applied.
 const EVENTS_PER_TURN: usize = 4096;
+/// Stored values that are read for a response while its entry is applied, in bytes.
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// Meta key of the Raft configuration.
 pub const META_CONF_STATE: &str = "conf_state";
 
@@ -96,6 +98,7 @@ impl Replica {
             term: entry.term,
             now_ms,
             unix_ms: batch.unix_ms,
+            response_bytes_max: None,
         };
         observer.begin();
         for chunk in batch.commands.chunks(COMMANDS_PER_LOCK) {
@@ -115,6 +118,11 @@ impl Replica {
     ) -> Result<(), ApplyError> {
         for command in commands {
             let before = store.current();
+            let has_client = self.take_waiting_client(command, Term(context.term));
+            let context = ApplyContext {
+                response_bytes_max: has_client.then_some(RESPONSE_BYTES_MAX),
+                ..context
+            };
             let mut applied = self.state_machine.apply(store, context, command)?;
             if let Some(Op::DigestCheck(_)) = &command.op {
                 let digest = store.digest();
@@ -135,22 +143,19 @@ impl Replica {
             collect_events(&mut applied, before, context.term, out);
             out.compacted = applied.compacted.or(out.compacted);
             out.view_changed |= changes_member_view(command);
-            self.respond_applied(command, Term(context.term), applied, out);
+            if has_client {
+                let id = RequestId(command.request_id);
+                out.respond(id, ReplicaResponse::Applied(applied.result));
+            }
         }
         Ok(())
     }
 
-    /// Responds to the client of an applied command, if that client is connected to this process. The request ID alone
+    /// Ends the pending request of a command, and returns `true` if its client waits on this process. The request ID alone
     /// is not sufficient, because other members and earlier runs may use the same ID.
     ///
     /// There is no response to a duplicate: the client received one for the first application.
-    fn respond_applied(
-        &mut self,
-        command: &Command,
-        term: Term,
-        applied: ApplyResult,
-        out: &mut ReplicaOutput,
-    ) {
+    fn take_waiting_client(&mut self, command: &Command, term: Term) -> bool {
         let is_own = match &command.proposal_id {
             Some(id) => {
                 id.session == self.pending_requests.session()
@@ -159,10 +164,7 @@ impl Replica {
             // Only a sole voter proposes its clients' commands without a proposal ID.
             None => self.proposed_term == Some(term),
         };
-        if is_own && command.request_id != 0 {
-            let id = RequestId(command.request_id);
-            out.respond(id, ReplicaResponse::Applied(applied.result));
-        }
+        is_own && command.request_id != 0
     }
 
     fn apply_conf_change(

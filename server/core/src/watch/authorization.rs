@@ -16,6 +16,9 @@ pub(super) const fn cancel_reason(error: Error) -> &'static str {
         Error::InvalidAuthToken => {
             "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
         }
+        Error::TooManyWatchers => {
+            "rpc error: code = ResourceExhausted desc = kvorum: too many watchers for the member's memory-limit"
+        }
         _ => "rpc error: code = PermissionDenied desc = etcdserver: permission denied",
     }
 }

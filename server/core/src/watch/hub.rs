@@ -83,6 +83,12 @@ pub(super) struct ControlResponse {
     pub(super) reason: String,
 }
 
+/// Estimates the memory of a watcher with this key and range end, in bytes. Most is for its entry in the groups.
+#[must_use]
+pub const fn watcher_bytes(key: &[u8], range_end: &[u8]) -> usize {
+    2048 + 2 * (key.len() + range_end.len())
+}
+
 /// Default limit for buffered responses on all streams of a hub, in bytes.
 const BUFFERED_BYTES_MAX: usize = 32 << 20;
 
@@ -94,6 +100,8 @@ pub struct WatchHub {
     revision: i64,
     streams: BTreeMap<StreamId, StreamBuffer>,
     watchers: BTreeMap<WatcherKey, Watcher>,
+    /// Sum of [`watcher_bytes`] for all watchers.
+    memory_bytes: usize,
     groups: WatcherGroups,
     unsynced: BTreeSet<(i64, WatcherKey)>,
     /// Unsynced watchers whose streams are full.
@@ -147,6 +155,18 @@ impl WatchHub {
     #[must_use]
     pub fn watchers(&self) -> usize {
         self.watchers.len()
+    }
+
+    /// Returns the number of watchers on one stream.
+    #[must_use]
+    pub fn stream_watchers(&self, stream: StreamId) -> usize {
+        self.streams.get(&stream).map_or(0, |s| s.watchers.len())
+    }
+
+    /// Estimates the memory of all watchers, in bytes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
     }
 
     /// Returns the number of streams.
@@ -286,6 +306,7 @@ impl WatchHub {
         let key = WatcherKey(self.last_watcher);
         if let Some(s) = self.streams.get_mut(&watcher.stream) {
             s.watchers.insert(watcher.id, key);
+            self.memory_bytes += watcher_bytes(&watcher.selector.key, &watcher.selector.range_end);
             let next = watcher.next_revision;
             self.watchers.insert(key, watcher);
             self.set_next_revision(key, next);
@@ -312,6 +333,7 @@ impl WatchHub {
             return;
         };
 
+        self.memory_bytes -= watcher_bytes(&w.selector.key, &w.selector.range_end);
         if w.synced {
             self.groups.remove(&w.selector, key);
         } else if !self.unsynced.remove(&(w.next_revision, key)) {

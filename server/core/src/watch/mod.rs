@@ -23,5 +23,6 @@ mod tests;
 pub use history::{HistoryPage, HistoryReader, missing_history, read_whole_revisions};
 pub use hub::{
     EventBatch, HubStatus, StreamStatus, WatchHub, WatchResponseHeader, WatcherLag, WatcherStatus,
+    watcher_bytes,
 };
 pub use stream::{StreamId, WatchFrame, WatcherKey};

@@ -33,7 +33,7 @@ impl WatchHub {
         self.handle_request(&AuthInfo::internal(), stream, request, current, &auth);
     }
 
-    /// Handles a request whose client could not be authenticated. Rejects new watchers; existing ones continue.
+    /// Handles a request whose client could not be authenticated or admitted. Rejects new watchers; existing ones continue.
     pub fn handle_unauthenticated(
         &mut self,
         error: Error,
@@ -206,14 +206,15 @@ impl WatchHub {
 
 fn watch_selector(r: &pb::WatchCreateRequest) -> WatchSelector {
     let filter = |f: FilterType| r.filters.contains(&(f as i32));
+    // Copies, because a slice would keep the buffer of the whole request in memory.
     let key = if r.key.is_empty() {
         Bytes::from_static(&[0])
     } else {
-        r.key.clone()
+        Bytes::copy_from_slice(&r.key)
     };
     WatchSelector {
         key,
-        range_end: r.range_end.clone(),
+        range_end: Bytes::copy_from_slice(&r.range_end),
         prev_kv: r.prev_kv,
         no_put: filter(FilterType::Noput),
         no_delete: filter(FilterType::Nodelete),

@@ -16,6 +16,8 @@ const UNLIMITED_BYTES: u64 = 1 << 60;
 /// Memory budgets of a member's components.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemoryLimits {
+    /// Everything but the memory of an empty process.
+    pub(crate) usable_bytes: usize,
     /// Cache for recent values and for pages of the state store.
     pub(crate) value_cache_bytes: usize,
     /// Records that are not flushed to the state store.
@@ -34,10 +36,12 @@ impl MemoryLimits {
             let share = (limit_bytes / 8).clamp(low, high);
             usize::try_from(share).unwrap_or(usize::MAX)
         };
-        let index_bytes = (limit_bytes.saturating_sub(BASE_BYTES) / 8 * 3).max(4 * MIB);
+        let usable_bytes = limit_bytes.saturating_sub(BASE_BYTES);
+        let index_bytes = (usable_bytes / 8 * 3).max(4 * MIB);
         let large = large_request_bytes.and_then(|bytes| usize::try_from(bytes).ok());
 
         Self {
+            usable_bytes: usize::try_from(usable_bytes).unwrap_or(usize::MAX),
             value_cache_bytes: eighth(4 * MIB, 128 * MIB),
             unflushed_bytes_max: eighth(4 * MIB, 128 * MIB),
             index_bytes_max: usize::try_from(index_bytes).unwrap_or(usize::MAX),

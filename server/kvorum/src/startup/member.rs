@@ -78,6 +78,7 @@ fn options(settings: &Config, urls: &AdvertisedUrls) -> MemberOptions {
         watch_progress_interval: settings.timing.watch_progress_notify_interval,
         value_cache_bytes: budgets.value_cache_bytes,
         unflushed_bytes_max: budgets.unflushed_bytes_max,
+        memory_bytes: budgets.usable_bytes,
         index_bytes_max: budgets.index_bytes_max,
         index_bytes_fatal: memory_limits::index_bytes_fatal(memory_limit_bytes),
         large_request_bytes: budgets.large_request_bytes,

@@ -11,6 +11,10 @@ pub enum NoticeKind {
     ServerCertificate,
     /// The key index has almost reached its share of the memory limit.
     MemoryLimit,
+    /// New watchers are rejected for lack of memory.
+    TooManyWatchers,
+    /// New leases are rejected for lack of memory.
+    TooManyLeases,
     /// The member may have lost log entries, and waits for its peers.
     LogDamaged,
     /// The member has lost writes.
@@ -36,6 +40,8 @@ impl NoticeKind {
         match self {
             Self::ServerCertificate => "Invalid server certificate",
             Self::MemoryLimit => "Memory limit",
+            Self::TooManyWatchers => "Too many watchers",
+            Self::TooManyLeases => "Too many leases",
             Self::LogDamaged => "Log damaged",
             Self::DataLoss => "Data loss",
             Self::Rebuilt => "Member rebuilt",

@@ -10,15 +10,15 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, required_permissions};
 use kvorum_core::backend::{BackendError, RecordReader};
-use kvorum_core::command_result::RangeResult;
+use kvorum_core::command_result::{CommandResult, DeferredRead, PartialResult, RangeResult};
 use kvorum_core::mvcc::range::{
-    RangeRow, fetch, filter_and_sort, is_unsorted, matches_filters, strip_value,
+    PAGE_KEYS, RangeRow, decode_pairs, fetch, filter_and_sort, is_unsorted, matches_filters,
+    strip_value,
 };
+use kvorum_core::mvcc::response::{ROW_BYTES, Slot, slots};
 use kvorum_core::mvcc::{RangeScan, ReadError, ReadTxn, txn, validate};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::mvccpb::KeyValue;
 use pb::response_op::Response;
-use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use tokio::task::coop::consume_budget;
 
@@ -31,8 +31,6 @@ const CHUNK_BYTES: usize = 64 * 1024;
 const BATCH_ROWS: usize = 2;
 /// Target batch size. The row count is halved above it and doubled below half of it.
 const BATCH_BYTES: usize = 256 * 1024;
-/// Per-row overhead while rows are collected for sorting.
-const ROW_BYTES: usize = 192;
 /// Field number of the pairs in a `RangeResponse`.
 const KVS_FIELD: u32 = 2;
 /// Maximum number of times that a read at the latest revision is restarted because of a concurrent compaction.
@@ -159,9 +157,7 @@ impl MemberHandle {
                 drop(kvs);
                 rest.iter_mut().for_each(RangeRow::release);
                 sink.reservation().grow(cost).await?;
-                let store = self.shared.store.read();
-                rest.iter_mut().for_each(|row| row.load_from_cache(&store));
-                drop(store);
+                self.load_from_cache(rest);
                 kvs = self.fetch_now(rest.get(..end).unwrap_or_default(), at)?;
             }
 
@@ -215,8 +211,8 @@ impl MemberHandle {
         &self,
         caller: &AuthInfo,
         request: &pb::TxnRequest,
-        client: Option<&Arc<MemoryBudget>>,
-    ) -> Result<(pb::TxnResponse, MemoryReservation), Error> {
+        reservation: &mut MemoryReservation,
+    ) -> Result<pb::TxnResponse, Error> {
         if !txn::is_serializable(request) {
             // Clients treat every transaction as a write when they decide on a retry.
             self.read_barrier().await.map_err(|error| match error {
@@ -230,7 +226,8 @@ impl MemberHandle {
         let mut restarts = 0;
         loop {
             // An explicitly requested revision is rejected at the start of the next attempt.
-            match Box::pin(self.read_txn_once(request, client)).await {
+            reservation.shrink(reservation.bytes());
+            match Box::pin(self.read_txn_once(request, reservation)).await {
                 Err(Error::Compacted) if restarts < RESTARTS_MAX => restarts += 1,
                 result => {
                     self.shared.metrics.apply.count_if_slow(start.elapsed());
@@ -244,34 +241,13 @@ impl MemberHandle {
     async fn read_txn_once(
         &self,
         request: &pb::TxnRequest,
-        client: Option<&Arc<MemoryBudget>>,
-    ) -> Result<(pb::TxnResponse, MemoryReservation), Error> {
+        reservation: &mut MemoryReservation,
+    ) -> Result<pb::TxnResponse, Error> {
         let read_txn = self.read_result(ReadTxn::new(&self.shared.store.read(), request))?;
-        let mut reservation = self.shared.budget.reserve();
-        if let Some(client) = client {
-            reservation = reservation.within(client);
-        }
 
         let mut responses = Vec::new();
-        for (range, mut scan) in read_txn.range_scans() {
-            let mut sink = TxnRangeDecoder {
-                request: range,
-                rows: Vec::new(),
-                reservation,
-            };
-
-            loop {
-                let more = scan.page(&self.shared.store.read())?;
-                let rows = scan.take_rows();
-                self.fetch_rows(rows, read_txn.revision, &mut sink).await?;
-                if !more {
-                    break;
-                }
-                tokio::task::yield_now().await;
-            }
-
-            let response;
-            (response, reservation) = sink.finish(&scan);
+        for (range, scan) in read_txn.range_scans() {
+            let response = self.decoded_range(range, scan, reservation).await?;
             let response = Some(Response::ResponseRange(response));
             responses.push(pb::ResponseOp { response });
         }
@@ -282,7 +258,81 @@ impl MemberHandle {
             responses,
         };
         self.shared.metrics.read_txn(&read_txn.ops);
-        Ok((response, reservation))
+        Ok(response)
+    }
+
+    /// Reads a range for the response to a transaction.
+    async fn decoded_range(
+        &self,
+        request: &pb::RangeRequest,
+        mut scan: RangeScan<'_>,
+        reservation: &mut MemoryReservation,
+    ) -> Result<pb::RangeResponse, Error> {
+        let mut sink = TxnRangeDecoder::new(request, reservation);
+        loop {
+            consume_budget().await;
+            let more = scan.page(&self.shared.store.read())?;
+            let rows = scan.take_rows();
+            self.fetch_rows(rows, scan.revision(), &mut sink).await?;
+            if !more {
+                return Ok(sink.finish(&scan));
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Completes the response to a write that has been applied.
+    ///
+    /// # Errors
+    /// Returns `ResponseOmitted` whatever the cause, because a client would retry the write after other errors.
+    pub(crate) async fn complete(
+        &self,
+        partial: PartialResult,
+        reservation: &mut MemoryReservation,
+    ) -> Result<CommandResult, Error> {
+        let PartialResult { mut result, reads } = partial;
+
+        for (slot, read) in slots(&mut result).into_iter().zip(reads) {
+            if let Some(read) = read {
+                let filled = self.fill(slot, read, reservation).await;
+                filled.map_err(|_| Error::ResponseOmitted)?;
+            }
+        }
+        Ok(result)
+    }
+
+    async fn fill(
+        &self,
+        slot: Slot<'_>,
+        read: DeferredRead,
+        reservation: &mut MemoryReservation,
+    ) -> Result<(), Error> {
+        match (slot, read) {
+            (Slot::Range(response), DeferredRead::Range(request, end)) => {
+                let scan = RangeScan::before(&request, end);
+                *response = self.decoded_range(&request, scan, reservation).await?;
+            }
+            (slot, DeferredRead::Previous(revisions)) => {
+                // Any compaction after the oldest of them may have removed one.
+                let oldest = revisions.iter().min().map_or(0, |at| at.main);
+                let unfiltered = pb::RangeRequest::default();
+                let mut sink = TxnRangeDecoder::new(&unfiltered, reservation);
+
+                for page in revisions.chunks(PAGE_KEYS) {
+                    let mut rows: Vec<_> = page.iter().copied().map(RangeRow::at).collect();
+                    self.load_from_cache(&mut rows);
+                    self.fetch_rows(rows, oldest, &mut sink).await?;
+                }
+                slot.set_pairs(decode_pairs(sink.rows));
+            }
+            (_, DeferredRead::Range(..)) => unreachable!("each read belongs to a slot of its kind"),
+        }
+        Ok(())
+    }
+
+    fn load_from_cache(&self, rows: &mut [RangeRow]) {
+        let store = self.shared.store.read();
+        rows.iter_mut().for_each(|row| row.load_from_cache(&store));
     }
 }
 
@@ -429,11 +479,25 @@ impl RowSink for RangeEncoder<'_> {
 struct TxnRangeDecoder<'r> {
     request: &'r pb::RangeRequest,
     rows: Vec<Bytes>,
-    reservation: MemoryReservation,
+    reservation: &'r mut MemoryReservation,
 }
 
-impl TxnRangeDecoder<'_> {
-    fn finish(self, scan: &RangeScan<'_>) -> (pb::RangeResponse, MemoryReservation) {
+/// Returns the memory for pairs in a decoded response: twice their size, as they are copied when it is encoded.
+fn decoded_bytes<'a>(kvs: impl Iterator<Item = &'a Bytes>) -> usize {
+    kvs.map(|kv| 2 * kv.len() + ROW_BYTES).sum()
+}
+
+impl<'r> TxnRangeDecoder<'r> {
+    fn new(request: &'r pb::RangeRequest, reservation: &'r mut MemoryReservation) -> Self {
+        Self {
+            request,
+            rows: Vec::new(),
+            reservation,
+        }
+    }
+
+    fn finish(self, scan: &RangeScan<'_>) -> pb::RangeResponse {
+        let reserved_bytes = decoded_bytes(self.rows.iter());
         let mut rows = filter_and_sort(self.request, self.rows);
         let limit = limit_of(self.request);
         let more = !self.request.count_only && rows.len() > limit;
@@ -441,33 +505,29 @@ impl TxnRangeDecoder<'_> {
         if self.request.keys_only {
             rows.iter_mut().for_each(strip_value);
         }
+        self.reservation
+            .shrink(reserved_bytes - decoded_bytes(rows.iter()));
 
         let header = pb::ResponseHeader {
             revision: scan.header_revision(),
             ..Default::default()
         };
-        let response = pb::RangeResponse {
+        pb::RangeResponse {
             header: Some(header),
-            kvs: rows
-                .into_iter()
-                .filter_map(|kv| KeyValue::decode(kv).ok())
-                .collect(),
+            kvs: decode_pairs(rows),
             more,
             count: scan.count(),
-        };
-        (response, self.reservation)
+        }
     }
 }
 
 impl RowSink for TxnRangeDecoder<'_> {
-    /// Returns twice the size of the pairs, as they are copied when the response is encoded.
     fn cost(&self, kvs: &[Bytes]) -> usize {
-        let matching = kvs.iter().filter(|kv| matches_filters(self.request, kv));
-        matching.map(|kv| 2 * kv.len() + ROW_BYTES).sum()
+        decoded_bytes(kvs.iter().filter(|kv| matches_filters(self.request, kv)))
     }
 
     fn reservation(&mut self) -> &mut MemoryReservation {
-        &mut self.reservation
+        self.reservation
     }
 
     fn push(&mut self, kvs: Vec<Bytes>) {

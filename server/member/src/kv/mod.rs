@@ -13,3 +13,4 @@ pub(crate) mod reads;
 pub(crate) mod recent_watches;
 pub(crate) mod watch_service;
 pub(crate) mod watch_stream;
+pub(crate) mod watcher_memory;

@@ -7,7 +7,7 @@ use kvorum_core::alarm;
 use kvorum_core::auth::{AuthInfo, RequiredPermission, required_permissions};
 use kvorum_core::command_result::CommandResult;
 use kvorum_core::mvcc::MvccStore;
-use kvorum_core::mvcc::{txn, validate};
+use kvorum_core::mvcc::{txn, validate, write_cost};
 use kvorum_core::{Error, LeaseId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{Command, command::Op};
@@ -16,9 +16,9 @@ use prost::Message;
 
 use crate::handle::{MaintenanceHandle, MemberHandle};
 use crate::net::client_origin::ClientOrigin;
-use crate::runtime::free_space;
-use crate::runtime::memory_budget::{MemoryBudget, MemoryReservation};
+use crate::runtime::memory_budget::{MemoryReservation, REPLY_FREE_BYTES};
 use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
+use crate::runtime::{client_memory, free_space};
 
 /// Extracts the response from a command result and completes its header with the cluster ID, member ID and term.
 macro_rules! expect_response {
@@ -45,12 +45,19 @@ impl MemberHandle {
         request: pb::PutRequest,
     ) -> impl Future<Output = Result<pb::PutResponse, Error>> {
         let validation = validate::put(&request);
+        let reads_value = request.prev_kv || request.ignore_value;
         // An `async fn` would store the request twice in its future.
         let op = Op::Put(request);
         async move {
             validation?;
             self.check_quota(caller, &op).await?;
-            expect_response!(self, self.propose(caller, op).await?, Put)
+            let result = if reads_value {
+                // Boxed to keep this rarely taken path out of every put's future.
+                Box::pin(self.write(caller, op, &mut self.shared.budget.reserve())).await
+            } else {
+                self.propose(caller, op).await
+            };
+            expect_response!(self, result?, Put)
         }
     }
 
@@ -63,9 +70,29 @@ impl MemberHandle {
         caller: &AuthInfo,
         request: pb::DeleteRangeRequest,
     ) -> Result<pb::DeleteRangeResponse, Error> {
+        let reservation = &mut self.shared.budget.reserve();
+        self.delete_range_with_reservation(caller, request, reservation)
+            .await
+    }
+
+    /// Deletes a range of keys, and adds the memory for the response to `reservation`.
+    ///
+    /// # Errors
+    /// Returns the errors of `delete_range`, and `ResponseOmitted` if the keys were deleted, but there is no memory for
+    /// the response.
+    pub async fn delete_range_with_reservation(
+        &self,
+        caller: &AuthInfo,
+        request: pb::DeleteRangeRequest,
+        reservation: &mut MemoryReservation,
+    ) -> Result<pb::DeleteRangeResponse, Error> {
         validate::delete_range(&request)?;
         let op = Op::DeleteRange(request);
-        expect_response!(self, self.propose(caller, op).await?, DeleteRange)
+        expect_response!(
+            self,
+            self.write(caller, op, reservation).await?,
+            DeleteRange
+        )
     }
 
     /// Executes a transaction. A read-only one does not use the log.
@@ -77,7 +104,9 @@ impl MemberHandle {
         caller: &AuthInfo,
         request: pb::TxnRequest,
     ) -> Result<pb::TxnResponse, Error> {
-        Ok(self.txn_with_reservation(caller, request, None).await?.0)
+        let reservation = &mut self.shared.budget.reserve();
+        self.txn_with_reservation(caller, request, reservation)
+            .await
     }
 
     /// Returns the maximum size of a request, in bytes.
@@ -92,47 +121,63 @@ impl MemberHandle {
         self.shared.options.max_txn_ops
     }
 
-    /// Executes a transaction whose response may be large, and returns the response with its memory reservation.
-    /// `client` is the client's memory budget.
+    /// Executes a transaction, and adds the memory for the response to `reservation`.
     ///
     /// # Errors
-    /// Returns the errors of `txn`, and an error if there is no memory for the response.
+    /// Returns the errors of `txn`, and an error if there is no memory for the response. That is `ResponseOmitted` if the
+    /// transaction was applied.
     pub async fn txn_with_reservation(
         &self,
         caller: &AuthInfo,
         request: pb::TxnRequest,
-        client: Option<&Arc<MemoryBudget>>,
-    ) -> Result<(pb::TxnResponse, MemoryReservation), Error> {
+        reservation: &mut MemoryReservation,
+    ) -> Result<pb::TxnResponse, Error> {
         validate::txn(&request, self.shared.options.max_txn_ops)?;
         if txn::is_read_only(&request) {
-            return self.read_txn(caller, &request, client).await;
+            return self.read_txn(caller, &request, reservation).await;
         }
         let op = Op::Txn(request);
         self.check_quota(caller, &op).await?;
-        let response = expect_response!(self, self.propose(caller, op).await?, Txn)?;
-        let reservation = self
-            .reserve_for_response(response.encoded_len(), client)
-            .await?;
-        Ok((response, reservation))
+        expect_response!(self, self.write(caller, op, reservation).await?, Txn)
     }
 
-    /// Reserves memory for the encoded response to a write. `client` is the client's memory budget.
+    /// Proposes a write that may take more memory than its own size, and completes its response.
     ///
-    /// # Errors
-    /// Returns `Timeout` if no memory becomes available in time. The write has been applied, and `Timeout` tells
-    /// clients that it is not safe to retry.
-    pub async fn reserve_for_response(
+    /// The memory that the other members need cannot be reserved there. It is reserved here instead, which limits what
+    /// they receive from this member.
+    async fn write(
         &self,
-        response_bytes: usize,
-        client: Option<&Arc<MemoryBudget>>,
-    ) -> Result<MemoryReservation, Error> {
-        let mut reservation = self.shared.budget.reserve();
-        let bytes = 2 * response_bytes;
-        if let Some(client) = client.filter(|client| bytes > client.free_bytes()) {
-            reservation = reservation.within(client);
+        caller: &AuthInfo,
+        op: Op,
+        reservation: &mut MemoryReservation,
+    ) -> Result<CommandResult, Error> {
+        let cost = write_cost::memory_bytes(&self.shared.store.read(), &op);
+        let cost = self.read_result(cost);
+        if !cost.is_ok_and(|bytes| bytes <= REPLY_FREE_BYTES) {
+            // A client without permission must neither learn the size of a range, nor make others wait.
+            self.authorize_early(caller, &op).await?;
         }
-        reservation.grow(bytes).await.map_err(|_| Error::Timeout)?;
-        Ok(reservation)
+
+        let bytes = cost?;
+        reservation.grow(bytes).await.map_err(|error| match error {
+            Error::ResponseTooLarge => Error::TooManyKeys,
+            other => other,
+        })?;
+        let result = self.propose(caller, op).await;
+        reservation.shrink(bytes);
+
+        match result? {
+            CommandResult::Partial(partial) => Box::pin(self.complete(*partial, reservation)).await,
+            complete => Ok(complete),
+        }
+    }
+
+    /// Checks the permissions of a command before it is proposed. Those for leases are checked when it is applied.
+    async fn authorize_early(&self, caller: &AuthInfo, op: &Op) -> Result<(), Error> {
+        self.reject_anonymous(caller).await?;
+        let mut required = required_permissions::command(op);
+        required.retain(|permission| !matches!(permission, RequiredPermission::LeaseWrite(_)));
+        self.authorize(caller, &required)
     }
 
     /// Compacts the history. A `physical` compaction returns once this member has removed the old records.
@@ -164,13 +209,14 @@ impl MemberHandle {
     /// Grants a lease; with ID 0 the member chooses one.
     ///
     /// # Errors
-    /// Returns an error if the ID is in use or the TTL is too large.
+    /// Returns an error if the ID is in use, the TTL is too large, or there is no memory for more leases.
     pub async fn lease_grant(
         &self,
         caller: &AuthInfo,
         mut request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Error> {
         self.check_quota(caller, &Op::LeaseGrant(request)).await?;
+        client_memory::admit_lease(&self.shared, request.ttl, caller.user_name())?;
         let has_requested_id = request.id != 0;
 
         // A lease must be long enough to survive an election. (etcd: minLeaseTTL)
@@ -315,12 +361,8 @@ impl MemberHandle {
             return Ok(());
         }
 
-        self.reject_anonymous(caller).await?;
-        // Check permissions first, so that clients without them cannot trigger the quota alarm. Leases are checked
-        // when the command is applied.
-        let mut required = required_permissions::command(op);
-        required.retain(|permission| !matches!(permission, RequiredPermission::LeaseWrite(_)));
-        self.authorize(caller, &required)?;
+        // Check permissions first, so that clients without them cannot trigger the quota alarm.
+        self.authorize_early(caller, op).await?;
 
         // Boxed to keep these rarely taken paths out of every write's future. As for a full disk, the memory limit
         // raises no alarm: it ends as soon as keys are deleted and compacted.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::BackendError;
@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use crate::auth::shared_store::SharedAuthStore;
 use crate::kv::recent_watches::RecentWatches;
+use crate::kv::watcher_memory::WatcherMemory;
 use crate::net::client_origin::ClientOrigin;
 use crate::runtime::replica_channel::ReplicaChannel;
 
@@ -85,6 +86,9 @@ pub(crate) struct WatchService {
     pub(crate) streams: Mutex<HubWithStreams>,
     /// Channel that delivers the events.
     channel: Arc<ReplicaChannel>,
+    memory: Arc<WatcherMemory>,
+    /// This hub's part of `memory`, in bytes.
+    counted_bytes: AtomicUsize,
     pub(crate) closed: AtomicBool,
     /// Auth store generation that the watchers were last checked against.
     auth_generation: AtomicU64,
@@ -96,6 +100,7 @@ impl WatchService {
         buffered_bytes_max: usize,
         auth: &SharedAuthStore,
         channel: Arc<ReplicaChannel>,
+        memory: Arc<WatcherMemory>,
     ) -> Self {
         let mut hub = WatchHub::new(header);
         hub.set_buffered_bytes_max(buffered_bytes_max);
@@ -107,6 +112,8 @@ impl WatchService {
         Self {
             streams,
             channel,
+            memory,
+            counted_bytes: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
             auth_generation: AtomicU64::new(auth.generation()),
         }
@@ -133,6 +140,13 @@ impl WatchService {
     pub(crate) fn count_watchers(&self, streams: &HubWithStreams) {
         let watchers = streams.hub.watchers();
         self.channel.watchers.store(watchers, Ordering::SeqCst);
+        self.count_memory(streams);
+    }
+
+    fn count_memory(&self, streams: &HubWithStreams) {
+        let bytes = streams.hub.memory_bytes();
+        let before = self.counted_bytes.swap(bytes, Ordering::Relaxed);
+        self.memory.update(before, bytes);
     }
 
     pub(crate) fn publish(
@@ -192,7 +206,10 @@ impl WatchService {
 
     /// Records the current revision, against which later calls detect lagging watchers.
     pub(crate) fn tick_lag(&self) {
-        self.streams.lock().hub.tick_lag();
+        let mut streams = self.streams.lock();
+        streams.hub.tick_lag();
+        // The hub also cancels watchers on its own, as after a compaction.
+        self.count_memory(&streams);
     }
 
     pub(crate) fn tick_progress(&self) {

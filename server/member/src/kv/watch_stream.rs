@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use kvorum_core::auth::{AuthInfo, required_permissions};
-use kvorum_core::watch::{StreamId, WatchFrame};
+use kvorum_core::watch::{StreamId, WatchFrame, watcher_bytes};
 use kvorum_core::{Error, Term};
 use kvorum_proto::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use tokio::sync::Notify;
 
 use crate::handle::MemberHandle;
 use crate::net::client_origin::ClientOrigin;
+use crate::runtime::client_memory;
 
 /// A client's watch stream: accepts requests and returns encoded responses.
 #[derive(Debug)]
@@ -42,14 +43,33 @@ impl WatchStream {
     pub fn request(&mut self, caller: &AuthInfo, request: pb::WatchRequest) {
         if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
             let required = required_permissions::watch(create);
-            if self.handle.authorize(caller, &required) == Err(Error::PermissionDenied) {
+            let authorized = self.handle.authorize(caller, &required);
+            if authorized == Err(Error::PermissionDenied) {
                 let client = self.handle.watch_service.streams.lock().client(self.id);
                 self.handle
                     .record_denial(caller, client.address, "Watch", &required);
             }
+
+            if authorized.is_ok()
+                && let Err(error) = self.admit(create)
+            {
+                return self.process(Err(error), request);
+            }
         }
 
         self.process(Ok(caller), request);
+    }
+
+    fn admit(&self, create: &pb::WatchCreateRequest) -> Result<(), Error> {
+        let streams = self.handle.watch_service.streams.lock();
+        let (watchers, client) = (
+            streams.hub.stream_watchers(self.id),
+            streams.client(self.id),
+        );
+        drop(streams);
+
+        let bytes = watcher_bytes(&create.key, &create.range_end);
+        client_memory::admit_watcher(&self.handle.shared, (bytes, watchers), &client)
     }
 
     /// Handles a request whose credentials were rejected. No watcher is created, and the stream stays open.

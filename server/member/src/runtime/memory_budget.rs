@@ -3,7 +3,7 @@
 //!
 //! A request of unknown size grows its reservation in steps. To avoid a deadlock in which all requests wait for more,
 //! the first waiter may overdraw the budget. Only one request can do so at a time, which also lets a request larger
-//! than the entire budget succeed.
+//! than the entire budget succeed. Its ceiling is the memory that the member has left.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -31,6 +31,8 @@ pub struct MemoryBudget {
     timeout: Duration,
     permits: Semaphore,
     overdraft: Arc<Mutex<()>>,
+    /// Size of the largest possible reservation, in bytes.
+    ceiling_bytes: AtomicUsize,
     waiting: AtomicUsize,
     rejected: AtomicU64,
     waited: AtomicU64,
@@ -63,6 +65,7 @@ impl MemoryBudget {
             timeout,
             permits: Semaphore::new(units),
             overdraft: Arc::default(),
+            ceiling_bytes: AtomicUsize::new(usize::MAX),
             waiting: AtomicUsize::new(0),
             rejected: AtomicU64::new(0),
             waited: AtomicU64::new(0),
@@ -80,6 +83,18 @@ impl MemoryBudget {
             waited: Duration::ZERO,
             client_share: None,
         }
+    }
+
+    /// Returns the size of the largest possible reservation, in bytes.
+    #[must_use]
+    pub fn ceiling_bytes(&self) -> usize {
+        self.ceiling_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Limits how far a reservation can overdraw the budget.
+    pub(crate) fn set_ceiling_bytes(&self, bytes: usize) {
+        self.ceiling_bytes
+            .store(bytes.max(self.total_bytes), Ordering::Relaxed);
     }
 
     /// Returns the size up to which a request needs no reservation, in bytes.
@@ -204,6 +219,10 @@ impl MemoryReservation {
     /// Grows the reservation if no wait is needed.
     #[must_use]
     pub fn try_grow(&mut self, bytes: usize) -> bool {
+        if self.exceeds_ceiling(bytes) {
+            return false;
+        }
+
         let client_share = self.client_share.as_deref_mut();
         if client_share.is_some_and(|client| !client.try_grow(bytes)) {
             return false;
@@ -213,6 +232,10 @@ impl MemoryReservation {
             client.shrink(bytes);
         }
         has_grown
+    }
+
+    fn exceeds_ceiling(&self, more_bytes: usize) -> bool {
+        self.bytes.saturating_add(more_bytes) > self.budget.ceiling_bytes()
     }
 
     /// Returns `true` if the client's share is exhausted. The request must then leave the shared budget to other
@@ -237,8 +260,12 @@ impl MemoryReservation {
     /// Grows the reservation, waiting in line if needed.
     ///
     /// # Errors
-    /// Returns `MemoryLimit` if no memory becomes available in time.
+    /// Returns `MemoryLimit` if no memory becomes available in time, and `ResponseTooLarge` if waiting cannot help.
     pub async fn grow(&mut self, bytes: usize) -> Result<(), Error> {
+        if self.exceeds_ceiling(bytes) {
+            self.budget.rejected.fetch_add(1, Ordering::Relaxed);
+            return Err(Error::ResponseTooLarge);
+        }
         if self.try_grow(bytes) {
             return Ok(());
         }

@@ -4,6 +4,7 @@
 
 pub(crate) mod batch_queue;
 pub(crate) mod catch_up;
+pub(crate) mod client_memory;
 pub(crate) mod clock_monitor;
 pub(crate) mod defrag;
 pub(crate) mod free_space;

@@ -35,6 +35,7 @@ use crate::inspect::recent_renewals::RecentRenewals;
 use crate::inspect::traffic::TrafficRecorder;
 use crate::kv::read_cache::ReadCache;
 use crate::kv::watch_service::WatchService;
+use crate::kv::watcher_memory::WatcherMemory;
 use crate::metrics::collector::MetricsCollector;
 use crate::metrics::commit_timeline::RecentCommits;
 use crate::metrics::instruments::MemberMetrics;
@@ -204,6 +205,7 @@ pub(crate) struct MemberState {
     pub(crate) budget: Arc<MemoryBudget>,
     /// Memory budget for partly received requests, separate so that slow readers cannot block writers.
     pub(crate) receive_budget: Arc<MemoryBudget>,
+    pub(crate) watcher_memory: Arc<WatcherMemory>,
     pub(crate) channels: RwLock<Vec<Arc<ReplicaChannel>>>,
     /// Watch services of all I/O threads.
     pub(crate) hubs: RwLock<Vec<Arc<WatchService>>>,

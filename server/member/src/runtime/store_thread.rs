@@ -134,6 +134,7 @@ impl StoreThread {
                 checked = Instant::now();
                 self.quota_warning.check(&self.shared);
                 free_space::check_index_memory(&self.shared);
+                super::client_memory::refresh(&self.shared);
             }
 
             if stopping {

@@ -10,7 +10,7 @@ use super::Running;
 
 /// Clients retry a rejected request, which would apply this write twice.
 #[tokio::test]
-async fn applied_write_times_out_without_response_memory() {
+async fn applied_write_says_so_without_response_memory() {
     let running = Running::start().await;
     let handle = &running.handle;
     let caller = AuthInfo::internal();
@@ -40,10 +40,14 @@ async fn applied_write_times_out_without_response_memory() {
     };
 
     let result = handle
-        .txn_with_reservation(&caller, txn, Some(&client))
+        .txn_with_reservation(
+            &caller,
+            txn,
+            &mut handle.reply_budget().reserve().within(&client),
+        )
         .await;
 
-    assert_eq!(result.err(), Some(Error::Timeout));
+    assert_eq!(result.err(), Some(Error::ResponseOmitted));
     let found = handle.range(&caller, get).await.expect("it is read");
     assert_eq!(found.count, 1);
 }

@@ -27,7 +27,7 @@ use crate::error::Status;
 use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, encode_message, put_prefix};
 use crate::grpc::range_response::{RangeResponseParts, range_frame};
 use crate::limits::client::ClientLimiter;
-use crate::limits::txn::has_too_many_ops;
+use crate::limits::txn::{DECODED_BYTES_MIN, decoded_bytes, has_too_many_ops};
 use crate::limits::unread_responses::{UnreadCharge, UnreadResponses};
 use crate::message_codec::decode;
 
@@ -286,15 +286,15 @@ pub(crate) async fn delete_range(
     on_deletion: impl FnOnce(Deletion),
 ) -> Result<EncodedResponse, Status> {
     let request: DeleteRangeRequest = decode(message)?;
-    let response = handle.delete_range(auth_info, request.clone()).await?;
+    let mut reservation = handle.reply_budget().reserve().within(&limiter.responding);
+    let response = handle
+        .delete_range_with_reservation(auth_info, request.clone(), &mut reservation)
+        .await?;
     let revision = response.header.unwrap_or_default().revision;
     if let Some(deletion) = Deletion::of_range(&request, response.deleted, revision) {
         on_deletion(deletion);
     }
 
-    let reservation = handle
-        .reserve_for_response(response.encoded_len(), Some(&limiter.responding))
-        .await?;
     encode_with_reservation(response, reservation)
 }
 
@@ -307,13 +307,21 @@ pub(crate) async fn txn(
     is_read_only: &std::cell::Cell<bool>,
     on_deletion: impl FnOnce(Deletion),
 ) -> Result<EncodedResponse, Status> {
-    if has_too_many_ops(&message, handle.txn_ops_max()) {
+    let budget = handle.reply_budget();
+    let decoded_bytes = decoded_bytes(&message);
+    // Every member decodes the operations, so they may not overdraw the budget.
+    if has_too_many_ops(&message, handle.txn_ops_max())
+        || decoded_bytes > budget.usage().total_bytes.max(DECODED_BYTES_MIN)
+    {
         return Err(Error::TooManyOps.into());
     }
+
+    let mut reservation = budget.reserve().within(&limiter.responding);
+    reservation.grow(decoded_bytes).await?;
     let request = decode(message.clone())?;
     is_read_only.set(kvorum_core::mvcc::txn::is_read_only(&request));
-    let (response, reservation) = handle
-        .txn_with_reservation(auth_info, request, Some(&limiter.responding))
+    let response = handle
+        .txn_with_reservation(auth_info, request, &mut reservation)
         .await?;
 
     // The request is decoded again, so that the many transactions without a deletion need no copy of it.

@@ -5,6 +5,10 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 
 /// Transactions up to this size are decoded without the check.
 const SMALL_BYTES: usize = 4096;
+/// Memory of a decoded operation and its response, in bytes.
+const OP_BYTES: usize = 400;
+/// Memory that a decoded transaction may always have, in bytes. It suffices for 5,000 operations.
+pub(crate) const DECODED_BYTES_MIN: usize = 2 << 20;
 /// Field number of a nested transaction in `RequestOp`.
 const NESTED: u32 = 4;
 /// Maximum depth that is checked. Deeper transactions are rejected after decoding.
@@ -13,6 +17,25 @@ const NESTING_MAX: usize = 32;
 /// Returns `true` if a large transaction, or one nested in it, has more than `max` comparisons or operations.
 pub(crate) fn has_too_many_ops(txn: &[u8], max: usize) -> bool {
     txn.len() > SMALL_BYTES && exceeds(txn, max, 0)
+}
+
+/// Estimates the memory of a transaction's operations and their responses when they are decoded, in bytes.
+pub(crate) fn decoded_bytes(txn: &[u8]) -> usize {
+    count_ops(txn, 0) * OP_BYTES
+}
+
+fn count_ops(txn: &[u8], depth: usize) -> usize {
+    if depth > NESTING_MAX {
+        return txn.len() / 2;
+    }
+
+    let nested = |op| fields(op).filter(|(number, _)| *number == NESTED);
+    let count = |(_, op)| {
+        1 + nested(op)
+            .map(|(_, txn)| count_ops(txn, depth + 1))
+            .sum::<usize>()
+    };
+    fields(txn).map(count).sum()
 }
 
 fn exceeds(txn: &[u8], max: usize, depth: usize) -> bool {

@@ -66,6 +66,10 @@ pub(crate) async fn watch(
 
                 requests = requests.wrapping_add(1);
                 if requests.is_multiple_of(REQUESTS_PER_TURN) {
+                    // Otherwise the responses to a client that never pauses would pile up.
+                    if let Some(first) = stream.try_next() {
+                        respond(&mut stream, first, out).await?;
+                    }
                     tokio::task::yield_now().await;
                 }
             }

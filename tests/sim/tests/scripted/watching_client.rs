@@ -46,6 +46,7 @@ impl AppliedHistory {
             term: 1,
             now_ms: 0,
             unix_ms: None,
+            response_bytes_max: Some(usize::MAX),
         };
 
         let applied = self

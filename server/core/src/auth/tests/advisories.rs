@@ -76,6 +76,7 @@ impl Fixture {
             term: 1,
             now_ms: 0,
             unix_ms: None,
+            response_bytes_max: Some(usize::MAX),
         };
 
         let command = Command {

@@ -39,12 +39,26 @@ pub(super) async fn serve(
     let mut reservation = cx.gateway_budget.reserve();
     let bytes = response.message_bytes();
     if bytes > REPLY_FREE_BYTES {
+        let may_have_written = matches!(rpc, Unary::Put | Unary::DeleteRange | Unary::Txn);
+        let rejected = |error| {
+            if may_have_written {
+                Error::ResponseOmitted
+            } else {
+                error
+            }
+        };
+        if bytes.saturating_mul(RESPONSE_MEMORY_FACTOR) > cx.handle.reply_budget().ceiling_bytes() {
+            return Err(rejected(Error::ResponseTooLarge).into());
+        }
+
         let mut grow = pin!(reservation.grow(bytes.saturating_mul(RESPONSE_MEMORY_FACTOR)));
         loop {
             match timeout(STALL_TIMEOUT, &mut grow).await {
-                Ok(granted) => break granted?,
+                Ok(granted) => break granted.map_err(rejected)?,
                 // Give up: other calls are waiting for the memory that the protobuf response holds.
-                Err(_) if response.blocks_others() => return Err(Error::MemoryLimit.into()),
+                Err(_) if response.blocks_others() => {
+                    return Err(rejected(Error::MemoryLimit).into());
+                }
                 Err(_) => {}
             }
         }

@@ -1,0 +1,135 @@
+//! Cost of applying a write, where that is not proportional to the size of the request.
+//!
+//! Every member must apply a committed entry, and does so again at each replay. A write that is too expensive can
+//! therefore only be rejected before it is proposed. The estimate is for the store as it is then.
+
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::command;
+use pb::compare::CompareTarget;
+use pb::request_op::Request as Op;
+
+use super::interval::Interval;
+use super::range::ReadError;
+use super::store::MvccStore;
+use crate::error::Error;
+use crate::types::Revision;
+
+/// Memory for a deleted key until the next flush, besides copies of the key: its event, record and index entry.
+const DELETION_BYTES: usize = 512;
+/// Memory for a written value until the next flush, in multiples of its size. Its page in the state store may be twice as
+/// large.
+const COPIES_PER_VALUE: usize = 3;
+/// Number of index entries that a request may visit besides its largest range, which takes about 0.1 s.
+const VISITS_MAX: usize = 4_000_000;
+/// Number of visits that take as long as loading a value.
+const VISITS_PER_VALUE: usize = 500;
+
+/// Returns the memory that a write needs beyond its own size, in bytes: for the keys that it deletes, and for the values
+/// that it copies because of `ignore_value`. Both branches of a transaction count.
+///
+/// # Errors
+/// Returns `TooManyKeys` if it would hold up the log for too long, and an error if the state store cannot be read.
+pub fn memory_bytes(store: &MvccStore, op: &command::Op) -> Result<usize, ReadError> {
+    let mut cost = Cost::new(store);
+    match op {
+        command::Op::Put(put) => cost.add_put(put)?,
+        command::Op::DeleteRange(delete) => cost.add_delete(delete)?,
+        command::Op::Txn(txn) => cost.add_txn(txn)?,
+        _ => {}
+    }
+
+    let live_keys = usize::try_from(store.key_count()).unwrap_or(usize::MAX);
+    let mean_key_bytes = store.key_bytes / store.index.len().max(1);
+    Ok(cost.copied_bytes * COPIES_PER_VALUE
+        + cost.deleted.min(live_keys) * (DELETION_BYTES + 2 * mean_key_bytes))
+}
+
+/// Checks that the compares of a read-only transaction do not hold up writes for too long.
+pub(super) fn check_read_only(store: &MvccStore, txn: &pb::TxnRequest) -> Result<(), ReadError> {
+    Cost::new(store).add_txn(txn)
+}
+
+struct Cost<'a> {
+    store: &'a MvccStore,
+    deleted: usize,
+    copied_bytes: usize,
+    visits: usize,
+    /// Visits of the most expensive operation. A single one is always served, as in etcd.
+    largest_visits: usize,
+}
+
+impl<'a> Cost<'a> {
+    fn new(store: &'a MvccStore) -> Self {
+        Self {
+            store,
+            deleted: 0,
+            copied_bytes: 0,
+            visits: 0,
+            largest_visits: 0,
+        }
+    }
+
+    fn add_txn(&mut self, txn: &pb::TxnRequest) -> Result<(), ReadError> {
+        for compare in &txn.compare {
+            let (entries, live) = self.count(&compare.key, &compare.range_end);
+            let loads = if compare.target == CompareTarget::Value as i32 {
+                live
+            } else {
+                0
+            };
+            self.visit(entries + loads * VISITS_PER_VALUE)?;
+        }
+
+        for op in txn.success.iter().chain(&txn.failure) {
+            match &op.request {
+                Some(Op::RequestPut(put)) => self.add_put(put)?,
+                Some(Op::RequestDeleteRange(delete)) => self.add_delete(delete)?,
+                Some(Op::RequestTxn(nested)) => self.add_txn(nested)?,
+                Some(Op::RequestRange(_)) | None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn add_put(&mut self, put: &pb::PutRequest) -> Result<(), ReadError> {
+        if put.ignore_value
+            && let Some(latest) = self.store.latest(&put.key)
+        {
+            self.visit(VISITS_PER_VALUE)?;
+            self.copied_bytes += self.store.load_latest(latest.revision)?.len();
+        }
+        Ok(())
+    }
+
+    fn add_delete(&mut self, delete: &pb::DeleteRangeRequest) -> Result<(), Error> {
+        let (entries, live) = self.count(&delete.key, &delete.range_end);
+        self.deleted += live;
+        self.visit(entries)
+    }
+
+    /// Returns the number of index entries and of live keys in a range. A single key is assumed to exist.
+    fn count(&self, key: &[u8], range_end: &[u8]) -> (usize, usize) {
+        if range_end.is_empty() {
+            return (1, 1);
+        }
+        let Some(bounds) = Interval::new(key, range_end).bounds() else {
+            return (0, 0);
+        };
+
+        let end = Revision::first_of(self.store.current() + 1);
+        let count = self
+            .store
+            .counts
+            .count(&self.store.index, bounds, end, usize::MAX);
+        (count.entries, count.live)
+    }
+
+    fn visit(&mut self, visits: usize) -> Result<(), Error> {
+        self.visits += visits;
+        self.largest_visits = self.largest_visits.max(visits);
+        if self.visits - self.largest_visits > VISITS_MAX {
+            return Err(Error::TooManyKeys);
+        }
+        Ok(())
+    }
+}
