@@ -15,7 +15,7 @@ use super::{BackupView, KeyVersion, SUPERSEDED};
 use crate::catalog::{Catalog, RestorePlan};
 use crate::format::{
     BackupFile, ChangeLog, ChangeLogError, DecryptionKeys, Digest, EncryptionError, Entry,
-    EntryKind, decrypt, decrypt_to,
+    EntryKind, decode_snapshot, decrypt,
 };
 use crate::offline::temp_file;
 use crate::target::spool::check_free_space;
@@ -145,7 +145,7 @@ fn download_snapshot(
     let mut input = FileReader::new(source);
     let file = plan.files.snapshot.content().to_string();
 
-    let decrypted = decrypt_to(&mut input, keys, &mut output)?;
+    let decrypted = decode_snapshot(&mut input, keys, &mut output)?;
     let digest = input.finish()?;
     decrypted.map_err(|cause| ViewError::Encryption {
         file: file.clone(),

@@ -103,17 +103,11 @@ pub(crate) fn decrypt(file: &[u8], keys: &DecryptionKeys) -> Result<Bytes, Encry
     Ok(plaintext.into())
 }
 
-/// Decrypts `input` to `output`. The outer error is a failure to write, the inner one a failure to decrypt.
-pub(crate) fn decrypt_to(
-    input: impl Read,
-    keys: &DecryptionKeys,
+/// Copies the plaintext of a file. The outer error is a failure to write, the inner one a failure to decrypt.
+pub(super) fn copy_payload(
+    mut reader: impl Read,
     output: &mut impl Write,
 ) -> io::Result<Result<(), EncryptionError>> {
-    let mut reader = match open(input, keys) {
-        Ok(reader) => reader,
-        Err(error) => return Ok(Err(error)),
-    };
-
     let mut buffer = vec![0; CHUNK_BYTES];
     loop {
         match reader.read(&mut buffer) {
@@ -125,7 +119,7 @@ pub(crate) fn decrypt_to(
 }
 
 /// Reads and authenticates the header, and returns a reader for the plaintext.
-fn open(input: impl Read, keys: &DecryptionKeys) -> Result<impl Read, EncryptionError> {
+pub(super) fn open(input: impl Read, keys: &DecryptionKeys) -> Result<impl Read, EncryptionError> {
     let decryptor = age::Decryptor::new_buffered(BufReader::new(input)).map_err(header_error)?;
     decryptor.decrypt(keys.identities()).map_err(header_error)
 }

@@ -169,7 +169,7 @@ impl Display for Entry {
     }
 }
 
-/// Encrypted snapshot in etcd's format: `snapshot-REVISION-TIME.db.age`. It counts only once an entry has its digest, so
+/// Compressed and encrypted snapshot in etcd's format: `snapshot-REVISION-TIME.db.gz.age`. It counts only once an entry has its digest, so
 /// the chain continues during a long upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotFile {
@@ -190,7 +190,7 @@ impl BackupFile {
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         let (stem, _) = name
-            .strip_suffix(".db.age")
+            .strip_suffix(".db.gz.age")
             .map_or(name.rsplit_once('.'), |stem| Some((stem, "")))?;
         let file = match stem.split('-').collect::<Vec<_>>()[..] {
             ["snapshot", revision, time] => Self::Snapshot(SnapshotFile {
@@ -239,7 +239,7 @@ impl Display for BackupFile {
             Self::Snapshot(file) => {
                 write!(
                     f,
-                    "snapshot-{}-{}.db.age",
+                    "snapshot-{}-{}.db.gz.age",
                     file.revision,
                     format_timestamp(file.unix_ms)
                 )

@@ -3,6 +3,7 @@
 //! Start reading at [`Entry`], whose name authenticates a file and links it to its predecessor.
 
 mod change_log;
+mod compression;
 mod encryption;
 mod file_name;
 mod rows;
@@ -10,8 +11,9 @@ mod time;
 
 pub use change_log::ChangeLogError;
 pub(crate) use change_log::{ChangeLog, Mark};
+pub(crate) use compression::{SnapshotEncoder, decode_snapshot};
 pub use encryption::{DecryptionKeys, EncryptionError, PrivateKey};
-pub(crate) use encryption::{Encryptor, PublicKey, decrypt, decrypt_to, encrypt};
+pub(crate) use encryption::{PublicKey, decrypt, encrypt};
 pub use file_name::{BackupFile, Entry, SnapshotFile, TimelineId};
 pub(crate) use file_name::{Digest, EntryKind};
 pub(crate) use rows::{decode_rows, encode_rows};

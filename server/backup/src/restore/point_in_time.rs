@@ -16,7 +16,7 @@ use super::snapshot::{LaterChanges, RestoredMember, restore, restore_with};
 use super::snapshot_copy::SnapshotCopy;
 use crate::catalog::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
 use crate::format::{
-    DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId, decrypt_to, format_time,
+    DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId, decode_snapshot, format_time,
 };
 use crate::offline::OfflineError;
 use crate::site::Site;
@@ -417,7 +417,7 @@ pub fn restore_snapshot_file(mut options: RestoreOptions) -> Result<RestoredMemb
         .mode(0o600)
         .open(&copy.path)?;
     file.rewind()?;
-    decrypt_to(
+    decode_snapshot(
         file,
         &DecryptionKeys::new(vec![key.private_key().clone()]),
         &mut output,

@@ -9,7 +9,7 @@ use kvorum_member::{MemberHandle, SnapshotChunk, SnapshotStream, StoreHash};
 use super::archive::Archive;
 use super::error::BackupError;
 use super::writer::{History as _, UploadedSnapshot};
-use crate::format::{BackupFile, DecryptionKeys, Encryptor, SnapshotFile};
+use crate::format::{BackupFile, DecryptionKeys, SnapshotEncoder, SnapshotFile};
 use crate::offline::{snapshot_hash, temp_file};
 use crate::target::{BackupTarget, Upload, spool};
 
@@ -41,7 +41,7 @@ pub(super) async fn save(
     let mut upload = folder
         .upload(
             BackupFile::Snapshot(file),
-            Encryptor::new(&keys.recipients())?,
+            SnapshotEncoder::new(&keys.recipients())?,
         )
         .await?;
     if let Err(error) = write_chunks(&mut upload, first, &mut stream).await {

@@ -12,7 +12,7 @@ use object_store::{ObjectStoreExt as _, WriteMultipart};
 use tokio::sync::mpsc;
 
 use super::{BackupTarget, TargetError};
-use crate::format::{BackupFile, DecryptionKeys, Digest, Encryptor, decrypt_to};
+use crate::format::{BackupFile, DecryptionKeys, Digest, SnapshotEncoder, decode_snapshot};
 
 /// Maximum number of 5 MiB parts in flight per upload.
 const MAX_PARTS_IN_FLIGHT: usize = 2;
@@ -24,7 +24,7 @@ impl BackupTarget {
     pub(crate) async fn upload(
         &self,
         file: BackupFile,
-        encryptor: Encryptor,
+        encoder: SnapshotEncoder,
     ) -> Result<Upload<'_>, TargetError> {
         self.check_exists().await?;
         let upload = self
@@ -33,7 +33,7 @@ impl BackupTarget {
         Ok(Upload {
             target: self,
             file,
-            encryptor,
+            encoder,
             digest: Digest::new(),
             bytes: 0,
             parts: WriteMultipart::new(upload.map_err(|cause| self.file_error(file, cause))?),
@@ -66,7 +66,7 @@ impl BackupTarget {
         let (sender, receiver) = mpsc::channel(1);
         let keys = keys.clone();
         let writer = tokio::task::spawn_blocking(move || {
-            decrypt_to(ChannelReader::new(receiver), &keys, &mut output)
+            decode_snapshot(ChannelReader::new(receiver), &keys, &mut output)
         });
 
         let mut actual = Digest::new();
@@ -96,7 +96,7 @@ impl BackupTarget {
 pub(crate) struct Upload<'a> {
     target: &'a BackupTarget,
     file: BackupFile,
-    encryptor: Encryptor,
+    encoder: SnapshotEncoder,
     digest: Digest,
     bytes: u64,
     parts: WriteMultipart,
@@ -107,7 +107,7 @@ impl Upload<'_> {
     pub(crate) async fn write(&mut self, plaintext: &[u8]) -> Result<(), TargetError> {
         let (target, file) = (self.target, self.file);
         let part = self
-            .encryptor
+            .encoder
             .update(plaintext)
             .map_err(|cause| target.encryption_error(file, cause))?;
         let sent = target
@@ -128,7 +128,7 @@ impl Upload<'_> {
     pub(crate) async fn finish(mut self) -> Result<(u128, u64), TargetError> {
         let (target, file) = (self.target, self.file);
         let last = self
-            .encryptor
+            .encoder
             .finish()
             .map_err(|cause| target.encryption_error(file, cause))?;
         self.digest.update(&last);

@@ -49,7 +49,7 @@ fn decrypt_parts(
         max_bytes,
     };
     let mut content = Vec::new();
-    decrypt_to(input, keys, &mut content).expect("writes to memory")?;
+    copy_payload(open(input, keys)?, &mut content).expect("writes to memory")?;
     Ok(content)
 }
 
