@@ -2,6 +2,7 @@
 //!
 //! There is one module per kind of load. Start with `large_ranges`.
 
+mod hostile_requests;
 mod large_ranges;
 pub(crate) mod memory_usage;
 mod slow_watchers;
