@@ -16,6 +16,7 @@ mod client_limits;
 mod disk_faults;
 mod forwarding;
 mod graceful_stop;
+mod key_history;
 pub(crate) mod latency;
 mod membership;
 mod no_leader;
