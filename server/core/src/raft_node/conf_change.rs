@@ -223,7 +223,10 @@ impl RaftNode {
     pub fn apply_conf_change(&mut self, entry: &Entry) -> Result<bytes::Bytes, RaftStateError> {
         let state = match entry.kind {
             EntryKind::ConfChangeV2 => {
-                let change = convert::conf_change_v2(&entry.data)?;
+                let mut change = convert::conf_change_v2(&entry.data)?;
+                if let Some(learner) = take_replacing_learner(&mut change) {
+                    self.raw.apply_conf_change(&learner)?;
+                }
                 self.raw.apply_conf_change(&change)
             }
             _ => {
@@ -393,6 +396,26 @@ impl RaftNode {
         }
         self.randomize_election_timeout();
     }
+}
+
+/// Splits the new learner off a replacement, which leaves the removal of the old member.
+///
+/// raft-rs enters a joint configuration for any change with two parts. To leave it, a cluster of two voters would need the
+/// vote of the removed member, which its peers no longer accept. A replacement changes only one voter, so it is just as
+/// safe as two simple changes.
+fn take_replacing_learner(change: &mut ConfChangeV2) -> Option<ConfChangeV2> {
+    let kinds: Vec<_> = change
+        .get_changes()
+        .iter()
+        .map(ConfChangeSingle::get_change_type)
+        .collect();
+    if kinds != [ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode] {
+        return None;
+    }
+
+    let mut learner = ConfChangeV2::default();
+    learner.mut_changes().push(change.mut_changes().pop()?);
+    Some(learner)
 }
 
 fn conf_change(change: &MemberChange) -> ConfChangeV2 {
