@@ -25,7 +25,7 @@ use kvorum_member::SiteState;
 use kvorum_member::internals::known_member;
 use kvorum_proto::etcdserverpb::{AlarmRequest, alarm_request::AlarmAction};
 use kvorum_proto::leasepb::Lease;
-use kvorum_storage::data_dir::{IDENTITY, Marker, is_host_entry};
+use kvorum_storage::data_dir::{IDENTITY, LOCK, Marker, is_host_entry};
 use kvorum_storage::temp_file::is_temp_file;
 use kvorum_storage::{DataDir, StateStore, StateStoreOptions, StorageError, StoredIdentity};
 use prost::Message as _;
@@ -103,11 +103,19 @@ pub(super) fn restore_with(
 
     remove(&dir.join(Marker::Restoring.name()));
     if restored.is_err() && !existed {
-        // Files that could not be removed have already been logged.
-        let _ = fs::remove_dir(dir);
+        remove_if_empty(dir);
     }
 
     restored
+}
+
+/// Removes a directory that a restore has created, if it has nothing but the lock file.
+pub(super) fn remove_if_empty(dir: &Path) {
+    let is_lock =
+        |entry: std::io::Result<fs::DirEntry>| entry.is_ok_and(|entry| entry.file_name() == LOCK);
+    if fs::read_dir(dir).is_ok_and(|mut entries| entries.all(is_lock)) {
+        remove(dir);
+    }
 }
 
 /// Marks a directory as being restored, so that it does not start as an empty member if this process dies, and removes

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use kvorum_storage::data_dir::Marker;
 
-use super::snapshot::{abandon_restore, begin_restore};
+use super::snapshot::{abandon_restore, begin_restore, remove_if_empty};
 use crate::offline::{OfflineError, temp_file};
 
 /// Temporary path inside the new data directory, as a service may not be allowed to write anywhere else.
@@ -45,7 +45,7 @@ impl Drop for SnapshotCopy {
             abandon_restore(&self.dir);
         }
         if self.is_new_dir {
-            let _ = fs::remove_dir(&self.dir);
+            remove_if_empty(&self.dir);
         }
     }
 }
