@@ -14,6 +14,7 @@ mod byte_array;
 pub mod data_dir;
 pub mod disk;
 pub mod error;
+mod file_names;
 pub mod raft_log;
 mod scratch_table;
 mod slot_file;

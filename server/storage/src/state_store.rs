@@ -52,9 +52,10 @@ use database_file::{OpenDatabase, create, remove_incoming};
 use panic_context::RedbCallGuard;
 use read_guard::ReadTxnGuard;
 
+#[cfg(test)]
+use crate::file_names::is_incoming;
 pub use catch_panic::catch_panic;
 pub use codec::RecordRef;
-pub(crate) use database_file::is_incoming;
 pub use defrag::{DefragStep, Defragmenter};
 pub use full_disk::FullDiskWait;
 pub use panic_context::panic_as_corruption;
@@ -64,11 +65,9 @@ pub use view::StateView;
 /// Format version that this build writes, and the highest that it can read.
 const FORMAT: u32 = 2;
 
-pub(crate) const FILE: &str = crate::data_dir::STATE;
+pub(crate) const FILE: &str = crate::file_names::STATE;
 /// Name of a new file until it is complete.
 const NEW_FILE: &str = "state.redb.new";
-/// Name prefix of files that will replace the state store, followed by a number. Leftovers of a crash are removed.
-const INCOMING_FILE: &str = "state.redb.incoming-";
 
 const RECORDS: TableDefinition<RevisionKey, &[u8]> = TableDefinition::new("records");
 const LEASES: TableDefinition<i64, &[u8]> = TableDefinition::new("leases");

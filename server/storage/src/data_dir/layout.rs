@@ -1,6 +1,7 @@
-//! Names of the entries in a data directory. No other module spells them.
+//! Names of the entries in a data directory.
 
 use super::marker::Marker;
+pub use crate::file_names::STATE;
 
 /// PID of the process that holds the file lock. The kernel releases the lock when the process exits.
 pub const LOCK: &str = "lock";
@@ -8,8 +9,6 @@ pub const LOCK: &str = "lock";
 pub const IDENTITY: &str = "member.json";
 /// Directory of the Raft log.
 pub const LOG: &str = "log";
-/// State store.
-pub const STATE: &str = "state.redb";
 /// Directory with the keys and certificates, if the cluster has its own CA.
 pub const PKI: &str = "pki";
 /// Directory with the files from before the last rebuild or salvage.
@@ -69,5 +68,5 @@ fn is_early_entry(name: &str) -> bool {
             .iter()
             .any(|marker| marker.temporary_name() == name)
         || crate::temp_file::is_temp_file(name)
-        || crate::state_store::is_incoming(name)
+        || crate::file_names::is_incoming(name)
 }

@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn unexpected_eof_is_corruption() {
-        let path = Path::new(crate::data_dir::STATE);
+        let path = Path::new(crate::file_names::STATE);
         let eof = || io::Error::from(io::ErrorKind::UnexpectedEof);
         let denied = || io::Error::from(io::ErrorKind::PermissionDenied);
         for error in [

@@ -9,11 +9,12 @@ use super::backend::{DiskBackend, convert_error, convert_open_error};
 use super::full_disk::DeferringFile;
 use super::panic_context::GuardedDatabase;
 use super::{
-    FILE, FORMAT, HEADER, HEADER_FORMAT, INCOMING_FILE, LEASES, META, NEW_FILE, RECORDS,
-    StateStore, StateStoreOptions, codec,
+    FILE, FORMAT, HEADER, HEADER_FORMAT, LEASES, META, NEW_FILE, RECORDS, StateStore,
+    StateStoreOptions, codec,
 };
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::StorageError;
+use crate::file_names::is_incoming;
 
 /// Open redb file. Remains usable after another file has replaced it.
 #[derive(Debug)]
@@ -108,12 +109,6 @@ pub(super) fn remove_incoming(disk: &dyn Disk) -> Result<(), StorageError> {
             .map_err(|e| StorageError::io(disk.path(name), "remove", e))?;
     }
     Ok(())
-}
-
-/// Returns `true` for names of files that will replace the state store.
-pub(crate) fn is_incoming(name: &str) -> bool {
-    let number = name.strip_prefix(INCOMING_FILE);
-    number.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
 }
 
 /// redb fills its cache with every page that it reads or writes, live or not, and cannot resize it. So the cache is

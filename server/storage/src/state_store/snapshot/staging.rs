@@ -10,10 +10,11 @@ use redb::{Durability, WriteTransaction};
 use super::header::SnapshotHeader;
 use crate::disk::{Disk, DiskFile as _};
 use crate::error::StorageError;
+use crate::file_names::INCOMING_FILE;
 use crate::state_store::backend::convert_error;
 use crate::state_store::database_file::{OpenDatabase, create_tables};
 use crate::state_store::panic_context::RedbCallGuard;
-use crate::state_store::{FILE, INCOMING_FILE, StateStoreOptions};
+use crate::state_store::{FILE, StateStoreOptions};
 
 /// Page cache of a file under construction in bytes.
 const CACHE_BYTES: usize = 16 << 20;
