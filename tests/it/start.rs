@@ -197,7 +197,7 @@ fn unit_becomes_ready_without_quorum() {
     ];
     member.spawn_with(["--heartbeat-interval=10ms", "--election-timeout=100ms"]);
 
-    wait_for(&["READY=1", "STATUS=no leader until 2 voters are connected"]);
+    wait_for(&["READY=1", "STATUS=no leader until 2 voters are online"]);
     assert!(!member.log().contains("ready to serve"));
 }
 

@@ -66,7 +66,7 @@ fn does_not_issue_for_revoked_user() {
     }
 
     let renewal = run_failing(&member, &["app", "renew", "app", "--out-dir", &out]);
-    assert!(renewal.contains("its user is revoked"), "{renewal}");
+    assert!(renewal.contains("shows whether it is revoked"), "{renewal}");
 
     member.run_ok(&["cert", "unrevoke", "--user", "app"]);
     member.run_ok(&["app", "renew", "app", "--out-dir", &out]);
