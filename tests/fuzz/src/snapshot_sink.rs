@@ -9,7 +9,6 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use kvorum_core::backend::{FlushMetadata, MetadataWrite, Record};
 use kvorum_core::{Index, LeaseId, Revision, Term};
-use kvorum_etcd_files::bbolt::Sha256Hasher;
 use kvorum_storage::{
     MemDisk, SnapshotChunkError, SnapshotReader, SnapshotWriter, StateStore, StateStoreOptions,
 };
@@ -203,19 +202,16 @@ fn repair(all: &mut Chunks) {
     }
 
     let last = all.len().saturating_sub(1);
-    let mut digest = [0; 32];
+    let mut digest = 0_u32;
     for (number, chunk) in all.iter_mut().enumerate() {
         overwrite(chunk, 16, &(number as u64).to_le_bytes());
         if number == last {
             overwrite(chunk, HEADER_BYTES, &counts);
-            overwrite(chunk, HEADER_BYTES + COUNTS_BYTES, &digest);
+            overwrite(chunk, HEADER_BYTES + COUNTS_BYTES, &digest.to_le_bytes());
         }
 
         seal(chunk);
-        let mut sum = Sha256Hasher::default();
-        sum.update(&digest);
-        sum.update(chunk.get(8..).unwrap_or_default());
-        digest = sum.finish();
+        digest = crc32c::crc32c_append(digest, chunk.get(4..8).unwrap_or_default());
     }
 }
 

@@ -42,7 +42,7 @@ pub const CHUNK_BYTES: usize = 256 << 10;
 /// Meta key of the Raft configuration, which the header contains too.
 const META_CONF_STATE: &str = "conf_state";
 
-const DIGEST_LEN: usize = 32;
+const DIGEST_LEN: usize = 4;
 type Digest = [u8; DIGEST_LEN];
 
 /// Error from receiving a snapshot chunk.

@@ -1,7 +1,6 @@
 //! Encoding of chunks and rows.
 
 use bytes::{BufMut as _, Bytes};
-use sha2::{Digest as _, Sha256};
 
 use super::Digest;
 use crate::byte_array::{array4, array8};
@@ -102,12 +101,15 @@ impl ChunkWriter {
     }
 }
 
-/// Returns the digest of all chunks up to this one, from the digest of the previous ones.
+/// Returns the digest of all chunks up to this sealed one, from the digest of the previous ones.
+///
+/// Each chunk has a checksum of its own, so a checksum of those detects a chunk that is missing or was replaced.
 pub(super) fn chain(previous: &Digest, chunk: &[u8]) -> Digest {
-    let digest = Sha256::new()
-        .chain_update(previous)
-        .chain_update(&chunk[CRC_START.min(chunk.len())..]);
-    digest.finalize().into()
+    crc32c::crc32c_append(
+        u32::from_le_bytes(*previous),
+        &chunk[MAGIC.len()..CRC_START],
+    )
+    .to_le_bytes()
 }
 
 /// Iterator over the rows of a chunk.
