@@ -241,6 +241,7 @@ fn replica_options(options: &MemberOptions, id: MemberId) -> Result<ReplicaOptio
         },
         session: random()?,
         election_timeout_ms: ms(options.election_timeout),
+        silence_min_ms: options.silence_min.map_or(u64::MAX, ms),
         request_timeout_ms: ms(options.request_timeout()),
         digest_interval_ms: 10_000,
         tail_bytes: TAIL_BYTES,

@@ -72,6 +72,8 @@ pub struct MemberOptions {
     pub heartbeat_interval: Duration,
     /// Time without a leader after which a member becomes a candidate.
     pub election_timeout: Duration,
+    /// Shortest silence after which a majority replaces its leader ahead of the election timeout; `None` for never.
+    pub silence_min: Option<Duration>,
     /// Interval between progress notifications of a watcher without events.
     pub watch_progress_interval: Duration,
     /// Maximum value cache size in bytes, excluding the index: three quarters for recent records, the rest for state store
@@ -142,6 +144,7 @@ impl Default for MemberOptions {
             max_request_bytes: 1_572_864,
             heartbeat_interval: Duration::from_millis(100),
             election_timeout: Duration::from_millis(1000),
+            silence_min: None,
             watch_progress_interval: Duration::from_secs(600),
             value_cache_bytes: 128 << 20,
             memory_bytes: usize::MAX,

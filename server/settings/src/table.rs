@@ -107,7 +107,7 @@ settings! {
         HEARTBEAT_INTERVAL "heartbeat-interval" duration(millis(1), seconds(10)) "Interval between leader heartbeats"
             .default("100ms");
         ELECTION_TIMEOUT "election-timeout" duration(millis(10), seconds(50))
-            "Time without a heartbeat before a follower starts an election"
+            "Time without a heartbeat before a follower starts an election; unless this is set, a majority may start one earlier"
             .default("1000ms");
     }
     Certificates {

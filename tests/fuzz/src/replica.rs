@@ -69,6 +69,7 @@ fn new_replica() -> Replica {
         },
         session: 1,
         election_timeout_ms: 1000,
+        silence_min_ms: 400,
         request_timeout_ms: 7000,
         digest_interval_ms: 500,
         tail_bytes: 0,

@@ -501,6 +501,11 @@ fn replica_options(
         },
         session: boot,
         election_timeout_ms: ELECTION_TICKS * TICK_MS,
+        // Half of the seeds run as if the operator had set the election timeout.
+        silence_min_ms: match config.params.seed % 2 {
+            0 => ELECTION_TICKS * TICK_MS,
+            _ => 4 * TICK_MS,
+        },
         request_timeout_ms: 7_000,
         digest_interval_ms: config.digest_interval_ms,
         tail_bytes: config.tail_bytes,

@@ -1,4 +1,4 @@
-//! Failover without the election timeout, for a leader whose process has ended.
+//! Failover without the election timeout, for a leader whose process has ended or that has gone [silent](super::silence).
 //!
 //! The host of a dead process closes its connections and refuses new ones. A follower that sees both forgets its leader
 //! and requests pre-votes. Members that still follow the leader ignore them, so an election needs the same evidence on a
@@ -26,10 +26,20 @@ struct Rank {
     id: MemberId,
 }
 
+/// Reason to believe that the leader is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Evidence {
+    /// Its host has refused a connection.
+    Refusal,
+    /// A majority has not heard from it.
+    Silence,
+}
+
 /// Attempt to replace the leader of one term.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failover {
     term: Term,
+    evidence: Evidence,
     end_ms: u64,
     /// Best peer that has requested a pre-vote.
     best_peer: Option<Rank>,
@@ -38,17 +48,30 @@ pub(super) struct Failover {
 impl Replica {
     /// Records that the connection to a peer broke, and that its host then reported that the member is not running.
     pub fn on_refused(&mut self, peer: MemberId, now_ms: u64) {
-        let leadership = self.node.leadership();
-        if leadership.leader != peer.0 || !self.node.is_voter(self.id()) {
+        if self.node.leadership().leader == peer.0 && self.node.is_voter(self.id()) {
+            self.start_failover(Evidence::Refusal, now_ms);
+        }
+    }
+
+    pub(super) fn start_failover(&mut self, evidence: Evidence, now_ms: u64) {
+        // A refusal outlasts a late message of the leader, so silence does not replace it.
+        if evidence == Evidence::Silence && self.current_failover(now_ms).is_some() {
             return;
         }
 
         self.failover = Some(Failover {
-            term: leadership.term,
+            term: self.node.leadership().term,
+            evidence,
             end_ms: now_ms + self.timeouts.detection_ms(),
             best_peer: None,
         });
         self.pursue_failover(now_ms);
+    }
+
+    /// Ends a failover that rests on this evidence.
+    pub(super) fn withdraw_evidence(&mut self, evidence: Evidence) {
+        self.failover
+            .take_if(|failover| failover.evidence == evidence);
     }
 
     /// Repeats the requests, which may have been lost, unless the leader turns out to be alive.
@@ -87,7 +110,9 @@ impl Replica {
             return;
         };
 
-        self.elections.record_crash();
+        if failover.evidence == Evidence::Refusal {
+            self.elections.record_crash();
+        }
         self.node.forget_leader();
         if self.own_rank(now_ms) > failover.best_peer {
             self.node.request_pre_votes();

@@ -23,6 +23,7 @@ mod output;
 mod peer_messages;
 mod read_index;
 mod request;
+mod silence;
 mod slow_disk;
 mod stalled_leader;
 mod timeouts;
@@ -61,6 +62,7 @@ use lease_requests::LeaderLeases;
 use log_loss::LossTracker;
 use membership::MembershipController;
 use read_index::{ReadIndexQueue, ReadWaiter};
+use silence::Silence;
 use slow_disk::SlowDiskDetector;
 use stalled_leader::StallDetector;
 use timeouts::AdaptiveTimeouts;
@@ -78,6 +80,9 @@ pub struct ReplicaOptions {
     pub session: u64,
     /// Configured election timeout, in milliseconds. A slow disk or link lengthens it.
     pub election_timeout_ms: u64,
+    /// Shortest silence after which a majority replaces its leader, in milliseconds; at least four ticks. With the
+    /// election timeout or more, only that applies.
+    pub silence_min_ms: u64,
     /// Time after which a request is dropped without a response, in milliseconds.
     pub request_timeout_ms: u64,
     /// Interval between comparisons of the members' states, in milliseconds.
@@ -129,6 +134,7 @@ pub struct Replica {
     rejected: Vec<(RequestId, Error)>,
     elections: ElectionTracker,
     failover: Option<Failover>,
+    silence: Option<Silence>,
     /// Last term whose leader this member has known. In a later term, an election is in progress.
     decided_term: Term,
     /// Responses to forwarded requests, by member and session.
@@ -197,6 +203,7 @@ impl Replica {
             rejected: Vec::new(),
             elections: ElectionTracker::default(),
             failover: None,
+            silence: None,
             decided_term: Term(0),
             remote_responses: BTreeMap::new(),
             transfers: Vec::new(),
@@ -307,6 +314,7 @@ impl Replica {
 
     /// Advances the time by one heartbeat interval.
     pub fn tick(&mut self, now_ms: u64) {
+        let since_tick_ms = now_ms.saturating_sub(self.last_tick_ms);
         self.detect_pause(now_ms);
         let is_stalled = self.check_slow_disk(now_ms);
         self.check_progress(now_ms);
@@ -324,6 +332,7 @@ impl Replica {
         }
 
         self.tick_failover(now_ms);
+        self.tick_silence(since_tick_ms, now_ms);
         self.reject_without_leader(now_ms);
         self.reads.tick(
             now_ms,
@@ -530,6 +539,7 @@ impl Replica {
         self.settle_loss(out);
         self.complete_transfers(out);
         self.send_responses(out);
+        self.send_silence_report(out);
         Ok(has_more
             || !self.committed.is_empty()
             || self.can_propose()

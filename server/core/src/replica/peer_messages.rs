@@ -91,6 +91,8 @@ impl Replica {
                 // Read the leader first: a member that receives `MsgTimeoutNow` forgets its leader immediately.
                 let was_leader = self.node.leadership().leader == from.0;
                 self.receive_raft(from, raft, now_ms, out)?;
+                self.end_silence(from, now_ms);
+
                 let Leadership { leader, term, .. } = self.node.leadership();
                 if kind == MessageType::MsgHeartbeatResponse as i32 {
                     self.elections.on_heartbeat_response(from, report.is_some());
@@ -126,6 +128,10 @@ impl Replica {
             }
             Some(Body::IncarnationMismatch(mismatch)) => {
                 self.on_incarnation_mismatch(from, mismatch.expected)
+            }
+            Some(Body::LeaderSilence(report)) => {
+                self.on_silence_report(from, report, now_ms);
+                Ok(())
             }
             None => Err(MessageError::Malformed("message has no body".into())),
         }

@@ -13,6 +13,8 @@ const PERIOD_MS: u64 = 5 * 60 * 1000;
 /// Log writes and round trips that must fit into the election timeout.
 const WRITES: u64 = 2;
 const ROUND_TRIPS: u64 = 5;
+/// Round trips that a retransmission by TCP may add to a silence.
+const RETRANSMISSION_ROUND_TRIPS: u64 = 3;
 
 /// Maximum of the current and the previous period.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,6 +42,8 @@ pub(super) struct AdaptiveTimeouts {
     configured_ms: u64,
     write_ms: RecentMax,
     round_trip_ms: RecentMax,
+    /// Time between two messages of a leader.
+    gap_ms: RecentMax,
     /// Nonzero if a stalled disk has recently caused a leader change.
     stall_elections: RecentMax,
     period_end_ms: u64,
@@ -53,6 +57,7 @@ impl AdaptiveTimeouts {
             configured_ms,
             write_ms: RecentMax::default(),
             round_trip_ms: RecentMax::default(),
+            gap_ms: RecentMax::default(),
             stall_elections: RecentMax::default(),
             period_end_ms: PERIOD_MS,
             tick_credit: 0,
@@ -65,6 +70,23 @@ impl AdaptiveTimeouts {
 
     pub(super) fn record_round_trip(&mut self, ms: u64) {
         self.round_trip_ms.record(ms);
+    }
+
+    /// Records the time between two messages of a leader. One that exceeds the timeout was an outage, not jitter.
+    pub(super) fn record_gap(&mut self, ms: u64) {
+        if ms < self.detection_ms() {
+            self.gap_ms.record(ms);
+        }
+    }
+
+    /// Returns the silence of a leader that is unusual for this member's link, in milliseconds.
+    pub(super) fn silence_ms(&self, min_ms: u64) -> u64 {
+        let round_trips_ms = self
+            .round_trip_ms()
+            .saturating_mul(RETRANSMISSION_ROUND_TRIPS);
+        min_ms
+            .saturating_add(round_trips_ms)
+            .max(2 * self.gap_ms.get())
     }
 
     pub(super) fn record_stall_election(&mut self) {
@@ -111,6 +133,7 @@ impl AdaptiveTimeouts {
             self.period_end_ms = now_ms + PERIOD_MS;
             self.write_ms.start_period();
             self.round_trip_ms.start_period();
+            self.gap_ms.start_period();
             self.stall_elections.start_period();
         }
 

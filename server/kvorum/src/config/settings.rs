@@ -129,6 +129,8 @@ pub(crate) struct TimingConfig {
     pub(crate) heartbeat_interval: Duration,
     /// Time without a leader after which an election starts.
     pub(crate) election_timeout: Duration,
+    /// Shortest silence after which a majority replaces its leader; `None` if the operator has set the election timeout.
+    pub(crate) silence_min: Option<Duration>,
     /// Interval between progress notifications of an idle watcher.
     pub(crate) watch_progress_notify_interval: Duration,
     /// Minimum allowed interval between client pings.
@@ -557,7 +559,11 @@ fn timing(parser: &mut ConfigParser) -> Option<TimingConfig> {
         );
     }
 
+    // 400 ms outlast one retransmission by TCP.
+    let silence_min = (heartbeat * 4).max(Duration::from_millis(400));
+
     Some(TimingConfig {
+        silence_min: (!parser.is_set(catalog::ELECTION_TIMEOUT)).then_some(silence_min),
         heartbeat_interval: heartbeat,
         election_timeout: election,
         watch_progress_notify_interval: progress?,

@@ -75,6 +75,7 @@ fn options(settings: &Config, urls: &AdvertisedUrls) -> MemberOptions {
         max_request_bytes: settings.limits.max_request_bytes,
         heartbeat_interval: settings.timing.heartbeat_interval,
         election_timeout: settings.timing.election_timeout,
+        silence_min: settings.timing.silence_min,
         watch_progress_interval: settings.timing.watch_progress_notify_interval,
         value_cache_bytes: budgets.value_cache_bytes,
         unflushed_bytes_max: budgets.unflushed_bytes_max,

@@ -90,6 +90,7 @@ pub(crate) fn replica_options(id: u64, boot: u64) -> ReplicaOptions {
         },
         session: boot,
         election_timeout_ms: 1_000,
+        silence_min_ms: 1_000,
         request_timeout_ms: 7_000,
         digest_interval_ms: 1_000_000,
         tail_bytes: 1 << 20,

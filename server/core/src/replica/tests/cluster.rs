@@ -70,6 +70,8 @@ struct Member {
 pub(super) struct Cluster {
     members: BTreeMap<u64, Member>,
     isolated: BTreeSet<u64>,
+    /// Links that lose every message, as sender and receiver.
+    pub(super) cut_links: BTreeSet<(u64, u64)>,
     /// Members that get no ticks.
     frozen: BTreeSet<u64>,
     now_ms: u64,
@@ -115,6 +117,7 @@ fn member(id: u64, ids: &[u64], level_max: u32) -> Member {
         },
         session: 1000 + id,
         election_timeout_ms: 1000,
+        silence_min_ms: 1000,
         request_timeout_ms: 7000,
         digest_interval_ms: 500,
         tail_bytes: 1 << 20,
@@ -191,11 +194,19 @@ impl Cluster {
                 .map(|id| (*id, connected_member(*id, ids, level_max)))
                 .collect(),
             isolated: BTreeSet::new(),
+            cut_links: BTreeSet::new(),
             frozen: BTreeSet::new(),
             now_ms: 0,
             next_id: 0,
             duplicate_forwards: false,
             drop_transfers: false,
+        }
+    }
+
+    /// Lets a majority replace a leader that has been silent for four ticks.
+    pub(super) fn detect_silence(&mut self) {
+        for m in self.members.values_mut() {
+            m.replica.options.silence_min_ms = 4 * TICK_MS;
         }
     }
 
@@ -274,7 +285,10 @@ impl Cluster {
     }
 
     fn deliver(&mut self, from: MemberId, outgoing: OutgoingMessage) {
-        if self.isolated.contains(&from.0) || self.isolated.contains(&outgoing.to.0) {
+        if self.isolated.contains(&from.0)
+            || self.isolated.contains(&outgoing.to.0)
+            || self.cut_links.contains(&(from.0, outgoing.to.0))
+        {
             return;
         }
 

@@ -1,4 +1,4 @@
-//! Crashed leaders, and evidence that only looks like one.
+//! Crashed and silent leaders, and evidence that only looks like one.
 
 use kvorum_proto::kvorumpb::ElectionCause;
 
@@ -98,6 +98,70 @@ fn late_message_of_crashed_leader_does_not_end_failover() {
 
     cluster.ticks(3);
     assert_ne!(cluster.leader(), Some(old));
+}
+
+#[test]
+fn silent_leader_is_replaced_after_four_ticks() {
+    for ids in [&[1, 2, 3][..], &[1, 2, ARBITER], &[1, 2, 3, 4, 5]] {
+        let (mut cluster, old, _) = elected(ids);
+        cluster.detect_silence();
+        let term = cluster.replica(old).leadership().term;
+        cluster.freeze(old);
+        cluster.ticks(3);
+        assert_eq!(cluster.leader(), Some(old));
+
+        cluster.ticks(1);
+        let new = cluster.leader().expect("has a leader");
+        assert!(new != old && new != ARBITER, "{new} leads {ids:?}");
+        let election = cluster.elections(new).last().expect("was elected");
+        assert_eq!(election.term.0, term.0 + 1);
+        assert_eq!(election.report.cause(), ElectionCause::Unresponsive);
+    }
+}
+
+#[test]
+fn minority_that_hears_nothing_keeps_its_leader() {
+    for ids in [&[1, 2, 3][..], &[1, 2, 3, 4, 5]] {
+        let (mut cluster, leader, followers) = elected(ids);
+        cluster.detect_silence();
+
+        for minority in followers.chunks(ids.len() / 2) {
+            cluster.cut_links = minority.iter().map(|id| (leader, *id)).collect();
+            for _ in 0..8 {
+                cluster.ticks(1);
+                let follows = |id: &u64| cluster.replica(*id).leadership().leader == leader;
+                assert!(ids.iter().all(follows));
+            }
+
+            cluster.cut_links.clear();
+            cluster.ticks(1);
+        }
+    }
+}
+
+#[test]
+fn followers_that_were_paused_have_no_evidence() {
+    let (mut cluster, leader, _) = elected(&[1, 2, 3]);
+    cluster.detect_silence();
+    cluster.freeze(leader);
+    cluster.pause(600);
+    cluster.ticks(2);
+
+    assert_eq!(cluster.leader(), Some(leader));
+}
+
+#[test]
+fn threshold_grows_with_the_gaps_of_a_busy_leader() {
+    let (mut cluster, leader, _) = elected(&[1, 2, 3]);
+    cluster.detect_silence();
+    for silent_ticks in [2, 4, 7, 8] {
+        cluster.freeze(leader);
+        cluster.ticks(silent_ticks);
+        cluster.thaw(leader);
+        cluster.ticks(1);
+
+        assert_eq!(cluster.leader(), Some(leader), "{silent_ticks} ticks");
+    }
 }
 
 /// Stalls all disks for 3 s during a write.
