@@ -167,27 +167,15 @@ async fn lists_folders_and_keys() {
 }
 
 #[tokio::test]
-async fn reports_capped_counts() {
+async fn counts_large_folders_exactly() {
     let console = console().await;
-    let exact: serde_json::Value = get(&console, "/admin/v1/keys?delimiter=/").await;
-    assert_eq!(exact["count"], 6);
-    assert_eq!(exact["is_count_capped"], false);
+    let before: serde_json::Value = get(&console, "/admin/v1/keys?delimiter=/").await;
+    let in_folder = before["folders"][0]["count"].as_u64().expect("a count");
 
     console.member.put_many("app/more", 1000).await;
-    let capped: serde_json::Value = get(&console, "/admin/v1/keys?delimiter=/").await;
-    assert_eq!(capped["folders"][0]["count"], 1000);
-    assert_eq!(capped["folders"][0]["is_count_capped"], true);
-    assert_eq!(capped["folders"][1]["is_count_capped"], false);
-
-    for batch in 0..9 {
-        console
-            .member
-            .put_many(&format!("app/batch{batch}-"), 1000)
-            .await;
-    }
-    let capped: serde_json::Value = get(&console, "/admin/v1/keys?prefix=app/").await;
-    assert_eq!(capped["count"], 10_000);
-    assert_eq!(capped["is_count_capped"], true);
+    let after: serde_json::Value = get(&console, "/admin/v1/keys?delimiter=/").await;
+    assert_eq!(after["count"], 1006);
+    assert_eq!(after["folders"][0]["count"], in_folder + 1000);
 }
 
 #[tokio::test]

@@ -18,8 +18,6 @@ pub struct KeyListing {
     pub current_revision: i64,
     /// Number of keys under the prefix at that revision, including those in folders.
     pub count: u64,
-    /// True if there are more keys than were counted.
-    pub is_count_capped: bool,
     /// Common prefixes (folders) on this page, in key order. Empty without a delimiter.
     pub folders: Vec<CommonPrefix>,
     /// Keys on this page, in key order.
@@ -36,8 +34,6 @@ pub struct CommonPrefix {
     pub prefix: ByteString,
     /// Number of keys with this prefix.
     pub count: u64,
-    /// True if there are more keys than were counted.
-    pub is_count_capped: bool,
 }
 
 /// Key in a listing.

@@ -29,22 +29,16 @@ pub(crate) fn listing(
         revision: page.revision,
         current_revision: page.current_revision,
         count: page.count,
-        is_count_capped: page.is_count_capped,
         next_cursor: page.next.as_deref().map(base64::encode_url),
         ..KeyListing::default()
     };
 
     for entry in page.entries {
         match entry {
-            KeyListingEntry::CommonPrefix {
-                prefix,
-                count,
-                is_count_capped,
-            } => {
+            KeyListingEntry::CommonPrefix { prefix, count } => {
                 listing.folders.push(CommonPrefix {
                     prefix: ByteString::new(&prefix),
                     count,
-                    is_count_capped,
                 });
             }
             KeyListingEntry::Key { pair, value_bytes } => {

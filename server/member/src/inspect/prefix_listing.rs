@@ -24,10 +24,8 @@ pub enum KeyListingEntry {
     CommonPrefix {
         /// Common prefix, including the delimiter.
         prefix: Vec<u8>,
-        /// Number of counted keys.
+        /// Number of keys in the group.
         count: u64,
-        /// Counting stopped before the end of the group.
-        is_count_capped: bool,
     },
     /// Key outside of any group.
     Key {
@@ -45,10 +43,8 @@ pub struct KeyListing {
     pub revision: i64,
     /// Latest revision at the start of the request.
     pub current_revision: i64,
-    /// Keys counted under the prefix, including those in groups.
+    /// Number of keys under the prefix, including those in groups.
     pub count: u64,
-    /// Counting stopped before the end of the prefix.
-    pub is_count_capped: bool,
     /// Entries in key order. There may be fewer than the limit, or none, even if `next` is set.
     pub entries: Vec<KeyListingEntry>,
     /// Start of the next page; `None` on the last one.
@@ -56,8 +52,8 @@ pub struct KeyListing {
 }
 
 impl Inspector {
-    /// Returns one page of the keys under a prefix from this member's applied state, so it needs no quorum. Groups are
-    /// counted up to a limit, and values are truncated to `value_bytes`.
+    /// Returns one page of the keys under a prefix from this member's applied state, so it needs no quorum. Values are
+    /// truncated to `value_bytes`.
     ///
     /// # Errors
     /// Returns an error if the caller may not read the whole prefix, the revision is compacted or in the future, or
@@ -89,7 +85,6 @@ impl Inspector {
             revision: page.revision,
             current_revision: page.current,
             count: page.count,
-            is_count_capped: page.is_count_capped,
             entries,
             next: page.next,
         })
@@ -106,15 +101,12 @@ impl Inspector {
         let mut pairs = self.pairs_at(page.revision, &revisions)?.into_iter();
         for entry in batch {
             match entry {
-                PrefixEntry::CommonPrefix {
-                    prefix,
-                    count,
-                    is_count_capped,
-                } => entries.push(KeyListingEntry::CommonPrefix {
-                    prefix: prefix.clone(),
-                    count: *count,
-                    is_count_capped: *is_count_capped,
-                }),
+                PrefixEntry::CommonPrefix { prefix, count } => {
+                    entries.push(KeyListingEntry::CommonPrefix {
+                        prefix: prefix.clone(),
+                        count: *count,
+                    })
+                }
                 PrefixEntry::Key { .. } => {
                     let kv = pairs
                         .next()

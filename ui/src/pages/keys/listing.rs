@@ -76,7 +76,7 @@ fn folder_row(url: &KeysUrl, folder: &CommonPrefix) -> AnyView {
     let prefix = folder.prefix.bytes();
     let parent = parent_of(url, &url.prefix);
     let name = bytes::escaped(bytes::last_segment(&prefix, &parent));
-    let count = format_count(folder.count, folder.is_count_capped);
+    let count = format::plural(folder.count, "key", "keys");
 
     view! {
         <tr class="folder">
@@ -141,19 +141,10 @@ pub(super) fn preview(row: &KeySummary) -> String {
     }
 }
 
-/// Formats a number of keys, with a plus sign if counting stopped early.
-fn format_count(keys: u64, capped: bool) -> String {
-    if capped {
-        format!("{}+ keys", format::count(keys))
-    } else {
-        format::plural(keys, "key", "keys")
-    }
-}
-
 /// Describes the page's position. A page can be empty even though more follow, because deleted keys are skipped.
 fn describe_position(page: &KeyListing, position: Option<u64>) -> String {
     let lines = (page.folders.len() + page.keys.len()) as u64;
-    let keys = format_count(page.count, page.is_count_capped);
+    let keys = format::plural(page.count, "key", "keys");
     let lines = match (lines, position) {
         (0, _) if page.next_cursor.is_some() => "Only deleted keys in this range".to_owned(),
         (0, _) => "No more keys".to_owned(),
@@ -165,13 +156,7 @@ fn describe_position(page: &KeyListing, position: Option<u64>) -> String {
         (_, None) => format::plural(lines, "row", "rows"),
     };
 
-    // Omit a capped count, because the slider below shows the exact total.
-    let has_pages = page.next_cursor.is_some() || position != Some(0);
-    if has_pages && page.is_count_capped {
-        lines
-    } else {
-        format!("{lines} · {keys} under this prefix")
-    }
+    format!("{lines} · {keys} under this prefix")
 }
 
 #[component]
@@ -232,27 +217,18 @@ mod tests {
     }
 
     #[test]
-    fn capped_count_has_plus_sign() {
-        assert_eq!(format_count(1000, true), "1,000+ keys");
-        assert_eq!(format_count(1, true), "1+ keys");
-        assert_eq!(format_count(1000, false), "1,000 keys");
-        assert_eq!(format_count(1, false), "1 key");
-    }
-
-    #[test]
     fn describes_page_position() {
         let listed = |lines: usize, next: Option<&str>| KeyListing {
             keys: vec![KeySummary::default(); lines],
             count: 7,
             next_cursor: next.map(str::to_owned),
-            is_count_capped: true,
             ..KeyListing::default()
         };
         let first = describe_position(&listed(2, None), Some(0));
-        assert_eq!(first, "Rows 1 to 2 · 7+ keys under this prefix");
+        assert_eq!(first, "Rows 1 to 2 · 7 keys under this prefix");
 
         let describe_position = |lines, next| describe_position(&listed(lines, next), Some(100));
-        assert_eq!(describe_position(2, None), "Rows 101 to 102");
+        assert!(describe_position(2, None).starts_with("Rows 101 to 102"));
         assert!(describe_position(0, Some("YQ")).starts_with("Only deleted keys in this range"));
         assert!(describe_position(0, None).starts_with("No more keys"));
     }

@@ -122,7 +122,6 @@ fn folder(prefix: &[u8], count: u64) -> PrefixEntry {
     PrefixEntry::CommonPrefix {
         prefix: prefix.to_vec(),
         count,
-        is_count_capped: false,
     }
 }
 
@@ -216,10 +215,7 @@ fn matches_naive_listing_on_random_keys() {
             assert_eq!(all_pages(&store, request.clone()), expected, "{request:?}");
             let keys = state.keys().filter(|key| key.starts_with(&request.prefix));
             let (page, _) = list_page(&store, &request);
-            assert_eq!(
-                (page.count, page.is_count_capped),
-                (keys.count() as u64, false)
-            );
+            assert_eq!(page.count, keys.count() as u64);
 
             let (outline, _) = build_outline(&store, &request);
             assert_eq!(outline.entries, expected.len() as u64, "{request:?}");
@@ -267,35 +263,33 @@ fn lists_prefix_without_upper_bound() {
 }
 
 #[test]
-fn caps_count_and_skips_large_folder() {
+fn counts_large_folders_exactly_without_visiting_their_keys() {
     let mut store = empty();
-    put_numbered(&mut store, "a/", COMMON_PREFIX_COUNT_MAX);
-    put_numbered(&mut store, "b/", COMMON_PREFIX_COUNT_MAX + 1);
+    put_numbered(&mut store, "a/", 1_001);
     put_numbered(&mut store, "c/", 50_000);
     put(&mut store, b"d");
 
-    let (page, locks) = list_page(&store, &listing_request(b"", b"/", 9));
-    let capped = |name: &[u8]| PrefixEntry::CommonPrefix {
-        prefix: name.to_vec(),
-        count: COMMON_PREFIX_COUNT_MAX,
-        is_count_capped: true,
-    };
-    assert_eq!(page.entries[0], folder(b"a/", COMMON_PREFIX_COUNT_MAX));
-    assert_eq!(page.entries[1..3], [capped(b"b/"), capped(b"c/")]);
-    assert_eq!(names(&page.entries)[3], b"d");
-    assert!(locks <= 4, "{locks} locks for three folders and a key");
-    assert_eq!(
-        (page.count, page.is_count_capped),
-        (52_002, false),
-        "the total is exact"
-    );
+    let mut request = listing_request(b"", b"/", 9);
+    let (page, locks) = list_page(&store, &request);
+    let folders = [folder(b"a/", 1_001), folder(b"c/", 50_000)];
+    assert_eq!((&page.entries[..2], page.count), (&folders[..], 51_002));
+    assert_eq!(locks, 3, "one for each count");
+
+    // At a past revision, the blocks that have changed since must be scanned.
+    request.revision = page.revision;
+    for number in (0..50_000).step_by(100) {
+        delete(&mut store, format!("c/{number:07}").as_bytes());
+    }
+    let (past, locks) = list_page(&store, &request);
+    assert_eq!((past.entries, past.count), (page.entries, page.count));
+    assert!(locks > 50, "{locks} locks");
 }
 
 #[test]
 fn folder_without_upper_bound_ends_listing() {
     let mut store = empty();
     let mut write = store.begin();
-    for number in 0..=COMMON_PREFIX_COUNT_MAX {
+    for number in 0..10 {
         let key = [b"\xff\xff".as_slice(), number.to_string().as_bytes()].concat();
         store.put(&mut write, &key, b"v", 0);
     }
@@ -306,27 +300,6 @@ fn folder_without_upper_bound_ends_listing() {
         (names(&page.entries), page.next),
         (vec![b"\xff\xff".as_slice()], None)
     );
-}
-
-#[test]
-fn flat_listing_caps_count() {
-    let mut store = empty();
-    put_numbered(&mut store, "k", 60_000);
-    put(&mut store, b"z");
-    let (page, locks) = list_page(&store, &listing_request(b"k", b"", 100));
-    assert_eq!(
-        (page.entries.len(), page.next),
-        (100, Some(b"k0000100".to_vec()))
-    );
-    assert_eq!(
-        (page.count, page.is_count_capped),
-        (COUNTED_KEYS_MAX as u64, true)
-    );
-    assert!(locks <= COUNTED_KEYS_MAX / PAGE_KEYS + 1, "{locks} locks");
-
-    let (all, locks) = list_page(&store, &listing_request(b"", b"", 100));
-    assert_eq!((all.count, all.is_count_capped), (60_001, false));
-    assert_eq!(locks, 1);
 }
 
 /// The work of a jump does not depend on the number of keys before its target.
@@ -399,14 +372,7 @@ fn lists_folder_with_trailing_tombstones_once() {
     store.commit(&write);
     let entries = all_pages(&store, listing_request(b"", b"/", 2));
     assert_eq!(names(&entries), [b"a/".as_slice(), b"b"]);
-    assert!(matches!(
-        entries[0],
-        PrefixEntry::CommonPrefix {
-            count: 1,
-            is_count_capped: true,
-            ..
-        }
-    ));
+    assert_eq!(entries[0], folder(b"a/", 1));
 }
 
 #[test]
