@@ -33,13 +33,16 @@ impl Revision {
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident, $repr:ty) => {
+        number!($(#[$doc])* $name, $repr, Display);
+    };
+    ($(#[$doc:meta])* $name:ident, $repr:ty, $format:ident) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name(pub $repr);
 
         impl std::fmt::Display for $name {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                self.0.fmt(f)
+                fmt::$format::fmt(&self.0, f)
             }
         }
     };
@@ -54,12 +57,12 @@ number!(
     Index, u64
 );
 number!(
-    /// Member ID: the first 8 bytes of a SHA-1 digest.
-    MemberId, u64
+    /// Member ID: the first 8 bytes of a SHA-1 digest. Displayed in hexadecimal, as etcd does.
+    MemberId, u64, LowerHex
 );
 number!(
-    /// Cluster ID: the first 8 bytes of a SHA-1 digest over the initial members.
-    ClusterId, u64
+    /// Cluster ID: the first 8 bytes of a SHA-1 digest over the initial members. Displayed in hexadecimal.
+    ClusterId, u64, LowerHex
 );
 number!(
     /// Lease ID. 0 means none.
