@@ -10,10 +10,11 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use bytes::Bytes;
 use http::{Uri, uri::PathAndQuery};
 use hyper::{body::Incoming, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::{authpb, etcdserverpb as pb};
 use prost::Message;
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::{
@@ -139,6 +140,49 @@ impl Client {
         let created = responses.message().await?.filter(|first| !first.canceled);
         created.context("the watch was rejected")?;
         Ok(responses)
+    }
+
+    /// Enables etcd's authentication, with one user who may read and write the keys from `key` to `range_end`.
+    pub(crate) async fn enable_auth(
+        &mut self,
+        user: &str,
+        key: Bytes,
+        range_end: Bytes,
+    ) -> Result<()> {
+        for name in ["root", user] {
+            let added = pb::AuthUserAddRequest {
+                name: name.into(),
+                password: "unused".into(),
+                ..Default::default()
+            };
+            self.auth("UserAdd", added).await?;
+            self.auth("RoleAdd", pb::AuthRoleAddRequest { name: name.into() })
+                .await?;
+            let (user, role) = (name.into(), name.into());
+            self.auth("UserGrantRole", pb::AuthUserGrantRoleRequest { user, role })
+                .await?;
+        }
+
+        let perm = Some(authpb::Permission {
+            perm_type: authpb::permission::Type::Readwrite.into(),
+            key,
+            range_end,
+        });
+        let granted = pb::AuthRoleGrantPermissionRequest {
+            name: user.into(),
+            perm,
+        };
+        self.auth("RoleGrantPermission", granted).await?;
+        self.auth("AuthEnable", pb::AuthEnableRequest {}).await
+    }
+
+    /// Calls a method of the `Auth` service, and ignores the content of its response.
+    async fn auth(&mut self, method: &str, request: impl Message + 'static) -> Result<()> {
+        self.ensure_connected().await?;
+        let path = format!("/etcdserverpb.Auth/{method}").parse()?;
+        let codec = ProstCodec::<_, ()>::default();
+        self.0.unary(Request::new(request), path, codec).await?;
+        Ok(())
     }
 
     pub(crate) async fn learner_add(&mut self, url: &str) -> Result<pb::MemberAddResponse> {

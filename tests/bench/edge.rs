@@ -11,6 +11,7 @@ mod everyday;
 mod faults;
 mod heavy;
 mod memory_limit;
+mod paging;
 mod probe;
 mod results;
 mod scale;
@@ -63,6 +64,10 @@ pub(crate) enum Scenario {
     Overwrites,
     /// Puts while other clients read large ranges
     Listings,
+    /// Pages of 500 and counts out of --keys (1 million)
+    Paging,
+    /// Three members with mutual TLS, and 256 clients with an application's role that connect to all
+    DefaultSetup,
     /// Traffic between three idle members
     Idle,
     /// Three members with --keys (3 million): gets, a restart and a new member
@@ -89,6 +94,8 @@ impl Scenario {
         Self::Restart,
         Self::Overwrites,
         Self::Listings,
+        Self::Paging,
+        Self::DefaultSetup,
         Self::Idle,
         Self::Large,
     ];
@@ -136,6 +143,8 @@ impl Scenario {
             Self::Restart => everyday::RESTART_METRICS,
             Self::Overwrites => everyday::OVERWRITE_METRICS,
             Self::Listings => everyday::LISTING_METRICS,
+            Self::Paging => paging::METRICS,
+            Self::DefaultSetup => heavy::DEFAULT_SETUP_METRICS,
             Self::Idle => everyday::IDLE_METRICS,
             Self::Large => scale::LARGE_METRICS,
             Self::Scale => scale::SCALE_METRICS,
@@ -157,6 +166,8 @@ impl Scenario {
             Self::Restart => everyday::restart(trial),
             Self::Overwrites => everyday::overwrites(trial),
             Self::Listings => everyday::listings(trial),
+            Self::Paging => paging::run(trial),
+            Self::DefaultSetup => heavy::default_setup(trial),
             Self::Idle => everyday::idle(trial),
             Self::Large => scale::large(trial),
             Self::Scale => scale::scale(trial),

@@ -33,6 +33,23 @@ pub(crate) fn range(first: KeyNumber, keys: u64) -> pb::RangeRequest {
     }
 }
 
+/// Reads a page as clients do: up to `limit` keys from `key` to the end of the prefix, at `revision` unless that is 0.
+pub(crate) fn page(key: Bytes, limit: i64, revision: i64) -> pb::RangeRequest {
+    pb::RangeRequest {
+        key,
+        range_end: prefix_end(),
+        limit,
+        revision,
+        ..Default::default()
+    }
+}
+
+/// Returns the first key after all keys of the benchmark.
+pub(crate) fn prefix_end() -> Bytes {
+    let end = kvorum_proto::prefix_range_end(PREFIX);
+    end.expect("the prefix is text").into()
+}
+
 /// Puts the key if it exists, and gets it otherwise.
 pub(crate) fn txn(key: KeyNumber, value: Bytes) -> pb::TxnRequest {
     let compare = pb::Compare {
@@ -54,14 +71,9 @@ pub(crate) fn txn(key: KeyNumber, value: Bytes) -> pb::TxnRequest {
 
 /// Watches all keys with the benchmark's prefix.
 pub(crate) fn watch_create() -> pb::WatchRequest {
-    let mut range_end = PREFIX.to_vec();
-    if let Some(last) = range_end.last_mut() {
-        *last += 1;
-    }
-
     let create = pb::WatchCreateRequest {
         key: PREFIX.to_vec().into(),
-        range_end: range_end.into(),
+        range_end: prefix_end(),
         ..Default::default()
     };
     pb::WatchRequest {

@@ -1,5 +1,7 @@
 //! Servers started by the benchmark: a real etcd and kvorum, both with durable writes, on loopback.
 
+mod default_setup;
+
 use std::{
     collections::BTreeSet,
     fmt,
@@ -107,6 +109,10 @@ impl ServerBinary {
     }
 
     fn arguments(&self, slot: &MemberSlot) -> Vec<String> {
+        if slot.is_default_setup && self.is_kvorum() {
+            return slot.fleet_arguments();
+        }
+
         let scheme = if slot.certificates.is_some() {
             "https"
         } else {
@@ -114,7 +120,12 @@ impl ServerBinary {
         };
         let client = format!("{scheme}://{}", slot.client);
         let client_http = format!("{scheme}://{}", slot.client_http);
-        let listen = format!("http://{}", slot.peer);
+        let peer_scheme = if slot.is_default_setup {
+            "https"
+        } else {
+            "http"
+        };
+        let listen = format!("{peer_scheme}://{}", slot.peer);
         let data_dir = slot.data_dir().display().to_string();
         let mut pairs = vec![
             ("--data-dir", data_dir.as_str()),
@@ -170,7 +181,8 @@ impl ServerBinary {
         let flags = pairs
             .into_iter()
             .flat_map(|(flag, value)| [flag.to_owned(), value.to_owned()]);
-        command.into_iter().chain(flags).chain(files).collect()
+        let words = command.into_iter().chain(flags).chain(files);
+        words.chain(slot.peer_tls_arguments()).collect()
     }
 }
 
@@ -189,6 +201,8 @@ struct MemberSlot {
     has_joined: bool,
     /// Certificates for clients. `None` for plain connections.
     certificates: Option<TestCertificates>,
+    /// True in the [default setup](Server::start_default_setup).
+    is_default_setup: bool,
 }
 
 impl MemberSlot {
@@ -210,6 +224,7 @@ impl MemberSlot {
                 cluster: String::new(),
                 has_joined: false,
                 certificates: certificates.cloned(),
+                is_default_setup: false,
             })
             .collect();
 
@@ -279,8 +294,14 @@ impl Server {
     ) -> Result<Self> {
         let generate = || TestCertificates::generate(&dir.join("certificates"));
         let certificates = use_tls.then(generate).transpose()?;
+        let mut server = Self::spawn(binary, MemberSlot::free(count, dir, certificates.as_ref())?)?;
+        (0..count).try_for_each(|number| server.wait_until_ready(number))?;
+        Ok(server)
+    }
+
+    fn spawn(binary: ServerBinary, slots: Vec<MemberSlot>) -> Result<Self> {
         let mut members = Vec::new();
-        for slot in MemberSlot::free(count, dir, certificates.as_ref())? {
+        for slot in slots {
             let dir = &slot.dir;
             fs::create_dir_all(dir)
                 .with_context(|| format!("failed to create {}", dir.display()))?;
@@ -288,12 +309,7 @@ impl Server {
             members.push(Process { slot, child });
         }
 
-        let mut server = Self { binary, members };
-        for number in 0..count {
-            server.wait_until_ready(number)?;
-        }
-
-        Ok(server)
+        Ok(Self { binary, members })
     }
 
     /// Returns the addresses for the clients of a row, and the processes whose cost is measured.

@@ -11,10 +11,10 @@ use std::{
 use std::io::Write as _;
 
 use anyhow::{Context as _, Result};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, SanType};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
 use rustls::{
     ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer},
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 
 /// Certificate files for a server, and the TLS configuration for its clients.
@@ -27,6 +27,8 @@ pub(crate) struct TestCertificates {
 const CHAIN: &str = "server.crt";
 const KEY: &str = "server.key";
 const CA: &str = "ca.crt";
+/// Common name of the client certificate.
+pub(crate) const USER: &str = "bench";
 
 impl TestCertificates {
     /// Generates a CA, a server certificate for 127.0.0.1 and a client certificate, all with P-256 keys.
@@ -39,6 +41,7 @@ impl TestCertificates {
         let ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
         let signed = || -> Result<(String, CertificateDer<'static>, KeyPair)> {
             let mut params = CertificateParams::new([])?;
+            params.distinguished_name.push(DnType::CommonName, USER);
             let address = IpAddr::V4(Ipv4Addr::LOCALHOST);
             params.subject_alt_names = vec![SanType::IpAddress(address)];
             let key = KeyPair::generate()?;
@@ -51,15 +54,31 @@ impl TestCertificates {
         write(&dir.join(KEY), &server_key.serialize_pem())?;
         write(&dir.join(CA), &ca.pem())?;
 
-        let mut roots = RootCertStore::empty();
-        roots.add(ca.der().clone())?;
         let key = PrivateKeyDer::try_from(client_key.serialize_der());
         let key = key.map_err(|reason| anyhow::anyhow!("invalid client key: {reason}"))?;
+        Self::new(dir, vec![client_der], key)
+    }
+
+    /// Reads the client's files that `kvorum app add` has written to `dir`.
+    pub(crate) fn of_application(dir: &Path) -> Result<Self> {
+        let chain = CertificateDer::pem_file_iter(dir.join(format!("{USER}.crt")))?;
+        let key = PrivateKeyDer::from_pem_file(dir.join(format!("{USER}.key")))?;
+        Self::new(dir, chain.collect::<Result<_, _>>()?, key)
+    }
+
+    fn new(
+        dir: &Path,
+        chain: Vec<CertificateDer<'static>>,
+        key: PrivateKeyDer<'static>,
+    ) -> Result<Self> {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(dir.join(CA))?)?;
+
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
-            .with_client_auth_cert(vec![client_der], key)?;
+            .with_client_auth_cert(chain, key)?;
         client.alpn_protocols = vec![b"h2".to_vec()];
 
         Ok(Self {
@@ -94,10 +113,7 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::TcpListener;
 
-    use rustls::{
-        ServerConfig, ServerConnection, Stream, pki_types::pem::PemObject as _,
-        server::WebPkiClientVerifier,
-    };
+    use rustls::{ServerConfig, ServerConnection, Stream, server::WebPkiClientVerifier};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
 

@@ -38,7 +38,7 @@ pub(super) const FAILOVER_METRICS: &[Metric] = &[Metric(
 
 pub(super) const FREEZE_METRICS: &[Metric] = &[Metric(
     "Failover after a freeze: longest of 5, s",
-    Goal::AtMost(2.0),
+    Goal::AtMost(0.6),
 )];
 
 pub(super) const STALL_AND_FREEZE_METRICS: &[Metric] = &[Metric(

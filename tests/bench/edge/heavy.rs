@@ -47,6 +47,13 @@ pub(super) const CLUSTER_METRICS: &[Metric] = &[Metric(
     Goal::RatioAtMost(1.0),
 )];
 
+#[rustfmt::skip]
+pub(super) const DEFAULT_SETUP_METRICS: &[Metric] = &[
+    Metric("Default setup, 256 clients: puts/s", Goal::RatioAtLeast(4.0)),
+    Metric("Default setup, 256 clients: put latency (p99), ms", Goal::RatioAtMost(0.5)),
+    Metric("Default setup, 256 clients: gets/s", Goal::RatioAtLeast(4.0)),
+];
+
 pub(super) const CLIENTS: u32 = 256;
 pub(super) const CONNECTIONS: u32 = 16;
 
@@ -55,7 +62,7 @@ const COMPACTIONS: u64 = 10;
 /// Time for a server to release memory after the last compaction.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// Maximum time to wait for background work of the previous load.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) fn rewrite(trial: &Trial) -> Result<Vec<f64>> {
     let server = Server::start(trial.binary.clone(), trial.dir, 1, false)?;
@@ -121,6 +128,18 @@ pub(super) fn cluster(trial: &Trial) -> Result<Vec<f64>> {
     Ok(vec![resident_mib(&put)?])
 }
 
+pub(super) fn default_setup(trial: &Trial) -> Result<Vec<f64>> {
+    let server = Server::start_default_setup(trial.binary.clone(), trial.dir)?;
+    measure::fill(&server.endpoint(), trial.args.options(Workload::Put))?;
+
+    let [put, get] = [Workload::Put, Workload::Get].map(|workload| {
+        let options = trial.args.options(workload);
+        measure_via(trial, &server, TargetMembers::All, options, CLIENTS)
+    });
+    let put = put?;
+    Ok(vec![put.per_second, put.p99_us / 1e3, get?.per_second])
+}
+
 pub(super) fn start_with_keys(trial: &Trial, members: usize) -> Result<Server> {
     let server = Server::start(trial.binary.clone(), trial.dir, members, false)?;
     measure::fill(&server.leader()?, trial.args.options(Workload::Put))?;
@@ -137,10 +156,20 @@ pub(super) fn measure_clients(
     options: RunOptions,
     clients: u32,
 ) -> Result<Measurement> {
+    measure_via(trial, server, TargetMembers::Leader, options, clients)
+}
+
+fn measure_via(
+    trial: &Trial,
+    server: &Server,
+    via: TargetMembers,
+    options: RunOptions,
+    clients: u32,
+) -> Result<Measurement> {
     let args = trial.args;
     let workload = options.workload;
     let row = Row {
-        via: TargetMembers::Leader,
+        via,
         workload,
         clients,
         connections: CONNECTIONS,
