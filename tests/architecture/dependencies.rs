@@ -33,7 +33,7 @@ const SERVER: &[&str] = &[
     "kvorum-memcmp",
     "kvorum-v3rpc",
     "kvorum-admin",
-    "kvorum-console",
+    "kvorum-admin-http",
     "kvorum-ctl",
     "kvorum-shadow",
 ];
@@ -229,7 +229,7 @@ const RULES: &[Rule] = &[
         deny_transitive: &[],
     },
     Rule {
-        krate: "kvorum-console",
+        krate: "kvorum-admin-http",
         workspace: &[
             "kvorum-admin",
             "kvorum-admin-api",

@@ -1,6 +1,6 @@
 //! Control plane of a member: health checks, notifications, and the operations that administer a cluster.
 //!
-//! Nothing here knows HTTP. The `console` crate exposes it as `/admin/v1`, and checks the caller's permissions first.
+//! Nothing here knows HTTP. The `admin-http` crate exposes it as `/admin/v1`, and checks the caller's permissions first.
 //!
 //! Start reading at [`Admin`]. Each operation is a function of its feature's module that takes the `Admin`, and an
 //! [`Actor`] if it changes something and is therefore audited. Data from other members comes from [`queries`].

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kvorum_admin::{Admin, ProcessInfo, health, notifications, queries};
-use kvorum_console::{Console, ConsoleOptions, socket};
+use kvorum_admin_http::{Console, ConsoleOptions, socket};
 use kvorum_member::{Member, MemberHandle};
 use kvorum_v3rpc::{AdminApi, ServerOptions, serve_router};
 use tokio::sync::watch;
@@ -59,7 +59,7 @@ impl ConsoleServer {
         let admin = Admin::new(handle.clone(), program, settings.cluster.token.clone());
         tokio::spawn(queries::serve(admin.queries.clone()));
         tokio::spawn(health::monitor(admin.clone()));
-        tokio::spawn(kvorum_console::reconcile_declared(admin.clone()));
+        tokio::spawn(kvorum_admin_http::reconcile_declared(admin.clone()));
         tokio::spawn(notifications::run(admin.clone(), settings.data_dir.clone()));
         if let Some(heartbeat) = settings.health_ping.clone() {
             tokio::spawn(notifications::send_heartbeats(admin.clone(), heartbeat));

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
+use kvorum_admin_http::Login;
 use kvorum_backup::{BackupService, Backups};
-use kvorum_console::Login;
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::{
     ExitReason, Member, MemberHandle, NoticeKind, arbiter, data_loss, self_replacement,

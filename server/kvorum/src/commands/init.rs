@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use clap::Args;
 use kvorum_admin_api::{CreateSetupLinkRequest, Empty};
-use kvorum_console::socket::START_EMPTY;
+use kvorum_admin_http::socket::START_EMPTY;
 use kvorum_pki::secret_files;
 use kvorum_storage::data_dir::{IDENTITY, PKI};
 

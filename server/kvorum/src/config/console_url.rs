@@ -1,6 +1,6 @@
 //! The console's URL behind a reverse proxy.
 
-use kvorum_console::Login;
+use kvorum_admin_http::Login;
 use kvorum_core::membership::PeerUrl;
 use kvorum_settings::ADVERTISE_CONSOLE_URL;
 

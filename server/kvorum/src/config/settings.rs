@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin::DeclaredApplication;
-use kvorum_console::Login;
+use kvorum_admin_http::Login;
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::HostList;
 use kvorum_core::start_decision::Fleet;

@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::time::Duration;
 
-use kvorum_console::socket;
+use kvorum_admin_http::socket;
 use kvorum_member::arbiter;
 use kvorum_member::ca::{FormationProgress, OldFiles, WaitingHost};
 use kvorum_member::peer::{PeerOptions, PeerTls, Peers};

@@ -68,7 +68,15 @@ const LABELS: [&str; 25] = [
 
 /// Our own crates, which put variable text into log fields. Libraries put it into the message.
 const LOG_COMPONENTS: [&str; 9] = [
-    "admin", "backup", "console", "kvorum", "member", "notify", "pki", "storage", "v3rpc",
+    "admin",
+    "admin_http",
+    "backup",
+    "kvorum",
+    "member",
+    "notify",
+    "pki",
+    "storage",
+    "v3rpc",
 ];
 /// Log fields with IDs and counters.
 const LOG_FIELDS: [&str; 10] = [

@@ -48,7 +48,7 @@ pub(super) async fn wait_until(description: &str, mut condition: impl AsyncFnMut
 pub(super) fn member_options() -> MemberOptions {
     static DIRECTORIES: AtomicU32 = AtomicU32::new(0);
     let number = DIRECTORIES.fetch_add(1, Ordering::Relaxed);
-    let name = format!("kvorum-console-{}-{number}", std::process::id());
+    let name = format!("kvorum-admin-http-{}-{number}", std::process::id());
 
     MemberOptions {
         data_dir: std::env::temp_dir().join(name),
