@@ -110,7 +110,7 @@ pub async fn update(
     updated.await.map(drop)
 }
 
-/// Lets a listed host join again after its member was removed.
+/// Lets a fleet host join again after its member was removed.
 pub async fn admit(admin: Admin, actor: Actor, name: String) -> Result<(), AdminError> {
     run_to_completion(async move {
         let admitted = admin.member.ca().admit_host(&name).await;

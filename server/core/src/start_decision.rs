@@ -60,7 +60,7 @@ pub enum Fleet {
     None,
     /// It has a list, but is the only host in it, or is not in it.
     Alone,
-    /// It is one of several listed hosts, whose cluster can admit it again.
+    /// It is one of several fleet hosts, whose cluster can admit it again.
     Listed,
 }
 
@@ -105,9 +105,9 @@ pub enum StartDecision {
     Run,
     /// Request a replacement under a new ID, and get the state from the peers.
     Rebuild,
-    /// Wait for the other listed hosts, and then join or create their cluster.
+    /// Wait for the other fleet hosts, and then join or create their cluster.
     Apply,
-    /// Wait until a cluster of the listed hosts admits this one, and only then set the files aside.
+    /// Wait until a cluster of the fleet's hosts admits this one, and only then set the files aside.
     Rejoin,
     /// Exit, and leave the files as they are.
     Refuse(Refusal),
@@ -282,7 +282,7 @@ mod tests {
                     found.fleet == Fleet::Listed
                         && (!is_intact || is_rejected || found.has_irrecoverable_entries)
                 }
-                // Progress: a member gives up only if neither it nor a peer can continue, and a listed host only during
+                // Progress: a member gives up only if neither it nor a peer can continue, and a fleet host only during
                 // an administrator's restore.
                 StartDecision::Refuse(Refusal::InterruptedRestore) => found.is_restoring,
                 StartDecision::Refuse(_) if found.fleet == Fleet::Listed => false,

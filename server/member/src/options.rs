@@ -49,7 +49,7 @@ pub struct MemberOptions {
     /// Behavior with an empty data directory.
     pub cluster_state: ClusterState,
     /// Hosts that form the cluster with a bootstrap secret, if this host is one of them.
-    pub listed_hosts: Option<HostList>,
+    pub fleet: Option<HostList>,
     /// Rejects membership changes that could cause a loss of quorum.
     pub strict_reconfig_check: bool,
     /// Maximum number of learners in the cluster.
@@ -131,7 +131,7 @@ impl Default for MemberOptions {
             client_urls: vec!["http://localhost:2379".into()],
             cluster_token: "kvorum-cluster".into(),
             initial_cluster: Vec::new(),
-            listed_hosts: None,
+            fleet: None,
             cluster_state: ClusterState::New,
             strict_reconfig_check: true,
             learners_max: 1,
@@ -166,9 +166,7 @@ const QUOTA_BYTES: i64 = 2 << 30;
 impl MemberOptions {
     /// Returns the part of this host in a fleet.
     pub(crate) fn fleet(&self) -> Fleet {
-        self.listed_hosts
-            .as_ref()
-            .map_or(Fleet::None, HostList::fleet)
+        self.fleet.as_ref().map_or(Fleet::None, HostList::fleet)
     }
 
     /// Returns the configured quota, in bytes. A cluster setting may replace it.

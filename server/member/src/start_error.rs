@@ -29,7 +29,7 @@ pub enum StartError {
     /// This member was replaced under a new ID with a new certificate, and must be started again to use them.
     #[error("this member was replaced under a new ID: restart it")]
     MemberReplaced,
-    /// This listed host cannot run on its files, for this reason, and must rejoin its cluster.
+    /// This fleet host cannot run on its files, for this reason, and must rejoin its cluster.
     #[error("{0}")]
     Unusable(String),
     /// The system denied a required resource.

@@ -8,7 +8,7 @@ use crate::model::{Damage, HostId};
 use crate::site::Site;
 use crate::{files, operator};
 
-/// Swaps a listed host for an empty one.
+/// Swaps a fleet host for an empty one.
 pub(crate) fn swap(site: &mut Site, host: HostId) -> Outcome {
     site.model.record_damage(host, Damage::Evident);
     operator::start_empty(site, host);

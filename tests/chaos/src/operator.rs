@@ -100,7 +100,7 @@ fn form_from_list(site: &mut Site, roles: &[Role]) -> Outcome {
         .map(drop)
 }
 
-/// Starts a listed host with an empty data directory.
+/// Starts a fleet host with an empty data directory.
 pub(crate) fn start_empty(site: &mut Site, host: HostId) {
     site.note(&format!("  m{host} starts empty"));
     site.kill(host);
@@ -335,7 +335,7 @@ fn follow_advice(site: &mut Site, host: HostId) -> Outcome {
 
     if site.model.is_listed {
         return Err(Invariant::Progress.violated(format!(
-            "the listed host m{host} needs an operator: {advice}"
+            "the fleet host m{host} needs an operator: {advice}"
         )));
     }
 

@@ -1,4 +1,4 @@
-//! Listed hosts whose files are unusable. `cargo xtask chaos` has such boxes under load, and spares at other addresses.
+//! Fleet hosts whose files are unusable. `cargo xtask chaos` has such boxes under load, and spares at other addresses.
 
 use std::fs;
 use std::path::Path;

@@ -342,7 +342,7 @@ pub(crate) const RULES: &[RouteRule] = &[
         Root,
         || post(members::admit),
         || {
-            json::<Empty>("Lets a listed host join again after its removal")
+            json::<Empty>("Lets a fleet host join again after its removal")
                 .body::<AdmitHostRequest>()
         },
     ),

@@ -36,7 +36,7 @@ pub async fn plan(admin: &Admin) -> RecoveryPlan {
         cluster_id: overview.identity.cluster_id,
         now_ms: overview.now.unix_ms,
         has_ca: admin.member.ca().state().is_initialized(),
-        has_listed_hosts: admin.member.ca().has_listed_hosts(),
+        is_in_fleet: admin.member.ca().is_in_fleet(),
         backup_target: admin.member.settings().get(BACKUP_TARGET),
         members: members.collect(),
     })

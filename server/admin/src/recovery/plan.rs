@@ -176,7 +176,7 @@ fn warnings(situation: &Situation) -> Vec<String> {
         names(situation.missing())
     )];
 
-    if situation.has_listed_hosts {
+    if situation.is_in_fleet {
         warnings.push(
             "A host that has lost its data counts as unreachable, and cannot join without a quorum. If `kvorum status` on \
              the missing hosts says that they have no data, waiting does not help."

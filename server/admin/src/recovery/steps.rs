@@ -161,8 +161,8 @@ fn start_and_grow(situation: &Situation, first: Survivor<'_>) -> Vec<RecoverySte
     ));
     let wait = format!("until {health}; do sleep 1; done");
 
-    // A restored cluster of listed hosts serves no client until they have joined.
-    if situation.has_listed_hosts {
+    // A restored cluster of fleet hosts serves no client until they have joined.
+    if situation.is_in_fleet {
         let others = situation
             .members
             .iter()

@@ -68,7 +68,7 @@ fn plan_for(members: Vec<Participant>) -> RecoveryPlan {
         cluster_id: "c1".into(),
         now_ms: HOUR_MS,
         has_ca: true,
-        has_listed_hosts: false,
+        is_in_fleet: false,
         backup_target: None,
         members,
     })
@@ -135,10 +135,10 @@ fn recovers_from_highest_term_and_avoids_arbiter() {
 }
 
 #[test]
-fn listed_hosts_rejoin_without_tokens() {
+fn fleet_hosts_rejoin_without_tokens() {
     let situation = Situation {
         has_ca: true,
-        has_listed_hosts: true,
+        is_in_fleet: true,
         members: vec![alive("a", 2, 50), lost("b", 0), lost("c", 0)],
         ..Situation::default()
     };

@@ -8,7 +8,7 @@ const HOSTS_MAX: usize = 64;
 
 /// Entry of a [`HostList`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListedHost {
+pub struct FleetHost {
     /// Name of its member.
     pub name: String,
     /// DNS name or IP address as used in URLs: an IPv6 address has brackets.
@@ -19,7 +19,7 @@ pub struct ListedHost {
     pub is_arbiter: bool,
 }
 
-impl ListedHost {
+impl FleetHost {
     /// Returns `HOST:PORT`.
     #[must_use]
     pub fn address(&self) -> String {
@@ -52,11 +52,11 @@ pub enum HostListError {
 
 /// Hosts with distinct names and addresses, sorted by name so that the order in the configuration does not matter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostList(Vec<ListedHost>);
+pub struct HostList(Vec<FleetHost>);
 
 impl HostList {
     /// Validates and sorts a list.
-    pub fn new(mut hosts: Vec<ListedHost>) -> Result<Self, HostListError> {
+    pub fn new(mut hosts: Vec<FleetHost>) -> Result<Self, HostListError> {
         if hosts.len() > HOSTS_MAX {
             return Err(HostListError::TooMany);
         }
@@ -81,19 +81,19 @@ impl HostList {
     }
 
     /// Returns the hosts, sorted by name.
-    pub fn iter(&self) -> impl Iterator<Item = &ListedHost> {
+    pub fn iter(&self) -> impl Iterator<Item = &FleetHost> {
         self.0.iter()
     }
 
     /// Looks up a host by its name.
     #[must_use]
-    pub fn get(&self, name: &str) -> Option<&ListedHost> {
+    pub fn get(&self, name: &str) -> Option<&FleetHost> {
         self.iter().find(|host| host.name == name)
     }
 
     /// Returns the only host that may create the cluster.
     #[must_use]
-    pub fn creator(&self) -> &ListedHost {
+    pub fn creator(&self) -> &FleetHost {
         self.iter()
             .find(|host| !host.is_arbiter)
             .expect("checked by `new`")

@@ -1,6 +1,6 @@
 //! Formation of a cluster from identically configured hosts, which share a [`HostList`] and a secret.
 //!
-//! **Invariant: a cluster is created only at a moment when no listed host has data, or is about to receive any.** So with
+//! **Invariant: a cluster is created only at a moment when no fleet host has data, or is about to receive any.** So with
 //! the same list on all hosts, no sequence of boots, wipes and partitions gives two clusters.
 //!
 //! Start reading at [`Applicant`], which decides for a host without data. [`plan_admission`] decides for the member that
@@ -17,7 +17,7 @@ mod rival;
 pub(crate) use admission::audit_op;
 pub use admission::{ADMISSION_ACTOR, plan_admission};
 pub use applicant::{Applicant, Step, WaitReason};
-pub use host_list::{HostList, HostListError, ListedHost};
+pub use host_list::{FleetHost, HostList, HostListError};
 pub use host_state::HostState;
 pub use rejoin::{Disposal, OldMember};
 pub use rival::{MajorityRejection, rejection_by_majority, superior_rival};

@@ -1,4 +1,4 @@
-//! What a listed host does with the files of a member that cannot run: stale, corrupt, fenced, or another site's.
+//! What a fleet host does with the files of a member that cannot run: stale, corrupt, fenced, or another site's.
 //!
 //! **Invariant: the files stay in place until a cluster with a better right has admitted the host, and are never deleted
 //! unless that cluster is certain to have their writes.** A host's own doubt or a wrong secret moves nothing, and neither does a
@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::host_list::ListedHost;
+use super::host_list::FleetHost;
 use super::host_state::{HostState, is_same_cluster};
 
 /// What unusable files still show of their member.
@@ -39,14 +39,14 @@ pub enum Disposal {
 }
 
 impl OldMember {
-    /// Returns the hosts of the cluster to join. `others` has every listed host but this one.
+    /// Returns the hosts of the cluster to join. `others` has every fleet host but this one.
     ///
     /// # Errors
     /// Returns the names of the hosts that serve clients, if they are too few.
     pub(super) fn choose_cluster(
         &self,
-        others: &[(&ListedHost, &HostState)],
-    ) -> Result<Vec<ListedHost>, Vec<String>> {
+        others: &[(&FleetHost, &HostState)],
+    ) -> Result<Vec<FleetHost>, Vec<String>> {
         let serving = others
             .iter()
             .filter_map(|(host, state)| Some((*host, state.serving()?)));
@@ -74,7 +74,7 @@ impl OldMember {
 
     /// Returns the hosts of the cluster that a restore or a recovery has created with this site's CA, if all other hosts
     /// are known to have no cluster. It need not serve yet, because a restored cluster waits for a second voter.
-    fn successor(&self, others: &[(&ListedHost, &HostState)]) -> Option<Vec<ListedHost>> {
+    fn successor(&self, others: &[(&FleetHost, &HostState)]) -> Option<Vec<FleetHost>> {
         let mut members = Vec::new();
         for (host, state) in others {
             match state {
@@ -126,7 +126,7 @@ mod tests {
 
     use super::*;
 
-    /// Every combination of what the files show, with every state of two to five listed hosts.
+    /// Every combination of what the files show, with every state of two to five fleet hosts.
     #[test]
     fn files_move_only_for_a_better_right_and_stay_unless_they_are_covered() {
         let domain = |number: u64| Bytes::from(number.to_string());
@@ -156,7 +156,7 @@ mod tests {
                     .map(|host| states / 5_u64.pow(host) % 5)
                     .collect();
                 let entry = |kind: &u64| {
-                    let host = ListedHost {
+                    let host = FleetHost {
                         name: kind.to_string(),
                         host: String::new(),
                         port: 1,

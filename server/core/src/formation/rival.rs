@@ -1,6 +1,6 @@
-//! What a member does when other listed hosts run a second cluster with its CA, or a cluster that rejects it.
+//! What a member does when other fleet hosts run a second cluster with its CA, or a cluster that rejects it.
 //!
-//! Listed hosts never create one, but an administrator can: by restoring on two hosts, or by a restore or a recovery
+//! Fleet hosts never create one, but an administrator can: by restoring on two hosts, or by a restore or a recovery
 //! whose old members return. Clients take both clusters for one, and the members never meet as Raft peers.
 //!
 //! **Invariant: of two serving clusters that reach each other, exactly one stops.** Neither history is known to be the
@@ -12,7 +12,7 @@ use super::host_state::{HostState, is_same_cluster};
 
 /// Returns the ID of the cluster for which the member `own` must be fenced, if there is one.
 ///
-/// `hosts` has the state of every listed host, including this one.
+/// `hosts` has the state of every fleet host, including this one.
 #[must_use]
 pub fn superior_rival(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
     let members = hosts.iter().filter_map(|state| match state {
@@ -36,7 +36,7 @@ pub fn superior_rival(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
     serving.map(|member| member.cluster_id).find(is_superior)
 }
 
-/// Why the cluster that a majority of the listed hosts serves has no use for a member's files.
+/// Why the cluster that a majority of the fleet's hosts serves has no use for a member's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MajorityRejection {
     /// The files are from another site, or from before this one started anew.
@@ -49,7 +49,7 @@ pub enum MajorityRejection {
 
 /// Returns why the member `own` must make way for a new one on its host, if it must.
 ///
-/// `hosts` has the state of every listed host. `is_untrusted` means that the member has no connection to any peer, and
+/// `hosts` has the state of every fleet host. `is_untrusted` means that the member has no connection to any peer, and
 /// that certificates are the lasting cause.
 #[must_use]
 pub fn rejection_by_majority(

@@ -12,7 +12,7 @@ use kvorum_proto::kvorumpb::{
 use super::*;
 use crate::backend::RecoveredState;
 use crate::ca::{KeyStep, LockoutStep, key_fingerprint};
-use crate::formation::{ListedHost, plan_admission};
+use crate::formation::{FleetHost, plan_admission};
 use crate::mvcc::MvccStore;
 use crate::mvcc::tests::EmptyReader;
 use crate::{ApplyContext, Index, MemberId, StateMachine, StateMachineOptions, Term};
@@ -133,10 +133,10 @@ impl Cluster {
         self.ca(ca_op::Op::ClusterKeyUpdate(self.key_update()));
     }
 
-    /// Returns `true` if a listed host is admitted with this bootstrap secret.
+    /// Returns `true` if a fleet host is admitted with this bootstrap secret.
     fn join_with_secret(&mut self, id: u64, secret: &'static str) -> bool {
         let name = format!("host{id}");
-        let host = ListedHost {
+        let host = FleetHost {
             name: name.clone(),
             host: name.clone(),
             port: 1,

@@ -148,15 +148,15 @@ impl RestoreArgs {
                 SiteOptions {
                     recovery_key,
                     is_drill,
-                    founders: settings.listed_hosts().map_or(1, HostList::majority),
+                    founders: settings.fleet_hosts().map_or(1, HostList::majority),
                 },
             )?;
             let mut text = describe_result(&restored, &settings.data_dir);
             if settings
-                .listed_hosts()
+                .fleet_hosts()
                 .is_some_and(|hosts| hosts.majority() > 1)
             {
-                text += "note: the cluster serves clients once a majority of the listed hosts have joined it\n";
+                text += "note: the cluster serves clients once a majority of the fleet's hosts have joined it\n";
             }
             if !has_target {
                 text += "note: the old hosts had backup-target in their own configuration, which backups do not contain; \

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_core::formation::{HostList, ListedHost};
+use kvorum_core::formation::{FleetHost, HostList};
 use kvorum_member::peer::FormationOptions;
 use kvorum_pki::tls::BootstrapSecret;
 use kvorum_settings::{self as catalog, ARBITERS, BOOTSTRAP_SECRET_FILE, MEMBERS};
@@ -67,11 +67,11 @@ pub(super) fn add_own_entry(merged: &mut MergedConfig) {
 
 /// Returns the only entry with this host's name, or else the only one with its address.
 fn find_own<'a>(
-    hosts: &'a [ListedHost],
+    hosts: &'a [FleetHost],
     host_name: &str,
-    is_local: impl Fn(&ListedHost) -> bool,
-) -> Option<&'a ListedHost> {
-    let only = |is_own: &dyn Fn(&ListedHost) -> bool| {
+    is_local: impl Fn(&FleetHost) -> bool,
+) -> Option<&'a FleetHost> {
+    let only = |is_own: &dyn Fn(&FleetHost) -> bool| {
         let mut found = hosts.iter().filter(|host| is_own(host));
         found.next().filter(|_| found.next().is_none())
     };
@@ -85,7 +85,7 @@ fn find_own<'a>(
     .or_else(|| only(&is_local))
 }
 
-fn is_local(host: &ListedHost) -> bool {
+fn is_local(host: &FleetHost) -> bool {
     let network = HostNetwork::read();
     let mut addresses = kvorum_outbound::resolve_blocking(&host.host, 0)
         .into_iter()
@@ -162,7 +162,7 @@ pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<String>, InvalidValue
     Ok(text)
 }
 
-fn mark_arbiters(hosts: &mut [ListedHost], text: &str) -> Result<(), InvalidValue> {
+fn mark_arbiters(hosts: &mut [FleetHost], text: &str) -> Result<(), InvalidValue> {
     for item in split(text) {
         let address = parse_entry(item).ok().map(|entry| entry.address());
         let host = hosts
@@ -174,13 +174,13 @@ fn mark_arbiters(hosts: &mut [ListedHost], text: &str) -> Result<(), InvalidValu
     Ok(())
 }
 
-fn parse_hosts(text: &str) -> Result<Vec<ListedHost>, InvalidValue> {
+fn parse_hosts(text: &str) -> Result<Vec<FleetHost>, InvalidValue> {
     let parse = |item| parse_entry(item).map_err(|reason| format!("{item}: {reason}").into());
     split(text).map(parse).collect()
 }
 
 /// Parses `[NAME=]HOST[:PORT]`.
-fn parse_entry(text: &str) -> Result<ListedHost, InvalidValue> {
+fn parse_entry(text: &str) -> Result<FleetHost, InvalidValue> {
     let (name, address) = text.split_once('=').map_or((None, text), |(name, rest)| {
         (Some(name.trim()), rest.trim())
     });
@@ -202,7 +202,7 @@ fn parse_entry(text: &str) -> Result<ListedHost, InvalidValue> {
     let default = || ip.map_or_else(|| first_label(&host).to_owned(), |ip| ip.to_string());
     let name = name.map_or_else(default, str::to_owned);
     kvorum_pki::check_subject_name(&name).map_err(InvalidValue::new)?;
-    Ok(ListedHost {
+    Ok(FleetHost {
         name,
         host,
         port,

@@ -154,7 +154,7 @@ pub(super) fn check(mut parser: ConfigParser) -> Result<Config, Vec<ConfigError>
 
 impl Config {
     /// Returns the hosts of `members`, if this host is one of them.
-    pub(crate) fn listed_hosts(&self) -> Option<&HostList> {
+    pub(crate) fn fleet_hosts(&self) -> Option<&HostList> {
         let hosts = self.formation.as_ref().map(|options| &options.hosts);
         hosts.filter(|hosts| hosts.get(&self.name).is_some())
     }
@@ -166,7 +166,7 @@ impl Config {
         } else {
             Fleet::None
         };
-        self.listed_hosts().map_or(unlisted, HostList::fleet)
+        self.fleet_hosts().map_or(unlisted, HostList::fleet)
     }
 
     pub(crate) fn bootstrap_secret_file(&self) -> Option<PathBuf> {

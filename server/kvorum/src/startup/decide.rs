@@ -17,9 +17,9 @@ use crate::host::{process, systemd};
 pub(super) enum Next {
     /// Open the files, and decide again on their content.
     Open,
-    /// Wait for the other listed hosts, without data.
+    /// Wait for the other fleet hosts, without data.
     Apply,
-    /// Wait for the other listed hosts, with files that are unusable for this reason.
+    /// Wait for the other fleet hosts, with files that are unusable for this reason.
     Rejoin(String),
 }
 
@@ -70,7 +70,7 @@ pub(super) fn run(settings: &Config, requires_existing: bool) -> Result<Next, Pr
     Err(ProcessExit::DataDirError)
 }
 
-/// Returns `true` if this host would wait for the other listed hosts, because it has no trace of a member.
+/// Returns `true` if this host would wait for the other fleet hosts, because it has no trace of a member.
 pub(crate) fn must_wait(settings: &Config) -> bool {
     gather(settings, false).is_ok_and(|evidence| {
         let without_restore = StartEvidence {

@@ -1,4 +1,4 @@
-//! What ends a start or a run because of the data directory: a listed host restarts to rejoin, and any other exits.
+//! What ends a start or a run because of the data directory: a fleet host restarts to rejoin, and any other exits.
 
 use std::fmt::Display;
 
@@ -16,7 +16,7 @@ use crate::host::{process, systemd};
 /// etcd's log message, which scripts wait for.
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
-/// On a listed host, restarts the process to rejoin its cluster. Returns on any other.
+/// On a fleet host, restarts the process to rejoin its cluster. Returns on any other.
 pub(super) fn rejoin_if_listed(settings: &Config, reason: &dyn Display) {
     if settings.fleet() == Fleet::Listed {
         process::restart_to_rejoin(&reason.to_string());

@@ -63,7 +63,7 @@ fn options(settings: &Config, urls: &AdvertisedUrls) -> MemberOptions {
         cluster_token: settings.cluster.token.clone(),
         initial_cluster: settings.cluster.initial.clone(),
         cluster_state: settings.cluster.state,
-        listed_hosts: settings.listed_hosts().cloned(),
+        fleet: settings.fleet_hosts().cloned(),
         strict_reconfig_check: settings.cluster.strict,
         learners_max: settings.cluster.learners_max,
         auto_promote: settings.cluster.auto_promote,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`prepare`] | takes over etcd's data, with [`takeover_checks`], and restricts private keys |
 //! | [`decide`] | decides on the names of the files whether a member can start |
-//! | [`waiting`] | on a listed host without a usable member: joins or creates the cluster, and restarts |
+//! | [`waiting`] | on a fleet host without a usable member: joins or creates the cluster, and restarts |
 //! | [`bind`] | binds all ports |
 //! | [`certificates`] | loads the member's keys, or creates the cluster CA |
 //! | [`transport`] | serves the peer port |

@@ -50,7 +50,7 @@ fn rejoin_steps(member: &str, options: &MemberOptions) -> String {
 
 /// Like [`rejoin_steps`], for a member of a cluster with its own CA that is known by its name or ID.
 pub(crate) fn join_again(member: &str, options: &MemberOptions) -> String {
-    if options.listed_hosts.is_some() {
+    if options.fleet.is_some() {
         return "add them to the members setting, and start kvorum again, which then joins by itself"
             .to_owned();
     }

@@ -274,12 +274,12 @@ impl Peers {
         let _set = self.state.joins.set(joins);
     }
 
-    /// Returns the listed hosts and their secret.
+    /// Returns the fleet's hosts and their secret.
     pub(crate) fn formation(&self) -> Option<Arc<FormationOptions>> {
         self.state.tls.formation()
     }
 
-    /// Sends a request to the listed host at `url`, from the current runtime. Only the handshake has a timeout.
+    /// Sends a request to the fleet host at `url`, from the current runtime. Only the handshake has a timeout.
     pub(crate) async fn request_formation(
         &self,
         url: &str,

@@ -124,7 +124,7 @@ impl PeerTls {
         self.config.send_replace(config);
     }
 
-    /// Sets or replaces the listed hosts and their secret, for new connections.
+    /// Sets or replaces the fleet's hosts and their secret, for new connections.
     pub fn set_formation(&self, options: Option<Arc<FormationOptions>>) {
         *self.formation.lock() = options;
     }

@@ -1,4 +1,4 @@
-//! The process of a listed host until it has a usable member. It serves only the peer port and the admin socket. Once it has
+//! The process of a fleet host until it has a usable member. It serves only the peer port and the admin socket. Once it has
 //! joined or created a cluster, it restarts as that member. `kvorum_core::formation` makes the decisions.
 
 mod earlier_cluster;
@@ -119,7 +119,7 @@ async fn form(
                     .await;
                 match round.map_err(|error| failure::inaccessible(settings, &error, false))? {
                     FormationProgress::Joined => {
-                        info!("joined the cluster of the listed hosts");
+                        info!("joined the cluster of the fleet's hosts");
                         return Ok(());
                     }
                     FormationProgress::Create if is_restoring() || !must_wait(settings) => continue,
@@ -149,7 +149,7 @@ fn listen(
     settings: &Config,
     old_files: Option<OldFiles>,
 ) -> Result<Option<WaitingHost>, ProcessExit> {
-    let Some(hosts) = settings.listed_hosts() else {
+    let Some(hosts) = settings.fleet_hosts() else {
         return Ok(None);
     };
     if !settings.trust.peers {
@@ -175,7 +175,7 @@ fn listen(
 
 /// Creates the CA. From then on this host has data, and its next start creates the cluster.
 fn create(settings: &Config) -> Result<(), ProcessExit> {
-    info!("all listed hosts are empty; creating the cluster");
+    info!("all fleet hosts are empty; creating the cluster");
 
     // An interrupted join may have left files. The key marks the domain as incomplete, so it goes last.
     let pki = settings.data_dir.join(PKI);

@@ -29,7 +29,7 @@ pub(super) fn waiting(settings: &Config, reason: &WaitReason) -> String {
                 .map(|(name, reason)| format!("{name} ({reason})"))
                 .collect();
             format!(
-                "waits for {}\nIt joins as soon as a member responds. A new cluster needs all listed hosts, because any of them \
+                "waits for {}\nIt joins as soon as a member responds. A new cluster needs all fleet hosts, because any of them \
                  may have data.",
                 hosts.join(" and ")
             )
@@ -71,7 +71,7 @@ pub(super) fn waiting(settings: &Config, reason: &WaitReason) -> String {
                 names => format!("so far: {}", names.join(", ")),
             };
             format!(
-                "waits until a majority of the listed hosts serve one cluster; {serving}\nStart the other hosts. {advice}"
+                "waits until a majority of the fleet's hosts serve one cluster; {serving}\nStart the other hosts. {advice}"
             )
         }
         WaitReason::NoConsent(names) => format!(

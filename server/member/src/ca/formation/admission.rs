@@ -1,7 +1,7 @@
 //! A member's responses to the hosts that have its bootstrap secret.
 
 use kvorum_core::ca::CaError;
-use kvorum_core::formation::{HostState, ListedHost, plan_admission};
+use kvorum_core::formation::{FleetHost, HostState, plan_admission};
 use kvorum_core::{Error, MemberId};
 use kvorum_pki::{csr, shell_quote};
 use kvorum_proto::kvorumpb::{
@@ -33,7 +33,7 @@ pub(in crate::ca) async fn respond(handle: MemberHandle, incoming: IncomingForma
     let remote = incoming.from;
     let result = match admit(&handle, &incoming).await {
         Ok(accepted) => {
-            tracing::info!(%remote, name = accepted.name, "admitted a listed host");
+            tracing::info!(%remote, name = accepted.name, "admitted a fleet host");
             JoinResult::Accepted(accepted)
         }
         Err(error) => {
@@ -43,7 +43,7 @@ pub(in crate::ca) async fn respond(handle: MemberHandle, incoming: IncomingForma
                 .peers
                 .should_log(format!("{} {text}", remote.ip()))
             {
-                tracing::warn!(%remote, reason = text, "rejected a listed host");
+                tracing::warn!(%remote, reason = text, "rejected a fleet host");
             }
             JoinResult::Rejected(JoinFailure {
                 reason: reason(&error).into(),
@@ -128,7 +128,7 @@ async fn admit(
 async fn add(
     handle: &MemberHandle,
     incoming: &IncomingFormation,
-    host: &ListedHost,
+    host: &FleetHost,
     id: MemberId,
 ) -> Result<(), CaRequestError> {
     let explain = |error| explain(handle, host, error);
@@ -174,7 +174,7 @@ async fn add(
 /// could never get a vote.
 async fn check_address(
     handle: &MemberHandle,
-    host: &ListedHost,
+    host: &FleetHost,
     instance: u64,
 ) -> Result<(), CaRequestError> {
     let request = FormationRequest {
@@ -198,7 +198,7 @@ async fn check_address(
 }
 
 /// Adds the recommended action to the error of an admission.
-fn explain(handle: &MemberHandle, host: &ListedHost, error: Error) -> CaRequestError {
+fn explain(handle: &MemberHandle, host: &FleetHost, error: Error) -> CaRequestError {
     let name = shell_quote(&host.name);
     let unreachable = handle.cluster().unreachable_members();
     let mut connected = handle.members();
@@ -226,7 +226,7 @@ fn explain(handle: &MemberHandle, host: &ListedHost, error: Error) -> CaRequestE
 }
 
 impl CaHandle<'_> {
-    /// Lets the listed host `name` join again after its removal, or at once after repeated replacements.
+    /// Lets the fleet host `name` join again after its removal, or at once after repeated replacements.
     pub async fn admit_host(self, name: &str) -> Result<(), CaRequestError> {
         let formation = self.handle.shared.peers.formation();
         let is_listed = formation.is_some_and(|options| options.hosts.get(name).is_some());
@@ -243,7 +243,7 @@ impl CaHandle<'_> {
 
     /// Returns `true` if `members` is set, so that empty hosts join by themselves.
     #[must_use]
-    pub fn has_listed_hosts(self) -> bool {
+    pub fn is_in_fleet(self) -> bool {
         self.handle.shared.peers.formation().is_some()
     }
 

@@ -1,4 +1,4 @@
-//! The files of a member that cannot run, on a listed host that waits to rejoin.
+//! The files of a member that cannot run, on a fleet host that waits to rejoin.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Queries the listed hosts that are not connected as peers, and stops this member if they run a superior cluster, or one
+//! Queries the fleet's hosts that are not connected as peers, and stops this member if they run a superior cluster, or one
 //! that rejects it.
 
 use std::time::Duration;
@@ -18,7 +18,7 @@ const QUERY_INTERVAL: Duration = Duration::from_secs(3);
 /// Number of consecutive rounds after which rejected certificates are more than a peer that is catching up.
 const UNTRUSTED_ROUNDS_MIN: u32 = 3;
 
-/// Runs until this member must stop. Sends nothing while all listed hosts are connected.
+/// Runs until this member must stop. Sends nothing while all fleet hosts are connected.
 pub(in crate::ca) async fn watch_for_rival(handle: MemberHandle) {
     let mut untrusted_rounds = 0;
     loop {
@@ -83,7 +83,7 @@ async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReaso
     };
     match rejection_by_majority(&own, &states, is_untrusted) {
         Some(MajorityRejection::OtherCa) => {
-            return fenced("a majority of the listed hosts serve a cluster with another CA");
+            return fenced("a majority of the fleet's hosts serve a cluster with another CA");
         }
         Some(MajorityRejection::Untrusted) => {
             return fenced("this member and its cluster reject each other's certificates");

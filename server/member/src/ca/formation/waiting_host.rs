@@ -1,4 +1,4 @@
-//! A listed host without a member: queries the other hosts, responds to them, and joins their cluster.
+//! A fleet host without a member: queries the other hosts, responds to them, and joins their cluster.
 
 use std::num::NonZeroU64;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_core::feature_level::FeatureLevel;
-use kvorum_core::formation::{Applicant, HostList, HostState, ListedHost, Step, WaitReason};
+use kvorum_core::formation::{Applicant, FleetHost, HostList, HostState, Step, WaitReason};
 use kvorum_pki::{KeyPair, PkiError, csr};
 use kvorum_proto::kvorumpb::{
     FormationRequest, JoinErrorCode, JoinResponse, formation_response::Result as FormationResult,
@@ -41,7 +41,7 @@ pub enum FormationProgress {
     Rejected(String, String),
 }
 
-/// A listed host without data, or with files that are unusable.
+/// A fleet host without data, or with files that are unusable.
 pub struct WaitingHost {
     peers: Peers,
     name: String,
@@ -147,7 +147,7 @@ impl WaitingHost {
     async fn join(
         &mut self,
         data_dir: &Path,
-        members: &[ListedHost],
+        members: &[FleetHost],
     ) -> Result<FormationProgress, JoinError> {
         let key = self
             .key
@@ -213,7 +213,7 @@ fn find_unsupported_level(states: &[HostState]) -> Option<String> {
 async fn send(
     peers: &Peers,
     request: FormationRequest,
-    to: &ListedHost,
+    to: &FleetHost,
     limit: Duration,
 ) -> Result<FormationResult, TransportError> {
     let response = timeout(limit, peers.request_formation(&to.peer_url(), request)).await;
@@ -221,11 +221,7 @@ async fn send(
 }
 
 /// Requests the state of `host`. `request` describes this host, and has no signing request.
-pub(super) async fn query(
-    peers: &Peers,
-    request: FormationRequest,
-    host: &ListedHost,
-) -> HostState {
+pub(super) async fn query(peers: &Peers, request: FormationRequest, host: &FleetHost) -> HostState {
     match send(peers, request, host, QUERY_TIMEOUT).await {
         Ok(FormationResult::Empty(state)) => HostState::Empty(state),
         Ok(FormationResult::Member(cluster)) => HostState::Member(cluster),
