@@ -61,7 +61,7 @@ const RULES: &[Rule] = &[
         krate: "kvorum-admin-api",
         workspace: &[],
         // utoipa is optional, and only the server enables it.
-        only: Some(&["base64", "serde", "utoipa"]),
+        only: Some(&["base64", "serde", "serde_urlencoded", "utoipa"]),
         deny_direct: &[],
         deny_transitive: &[],
     },

@@ -1,4 +1,4 @@
-//! HTTP client of the console: one typed function per route, and the event stream.
+//! HTTP client of the console: typed requests, and the event stream.
 
 pub(crate) mod backups;
 mod health;
@@ -9,7 +9,6 @@ mod metrics;
 mod notifications;
 mod settings;
 pub(crate) mod upgrade;
-mod users;
 mod watches;
 mod workflows;
 
@@ -17,43 +16,32 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use gloo_net::http::{Request, Response};
+use kvorum_admin_api::queries::{KeyQuery, KeysQuery, ValueQuery};
 use kvorum_admin_api::{
-    ByteString, CaResponse, ChangePasswordRequest, CreateJoinTokenRequest, CreateJoinTokenResponse,
-    DeleteKeyRequest, Empty, ErrorBody, ErrorCode, KeyChangeResponse, KeyDetail, KeyHistory,
-    KeyListing, LoginRequest, Overview, OverviewEvent, PutKeyRequest, RevocationTarget,
-    RevokeJoinTokenRequest, RevokeRequest, RotateCaRequest, Secret, SessionState,
-    SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest, base64, events::EventList,
+    ByteString, ChangePasswordRequest, DeleteKeyRequest, Empty, Endpoint, ErrorBody, ErrorCode,
+    Input, KeyChangeResponse, KeyDetail, KeyHistory, KeyListing, LoginRequest, Overview,
+    OverviewEvent, RevokeJoinTokenRequest, Secret, SessionState, SetupLinkCheckRequest,
+    SetupLinkCheckResponse, SetupRequest, base64, endpoints,
 };
 use leptos::prelude::*;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 use wasm_bindgen::closure::Closure;
 use wasm_bindgen::{JsCast, JsValue};
-use web_sys::{EventSource, MessageEvent};
+use web_sys::{EventSource, File, MessageEvent};
 
-use crate::keys_url::{self, DELIMITER, KeysUrl};
+use crate::keys_url::{DELIMITER, KeysUrl};
 use crate::live::LiveState;
 use crate::polling::use_hidden;
 
 pub(crate) use health::{dismiss_advice, set_quota};
-pub(crate) use leases::{grant_lease, leases, locks, renew_lease, revoke_lease};
+pub(crate) use leases::{grant_lease, leases, renew_lease, revoke_lease};
 pub(crate) use maintenance::{check_snapshot, clear_alarm, compact, compactions};
-pub(crate) use members::{
-    change_member, dismiss_lockout, lock_out, lockout_review, log, member_processes, settings,
-};
-pub(crate) use metrics::{
-    disk_reports, leader_changes, metrics_history, prefix_usage, slow_requests, traffic,
-};
-pub(crate) use notifications::{
-    notifications, remove_channel, save_channel, test_channel, test_channel_draft,
-};
-pub(crate) use settings::{cluster_config, update_cluster_config};
-pub(crate) use users::{change_users, user_access, users};
-pub(crate) use watches::{cancel_watch, stream_error, watches};
-pub(crate) use workflows::{
-    applications, create_application, delete_application, recovery_plan, reissue_credentials,
-    setup_progress, update_application_access,
-};
+pub(crate) use members::{change_member, dismiss_lockout, lockout_review};
+pub(crate) use metrics::{metrics_history, prefix_usage};
+pub(crate) use notifications::{remove_channel, test_channel};
+pub(crate) use settings::update_cluster_config;
+pub(crate) use watches::{cancel_watch, stream_error};
+pub(crate) use workflows::delete_application;
 
 /// Page size of a key listing.
 pub(crate) const PAGE_SIZE: u32 = 100;
@@ -61,7 +49,7 @@ pub(crate) const PAGE_SIZE: u32 = 100;
 const REOPEN_AFTER: Duration = Duration::from_secs(2);
 /// Polling interval while the browser tab is hidden.
 const HIDDEN_POLL_INTERVAL: Duration = Duration::from_secs(60);
-const EVENTS: &str = "/admin/v1/overview/stream";
+const EVENTS: &str = endpoints::StreamOverview::ROUTE.path;
 
 /// Error of a failed API request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,22 +82,26 @@ impl ApiError {
 
 /// Returns one page of the key listing described by `page`.
 pub(crate) async fn keys(page: &KeysUrl) -> Result<KeyListing, ApiError> {
-    let mut url = format!(
-        "/admin/v1/keys?limit={PAGE_SIZE}&prefix64={}",
-        base64::encode_url(&page.prefix)
-    );
-    if !page.flat {
-        url += &format!("&delimiter={}", char::from(DELIMITER));
-    }
+    let query = KeysQuery {
+        cursor: page.cursor.clone(),
+        skip: page
+            .cursor
+            .as_ref()
+            .and_then(|_| page.after.try_into().ok()),
+        limit: Some(PAGE_SIZE.into()),
+        ..listing_query(page)
+    };
+    call(endpoints::ListKeys, &query).await
+}
 
-    if let Some(cursor) = &page.cursor {
-        url += &format!("&cursor={}&skip={}", keys_url::escape(cursor), page.after);
+/// Selects the whole listing of which `page` is a part.
+pub(crate) fn listing_query(page: &KeysUrl) -> KeysQuery {
+    KeysQuery {
+        prefix64: Some(base64::encode_url(&page.prefix)),
+        delimiter: (!page.flat).then(|| char::from(DELIMITER).to_string()),
+        revision: page.revision,
+        ..KeysQuery::default()
     }
-    if let Some(revision) = page.revision {
-        url += &format!("&revision={revision}");
-    }
-
-    get(&url).await
 }
 
 /// Returns one key; `None` if it does not exist. With `reveal`, a masked value is included, and the server audits that.
@@ -118,33 +110,30 @@ pub(crate) async fn key(
     revision: Option<i64>,
     reveal: bool,
 ) -> Result<Option<KeyDetail>, ApiError> {
-    let revision = revision.unwrap_or_default();
-    get(&format!(
-        "/admin/v1/key?key64={}&revision={revision}&reveal={reveal}",
-        base64::encode_url(key)
-    ))
-    .await
+    call(endpoints::GetKey, &value_query(key, revision, reveal)).await
+}
+
+fn value_query(key: &[u8], revision: Option<i64>, reveal: bool) -> ValueQuery {
+    ValueQuery {
+        key: None,
+        key64: Some(base64::encode_url(key)),
+        revision,
+        reveal,
+    }
 }
 
 /// Returns the download URL for a key's value.
 pub(crate) fn value_href(key: &[u8], revision: Option<i64>, reveal: bool) -> String {
-    let key = base64::encode_url(key);
-    let revision = revision.unwrap_or_default();
-    format!("/admin/v1/key/value?key64={key}&revision={revision}&reveal={reveal}")
+    endpoints::DownloadValue.url(&value_query(key, revision, reveal))
 }
 
 /// Returns the retained versions of a key.
 pub(crate) async fn history(key: &[u8]) -> Result<KeyHistory, ApiError> {
-    get(&format!(
-        "/admin/v1/key/history?key64={}",
-        base64::encode_url(key)
-    ))
-    .await
-}
-
-/// Writes a key unless it was modified since it was read.
-pub(crate) async fn put(request: &PutKeyRequest) -> Result<KeyChangeResponse, ApiError> {
-    post("/admin/v1/key", request).await
+    let query = KeyQuery {
+        key64: Some(base64::encode_url(key)),
+        ..KeyQuery::default()
+    };
+    call(endpoints::GetKeyHistory, &query).await
 }
 
 /// Deletes a key if its mod revision is still `seen`.
@@ -153,12 +142,7 @@ pub(crate) async fn delete(key: &[u8], seen: i64) -> Result<KeyChangeResponse, A
         key: ByteString::new(key),
         expected_revision: seen,
     };
-    post("/admin/v1/key/delete", &request).await
-}
-
-/// Returns the session state and resets the session's idle timeout.
-pub(crate) async fn session() -> Result<SessionState, ApiError> {
-    get("/admin/v1/session").await
+    call(endpoints::DeleteKey, &request).await
 }
 
 pub(crate) async fn sign_in(user: &str, password: &str) -> Result<SessionState, ApiError> {
@@ -166,54 +150,27 @@ pub(crate) async fn sign_in(user: &str, password: &str) -> Result<SessionState, 
         user: user.to_owned(),
         password: Secret(password.to_owned()),
     };
-    post("/admin/v1/login", &login).await
+    call(endpoints::SignIn, &login).await
 }
 
 /// Signs in with the connection's TLS client certificate.
 pub(crate) async fn sign_in_by_certificate() -> Result<SessionState, ApiError> {
-    post("/admin/v1/login/certificate", &Empty {}).await
+    call(endpoints::SignInByCertificate, &Empty {}).await
 }
 
 pub(crate) async fn sign_out() -> Result<SessionState, ApiError> {
-    end_session("/admin/v1/logout", &Empty {}).await
-}
-
-/// Returns the status of the cluster CA.
-pub(crate) async fn ca_status() -> Result<CaResponse, ApiError> {
-    get("/admin/v1/ca").await
-}
-
-/// Creates a join token. The secret is returned only once.
-pub(crate) async fn create_token(
-    request: &CreateJoinTokenRequest,
-) -> Result<CreateJoinTokenResponse, ApiError> {
-    post("/admin/v1/ca/tokens", request).await
+    end_session(endpoints::SignOut, &Empty {}).await
 }
 
 pub(crate) async fn revoke_token(id: &str) -> Result<Empty, ApiError> {
     let id = id.to_owned();
-    post("/admin/v1/ca/tokens/revoke", &RevokeJoinTokenRequest { id }).await
-}
-
-/// Revokes a certificate or a user.
-pub(crate) async fn revoke(request: &RevokeRequest) -> Result<Empty, ApiError> {
-    post("/admin/v1/ca/revoke", request).await
-}
-
-/// Undoes a revocation.
-pub(crate) async fn unrevoke(target: &RevocationTarget) -> Result<Empty, ApiError> {
-    post("/admin/v1/ca/unrevoke", target).await
-}
-
-/// Starts a root CA rotation, or forces the current one to continue.
-pub(crate) async fn rotate(request: &RotateCaRequest) -> Result<Empty, ApiError> {
-    post("/admin/v1/ca/rotate", request).await
+    call(endpoints::RevokeJoinToken, &RevokeJoinTokenRequest { id }).await
 }
 
 /// Validates a setup link and returns the user it applies to.
 pub(crate) async fn check_setup_link(code: &str) -> Result<SetupLinkCheckResponse, ApiError> {
     let code = Secret(code.to_owned());
-    post("/admin/v1/setup/check", &SetupLinkCheckRequest { code }).await
+    call(endpoints::CheckSetupLink, &SetupLinkCheckRequest { code }).await
 }
 
 /// Sets the password of the setup link's user and signs in.
@@ -222,7 +179,7 @@ pub(crate) async fn complete_setup(code: &str, password: &str) -> Result<Session
         code: Secret(code.to_owned()),
         password: Secret(password.to_owned()),
     };
-    post("/admin/v1/setup", &setup).await
+    call(endpoints::CompleteSetup, &setup).await
 }
 
 /// Changes the password of the signed-in user.
@@ -231,25 +188,23 @@ pub(crate) async fn change_password(current: &str, new: &str) -> Result<SessionS
         current: Secret(current.to_owned()),
         new: Secret(new.to_owned()),
     };
-    end_session("/admin/v1/password", &change).await
+    end_session(endpoints::ChangePassword, &change).await
 }
 
 /// Sends a request that ends or replaces the session, with the event stream paused. The server closes the stream before
 /// it responds, and a reconnect with the old cookie would be reported as an expired session.
-async fn end_session(url: &str, body: &impl Serialize) -> Result<SessionState, ApiError> {
+async fn end_session<E: Endpoint<Response = SessionState>>(
+    endpoint: E,
+    request: &E::Request,
+) -> Result<SessionState, ApiError> {
     let set_paused = |is_paused| PAUSED.with(|paused| paused.set(is_paused));
 
     set_paused(true);
-    let response = post(url, body).await;
+    let response = call(endpoint, request).await;
 
     // Deferred, so that a sign-out unsubscribes first.
     set_timeout(move || set_paused(false), Duration::ZERO);
     response
-}
-
-/// Returns the events that match the filters in `query`.
-pub(crate) async fn events(query: String) -> Result<EventList, ApiError> {
-    get(&format!("/admin/v1/events?{query}")).await
 }
 
 thread_local! {
@@ -268,30 +223,52 @@ pub(crate) fn on_signed_out(callback: impl Fn() + 'static) {
     SIGNED_OUT.with_borrow_mut(|slot| *slot = Some(Box::new(callback)));
 }
 
-pub(crate) async fn get<T: DeserializeOwned>(url: &str) -> Result<T, ApiError> {
-    parse_json(&send(Request::get(url).build()).await?)
+/// Sends a request.
+pub(crate) async fn call<E: Endpoint<Response: DeserializeOwned>>(
+    endpoint: E,
+    request: &E::Request,
+) -> Result<E::Response, ApiError> {
+    let request = if const { matches!(E::ROUTE.input, Input::Get) } {
+        Request::get(&endpoint.url(request)).build()
+    } else {
+        // Serializing these types cannot fail. If it did, the server would reject the empty body.
+        let body = serde_json::to_string(request).unwrap_or_default();
+        post(&endpoint.url(request), &body.into())
+    };
+    parse_json(&send(request).await?)
 }
 
-/// Sends a POST request with a JSON body.
-pub(crate) async fn post<T: DeserializeOwned>(
-    url: &str,
-    body: &impl Serialize,
-) -> Result<T, ApiError> {
-    // Serializing these types cannot fail. If it did, the server would reject the empty body.
-    let body = serde_json::to_string(body).unwrap_or_default();
-    post_body(url, body.into()).await
+/// Sends a request that has no parameters.
+pub(crate) async fn get<E: Endpoint<Request = Empty, Response: DeserializeOwned>>(
+    endpoint: E,
+) -> Result<E::Response, ApiError> {
+    call(endpoint, &Empty {}).await
 }
 
-/// Sends a POST request with a text or file body. Cross-site forms cannot set the `X-Kvorum` header, which protects
-/// against CSRF.
-pub(crate) async fn post_body<T: DeserializeOwned>(
-    url: &str,
-    body: JsValue,
-) -> Result<T, ApiError> {
-    let request = Request::post(url)
+/// Sends a request whose parameters are taken from the page's own URL, and so are already a query string.
+pub(crate) async fn get_filtered<E: Endpoint<Response: DeserializeOwned>>(
+    _: E,
+    query: &str,
+) -> Result<E::Response, ApiError> {
+    let path = const { E::ROUTE.path };
+    parse_json(&send(Request::get(&format!("{path}?{query}")).build()).await?)
+}
+
+/// Sends a request with a file.
+pub(crate) async fn upload<E: Endpoint<Response: DeserializeOwned>>(
+    endpoint: E,
+    query: &E::Request,
+    file: File,
+) -> Result<E::Response, ApiError> {
+    parse_json(&send(post(&endpoint.url(query), &file.into())).await?)
+}
+
+/// Cross-site forms cannot set the `X-Kvorum` header, which protects against CSRF.
+fn post(url: &str, body: &JsValue) -> Result<Request, gloo_net::Error> {
+    Request::post(url)
         .header("X-Kvorum", "1")
-        .header("Content-Type", "application/json");
-    parse_json(&send(request.body(body)).await?)
+        .header("Content-Type", "application/json")
+        .body(body)
 }
 
 fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, ApiError> {
@@ -385,7 +362,7 @@ fn close() {
 }
 
 async fn refresh_hidden(live: RwSignal<LiveState>) {
-    let response: Result<Overview, ApiError> = get("/admin/v1/overview").await;
+    let response: Result<Overview, ApiError> = get(endpoints::GetOverview).await;
     // If the request fails, the data becomes stale over time.
     if let Ok(overview) = response
         && SUBSCRIBED.get()

@@ -1,6 +1,6 @@
 //! Authentication state, which determines whether the app or the login page is shown.
 
-use kvorum_admin_api::{ByteString, ErrorCode, SessionState};
+use kvorum_admin_api::{ByteString, ErrorCode, SessionState, endpoints};
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -68,7 +68,7 @@ impl AuthContext {
     /// Refetches the session state.
     pub(crate) fn refresh(self) {
         spawn_local(async move {
-            let status = match api::session().await {
+            let status = match api::get(endpoints::GetSession).await {
                 Ok(state) => AuthStatus::Known(state),
                 Err(failure) => AuthStatus::Failed(failure),
             };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::LeaderChange;
+use kvorum_admin_api::{LeaderChange, endpoints};
 use leptos::prelude::*;
 
 use crate::api;
@@ -52,7 +52,9 @@ impl LeaderChanges {
         poll_while_mounted(refresh, REFRESH_MS);
 
         let changes = Self {
-            state: use_polled_value(Memo::new(|_| ()), refresh, |()| api::leader_changes()),
+            state: use_polled_value(Memo::new(|_| ()), refresh, |()| {
+                api::get(endpoints::ListLeaderChanges)
+            }),
             refresh,
         };
         provide_context(changes);

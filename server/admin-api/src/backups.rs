@@ -36,7 +36,7 @@ pub struct BackupReport {
     pub last_error: Option<String>,
 }
 
-/// Response of `GET /admin/v1/backups/overview`. Available without a quorum.
+/// Response of `GetBackupOverview`. Available without a quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BackupOverview {
@@ -174,7 +174,7 @@ pub struct BackupSnapshot {
     pub bytes: u64,
 }
 
-/// Response of `POST /admin/v1/backups/recovery-key`. Neither part is stored.
+/// Response of `GenerateRecoveryKey`. Neither part is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NewRecoveryKey {
@@ -275,8 +275,12 @@ pub struct BackupEntry {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestoreKeysRequest {
-    /// ID of the view.
+    /// ID of the open backup. Ignored with `revision`.
+    #[serde(default)]
     pub view: String,
+    /// Revision in the store's own history, to restore from instead of a backup.
+    #[serde(default)]
+    pub revision: Option<i64>,
     /// The key, or the prefix of the keys.
     pub key: ByteString,
     /// True if `key` is a prefix.

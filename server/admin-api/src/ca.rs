@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Secret;
 
-/// Response of `GET /admin/v1/ca`: status of the cluster CA and of the console's public certificate.
+/// Response of `GetCa`: status of the cluster CA and of the console's public certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CaResponse {
@@ -296,7 +296,7 @@ pub struct Revocation {
     pub revoked_by: Option<String>,
 }
 
-/// Single certificate, or all certificates of a user. Request body of `POST /admin/v1/ca/unrevoke`.
+/// Single certificate, or all certificates of a user. Request body of `Unrevoke`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -313,7 +313,7 @@ impl Default for RevocationTarget {
     }
 }
 
-/// Request body of `POST /admin/v1/ca/revoke`, with either a serial number or a user.
+/// Request body of `Revoke`, with either a serial number or a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -453,7 +453,7 @@ pub struct PublicCertificateStatus {
     pub last_error: Option<String>,
 }
 
-/// Request body of `POST /admin/v1/ca/tokens`.
+/// Request body of `CreateJoinToken`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -483,7 +483,7 @@ pub struct CreateJoinTokenResponse {
     pub expires_unix_s: i64,
 }
 
-/// Request body of `POST /admin/v1/ca/tokens/revoke`.
+/// Request body of `RevokeJoinToken`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -492,7 +492,7 @@ pub struct RevokeJoinTokenRequest {
     pub id: String,
 }
 
-/// Request body of `POST /admin/v1/ca/rotate`.
+/// Request body of `RotateCa`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -504,7 +504,7 @@ pub struct RotateCaRequest {
     pub confirm: String,
 }
 
-/// Request body of `POST /admin/v1/ca/certificates`.
+/// Request body of `IssueCertificate`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -538,7 +538,7 @@ pub struct IssuedCertificate {
     pub roots_pem: String,
 }
 
-/// Response of `GET /admin/v1/ca/browser-certificate`: what a browser may trust instead of the root CA.
+/// Response of `GetBrowserCertificate`: what a browser may trust instead of the root CA.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BrowserCertificate {
@@ -550,7 +550,7 @@ pub struct BrowserCertificate {
     pub not_after_unix_s: i64,
 }
 
-/// Response of `GET /admin/v1/ca/crl`.
+/// Response of `GetRevocationList`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RevocationList {

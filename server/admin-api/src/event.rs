@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{MetricsSample, Overview};
 
-/// Message of `/admin/v1/overview/stream`. The first one is always `Full`, and so is the next one after a client fell behind.
+/// Message of `StreamOverview`. The first one is always `Full`, and so is the next one after a client fell behind.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]

@@ -1,6 +1,6 @@
-//! Messages of the admin API, shared by the server and the browser.
+//! The admin API, shared by the server, the browser and the command line. Start reading at [`endpoints`].
 //!
-//! Contains serde types, the encoding of byte strings, and the texts that the console and the command line share
+//! Contains the endpoints, serde types, the encoding of byte strings, and the texts that the console and the command line share
 //! (formatted numbers, the health summary, explanations). The crate builds for the server and for wasm32. IDs are
 //! hexadecimal strings, because JSON readers may round large integers. Keys and values are base64, with the text in
 //! addition if they are valid UTF-8.
@@ -16,6 +16,8 @@ pub mod base64;
 mod bulk;
 mod byte_string;
 mod ca;
+mod endpoint;
+pub mod endpoints;
 mod error;
 mod event;
 pub mod format;
@@ -31,6 +33,7 @@ mod member_report;
 pub mod members;
 pub mod notifications;
 mod overview;
+pub mod queries;
 pub mod settings;
 mod status;
 mod users;
@@ -55,6 +58,7 @@ pub use ca::{
     RevokeJoinTokenRequest, RevokeRequest, RootCertificate, RootState, RotateCaRequest,
     RotationStage, RotationStatus, TokenState,
 };
+pub use endpoint::{Download, Endpoint, Events, Input, Route};
 pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;
 pub use history::{

@@ -18,7 +18,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Request body of `POST /admin/v1/setup/links`.
+/// Request body of `CreateSetupLink`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -41,7 +41,7 @@ pub struct SetupLink {
     pub expires_unix_ms: i64,
 }
 
-/// Response of `GET /admin/v1/session`: login state of the browser. Available without login.
+/// Response of `GetSession`: login state of the browser. Available without login.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -70,7 +70,7 @@ pub enum SessionState {
     },
 }
 
-/// Request body of `POST /admin/v1/login`.
+/// Request body of `SignIn`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -81,7 +81,7 @@ pub struct LoginRequest {
     pub password: Secret,
 }
 
-/// Request body of `POST /admin/v1/setup/check`.
+/// Request body of `CheckSetupLink`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -102,7 +102,7 @@ pub struct SetupLinkCheckResponse {
     pub expires_unix_ms: i64,
 }
 
-/// Request body of `POST /admin/v1/setup`.
+/// Request body of `CompleteSetup`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -113,7 +113,7 @@ pub struct SetupRequest {
     pub password: Secret,
 }
 
-/// Request body of `POST /admin/v1/password`.
+/// Request body of `ChangePassword`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -124,13 +124,13 @@ pub struct ChangePasswordRequest {
     pub new: Secret,
 }
 
-/// Empty request body: `{}`.
+/// Request or response without content: `{}`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema, utoipa::IntoParams))]
 #[serde(deny_unknown_fields)]
 pub struct Empty {}
 
-/// Response of `GET /admin/v1/audit`: one page of the audit log, newest event first.
+/// Response of `ListAuditEvents`: one page of the audit log, newest event first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AuditPage {

@@ -20,7 +20,7 @@ pub struct MemberProcess {
     pub console_url: Option<String>,
 }
 
-/// Request body of `POST /admin/v1/members/promote`, `/remove` and `/transfer-leadership`.
+/// Request body of `PromoteMember`, `RemoveMember` and `TransferLeadership`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -30,7 +30,7 @@ pub struct ChangeMemberRequest {
     pub member_id: String,
 }
 
-/// Response of `GET /admin/v1/members`.
+/// Response of `ListMembers`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Membership {
@@ -40,7 +40,7 @@ pub struct Membership {
     pub is_stale: bool,
 }
 
-/// Request body of `POST /admin/v1/members/add`.
+/// Request body of `AddMember`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -66,7 +66,7 @@ pub enum NewMemberRole {
     Arbiter,
 }
 
-/// Request body of `POST /admin/v1/members/update` and `/replace`.
+/// Request body of `UpdateMember` and `ReplaceMember`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -100,7 +100,7 @@ pub struct MemberAddress {
     pub peer_urls: Vec<String>,
 }
 
-/// Request body of `POST /admin/v1/members/admit`.
+/// Request body of `AdmitHost`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -109,7 +109,7 @@ pub struct AdmitHostRequest {
     pub name: String,
 }
 
-/// Request body of `POST /admin/v1/members/relocate`.
+/// Request body of `RelocateMembers`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]

@@ -6,7 +6,7 @@ use crate::assessment::health::HealthSummary;
 use crate::backups::BackupReport;
 use crate::overview::Overview;
 
-/// Response of `GET /admin/v1/status`: the cluster as one member sees it, after a new evaluation of the health checks.
+/// Response of `GetStatus`: the cluster as one member sees it, after a new evaluation of the health checks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct StatusReport {

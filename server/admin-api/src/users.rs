@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, Secret};
 
-/// Response of `GET /admin/v1/users`.
+/// Response of `ListUsers`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UsersResponse {
@@ -76,7 +76,7 @@ pub enum GrantedAccess {
     ReadWrite,
 }
 
-/// Request body of `POST /admin/v1/users/change`: one change of users, roles or authentication, with etcd's rules.
+/// Request body of `ChangeUsers`: one change of users, roles or authentication, with etcd's rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -145,7 +145,7 @@ pub enum UserChange {
     },
 }
 
-/// Response of `GET /admin/v1/users/access`: whether a user may read and write a key, or all keys with a prefix.
+/// Response of `ExplainAccess`: whether a user may read and write a key, or all keys with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AccessResponse {

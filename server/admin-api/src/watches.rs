@@ -80,7 +80,7 @@ pub struct CancelWatchRequest {
     pub id: String,
 }
 
-/// Message of `/admin/v1/watches/tail`. One is sent every few seconds even without events.
+/// Message of `TailKeys`. One is sent every few seconds even without events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TailMessage {

@@ -1,63 +1,36 @@
 //! Routes that list and export the audit log.
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use kvorum_admin::time;
+use kvorum_admin_api::queries::{AuditQuery, ResultFilter};
 use kvorum_admin_api::{AuditEvent, AuditPage, format};
 use kvorum_core::console::ConsoleStore;
-use serde::Deserialize;
 
+use crate::call::Call;
 use crate::error::ApiError;
-use crate::state::ConsoleStateExt;
-use crate::web::response::{json_response, parameters};
 
 /// Events per page.
 const EVENTS_PAGE: usize = 100;
 
-/// Result that an event must have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, utoipa::ToSchema)]
-#[serde(rename_all = "snake_case")]
-enum ResultFilter {
-    Ok,
-    Failed,
-}
+/// Returns the matching events, newest first.
+fn select<'a>(
+    query: &AuditQuery,
+    store: &'a ConsoleStore,
+) -> impl Iterator<Item = AuditEvent> + use<'a> {
+    let before = query.before.unwrap_or(i64::MAX).max(0).unsigned_abs();
+    let since_unix_ms = query
+        .max_age_s
+        .map(|age_s| (time::unix_s() - i64::from(age_s)) * 1000);
+    let is_ok = query.result.map(|result| result == ResultFilter::Ok);
+    let words = query.text.as_deref().unwrap_or_default().to_lowercase();
 
-/// Parameters of `/admin/v1/audit` and `/admin/v1/audit/export`.
-#[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct AuditQuery {
-    /// `next` from the previous page.
-    before: Option<i64>,
-    /// Words that must all occur in the user, source, event, details or result. Case is ignored.
-    text: Option<String>,
-    /// Selects only successful or only failed events.
-    #[param(inline)]
-    result: Option<ResultFilter>,
-    /// Selects only the events of this many past seconds.
-    #[param(maximum = 4_294_967_295_u32)]
-    max_age_s: Option<u32>,
-}
-
-impl AuditQuery {
-    /// Returns the matching events, newest first.
-    fn select<'a>(&self, store: &'a ConsoleStore) -> impl Iterator<Item = AuditEvent> + use<'a> {
-        let before = self.before.unwrap_or(i64::MAX).max(0).unsigned_abs();
-        let since_unix_ms = self
-            .max_age_s
-            .map(|age_s| (time::unix_s() - i64::from(age_s)) * 1000);
-        let is_ok = self.result.map(|result| result == ResultFilter::Ok);
-        let words = self.text.as_deref().unwrap_or_default().to_lowercase();
-
-        let events = store.events(before).map(kvorum_admin::audit::api_event);
-        events.filter(move |event| {
-            since_unix_ms.is_none_or(|since| event.unix_ms >= since)
-                && is_ok.is_none_or(|is_ok| is_ok == (event.result == "ok"))
-                && contains_all(event, &words)
-        })
-    }
+    let events = store.events(before).map(kvorum_admin::audit::api_event);
+    events.filter(move |event| {
+        since_unix_ms.is_none_or(|since| event.unix_ms >= since)
+            && is_ok.is_none_or(|is_ok| is_ok == (event.result == "ok"))
+            && contains_all(event, &words)
+    })
 }
 
 /// Returns the texts of an event as the console displays them.
@@ -80,24 +53,24 @@ fn contains_all(event: &AuditEvent, lowercase_words: &str) -> bool {
 
 /// Returns one page of the matching events.
 pub(crate) async fn list(
-    State(console): ConsoleStateExt,
-    query: Result<Query<AuditQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
+    Call { console, .. }: Call,
+    query: AuditQuery,
+) -> Result<AuditPage, ApiError> {
     let store = console.member.console();
-    let mut older = parameters(query)?.select(&store);
+    let mut older = select(&query, &store);
     let events: Vec<AuditEvent> = older.by_ref().take(EVENTS_PAGE).collect();
     let next = older.next().and(events.last()).map(|event| event.number);
-    Ok(json_response(&AuditPage { events, next }))
+    Ok(AuditPage { events, next })
 }
 
 /// Returns all matching events as CSV. The number and size of stored events are bounded, so it fits in memory.
 pub(crate) async fn export(
-    State(console): ConsoleStateExt,
-    query: Result<Query<AuditQuery>, QueryRejection>,
+    Call { console, .. }: Call,
+    query: AuditQuery,
 ) -> Result<Response, ApiError> {
     let store = console.member.console();
     let mut csv = "number,time,user,source,event,details,result\r\n".to_owned();
-    for event in parameters(query)?.select(&store) {
+    for event in select(&query, &store) {
         let texts = texts(&event).map(csv_field).join(",");
         csv += &format!(
             "{},{},{texts}\r\n",

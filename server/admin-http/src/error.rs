@@ -6,10 +6,9 @@ use axum::Json;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kvorum_admin::AdminError;
+use kvorum_admin::keys::error::StoreError;
 use kvorum_admin_api::{ErrorBody, ErrorCode};
 use kvorum_member::settings::SettingsError;
-
-use crate::store::error::StoreError;
 
 /// Error response. The request guard adds the request ID.
 #[derive(Clone, Debug)]
@@ -76,17 +75,7 @@ impl From<SettingsError> for ApiError {
 
 impl From<StoreError> for ApiError {
     fn from(error: StoreError) -> Self {
-        let message = error.to_string();
-        let code = match error {
-            StoreError::Compacted => ErrorCode::Compacted,
-            StoreError::Conflict => ErrorCode::Conflict,
-            StoreError::TooLarge(_) => ErrorCode::TooLarge,
-            StoreError::FutureRevision => ErrorCode::FutureRevision,
-            StoreError::Unauthenticated | StoreError::Forbidden => ErrorCode::Forbidden,
-            StoreError::Invalid(_) => ErrorCode::Unprocessable,
-            StoreError::Unavailable(_) => ErrorCode::Unavailable,
-        };
-        Self::new(code, message)
+        AdminError::from(error).into()
     }
 }
 

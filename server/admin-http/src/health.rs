@@ -1,40 +1,39 @@
 //! Routes of the health checks, and which of them a user may see.
 
-use axum::Extension;
-use axum::extract::State;
-use axum::response::Response;
 use kvorum_admin::health::forced_recovery;
-use kvorum_admin::{settings, status};
-use kvorum_admin_api::Overview;
-use kvorum_admin_api::health::{CheckName, DismissAdviceRequest};
+use kvorum_admin::{Actor, Admin, settings, status};
+use kvorum_admin_api::health::{CheckName, DismissAdviceRequest, HealthCheck};
 use kvorum_admin_api::settings::SettingChanges;
+use kvorum_admin_api::{Empty, Overview, StatusReport};
 use kvorum_member::MemberHandle;
 use kvorum_settings::DISMISSED_ADVICE;
 
+use crate::call::Call;
 use crate::error::ApiError;
 use crate::login::Caller;
-use crate::state::{Acting, ConsoleState, ConsoleStateExt};
-use crate::web::json_body::JsonBody;
-use crate::web::response::{json_response, respond_empty};
+use crate::state::ConsoleState;
 
 pub(crate) async fn list(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-) -> Response {
-    json_response(&visible_overview(&console, &caller).checks)
+    Call {
+        console, caller, ..
+    }: Call,
+    _: Empty,
+) -> Result<Vec<HealthCheck>, ApiError> {
+    Ok(visible_overview(&console, &caller).checks)
 }
 
-pub(crate) async fn status(State(console): ConsoleStateExt) -> Response {
-    json_response(&status::report(&console.admin).await)
+pub(crate) async fn status(Call { console, .. }: Call, _: Empty) -> Result<StatusReport, ApiError> {
+    Ok(status::report(&console.admin).await)
 }
 
 /// Adds a check to the `dismissed-advice` setting, or removes it. A recovery is dismissed only this once.
 pub(crate) async fn dismiss(
-    Acting(admin, actor): Acting,
-    JsonBody(request): JsonBody<DismissAdviceRequest>,
-) -> Result<Response, ApiError> {
+    admin: Admin,
+    actor: Actor,
+    request: DismissAdviceRequest,
+) -> Result<(), ApiError> {
     if request.name == CheckName::ForcedRecovery && request.is_dismissed {
-        return respond_empty(forced_recovery::finish(&admin.member, Some(&actor)).await);
+        return Ok(forced_recovery::finish(&admin.member, Some(&actor)).await?);
     }
 
     let mut names = admin.member.settings().view().list(DISMISSED_ADVICE);
@@ -45,7 +44,7 @@ pub(crate) async fn dismiss(
 
     let value = serde_json::Value::from(names).to_string();
     let changes = SettingChanges::default().set(DISMISSED_ADVICE, value);
-    respond_empty(settings::update(&admin, &actor, changes).await)
+    Ok(settings::update(&admin, &actor, changes).await?)
 }
 
 /// Returns the overview with the checks that `caller` may see.

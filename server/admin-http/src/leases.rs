@@ -5,62 +5,50 @@ use std::fmt::Write as _;
 use std::future::Future;
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::response::Response;
 use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::keys::error::StoreError;
+use kvorum_admin::keys::store::CountedWrite;
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin::text::quote;
+use kvorum_admin_api::queries::LeasesQuery;
 use kvorum_admin_api::{
     ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport,
-    MemberReport, MemberResponse, lease_id_text, parse_lease_id,
+    LockReport, MemberReport, MemberResponse, lease_id_text, parse_lease_id,
 };
 use kvorum_core::MemberId;
-use kvorum_member::{AuthInfo, ClientOrigin, ConnectionInfo, Error};
+use kvorum_member::{AuthInfo, ClientOrigin, ConnectionInfo, Error, RequestType};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
-use serde::Deserialize;
 
-use crate::audit_record::{record, run_to_completion};
+use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
 use crate::keys::masking::key_mask;
 use crate::login::Caller;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::error::StoreError;
-use crate::web::json_body::JsonBody;
-use crate::web::response::{json_response, parameters};
+use crate::state::ConsoleState;
 
 /// Maximum number of deleted keys listed in an audit event.
 const RECORDED_KEYS: usize = 5;
 
-/// Parameters of `/admin/v1/leases`.
-#[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct LeasesQuery {
-    /// Returns only the lease with this hexadecimal ID.
-    #[param(pattern = "^0*[1-9a-fA-F][0-9a-fA-F]{0,15}$")]
-    id: Option<String>,
-}
-
 /// Returns the leases closest to expiry, or the one with the requested ID.
 pub(crate) async fn list(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<LeasesQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
-    let id = parameters(query)?.id;
+    Call {
+        console, caller, ..
+    }: Call,
+    query: LeasesQuery,
+) -> Result<LeaseReport, ApiError> {
+    let id = query.id;
     let ids = id.map(|id| Ok::<_, ApiError>(vec![parse(&id)?]));
     let report = report(&console, &caller.auth_info(), ids.transpose()?).await?;
-    Ok(json_response(&report))
+    Ok(report)
 }
 
 /// Returns the locks and elections with their leases.
 pub(crate) async fn locks(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-) -> Result<Response, ApiError> {
+    Call {
+        console, caller, ..
+    }: Call,
+    _: Empty,
+) -> Result<LockReport, ApiError> {
     let auth_info = caller.auth_info();
     let inspector = console.member.inspector();
     let current = console.store.current(auth_info.clone());
@@ -82,7 +70,7 @@ pub(crate) async fn locks(
     }
 
     locks.unreachable_members = leases.unreachable_members;
-    Ok(json_response(&locks))
+    Ok(locks)
 }
 
 /// Queries the leader for the leases, and all members for the clients that renew them.
@@ -158,11 +146,14 @@ fn add_renewals(report: &mut LeaseReport, members: Vec<MemberReport<Vec<Option<L
 }
 
 pub(crate) async fn grant(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<GrantLeaseRequest>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    request: GrantLeaseRequest,
+) -> Result<LeaseRef, ApiError> {
     let id = match request.id.trim() {
         "" => 0,
         id => parse(id)?,
@@ -186,15 +177,18 @@ pub(crate) async fn grant(
         detail: format!("for {ttl_s} s"),
     };
     let id = change(console, caller, peer, attempt, granted).await?;
-    Ok(json_response(&LeaseRef { id }))
+    Ok(LeaseRef { id })
 }
 
 pub(crate) async fn keep_alive(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<LeaseRef>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    request: LeaseRef,
+) -> Result<(), ApiError> {
     let id = parse(&request.id)?;
     let client = ClientOrigin {
         address: Some(peer.address),
@@ -221,15 +215,18 @@ pub(crate) async fn keep_alive(
         detail: lease_id_text(id),
     };
     change(console, caller, peer, attempt, renewed).await?;
-    Ok(json_response(&Empty {}))
+    Ok(())
 }
 
 pub(crate) async fn revoke(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<LeaseRef>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    request: LeaseRef,
+) -> Result<(), ApiError> {
     let id = parse(&request.id)?;
     let member = console.member.clone();
     let auth_info = console.store.current(caller.auth_info());
@@ -249,7 +246,7 @@ pub(crate) async fn revoke(
         detail: lease_id_text(id),
     };
     change(console, caller, peer, attempt, revoked).await?;
-    Ok(json_response(&Empty {}))
+    Ok(())
 }
 
 /// Runs and audits a change. Its output is appended to the audit detail and returned.
@@ -262,6 +259,19 @@ async fn change(
 ) -> Result<String, ApiError> {
     run_to_completion(async move {
         let changed = change.await.map_err(api_error);
+        let write = CountedWrite {
+            request_type: RequestType::Lease,
+            method: match attempt.operation {
+                AuditOperation::LeaseGranted => "LeaseGrant",
+                AuditOperation::LeaseRevoked => "LeaseRevoke",
+                _ => "LeaseKeepAlive",
+            },
+            key: None,
+            bytes: 0,
+            has_failed: changed.is_err(),
+        };
+        console.store.count_write(&caller.actor(&peer)?, &write);
+
         if let Ok(result) = &changed
             && !result.is_empty()
         {

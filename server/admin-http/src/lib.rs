@@ -11,14 +11,14 @@
 //! - [`Console::administrator_router`] serves the admin socket and the client port, which verify the caller themselves.
 //!
 //! # Layout
-//! Start reading at `routes::table`. Each feature has a module with its handlers, which call `kvorum_admin` or the
+//! Start reading at `routes::table`, which connects the endpoints of `kvorum_admin_api` with their handlers.
+//! Each feature has a module with its handlers, which call `kvorum_admin` or the
 //! member through the shared `state`.
 
-mod applications;
 mod audit_log;
-mod audit_record;
 mod backups;
 mod ca;
+mod call;
 mod error;
 mod health;
 mod keys;
@@ -35,12 +35,10 @@ mod sessions;
 mod settings;
 pub mod socket;
 mod state;
-mod store;
 mod users;
 mod watches;
 mod web;
 
-pub use applications::declared::{check_declared, reconcile_declared};
 pub use login::Login;
 pub use options::ConsoleOptions;
 

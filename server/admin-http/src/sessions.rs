@@ -2,40 +2,36 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
-use axum::response::Response;
-use kvorum_admin::setup_links;
+use kvorum_admin::{Actor, Admin, setup_links};
 use kvorum_admin_api::{
     ByteString, ChangePasswordRequest, CreateSetupLinkRequest, Empty, ErrorCode, LoginRequest,
-    SessionState, SetupLinkCheckRequest, SetupRequest,
+    SessionState, SetupLink, SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
 };
 use kvorum_core::auth::AuthStore;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::authpb::{Permission, User, permission::Type};
 use kvorum_proto::prefix_range_end;
 
+use crate::call::Call;
 use crate::error::ApiError;
 use crate::login::{Caller, Gate, Login, Session};
-use crate::state::{Acting, ConsoleStateExt};
-use crate::web::json_body::JsonBody;
-use crate::web::response::{json_response, respond};
 
-type PeerExt = Extension<ConnectionInfo>;
-type CallerExt = Extension<Caller>;
+/// Login state, with the headers that set or clear the cookie.
+type SessionReply = (HeaderMap, SessionState);
 
 /// Returns the login state and counts as session activity. Public, because the page requests it before signing in.
 pub(crate) async fn session(
-    State(console): ConsoleStateExt,
-    Extension(peer): PeerExt,
-    Extension(caller): CallerExt,
-) -> Response {
-    let mut response = json_response(&state(&console.gate, &caller, &peer));
-    if let Some(cookie) = console.gate.renew(&caller) {
-        response.headers_mut().insert(header::SET_COOKIE, cookie);
-    }
-    response
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    _: Empty,
+) -> Result<SessionReply, ApiError> {
+    let headers = set_cookie(console.gate.renew(&caller));
+    Ok((headers, state(&console.gate, &caller, &peer)))
 }
 
 fn state(gate: &Gate, caller: &Caller, peer: &ConnectionInfo) -> SessionState {
@@ -94,83 +90,96 @@ fn session_response(
     gate: &Gate,
     session: Session,
     peer: &ConnectionInfo,
-) -> Result<Response, ApiError> {
+) -> Result<SessionReply, ApiError> {
     let cookie_error = || ApiError::new(ErrorCode::Internal, "failed to create session cookie");
     let signer = gate.signer().ok_or_else(cookie_error)?;
     let cookie = gate.cookie.set(&signer.sign(&session)?);
-    let mut response = json_response(&state(gate, &gate.signed_in(session), peer));
-    let headers = response.headers_mut();
-    headers.insert(header::SET_COOKIE, cookie.ok_or_else(cookie_error)?);
-    Ok(response)
+    let headers = set_cookie(Some(cookie.ok_or_else(cookie_error)?));
+    Ok((headers, state(gate, &gate.signed_in(session), peer)))
+}
+
+fn set_cookie(cookie: Option<HeaderValue>) -> HeaderMap {
+    HeaderMap::from_iter(cookie.map(|cookie| (header::SET_COOKIE, cookie)))
 }
 
 pub(crate) async fn sign_in(
-    State(console): ConsoleStateExt,
-    Extension(peer): PeerExt,
-    headers: HeaderMap,
-    JsonBody(body): JsonBody<LoginRequest>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        peer,
+        headers,
+        ..
+    }: Call,
+    body: LoginRequest,
+) -> Result<SessionReply, ApiError> {
     let gate = &console.gate;
     let session = gate.sign_in(body.user, body.password, &headers, &peer);
     session_response(gate, session.await?, &peer)
 }
 
 pub(crate) async fn sign_in_by_certificate(
-    State(console): ConsoleStateExt,
-    Extension(peer): PeerExt,
-    headers: HeaderMap,
-    JsonBody(Empty {}): JsonBody<Empty>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        peer,
+        headers,
+        ..
+    }: Call,
+    _: Empty,
+) -> Result<SessionReply, ApiError> {
     let session = console.gate.sign_in_by_certificate(&headers, &peer).await?;
     session_response(&console.gate, session, &peer)
 }
 
 pub(crate) async fn set_up_check(
-    State(console): ConsoleStateExt,
-    JsonBody(body): JsonBody<SetupLinkCheckRequest>,
-) -> Result<Response, ApiError> {
-    Ok(json_response(&console.gate.link(&body.code)?))
+    Call { console, .. }: Call,
+    body: SetupLinkCheckRequest,
+) -> Result<SetupLinkCheckResponse, ApiError> {
+    console.gate.link(&body.code)
 }
 
 pub(crate) async fn set_up(
-    State(console): ConsoleStateExt,
-    Extension(peer): PeerExt,
-    headers: HeaderMap,
-    JsonBody(body): JsonBody<SetupRequest>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        peer,
+        headers,
+        ..
+    }: Call,
+    body: SetupRequest,
+) -> Result<SessionReply, ApiError> {
     let session = console.gate.set_up(body, &headers, &peer).await?;
     session_response(&console.gate, session, &peer)
 }
 
 /// Signs out. Public, as it has no effect without a session.
 pub(crate) async fn sign_out(
-    State(console): ConsoleStateExt,
-    Extension(peer): PeerExt,
-    headers: HeaderMap,
-    JsonBody(Empty {}): JsonBody<Empty>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        peer,
+        headers,
+        ..
+    }: Call,
+    _: Empty,
+) -> Result<SessionReply, ApiError> {
     console.gate.sign_out(&headers, &peer).await;
     let caller = match console.gate.login {
         Login::Off => Caller::AuthDisabled,
         Login::Required => Caller::Anonymous,
     };
-    let mut response = json_response(&state(&console.gate, &caller, &peer));
-    if let Some(cookie) = console.gate.cookie.clear() {
-        response.headers_mut().insert(header::SET_COOKIE, cookie);
-    }
 
-    let directive = HeaderValue::from_static("\"cache\"");
-    response.headers_mut().insert("clear-site-data", directive);
-    Ok(response)
+    let mut headers = set_cookie(console.gate.cookie.clear());
+    headers.insert("clear-site-data", HeaderValue::from_static("\"cache\""));
+    Ok((headers, state(&console.gate, &caller, &peer)))
 }
 
 pub(crate) async fn change_password(
-    State(console): ConsoleStateExt,
-    Extension(peer): PeerExt,
-    Extension(caller): CallerExt,
-    headers: HeaderMap,
-    JsonBody(body): JsonBody<ChangePasswordRequest>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        headers,
+        ..
+    }: Call,
+    body: ChangePasswordRequest,
+) -> Result<SessionReply, ApiError> {
     let gate = Arc::clone(&console.gate);
     let user = caller
         .user()
@@ -180,8 +189,9 @@ pub(crate) async fn change_password(
 }
 
 pub(crate) async fn create_setup_link(
-    Acting(admin, actor): Acting,
-    JsonBody(request): JsonBody<CreateSetupLinkRequest>,
-) -> Result<Response, ApiError> {
-    respond(setup_links::create(&admin, &actor, request).await)
+    admin: Admin,
+    actor: Actor,
+    request: CreateSetupLinkRequest,
+) -> Result<SetupLink, ApiError> {
+    Ok(setup_links::create(&admin, &actor, request).await?)
 }

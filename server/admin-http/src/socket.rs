@@ -11,7 +11,8 @@ use axum::{Extension, Json, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
-use kvorum_admin_api::{Empty, ErrorCode};
+use kvorum_admin_api::endpoints::StartEmpty;
+use kvorum_admin_api::{Empty, Endpoint as _, ErrorCode};
 use kvorum_member::{Administrator, ConnectionInfo};
 use kvorum_pki::local_socket::{self, ADMIN_SOCKET};
 use tokio::net::UnixListener;
@@ -19,10 +20,7 @@ use tokio::sync::watch;
 
 use crate::error::ApiError;
 
-/// The only route of a host that waits for its cluster: consents to a new one although there was an earlier one.
-pub const START_EMPTY: &str = "/admin/v1/formation/start-empty";
-
-/// Returns the router of a host that waits for its cluster. All requests but [`START_EMPTY`] fail with the `reason`.
+/// Returns the router of a host that waits for its cluster. All requests but [`StartEmpty`] fail with the `reason`.
 pub fn waiting_router(reason: watch::Receiver<String>, start_empty: watch::Sender<bool>) -> Router {
     let accept = move || {
         start_empty.send_replace(true);
@@ -33,7 +31,7 @@ pub fn waiting_router(reason: watch::Receiver<String>, start_empty: watch::Sende
         std::future::ready(error.with_request_id(""))
     };
     Router::new()
-        .route(START_EMPTY, post(accept))
+        .route(StartEmpty::ROUTE.path, post(accept))
         .fallback(reject)
 }
 

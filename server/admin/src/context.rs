@@ -7,6 +7,8 @@ use kvorum_admin_api::Overview;
 use kvorum_member::MemberHandle;
 use tokio::time::timeout;
 
+use crate::keys::bulk_status::BulkChanges;
+use crate::keys::store::KeyStore;
 use crate::overview::OverviewReader;
 use crate::process::ProcessInfo;
 use crate::queries::ClusterQueries;
@@ -23,6 +25,9 @@ pub struct Admin {
     pub process: ProcessInfo,
     /// Client for the queries to all members.
     pub queries: ClusterQueries,
+    /// The keys of the local member.
+    pub store: KeyStore,
+    pub(crate) bulk: Arc<BulkChanges>,
     overview: Arc<OverviewReader>,
 }
 
@@ -37,6 +42,8 @@ impl Admin {
             OverviewReader::new(member.clone(), cluster_name, process.health.subscribe());
         Self {
             queries: ClusterQueries::new(member.clone(), process.clone()),
+            store: KeyStore::new(member.clone()),
+            bulk: Arc::default(),
             overview: Arc::new(overview),
             member,
             process,

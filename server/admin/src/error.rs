@@ -21,6 +21,10 @@ impl AdminError {
         }
     }
 
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::InvalidArgument, message)
+    }
+
     /// Creates the error for a well-formed request that violates a rule.
     pub(crate) fn unprocessable(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::Unprocessable, message)

@@ -5,16 +5,20 @@
 //! Start reading at [`Admin`]. Each operation is a function of its feature's module that takes the `Admin`, and an
 //! [`Actor`] if it changes something and is therefore audited. Data from other members comes from [`queries`].
 
+pub mod applications;
 pub mod audit;
+pub mod bulk;
 pub mod ca;
 mod context;
 mod error;
 pub mod events;
 pub mod health;
+pub mod keys;
 pub mod lockout;
 pub mod members;
 pub mod notifications;
 mod overview;
+pub mod password;
 mod process;
 pub mod queries;
 pub mod recovery;
@@ -24,6 +28,7 @@ pub mod status;
 pub mod text;
 pub mod time;
 pub mod upgrade;
+pub mod users;
 
 pub use audit::Actor;
 pub use context::Admin;

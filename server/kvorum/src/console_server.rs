@@ -59,7 +59,9 @@ impl ConsoleServer {
         let admin = Admin::new(handle.clone(), program, settings.cluster.token.clone());
         tokio::spawn(queries::serve(admin.queries.clone()));
         tokio::spawn(health::monitor(admin.clone()));
-        tokio::spawn(kvorum_admin_http::reconcile_declared(admin.clone()));
+        tokio::spawn(kvorum_admin::applications::reconcile_declared(
+            admin.clone(),
+        ));
         tokio::spawn(notifications::run(admin.clone(), settings.data_dir.clone()));
         if let Some(heartbeat) = settings.health_ping.clone() {
             tokio::spawn(notifications::send_heartbeats(admin.clone(), heartbeat));

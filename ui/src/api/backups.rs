@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
+use kvorum_admin_api::Endpoint as _;
 use kvorum_admin_api::backups::{
-    BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
-    BackupViewStatus, NewRecoveryKey, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
+    BackupListing, BackupTestRequest, BackupTestResult, BackupViewStatus, NewRecoveryKey,
 };
+use kvorum_admin_api::queries::{BackupFileQuery, BackupKeysQuery, BackupViewQuery};
 use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
-use kvorum_admin_api::{BulkChange, Empty, StopBulkChangeRequest, base64};
+use kvorum_admin_api::{BulkChange, Empty, StopBulkChangeRequest, base64, endpoints};
 use leptos::prelude::set_timeout;
-use serde::de::IgnoredAny;
 use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::JsFuture;
 
-use super::{ApiError, get, post};
-use crate::keys_url::escape;
+use super::{ApiError, call};
 
 /// Interval between requests for the progress of an operation.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -28,50 +27,39 @@ pub(crate) async fn next_poll() {
     let _ = JsFuture::from(timer).await;
 }
 
-/// Returns the settings and the state of the backups.
-pub(crate) async fn overview() -> Result<BackupOverview, ApiError> {
-    get("/admin/v1/backups/overview").await
-}
-
 /// Tests the target that would be effective after `changes`.
 pub(crate) async fn test(changes: SettingChanges) -> Result<Vec<BackupTestResult>, ApiError> {
-    post("/admin/v1/backups/test", &BackupTestRequest { changes }).await
+    call(endpoints::TestBackupTarget, &BackupTestRequest { changes }).await
 }
 
 /// Changes backup settings.
 pub(crate) async fn configure(changes: SettingChanges) -> Result<(), ApiError> {
-    let IgnoredAny = post("/admin/v1/config", &UpdateConfigRequest { changes }).await?;
-    Ok(())
+    call(endpoints::UpdateConfig, &UpdateConfigRequest { changes })
+        .await
+        .map(drop)
 }
 
 /// Generates a recovery key, which has no effect yet.
 pub(crate) async fn recovery_key() -> Result<NewRecoveryKey, ApiError> {
-    post("/admin/v1/backups/recovery-key", &Empty {}).await
+    call(endpoints::GenerateRecoveryKey, &Empty {}).await
 }
 
 /// Requests a snapshot, which is saved in the background.
 pub(crate) async fn request_snapshot() -> Result<Empty, ApiError> {
-    post("/admin/v1/backups/snapshot", &Empty {}).await
+    call(endpoints::RequestBackup, &Empty {}).await
 }
 
 /// Returns the download URL of a snapshot.
 pub(crate) fn download_href(name: &str) -> String {
-    format!("/admin/v1/backups/download?name={}", escape(name))
-}
-
-/// Starts opening a backup.
-pub(crate) async fn open(request: &OpenBackupRequest) -> Result<BackupViewRef, ApiError> {
-    post("/admin/v1/backups/view", request).await
+    endpoints::DownloadBackup.url(&BackupFileQuery {
+        name: name.to_owned(),
+    })
 }
 
 /// Returns the progress of opening a backup.
 pub(crate) async fn view_status(view: &str) -> Result<BackupViewStatus, ApiError> {
-    get(&format!("/admin/v1/backups/view?view={view}")).await
-}
-
-/// Closes an open backup.
-pub(crate) async fn close(view: &BackupViewRef) -> Result<Empty, ApiError> {
-    post("/admin/v1/backups/view/close", view).await
+    let view = view.to_owned();
+    call(endpoints::GetBackupView, &BackupViewQuery { view }).await
 }
 
 /// Returns one page of the folders and keys in an open backup.
@@ -80,33 +68,15 @@ pub(crate) async fn keys(
     prefix: &[u8],
     cursor: &str,
 ) -> Result<BackupListing, ApiError> {
-    let (prefix, cursor) = (base64::encode_url(prefix), escape(cursor));
-    get(&format!(
-        "/admin/v1/backups/keys?view={view}&prefix64={prefix}&cursor={cursor}"
-    ))
-    .await
-}
-
-/// Returns what a restore would do.
-pub(crate) async fn preview(request: &RestoreKeysRequest) -> Result<RestorePreview, ApiError> {
-    post("/admin/v1/backups/restore/preview", request).await
-}
-
-/// Starts a restore.
-pub(crate) async fn restore(request: &RestoreKeysRequest) -> Result<Option<BulkChange>, ApiError> {
-    post("/admin/v1/backups/restore", request).await
-}
-
-/// Returns the member's latest bulk operation, which includes restores.
-pub(crate) async fn restore_status() -> Result<Option<BulkChange>, ApiError> {
-    get("/admin/v1/keys/bulk").await
+    let query = BackupKeysQuery {
+        view: view.to_owned(),
+        prefix64: base64::encode_url(prefix),
+        cursor: cursor.to_owned(),
+    };
+    call(endpoints::ListBackupKeys, &query).await
 }
 
 /// Stops a restore.
 pub(crate) async fn stop_restore(number: i64) -> Result<Option<BulkChange>, ApiError> {
-    post(
-        "/admin/v1/keys/bulk/stop",
-        &StopBulkChangeRequest { number },
-    )
-    .await
+    call(endpoints::StopBulkChange, &StopBulkChangeRequest { number }).await
 }

@@ -1,20 +1,20 @@
 //! Requests that health checks offer.
 
-use kvorum_admin_api::Empty;
 use kvorum_admin_api::health::{CheckName, DismissAdviceRequest};
 use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
+use kvorum_admin_api::{Empty, endpoints};
 use kvorum_settings::QUOTA_BACKEND_BYTES;
 
-use super::{ApiError, post};
+use super::{ApiError, call};
 
 /// Dismisses or restores the advice of a check, for all users.
 pub(crate) async fn dismiss_advice(name: CheckName, is_dismissed: bool) -> Result<Empty, ApiError> {
     let request = DismissAdviceRequest { name, is_dismissed };
-    post("/admin/v1/health/dismiss", &request).await
+    call(endpoints::DismissAdvice, &request).await
 }
 
 /// Sets the quota of the cluster to a size such as `4GiB`.
 pub(crate) async fn set_quota(size: String) -> Result<Empty, ApiError> {
     let changes = SettingChanges::default().set(QUOTA_BACKEND_BYTES, size);
-    post("/admin/v1/config", &UpdateConfigRequest { changes }).await
+    call(endpoints::UpdateConfig, &UpdateConfigRequest { changes }).await
 }

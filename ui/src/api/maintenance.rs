@@ -1,13 +1,15 @@
 //! Compaction, alarm and snapshot requests.
 
-use kvorum_admin_api::{Alarm, CompactRequest, CompactionPlan, Empty, SnapshotSummary};
+use kvorum_admin_api::queries::CompactionQuery;
+use kvorum_admin_api::{Alarm, CompactRequest, CompactionPlan, Empty, SnapshotSummary, endpoints};
 use web_sys::File;
 
-use super::{ApiError, get, post, post_body};
+use super::{ApiError, call, upload};
 
 /// Returns the available compaction plans, including one that retains `keep` revisions.
 pub(crate) async fn compactions(keep: u64) -> Result<Vec<CompactionPlan>, ApiError> {
-    get(&format!("/admin/v1/compactions?keep={keep}")).await
+    let keep = keep.try_into().unwrap_or(i64::MAX);
+    call(endpoints::PlanCompactions, &CompactionQuery { keep }).await
 }
 
 /// Compacts the history at a revision.
@@ -16,14 +18,14 @@ pub(crate) async fn compact(revision: i64, clear_alarm: bool) -> Result<Empty, A
         revision,
         clear_alarm,
     };
-    post("/admin/v1/compactions", &request).await
+    call(endpoints::Compact, &request).await
 }
 
 pub(crate) async fn clear_alarm(alarm: Alarm) -> Result<Empty, ApiError> {
-    post("/admin/v1/alarms/clear", &alarm).await
+    call(endpoints::ClearAlarm, &alarm).await
 }
 
 /// Uploads a snapshot file for verification.
 pub(crate) async fn check_snapshot(file: File) -> Result<SnapshotSummary, ApiError> {
-    post_body("/admin/v1/snapshot/verify", file.into()).await
+    upload(endpoints::VerifySnapshot, &Empty {}, file).await
 }

@@ -1,20 +1,15 @@
 //! Watch requests, and error retrieval for rejected event streams.
 
 use gloo_net::http::Request;
-use kvorum_admin_api::{CancelWatchRequest, Empty, MemberReport, WatchReport};
+use kvorum_admin_api::{CancelWatchRequest, Empty, endpoints};
 use web_sys::AbortController;
 
-use super::{ApiError, get, post, read_body};
-
-/// Returns the watches of all members.
-pub(crate) async fn watches() -> Result<Vec<MemberReport<WatchReport>>, ApiError> {
-    get("/admin/v1/watches").await
-}
+use super::{ApiError, call, read_body};
 
 /// Cancels a watch that a member serves.
 pub(crate) async fn cancel_watch(member_id: String, id: String) -> Result<Empty, ApiError> {
     let request = CancelWatchRequest { member_id, id };
-    post("/admin/v1/watches/cancel", &request).await
+    call(endpoints::CancelWatch, &request).await
 }
 
 /// Returns the error with which the server rejects an event stream, or `None` if it accepts the stream. `EventSource`

@@ -4,6 +4,7 @@ mod credentials;
 mod forms;
 mod table;
 
+use kvorum_admin_api::endpoints;
 use leptos::prelude::*;
 
 use crate::api;
@@ -17,7 +18,9 @@ pub(crate) fn ApplicationsPage() -> impl IntoView {
     let confirm = ConfirmContext::provide();
     let refresh = RwSignal::new(0);
     let params = Memo::new(|_| String::new());
-    let state = last_response::response(use_polled_value(params, refresh, |_| api::applications()));
+    let state = last_response::response(use_polled_value(params, refresh, |_| {
+        api::get(endpoints::ListApplications)
+    }));
 
     confirm.open_on_query("add", move || {
         state.get().map(|state| forms::create(&state).into())

@@ -9,6 +9,7 @@ mod status;
 use std::sync::Arc;
 
 use kvorum_admin_api::backups::BackupOverview;
+use kvorum_admin_api::endpoints;
 use kvorum_settings::BACKUP_TARGET;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -40,7 +41,9 @@ where
 pub(crate) fn BackupsPage() -> impl IntoView {
     let refresh = RwSignal::new(0);
     poll_while_mounted(refresh, POLL_MS);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| api::backups::overview());
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
+        api::get(endpoints::GetBackupOverview)
+    });
     let status = last_response::status(state);
     let overview = last_response::response(state);
 

@@ -1,6 +1,6 @@
 //! Clients page: the clients and key prefixes with the most requests and bytes.
 
-use kvorum_admin_api::{TrafficEntry, TrafficRates, TrafficReport, format};
+use kvorum_admin_api::{TrafficEntry, TrafficRates, TrafficReport, endpoints, format};
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
@@ -68,7 +68,11 @@ pub(super) fn Traffic(confirm: ConfirmContext) -> impl IntoView {
 }
 
 fn fetch(query: String) -> TablesFuture {
-    Box::pin(async move { Ok(tables(&api::traffic(&query).await?)) })
+    Box::pin(async move {
+        Ok(tables(
+            &api::get_filtered(endpoints::GetTraffic, &query).await?,
+        ))
+    })
 }
 
 fn tables(report: &TrafficReport) -> Vec<DataTable> {

@@ -1,6 +1,9 @@
 //! Events page. For the range of a zoomed chart, it also shows the busiest clients and the logs.
 
+use kvorum_admin_api::Endpoint as _;
+use kvorum_admin_api::endpoints;
 use kvorum_admin_api::events::{ClusterEvent, EventKind};
+use kvorum_admin_api::queries::AuditQuery;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
@@ -14,7 +17,6 @@ use crate::components::{
     Cell, ConfirmContext, DataTable, DataTables, FilterBox, PageHeader, QueryTabs, RangeNotice,
     TableRow, TablesFuture, fixed_options,
 };
-use crate::keys_url::escape;
 use crate::query::use_query;
 
 const REFRESH_MS: u32 = 5000;
@@ -66,7 +68,12 @@ pub(crate) fn EventsPage() -> impl IntoView {
 
     let confirm = ConfirmContext::provide();
     let is_root = use_auth().is_root().get_untracked();
-    let export = move || format!("/admin/v1/audit/export?text={}", escape(&text.get()));
+    let export = move || {
+        endpoints::ExportAuditEvents.url(&AuditQuery {
+            text: Some(text.get()),
+            ..AuditQuery::default()
+        })
+    };
     view! {
         <div class="page filters events">
             <PageHeader title="Events" help="Leader changes, alerts, large deletions and the audit log of the whole cluster.">
@@ -90,7 +97,8 @@ pub(crate) fn EventsPage() -> impl IntoView {
 
 fn fetch(filter: String) -> TablesFuture {
     Box::pin(async move {
-        let list = api::events(format!("limit={ROWS_MAX}&{filter}")).await?;
+        let list =
+            api::get_filtered(endpoints::ListEvents, &format!("limit={ROWS_MAX}&{filter}")).await?;
         // Only root sees deletions.
         let has_deletions = list.events.iter().any(|event| event.deletion.is_some());
         let sources = UndeleteSources::fetch(has_deletions).await?;

@@ -2,7 +2,8 @@
 
 mod lines;
 
-use kvorum_admin_api::{base64, health::member_label};
+use kvorum_admin_api::health::member_label;
+use kvorum_admin_api::{base64, endpoints};
 use leptos::ev::MouseEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -78,7 +79,7 @@ impl LogState {
         let next = || self.lines.try_with_untracked(LogLines::request);
         let Some(request) = next() else { return };
         let requested_ms = api::now_ms();
-        let result = api::log(&request).await;
+        let result = api::get_filtered(endpoints::ListLogLines, &request).await;
 
         // Discard the response if a later request finished first or the component has been unmounted.
         if next() != Some(request) {

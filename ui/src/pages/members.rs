@@ -6,8 +6,8 @@ mod join;
 mod lockout;
 mod replace;
 
-use kvorum_admin_api::MemberStatus;
 use kvorum_admin_api::quorum::Quorum;
+use kvorum_admin_api::{MemberStatus, endpoints};
 use leptos::prelude::*;
 
 use super::certificates::tokens;
@@ -167,7 +167,9 @@ fn GuideCard(guide: Guide, confirm: ConfirmContext) -> impl IntoView {
 #[component]
 fn MemberList(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView {
     poll_while_mounted(refresh, REFRESH_MS);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| api::member_processes());
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
+        api::get(endpoints::ListProcesses)
+    });
     let processes = last_response::response(state);
     let context = use_live();
 

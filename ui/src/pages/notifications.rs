@@ -2,6 +2,7 @@
 
 mod channel_form;
 
+use kvorum_admin_api::endpoints;
 use kvorum_admin_api::notifications::{ChannelStatus, DeliveryState, NotificationChannel};
 use leptos::prelude::*;
 
@@ -36,7 +37,7 @@ pub(crate) fn NotificationsPage() -> impl IntoView {
 
 fn fetch(_: String) -> TablesFuture {
     Box::pin(async {
-        let response = api::notifications().await?;
+        let response = api::get(endpoints::ListNotifications).await?;
         let declared_in = &response.declared_in;
         let channels = DataTable {
             title: "Channels".to_owned(),

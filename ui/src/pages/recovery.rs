@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use kvorum_admin_api::base64;
 use kvorum_admin_api::recovery::{
     RecoveryAction, RecoveryMember, RecoveryOption, RecoveryPlan, RecoveryStep,
 };
+use kvorum_admin_api::{base64, endpoints};
 use leptos::prelude::*;
 
 use crate::api;
@@ -22,7 +22,7 @@ pub(crate) fn RecoveryPage() -> impl IntoView {
     let refresh = RwSignal::new(0);
     poll_while_mounted(refresh, REFRESH_MS);
     let state = use_polled_value(Memo::new(|_| String::new()), refresh, |_| {
-        api::recovery_plan()
+        api::get(endpoints::GetRecoveryPlan)
     });
     let status = last_response::status(state);
     let response = last_response::response(state);

@@ -4,6 +4,7 @@ mod cluster;
 mod edit;
 mod effective;
 
+use kvorum_admin_api::endpoints;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -66,7 +67,7 @@ fn open_editor_on_query(confirm: ConfirmContext, refresh: RwSignal<u32>) {
         }
 
         spawn_local(async move {
-            match api::cluster_config().await {
+            match api::get(endpoints::GetConfig).await {
                 Ok(current) => _ = config.try_set(Some(current)),
                 // The table requests the same URL and shows the error.
                 Err(_) => _ = refresh.try_update(|count| *count += 1),

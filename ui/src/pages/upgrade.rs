@@ -7,7 +7,7 @@ use std::sync::Arc;
 use kvorum_admin_api::upgrade::{
     BinaryState, RollingUpgrade, UpgradeError, UpgradeMember, UpgradeOutcome, UpgradePlan,
 };
-use kvorum_admin_api::{MemberRole, format};
+use kvorum_admin_api::{MemberRole, endpoints, format};
 use kvorum_settings::BACKUP_TARGET;
 use leptos::prelude::*;
 
@@ -36,9 +36,9 @@ struct Status {
 }
 
 async fn fetch_status() -> Result<Status, ApiError> {
-    let backups = api::backups::overview().await?;
+    let backups = api::get(endpoints::GetBackupOverview).await?;
     Ok(Status {
-        plan: api::upgrade::plan().await?,
+        plan: api::get(endpoints::GetUpgradePlan).await?,
         has_backups: backups.state.is_some() || backups.setting(BACKUP_TARGET).is_some(),
     })
 }

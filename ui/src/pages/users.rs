@@ -7,6 +7,7 @@ mod roles;
 mod tables;
 mod url;
 
+use kvorum_admin_api::endpoints;
 use leptos::prelude::*;
 
 use crate::api;
@@ -16,7 +17,6 @@ use crate::components::{
 };
 use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
-
 use access::AccessCard;
 use url::{ACCESS_HREF, ROLES_HREF, USERS_HREF, UsersView};
 
@@ -41,7 +41,7 @@ pub(crate) fn UsersPage() -> impl IntoView {
     });
     let names = use_async_value(needs_names, refresh, |is_needed| async move {
         if is_needed {
-            api::users().await.map(Some)
+            api::get(endpoints::ListUsers).await.map(Some)
         } else {
             Ok(None)
         }

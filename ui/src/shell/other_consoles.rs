@@ -1,6 +1,6 @@
 //! Banner that links to the other members' consoles when this one stops responding.
 
-use kvorum_admin_api::{MemberProcess, MemberReport};
+use kvorum_admin_api::{MemberProcess, MemberReport, endpoints};
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
@@ -28,7 +28,7 @@ pub(crate) fn OtherConsoles() -> impl IntoView {
     let refresh = RwSignal::new(0);
     poll_while_mounted(refresh, REFRESH_MS);
     let response = last_response::response(use_polled_value(online, refresh, |_| {
-        api::member_processes()
+        api::get(endpoints::ListProcesses)
     }));
 
     let consoles = RwSignal::new(Vec::new());

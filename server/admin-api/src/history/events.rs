@@ -81,7 +81,7 @@ pub struct ClusterEvent {
     pub deletion: Option<PrefixDeletion>,
 }
 
-/// Response of `GET /admin/v1/events`.
+/// Response of `ListEvents`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct EventList {

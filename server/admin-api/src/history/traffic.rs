@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, ClientOrigin};
 
-/// Response of `GET /admin/v1/traffic`: the busiest clients and prefixes of the cluster, most bytes first.
+/// Response of `GetTraffic`: the busiest clients and prefixes of the cluster, most bytes first.
 ///
 /// Members keep only their busiest entries, so the rates of small ones are lower bounds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -137,7 +137,7 @@ pub struct SaveChannelRequest {
     pub email: Option<EmailSettings>,
 }
 
-/// Response of `POST /admin/v1/notifications/channels`.
+/// Response of `SaveChannel`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SavedChannel {
@@ -302,7 +302,7 @@ pub struct ChannelStatus {
     pub queued: u64,
 }
 
-/// Response of `GET /admin/v1/notifications`.
+/// Response of `ListNotifications`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NotificationsResponse {

@@ -1,4 +1,4 @@
-//! Messages of `/admin/v1/config`.
+//! Messages of the cluster settings.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,7 +35,7 @@ impl fmt::Debug for SettingChanges {
     }
 }
 
-/// Body of `POST /admin/v1/config`.
+/// Body of `UpdateConfig`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -44,7 +44,7 @@ pub struct UpdateConfigRequest {
     pub changes: SettingChanges,
 }
 
-/// Response of `GET /admin/v1/config`.
+/// Response of `GetConfig`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterConfig {

@@ -7,7 +7,7 @@ use crate::{ByteString, GrantedAccess, KeyPermission, KeyRange, Secret};
 /// Longest lifetime of a client certificate, in seconds.
 pub const CERTIFICATE_TTL_MAX_S: i64 = 3650 * 24 * 3600;
 
-/// Response of `GET /admin/v1/applications`.
+/// Response of `ListApplications`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApplicationsResponse {
@@ -226,7 +226,7 @@ impl KeyScope {
     }
 }
 
-/// Request body of `POST /admin/v1/applications/access`.
+/// Request body of `UpdateApplicationAccess`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -240,7 +240,7 @@ pub struct UpdateAccessRequest {
     pub read_only: Option<bool>,
 }
 
-/// Request body of `POST /admin/v1/applications/grant`.
+/// Request body of `GrantApplicationAccess`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -260,7 +260,7 @@ pub struct GrantAccessRequest {
     pub enable_auth: bool,
 }
 
-/// Request body of `POST /admin/v1/applications`.
+/// Request body of `CreateApplication`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -279,7 +279,7 @@ pub struct CreateApplicationRequest {
     pub enable_auth: bool,
 }
 
-/// Request body of `POST /admin/v1/applications/credentials`.
+/// Request body of `ReissueCredentials`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -290,7 +290,7 @@ pub struct ReissueCredentialsRequest {
     pub ttl_s: Option<i64>,
 }
 
-/// Request body of `POST /admin/v1/applications/delete`.
+/// Request body of `DeleteApplication`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -341,7 +341,7 @@ pub struct Snippet {
     pub code: String,
 }
 
-/// Response of `GET /admin/v1/setup/progress`: which steps of setting up a cluster are done.
+/// Response of `GetSetupProgress`: which steps of setting up a cluster are done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SetupProgress {

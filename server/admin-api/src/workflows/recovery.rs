@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::format;
 
-/// Response of `GET /admin/v1/recovery`.
+/// Response of `GetRecoveryPlan`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RecoveryPlan {

@@ -5,34 +5,29 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use axum::Extension;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::response::Response;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use futures_util::{StreamExt as _, stream};
 use kvorum_admin::audit::AuditRecord;
-use kvorum_admin_api::backups::{BackupEntry, BackupListing, BackupViewRef, OpenBackupRequest};
-use kvorum_admin_api::{ByteString, Empty, ErrorCode, KeyMask, base64};
+use kvorum_admin::keys::store::PREVIEW_BYTES;
+use kvorum_admin_api::backups::{
+    BackupEntry, BackupListing, BackupViewRef, BackupViewStatus, OpenBackupRequest,
+};
+use kvorum_admin_api::queries::{BackupKeysQuery, BackupViewQuery};
+use kvorum_admin_api::{ByteString, ErrorCode, KeyMask, base64};
 use kvorum_backup::{
     BackupFile, BackupView, DecryptionKeys, RestorePoint, ViewPlan, ViewSource, format_time,
 };
-use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
-use serde::Deserialize;
 use tokio::sync::mpsc;
 
 use super::source::BackupSource;
-use crate::audit_record::{record, run_to_completion};
+use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
 use crate::keys::masking::key_mask;
 use crate::login::Caller;
+use crate::state::ConsoleState;
 use crate::state::view_slots::OpenView;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::keys::PREVIEW_BYTES;
-use crate::web::json_body::JsonBody;
-use crate::web::response::{json_response, parameters};
 
 /// Number of folders and keys per page.
 const PAGE_ENTRIES: usize = 100;
@@ -44,11 +39,14 @@ type Part = Result<Option<Bytes>, ApiError>;
 
 /// Starts opening a backup in the background. Audited, because it reveals deleted keys.
 pub(crate) async fn open(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<OpenBackupRequest>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    request: OpenBackupRequest,
+) -> Result<BackupViewRef, ApiError> {
     if request.unix_ms.is_some() && request.revision.is_some() {
         return Err(ApiError::unprocessable(
             "specify a time or a revision, not both",
@@ -78,7 +76,7 @@ pub(crate) async fn open(
 
         start(&console, &caller, source, plan, keys)
     });
-    Ok(json_response(&BackupViewRef { view: view.await? }))
+    Ok(BackupViewRef { view: view.await? })
 }
 
 fn describe(point: RestorePoint) -> String {
@@ -182,58 +180,33 @@ impl ViewSource for Download {
     }
 }
 
-/// Parameters of `/admin/v1/backups/view`.
-#[derive(Debug, Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ViewQuery {
-    /// ID of the view.
-    view: String,
-}
-
 /// Returns the progress of opening a backup.
 pub(crate) async fn status(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<ViewQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
-    let view = console
-        .backup_views
-        .get(&parameters(query)?.view, caller.user())?;
-    Ok(json_response(&view.status()))
+    Call {
+        console, caller, ..
+    }: Call,
+    query: BackupViewQuery,
+) -> Result<BackupViewStatus, ApiError> {
+    let view = console.backup_views.get(&query.view, caller.user())?;
+    Ok(view.status())
 }
 
 /// Closes a backup, which frees its files.
 pub(crate) async fn close(
-    State(console): ConsoleStateExt,
-    JsonBody(request): JsonBody<BackupViewRef>,
-) -> Response {
+    Call { console, .. }: Call,
+    request: BackupViewRef,
+) -> Result<(), ApiError> {
     console.backup_views.close(&request.view);
-    json_response(&Empty {})
-}
-
-/// Parameters of `/admin/v1/backups/keys`.
-#[derive(Debug, Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ListQuery {
-    /// ID of the view.
-    view: String,
-    /// Prefix of the keys, as URL-safe base64.
-    #[serde(default)]
-    prefix64: String,
-    /// `next_cursor` of the previous page.
-    #[serde(default)]
-    cursor: String,
+    Ok(())
 }
 
 /// Returns one page of the folders and keys in an open backup.
 pub(crate) async fn list(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<ListQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
-    let query = parameters(query)?;
+    Call {
+        console, caller, ..
+    }: Call,
+    query: BackupKeysQuery,
+) -> Result<BackupListing, ApiError> {
     let view = console.backup_views.get(&query.view, caller.user())?;
     let (Some(prefix), Some(from)) = (
         base64::decode(&query.prefix64),
@@ -244,7 +217,7 @@ pub(crate) async fn list(
 
     let mask = key_mask(&console.member);
     let listing = view.read(move |view| list_page(view, &mask, &prefix, &from));
-    Ok(json_response(&listing.await?))
+    listing.await
 }
 
 fn list_page(

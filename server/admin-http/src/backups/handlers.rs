@@ -2,43 +2,39 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
 use axum::body::Body;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::keys::error::StoreError;
 use kvorum_admin::queries::backups::{BackupRequest, TestStep};
 use kvorum_admin::queries::{MemberQuery, QueriedMember};
 use kvorum_admin_api::backups::{
     BackupOverview, BackupSetting, BackupTestRequest, BackupTestResult, NewRecoveryKey,
 };
+use kvorum_admin_api::queries::BackupFileQuery;
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_admin_api::{Empty, ErrorCode, Secret};
 use kvorum_backup::BackupFile;
-use kvorum_member::ConnectionInfo;
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::AuditOperation;
 use kvorum_settings::{self as catalog, SettingTopic, cluster_settings};
-use serde::Deserialize;
 
 use super::source::{BackupSource, not_running};
-use crate::audit_record::{record, run_to_completion};
+use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
-use crate::login::Caller;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::error::StoreError;
-use crate::web::json_body::JsonBody;
-use crate::web::response::{json_response, parameters};
+use crate::state::ConsoleState;
 
 /// Body size limit of a connection test, which may include a CA bundle.
-const TEST_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const TEST_BYTES_MAX: usize = 64 * 1024;
 
 /// Returns the settings and the state of the backups.
-pub(crate) async fn overview(State(console): ConsoleStateExt) -> Response {
+pub(crate) async fn overview(
+    Call { console, .. }: Call,
+    _: Empty,
+) -> Result<BackupOverview, ApiError> {
     let view = console.member.settings().view();
     let definitions = cluster_settings();
     let definitions = definitions.filter(|definition| definition.topic == SettingTopic::Backups);
@@ -74,13 +70,13 @@ pub(crate) async fn overview(State(console): ConsoleStateExt) -> Response {
         overview.member = source.name;
         overview.state = Some(state);
     }
-    json_response(&overview)
+    Ok(overview)
 }
 
 /// Generates a recovery key for a browser. It has no effect until its `backup-key` is set, which is audited.
-pub(crate) async fn recovery_key(JsonBody(Empty {}): JsonBody<Empty>) -> Response {
+pub(crate) async fn recovery_key(_: Call, _: Empty) -> Result<NewRecoveryKey, ApiError> {
     let key = RecoveryKey::generate();
-    json_response(&NewRecoveryKey {
+    Ok(NewRecoveryKey {
         recovery_key: Secret(key.to_text().to_string()),
         backup_key: Secret(key.backup_key().to_text().to_string()),
     })
@@ -95,11 +91,14 @@ fn candidates(console: &ConsoleState) -> impl Iterator<Item = QueriedMember> {
 /// Tests a target on all members that would take backups. Audited, because members connect to a server of the user's
 /// choice.
 pub(crate) async fn test(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<BackupTestRequest, TEST_BYTES_MAX>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    request: BackupTestRequest,
+) -> Result<Vec<BackupTestResult>, ApiError> {
     let results = run_to_completion(async move {
         let (detail, results) = run_test(&console, &request.changes).await?;
 
@@ -110,7 +109,7 @@ pub(crate) async fn test(
         record(&console.gate, &caller, &peer, attempt, &outcome).await?;
         Ok(results)
     });
-    Ok(json_response(&results.await?))
+    results.await
 }
 
 /// Returns a description of the target, and the results.
@@ -230,11 +229,14 @@ impl ConnectionTest<'_> {
 
 /// Requests a snapshot from the member that takes the backups. It is saved in the background.
 pub(crate) async fn snapshot(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(Empty {}): JsonBody<Empty>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    _: Empty,
+) -> Result<(), ApiError> {
     run_to_completion(async move {
         let requested = request_snapshot(&console).await;
         let attempt = AuditRecord {
@@ -245,7 +247,7 @@ pub(crate) async fn snapshot(
         requested
     })
     .await?;
-    Ok(json_response(&Empty {}))
+    Ok(())
 }
 
 /// Returns the target of the requested snapshot.
@@ -261,23 +263,17 @@ async fn request_snapshot(console: &Arc<ConsoleState>) -> Result<String, ApiErro
     Err(ApiError::new(ErrorCode::Unavailable, reason))
 }
 
-/// Parameters of `/admin/v1/backups/download`.
-#[derive(Debug, Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct DownloadQuery {
-    /// File name of the snapshot.
-    name: String,
-}
-
 /// Sends a snapshot as it is stored, encrypted. Audited, because it contains all data.
 pub(crate) async fn download(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<DownloadQuery>, QueryRejection>,
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    query: BackupFileQuery,
 ) -> Result<Response, ApiError> {
-    let name = parameters(query)?.name;
+    let name = query.name;
     let Some(file @ BackupFile::Snapshot(_)) = BackupFile::parse(&name) else {
         return Err(ApiError::new(ErrorCode::NotFound, "no such snapshot"));
     };

@@ -1,4 +1,4 @@
-//! Restores a key or a prefix from an open backup into the running cluster.
+//! Restores a key or a prefix from an open backup, or from a past revision, into the running cluster.
 //!
 //! The preview compares the backup with one revision of the cluster. The restore repeats that comparison at the same
 //! revision, and makes each write conditional on the modification revision that the key had then. It therefore does
@@ -6,30 +6,27 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::State;
-use axum::response::Response;
+use kvorum_admin::bulk::{Batch, BulkPermit};
+use kvorum_admin::keys::error::StoreError;
+use kvorum_admin::keys::input::decode_bytes;
+use kvorum_admin::keys::store::{KeyChange, PREVIEW_BYTES, listed_keys};
 use kvorum_admin::text::quote;
 use kvorum_admin_api::backups::{
     RestoreAction, RestoreKeysRequest, RestorePreview, RestorePreviewKey,
 };
-use kvorum_admin_api::{BulkChangeKind, ByteString, ErrorCode, KeyMask};
+use kvorum_admin_api::{BulkChange, BulkChangeKind, ByteString, ErrorCode, KeyMask};
 use kvorum_backup::{BackupView, KeyVersion};
-use kvorum_member::{AuthInfo, ConnectionInfo};
+use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
+use kvorum_member::AuthInfo;
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::browse::excerpt;
+use crate::call::{Call, requester};
 use crate::error::ApiError;
-use crate::keys::bulk::{Batch, BulkPermit};
-use crate::keys::changes::decode_bytes;
 use crate::keys::masking::key_mask;
 use crate::login::Caller;
+use crate::state::ConsoleState;
 use crate::state::view_slots::OpenView;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::error::StoreError;
-use crate::store::keys::{KeyChange, PREVIEW_BYTES};
-use crate::web::json_body::JsonBody;
-use crate::web::response::json_response;
 
 /// Limits of the keys that are read from the backup at a time.
 const PAGE_KEYS: usize = 200;
@@ -42,7 +39,7 @@ const SINGLE_VALUE_BYTES: usize = 4096;
 const PREVIEW_COMPACTED: &str =
     "the history has been compacted since the preview: preview the restore again";
 
-/// Key in the backup.
+/// Key in the source.
 struct BackupKey {
     key: Vec<u8>,
     value: Vec<u8>,
@@ -56,11 +53,19 @@ struct ComparedKey {
     action: RestoreAction,
 }
 
+/// Where the keys to restore are read.
+#[derive(Clone)]
+enum Source {
+    Backup(Arc<OpenView>),
+    /// A past revision of the store itself.
+    History(i64),
+}
+
 /// Pairs the selected keys of a backup with their versions at one revision of the cluster.
 struct Comparison {
     console: Arc<ConsoleState>,
     auth_info: AuthInfo,
-    view: Arc<OpenView>,
+    source: Source,
     key: Vec<u8>,
     is_prefix: bool,
     revision: i64,
@@ -79,7 +84,11 @@ impl Comparison {
         Ok(Self {
             console: Arc::clone(console),
             auth_info: caller.auth_info(),
-            view: console.backup_views.get(&request.view, caller.user())?,
+            source: match request.revision {
+                None => Source::Backup(console.backup_views.get(&request.view, caller.user())?),
+                Some(past @ 1..) => Source::History(past),
+                Some(_) => return Err(ApiError::invalid("revision must be positive")),
+            },
             key: decode_bytes("key", &request.key)?,
             is_prefix: request.is_prefix,
             revision,
@@ -88,15 +97,84 @@ impl Comparison {
         })
     }
 
+    /// Returns the next keys of the source; none at its end.
+    async fn read_page(&self) -> Result<Vec<BackupKey>, StoreError> {
+        let (key, from, is_prefix) = (self.key.clone(), self.from.clone(), self.is_prefix);
+        match &self.source {
+            Source::Backup(view) => {
+                let page = view
+                    .read(move |view| read_page(view, &key, is_prefix, &from))
+                    .await;
+                page.map_err(|error| StoreError::Unavailable(error.message))
+            }
+            Source::History(past) => self.read_history(*past).await,
+        }
+    }
+
+    async fn read_history(&self, past: i64) -> Result<Vec<BackupKey>, StoreError> {
+        let store = &self.console.store;
+        let mut request = PrefixListingRequest {
+            prefix: self.key.clone(),
+            from: self.from.clone(),
+            limit: if self.is_prefix { PAGE_KEYS } else { 1 },
+            revision: past,
+            ..PrefixListingRequest::default()
+        };
+
+        // A page is empty if it ends among deleted keys.
+        let entries = loop {
+            let listing = store.list(self.auth_info.clone(), request.clone()).await?;
+            match listing.next {
+                Some(next) if listing.entries.is_empty() => request.from = next,
+                _ => break listing.entries,
+            }
+        };
+
+        let mut page = Vec::new();
+        let mut bytes = 0;
+        for listed in listed_keys(entries) {
+            if bytes >= PAGE_BYTES || !self.is_prefix && listed.pair.key != self.key {
+                break;
+            }
+
+            bytes += listed.value_bytes;
+            page.push(BackupKey {
+                key: listed.pair.key.to_vec(),
+                is_leased: listed.pair.lease != 0,
+                value: store
+                    .full_value(self.auth_info.clone(), listed, past)
+                    .await?
+                    .into(),
+            });
+        }
+        Ok(page)
+    }
+
+    /// Returns the revision of the source, and the number of selected keys.
+    async fn size(&self) -> Result<(i64, u64), ApiError> {
+        let (key, is_prefix) = (self.key.clone(), self.is_prefix);
+        match self.source.clone() {
+            Source::Backup(view) => {
+                let size = view.read(move |view| {
+                    let total = if is_prefix { view.count(&key)? } else { 1 };
+                    Ok((view.revision(), total))
+                });
+                size.await
+            }
+            Source::History(past) if is_prefix => {
+                let outline = self
+                    .console
+                    .store
+                    .outline(self.auth_info.clone(), &key, b"", past);
+                Ok((past, outline.await?.entries))
+            }
+            Source::History(past) => Ok((past, 1)),
+        }
+    }
+
     async fn next(&mut self) -> Result<Option<ComparedKey>, StoreError> {
         if self.page.as_slice().is_empty() {
-            let (key, from, is_prefix) = (self.key.clone(), self.from.clone(), self.is_prefix);
-            let page = self
-                .view
-                .read(move |view| read_page(view, &key, is_prefix, &from));
-            let page = page
-                .await
-                .map_err(|error| StoreError::Unavailable(error.message))?;
+            let page = self.read_page().await?;
             if let Some(last) = page.last() {
                 self.from = [&last.key[..], &[0]].concat();
             }
@@ -157,10 +235,11 @@ fn read_page(
 
 /// Returns what a restore would do, without changing anything.
 pub(crate) async fn preview(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<RestoreKeysRequest>,
-) -> Result<Response, ApiError> {
+    Call {
+        console, caller, ..
+    }: Call,
+    request: RestoreKeysRequest,
+) -> Result<RestorePreview, ApiError> {
     console
         .member
         .read_barrier()
@@ -192,9 +271,13 @@ pub(crate) async fn preview(
     }
 
     if preview.keys.is_empty() {
+        let (source, command) = match comparison.source {
+            Source::Backup(_) => ("backups", "kvorum backup browse"),
+            Source::History(_) => ("history", "kvorum keys history KEY"),
+        };
         let message = format!(
-            "{} does not exist at this point of the backups; if it was deleted, choose an earlier time or revision, \
-             which `kvorum backup browse` shows",
+            "{} does not exist at this point of the {source}; if it was deleted, choose an earlier time or revision, \
+             which `{command}` shows",
             quote(&comparison.key)
         );
         return Err(ApiError::new(ErrorCode::NotFound, message));
@@ -205,7 +288,7 @@ pub(crate) async fn preview(
         RestoreAction::SkipLeased => 2,
         RestoreAction::Unchanged => 3,
     });
-    Ok(json_response(&preview))
+    Ok(preview)
 }
 
 fn describe(compared: &ComparedKey, mask: &KeyMask, value_bytes: usize) -> RestorePreviewKey {
@@ -225,42 +308,42 @@ fn describe(compared: &ComparedKey, mask: &KeyMask, value_bytes: usize) -> Resto
 
 /// Starts a restore as a bulk operation, and returns its initial status.
 pub(crate) async fn start(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<RestoreKeysRequest>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    request: RestoreKeysRequest,
+) -> Result<Option<BulkChange>, ApiError> {
     if !(1..=console.member.status().revision).contains(&request.expected_revision) {
         return Err(ApiError::unprocessable(
             "expected_revision must be that of a preview",
         ));
     }
     let mut comparison = Comparison::new(&console, &caller, &request, request.expected_revision)?;
-    let (key, is_prefix) = (comparison.key.clone(), request.is_prefix);
-    let size = comparison.view.read(move |view| {
-        let total = if is_prefix { view.count(&key)? } else { 1 };
-        Ok((view.revision(), total))
-    });
-    let (revision, total) = size.await?;
+    let (revision, total) = comparison.size().await?;
 
-    let kind = BulkChangeKind::RestoreBackup;
+    let kind = match comparison.source {
+        Source::Backup(_) => BulkChangeKind::RestoreBackup,
+        Source::History(_) => BulkChangeKind::Restore,
+    };
     let permit = BulkPermit::acquire(
-        &console,
-        caller,
-        peer,
+        &console.admin,
+        requester(&console.gate, caller, peer)?,
         kind,
         &comparison.key,
         revision,
         total,
     )?;
-    let selection = if is_prefix { "prefix" } else { "key" };
+    let selection = if request.is_prefix { "prefix" } else { "key" };
     let detail = format!(
         "{selection} {} from revision {revision}: started",
         quote(&comparison.key)
     );
-    permit.record(detail, &Ok(())).await?;
+    permit.record_start(detail).await;
 
-    let status = json_response(&console.bulk.latest().change);
+    let status = permit.status();
     tokio::spawn(async move {
         let result = restore(&console, &permit, &mut comparison, request.overwrite).await;
         permit.finish_and_record(&result).await

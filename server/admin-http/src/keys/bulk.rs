@@ -1,589 +1,64 @@
-//! Bulk operations: deleting a prefix and restoring it. Imports also use `BulkPermit` and `Batch`.
-//!
-//! A member runs one bulk operation at a time, in small transactions so that other clients are served in between. The
-//! operation continues if the client disconnects, until it finishes, is stopped, or the user's session ends. Its start
-//! and end are recorded in the audit log.
+//! Routes of the bulk operations.
 
-use std::sync::Arc;
-
-use axum::Extension;
-use axum::extract::State;
-use axum::response::Response;
-use kvorum_admin::audit::AuditRecord;
-use kvorum_admin::text::quote;
-use kvorum_admin::time::unix_ms;
+use kvorum_admin::bulk;
 use kvorum_admin_api::{
-    BulkChange, BulkChangeKind, BulkChangeRequest, BulkChangeState, ByteString, ErrorCode,
-    StopBulkChangeRequest, format,
+    BulkChange, BulkChangeKind, BulkChangeRequest, Empty, StopBulkChangeRequest,
 };
-use kvorum_core::auth::AuthInfo;
-use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
-use kvorum_member::ConnectionInfo;
-use kvorum_proto::AuditOperation;
-use kvorum_proto::kvorumpb::AuditEvent;
 
-use crate::audit_record::{record, run_to_completion};
+use crate::call::{Call, requester};
 use crate::error::ApiError;
-use crate::keys::changes::decode_bytes;
-use crate::keys::deletions::prefix_change;
-use crate::login::Caller;
-use crate::state::bulk_changes::LatestChange;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::error::StoreError;
-use crate::store::keys::{KeyChange, KeyStore, ListedKey, listed_keys};
-use crate::web::json_body::JsonBody;
-use crate::web::response::json_response;
-
-/// Maximum number of keys per transaction.
-const BATCH_KEYS: usize = 100;
-/// Total value size at which a transaction is submitted, in bytes.
-const BATCH_BYTES: usize = 256 * 1024;
-/// Number of keys per listing page.
-const PAGE_KEYS: usize = 1000;
-/// Maximum number of keys listed in an operation's status.
-const REPORTED_KEYS: usize = 100;
-/// Maximum number of imported keys listed in the audit event, which must stay short.
-const RECORDED_KEYS: usize = 5;
-
-/// Exclusive permit for a bulk operation. Dropping it marks a running operation as stopped.
-pub(crate) struct BulkPermit {
-    console: Arc<ConsoleState>,
-    caller: Caller,
-    peer: ConnectionInfo,
-    kind: BulkChangeKind,
-    number: i64,
-}
-
-impl BulkPermit {
-    /// Starts an operation with `total` units of work.
-    ///
-    /// # Errors
-    /// Returns a conflict if another operation is in progress.
-    pub(crate) fn acquire(
-        console: &Arc<ConsoleState>,
-        caller: Caller,
-        peer: ConnectionInfo,
-        kind: BulkChangeKind,
-        prefix: &[u8],
-        revision: i64,
-        total: u64,
-    ) -> Result<Self, ApiError> {
-        let mut latest = console.bulk.latest();
-        let previous = latest.change.as_ref();
-        if previous.is_some_and(|previous| previous.state == BulkChangeState::Running) {
-            return Err(ApiError::new(
-                ErrorCode::Conflict,
-                "another bulk operation is in progress; wait for it to finish, or stop it",
-            ));
-        }
-
-        let number = previous.map_or(1, |previous| previous.number + 1);
-        let change = BulkChange {
-            number,
-            started_unix_ms: unix_ms(),
-            kind,
-            prefix: ByteString::new(prefix),
-            revision,
-            state: BulkChangeState::Running,
-            error: String::new(),
-            done: 0,
-            total,
-            created: 0,
-            replaced: 0,
-            deleted: 0,
-            unchanged: 0,
-            skipped: 0,
-            keys: Vec::new(),
-        };
-        *latest = LatestChange {
-            change: Some(change),
-            author: caller.user().map(str::to_owned),
-            ..LatestChange::default()
-        };
-        drop(latest);
-
-        Ok(Self {
-            console: Arc::clone(console),
-            caller,
-            peer,
-            kind,
-            number,
-        })
-    }
-
-    /// Returns the identity of the user who started the operation.
-    pub(crate) fn author(&self) -> AuthInfo {
-        self.caller.auth_info()
-    }
-
-    /// Updates the operation's status.
-    pub(crate) fn update(&self, update: impl FnOnce(&mut BulkChange)) {
-        let mut latest = self.console.bulk.latest();
-        // Once this operation has finished, the slot may hold a later one.
-        let change = latest.change.as_mut();
-        if let Some(change) = change.filter(|change| change.number == self.number) {
-            update(change);
-        }
-    }
-
-    /// Lists a key in the operation's status, up to `REPORTED_KEYS`.
-    pub(crate) fn report_key(&self, key: &[u8]) {
-        self.update(|change| {
-            if change.keys.len() < REPORTED_KEYS {
-                change.keys.push(ByteString::new(key));
-            }
-        });
-    }
-
-    /// Counts and reports a skipped key.
-    pub(crate) fn skip(&self, key: &[u8]) {
-        self.update(|change| change.skipped += 1);
-        self.report_key(key);
-    }
-
-    /// Counts an applied change.
-    fn count(&self, applied: &KeyChange) {
-        self.update(|change| match (&applied.value, applied.expected_revision) {
-            (None, _) => change.deleted += 1,
-            (Some(_), 0) => change.created += 1,
-            (Some(_), _) => change.replaced += 1,
-        });
-        let mut latest = self.console.bulk.latest();
-        if latest.changed.len() < RECORDED_KEYS {
-            latest.changed.push(quote(&applied.key));
-        }
-    }
-
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.console.bulk.latest().is_stopping
-    }
-
-    /// Returns `false` if a stop was requested.
-    ///
-    /// # Errors
-    /// Returns an error if the user's session has ended.
-    pub(crate) fn should_continue(&self) -> Result<bool, StoreError> {
-        if self.is_stopping() {
-            return Ok(false);
-        }
-        if !self.console.gate.should_continue(&self.caller, &self.peer) {
-            return Err(StoreError::session_ended());
-        }
-        Ok(true)
-    }
-
-    /// Returns the operation's final status for `result`.
-    fn final_status(&self, result: &Result<(), StoreError>) -> Option<BulkChange> {
-        let latest = self.console.bulk.latest();
-        let state = match result {
-            Ok(()) if latest.is_stopping => BulkChangeState::Stopped,
-            Ok(()) => BulkChangeState::Done,
-            Err(_) => BulkChangeState::Failed,
-        };
-
-        let error = result.as_ref().err().map(ToString::to_string);
-        Some(BulkChange {
-            state,
-            error: error.unwrap_or_default(),
-            ..latest.change.clone()?
-        })
-    }
-
-    /// Publishes and returns the final status.
-    pub(crate) fn finish(&self, result: &Result<(), StoreError>) -> Option<BulkChange> {
-        let status = self.final_status(result)?;
-        self.update(|change| change.clone_from(&status));
-        Some(status)
-    }
-
-    /// Like [`Self::finish`], but also records the result in the audit log.
-    pub(crate) async fn finish_and_record(
-        &self,
-        result: &Result<(), StoreError>,
-    ) -> Result<Option<BulkChange>, ApiError> {
-        let changed = self.console.bulk.latest().changed.join(", ");
-        let Some(change) = self.final_status(result) else {
-            return Ok(None);
-        };
-
-        let counts = [
-            (change.created, "created"),
-            (change.replaced, "replaced"),
-            (change.deleted, "deleted"),
-            (change.skipped, "skipped"),
-        ];
-        let counts = counts.iter().filter(|(keys, _)| *keys > 0);
-        let counts: Vec<String> = counts
-            .map(|(keys, operation)| format!("{} {operation}", format::count(*keys)))
-            .collect();
-
-        let end = match change.state {
-            BulkChangeState::Stopped => "stopped",
-            _ => "ended",
-        };
-
-        // An import has no prefix that identifies the affected keys.
-        let keys = match change.kind {
-            BulkChangeKind::Import => format!("first keys: {changed}"),
-            _ => quote(&change.prefix.bytes()),
-        };
-        let detail = format!("{end}: {}; {keys}", counts.join(", "));
-
-        // Audit before publishing: a client that sees the final status must also find the event, from which undo is
-        // offered.
-        let recorded = self.record_change(&change, detail, result).await;
-        self.update(|status| status.clone_from(&change));
-        recorded.map(|()| Some(change))
-    }
-
-    /// Records an audit event for this operation.
-    pub(crate) async fn record(
-        &self,
-        detail: String,
-        result: &Result<(), StoreError>,
-    ) -> Result<(), ApiError> {
-        let latest = self.console.bulk.latest().change.clone();
-        match latest {
-            Some(change) => self.record_change(&change, detail, result).await,
-            None => Ok(()),
-        }
-    }
-
-    async fn record_change(
-        &self,
-        change: &BulkChange,
-        detail: String,
-        result: &Result<(), StoreError>,
-    ) -> Result<(), ApiError> {
-        let event = AuditEvent {
-            operation: audit_operation(self.kind).into(),
-            detail,
-            prefix_change: prefix_change(change, result),
-            ..AuditEvent::default()
-        };
-        record(&self.console.gate, &self.caller, &self.peer, event, result).await
-    }
-}
-
-impl Drop for BulkPermit {
-    fn drop(&mut self) {
-        self.update(|change| {
-            if change.state == BulkChangeState::Running {
-                change.state = BulkChangeState::Stopped;
-            }
-        });
-    }
-}
 
 /// Returns the latest bulk operation, or null.
 pub(crate) async fn status(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-) -> Response {
-    json_response(&console.bulk.visible_to(&caller))
+    Call {
+        console, caller, ..
+    }: Call,
+    _: Empty,
+) -> Result<Option<BulkChange>, ApiError> {
+    Ok(bulk::latest(
+        &console.admin,
+        caller.user(),
+        caller.is_root(),
+    ))
 }
 
-/// Stops an operation if it is still running, and returns the latest one.
 pub(crate) async fn stop(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<StopBulkChangeRequest>,
-) -> Result<Response, ApiError> {
-    let latest = run_to_completion(async move {
-        let is_visible = console.bulk.visible_to(&caller).is_some();
-        let stopped = is_visible.then(|| console.bulk.stop(request.number));
-        if let Some(change) = stopped.flatten() {
-            let event = AuditRecord {
-                operation: audit_operation(change.kind),
-                detail: format!("stop requested; {}", quote(&change.prefix.bytes())),
-            };
-            let result = Ok::<(), StoreError>(());
-            record(&console.gate, &caller, &peer, event, &result).await?;
-        }
-
-        Ok(console.bulk.visible_to(&caller))
-    });
-    Ok(json_response(&latest.await?))
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    request: StopBulkChangeRequest,
+) -> Result<Option<BulkChange>, ApiError> {
+    let (admin, actor) = (console.admin.clone(), caller.actor(&peer)?);
+    Ok(bulk::stop(admin, actor, caller.is_root(), request.number).await?)
 }
 
 pub(crate) async fn delete(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<BulkChangeRequest>,
-) -> Result<Response, ApiError> {
-    start(console, caller, peer, BulkChangeKind::Delete, request).await
+    call: Call,
+    request: BulkChangeRequest,
+) -> Result<Option<BulkChange>, ApiError> {
+    start(call, BulkChangeKind::Delete, request).await
 }
 
 pub(crate) async fn restore(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<BulkChangeRequest>,
-) -> Result<Response, ApiError> {
-    start(console, caller, peer, BulkChangeKind::Restore, request).await
+    call: Call,
+    request: BulkChangeRequest,
+) -> Result<Option<BulkChange>, ApiError> {
+    start(call, BulkChangeKind::Restore, request).await
 }
 
-/// Starts an operation in the background and returns its initial status.
 async fn start(
-    console: Arc<ConsoleState>,
-    caller: Caller,
-    peer: ConnectionInfo,
-    kind: BulkChangeKind,
-    request: BulkChangeRequest,
-) -> Result<Response, ApiError> {
-    let prefix = decode_bytes("prefix", &request.prefix)?;
-    let revision = request.revision;
-    if revision < 1 {
-        return Err(ApiError::invalid(format!(
-            "invalid revision {revision}: expected a revision returned by a read"
-        )));
-    }
-
-    let read_revision = if kind == BulkChangeKind::Restore {
-        revision
-    } else {
-        0
-    };
-    let outline = console
-        .store
-        .outline(caller.auth_info(), &prefix, b"", read_revision)
-        .await?;
-    if revision > outline.current {
-        return Err(StoreError::FutureRevision.into());
-    }
-
-    // A deletion is undone from the revision at its start, so keys that others deleted after the user's read stay
-    // deleted.
-    let permit = BulkPermit::acquire(
-        &console,
+    Call {
+        console,
         caller,
         peer,
-        kind,
-        &prefix,
-        outline.revision,
-        outline.entries,
-    )?;
-    let detail = format!(
-        "{} at revision {}: started",
-        quote(&prefix),
-        outline.revision
-    );
-    permit.record(detail, &Ok(())).await?;
-
-    let state = json_response(&console.bulk.latest().change);
-    tokio::spawn(async move {
-        let store = &console.store;
-        let result = match kind {
-            BulkChangeKind::Restore => restore_keys(store, &permit, &prefix, revision).await,
-            _ => delete_keys(store, &permit, &prefix, revision).await,
-        };
-        permit.finish_and_record(&result).await
-    });
-    Ok(state)
-}
-
-const fn audit_operation(kind: BulkChangeKind) -> AuditOperation {
-    match kind {
-        BulkChangeKind::Delete => AuditOperation::PrefixDeleted,
-        BulkChangeKind::Restore => AuditOperation::PrefixRestored,
-        BulkChangeKind::RestoreBackup => AuditOperation::KeysRestoredFromBackup,
-        BulkChangeKind::Compare => AuditOperation::FileCompared,
-        BulkChangeKind::Import => AuditOperation::FileImported,
-    }
-}
-
-/// Deletes the keys under `prefix` that were not modified after revision `seen`.
-async fn delete_keys(
-    store: &KeyStore,
-    permit: &BulkPermit,
-    prefix: &[u8],
-    seen: i64,
-) -> Result<(), StoreError> {
-    let mut pages = KeyPages::new(prefix, 0);
-    let mut batch = Batch::default();
-    while let Some(keys) = pages.next(store, permit).await? {
-        for ListedKey { pair: kv, .. } in keys {
-            if kv.mod_revision > seen {
-                permit.skip(&kv.key);
-                continue;
-            }
-
-            let change = KeyChange {
-                key: kv.key.into(),
-                value: None,
-                expected_revision: kv.mod_revision,
-            };
-            batch.add(store, permit, change).await?;
-        }
-    }
-
-    batch.apply(store, permit).await
-}
-
-/// Recreates the keys under `prefix` as of `revision`, except those that exist or had a lease.
-async fn restore_keys(
-    store: &KeyStore,
-    permit: &BulkPermit,
-    prefix: &[u8],
-    revision: i64,
-) -> Result<(), StoreError> {
-    let auth_info = permit.author();
-    let mut pages = KeyPages::new(prefix, revision);
-    let mut batch = Batch::default();
-    while let Some(keys) = pages.next(store, permit).await? {
-        for listed in keys {
-            let kv = &listed.pair;
-            if store
-                .get(auth_info.clone(), kv.key.to_vec(), 0)
-                .await?
-                .found
-                .is_some()
-            {
-                permit.update(|change| change.unchanged += 1);
-                continue;
-            }
-
-            // Without its lease, a lock or election key would never expire.
-            if kv.lease != 0 {
-                permit.skip(&kv.key);
-                continue;
-            }
-
-            let change = KeyChange {
-                key: kv.key.to_vec(),
-                value: Some(
-                    store
-                        .full_value(auth_info.clone(), listed, revision)
-                        .await?
-                        .into(),
-                ),
-                expected_revision: 0,
-            };
-            batch.add(store, permit, change).await?;
-        }
-    }
-
-    batch.apply(store, permit).await
-}
-
-/// Paginated listing of the keys under a prefix.
-struct KeyPages {
-    /// Request for the next page; `None` after the last one.
-    request: Option<PrefixListingRequest>,
-    /// Number of keys in the previous page.
-    listed: u64,
-}
-
-impl KeyPages {
-    fn new(prefix: &[u8], revision: i64) -> Self {
-        let request = PrefixListingRequest {
-            prefix: prefix.to_vec(),
-            limit: PAGE_KEYS,
-            revision,
-            ..PrefixListingRequest::default()
-        };
-        Self {
-            request: Some(request),
-            listed: 0,
-        }
-    }
-
-    /// Counts the previous page as done and returns the next; `None` at the end or if a stop was requested.
-    async fn next(
-        &mut self,
-        store: &KeyStore,
-        permit: &BulkPermit,
-    ) -> Result<Option<Vec<ListedKey>>, StoreError> {
-        if !permit.should_continue()? {
-            return Ok(None);
-        }
-
-        permit.update(|change| change.done += self.listed);
-        let Some(request) = self.request.take() else {
-            return Ok(None);
-        };
-
-        let page = store.list(permit.author(), request.clone()).await?;
-        self.request = page
-            .next
-            .map(|from| PrefixListingRequest { from, ..request });
-        let keys: Vec<ListedKey> = listed_keys(page.entries).collect();
-        self.listed = keys.len() as u64;
-        Ok(Some(keys))
-    }
-}
-
-/// Changes collected for the next transaction.
-#[derive(Debug, Default)]
-pub(crate) struct Batch {
-    changes: Vec<KeyChange>,
-    value_bytes: usize,
-}
-
-impl Batch {
-    /// Adds a change, and applies the batch once it is full.
-    pub(crate) async fn add(
-        &mut self,
-        store: &KeyStore,
-        permit: &BulkPermit,
-        change: KeyChange,
-    ) -> Result<(), StoreError> {
-        self.value_bytes += change.value.as_ref().map_or(0, Vec::len);
-        self.changes.push(change);
-        if self.changes.len() >= BATCH_KEYS || self.value_bytes >= BATCH_BYTES {
-            self.apply(store, permit).await
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Applies each change whose key is unmodified since it was read. Does nothing if a stop was requested.
-    ///
-    /// # Errors
-    /// Returns an error if the store is unavailable, a value is too large, or the user's session has ended.
-    pub(crate) async fn apply(
-        &mut self,
-        store: &KeyStore,
-        permit: &BulkPermit,
-    ) -> Result<(), StoreError> {
-        let changes = std::mem::take(self).changes;
-        if changes.is_empty() || !permit.should_continue()? {
-            return Ok(());
-        }
-
-        match store.change(permit.author(), changes.clone()).await {
-            Ok(_) => {
-                changes.iter().for_each(|change| permit.count(change));
-                return Ok(());
-            }
-            // A single change can fail the whole transaction, so retry them one by one.
-            Err(StoreError::Conflict | StoreError::TooLarge(_)) => {}
-            Err(error) => return Err(with_uncertainty(error, changes.len())),
-        }
-
-        for change in changes {
-            match store.change(permit.author(), vec![change.clone()]).await {
-                Ok(_) => permit.count(&change),
-                Err(StoreError::Conflict) => permit.skip(&change.key),
-                Err(StoreError::TooLarge(message)) => {
-                    let key = quote(&change.key);
-                    return Err(StoreError::TooLarge(format!("{key}: {message}")));
-                }
-                Err(error) => return Err(with_uncertainty(error, 1)),
-            }
-        }
-
-        Ok(())
-    }
-}
-
-/// Adds to an indeterminate error, such as a timeout, how many changes may still have been applied.
-fn with_uncertainty(error: StoreError, changes: usize) -> StoreError {
-    let StoreError::Unavailable(message) = error else {
-        return error;
-    };
-    let keys = format::plural(changes as u64, "more key", "more keys");
-    StoreError::Unavailable(format!("{message}; up to {keys} may have changed"))
+        ..
+    }: Call,
+    kind: BulkChangeKind,
+    request: BulkChangeRequest,
+) -> Result<Option<BulkChange>, ApiError> {
+    let requester = requester(&console.gate, caller, peer)?;
+    Ok(bulk::start(console.admin.clone(), requester, kind, request).await?)
 }

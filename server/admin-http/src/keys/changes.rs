@@ -2,40 +2,39 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::{Request, State};
-use axum::response::Response;
 use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::keys::input::{decode_bytes, not_empty};
+use kvorum_admin::keys::store::KeyChange;
 use kvorum_admin::text::quote;
 use kvorum_admin_api::{
-    ByteString, DeleteKeyRequest, KeyChangeResponse, PutKeyRequest, base64, lease_id_text,
-    parse_lease_id,
+    DeleteKeyRequest, KeyChangeResponse, PutKeyRequest, lease_id_text, parse_lease_id,
 };
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 
-use crate::audit_record::{record, run_to_completion};
+use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
 use crate::keys::masking::key_mask;
 use crate::login::Caller;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::keys::KeyChange;
-use crate::web::json_body::{JsonBody, read_json};
-use crate::web::query::not_empty;
-use crate::web::response::json_response;
+use crate::state::ConsoleState;
 
 /// Body size limit: a 1.5 MiB value in base64, plus headroom. A member that accepts larger values raises it.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
-pub(crate) async fn put(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let bytes_max = BODY_BYTES_MAX.max(console.member.request_bytes_max().saturating_mul(2));
-    let request: PutKeyRequest = read_json(request, bytes_max).await?;
+/// Returns the size limit of a request with a key and a value, in bytes.
+pub(crate) fn body_bytes_max(console: &ConsoleState) -> usize {
+    BODY_BYTES_MAX.max(console.member.request_bytes_max().saturating_mul(2))
+}
 
+pub(crate) async fn put(
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    request: PutKeyRequest,
+) -> Result<KeyChangeResponse, ApiError> {
     let change = KeyChange {
         key: not_empty(decode_bytes("key", &request.key)?)?,
         value: Some(decode_bytes("value", &request.value)?),
@@ -55,11 +54,14 @@ pub(crate) async fn put(
 }
 
 pub(crate) async fn delete(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<DeleteKeyRequest, BODY_BYTES_MAX>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    request: DeleteKeyRequest,
+) -> Result<KeyChangeResponse, ApiError> {
     let change = KeyChange {
         key: not_empty(decode_bytes("key", &request.key)?)?,
         value: None,
@@ -75,7 +77,7 @@ async fn apply(
     peer: ConnectionInfo,
     change: KeyChange,
     lease: Option<i64>,
-) -> Result<Response, ApiError> {
+) -> Result<KeyChangeResponse, ApiError> {
     let key = quote(&change.key);
     let operation = match (&change.value, change.expected_revision) {
         (None, _) => AuditOperation::KeyDeleted,
@@ -86,7 +88,7 @@ async fn apply(
     let revision = run_to_completion(async move {
         let changed = console
             .store
-            .change_with_lease(caller.auth_info(), vec![change], lease)
+            .change_with_lease(&caller.actor(&peer)?, vec![change], lease)
             .await;
         let detail = match (&changed, lease) {
             (Ok(revision), None) => format!("{key} at revision {revision}"),
@@ -101,12 +103,7 @@ async fn apply(
         Ok(changed?)
     })
     .await?;
-    Ok(json_response(&KeyChangeResponse { revision }))
-}
-
-pub(crate) fn decode_bytes(name: &str, encoded: &ByteString) -> Result<Vec<u8>, ApiError> {
-    base64::decode(&encoded.base64)
-        .ok_or_else(|| ApiError::invalid(format!("{name}.base64 is not base64")))
+    Ok(KeyChangeResponse { revision })
 }
 
 /// Returns the ID of a lease, or 0 for an empty text.

@@ -5,28 +5,26 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use axum::Extension;
 use axum::body::Body;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
+use kvorum_admin::keys::error::StoreError;
+use kvorum_admin::keys::store::{ListedKey, listed_keys};
 use kvorum_admin::text::quote;
+use kvorum_admin_api::queries::{ExportQuery, FileFormat};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 
+use crate::call::Call;
 use crate::error::ApiError;
 use crate::keys::file_line::FileLine;
 use crate::keys::masking::{key_mask, record_disclosure};
 use crate::login::Caller;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::error::StoreError;
-use crate::store::keys::{ListedKey, listed_keys};
-use crate::web::query::{ExportQuery, FileFormat};
-use crate::web::response::parameters;
+use crate::state::ConsoleState;
+use crate::web::query::Validate as _;
 
 /// Size at which a chunk of the response body is sent, in bytes.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -47,12 +45,15 @@ struct Export {
 }
 
 pub(crate) async fn export(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<ExportQuery>, QueryRejection>,
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    query: ExportQuery,
 ) -> Result<Response, ApiError> {
-    let (request, format) = parameters(query)?.parse()?;
+    let (request, format) = query.validate()?;
     let mut export = Export {
         request: PrefixListingRequest {
             delimiter: Vec::new(),

@@ -4,9 +4,8 @@
 //! `!!binary` for anything that is not text.
 
 use kvorum_admin_api::base64;
+use kvorum_admin_api::queries::FileFormat;
 use serde::Deserialize;
-
-use crate::web::query::FileFormat;
 
 /// Key with its value.
 #[derive(Debug, PartialEq, Eq)]

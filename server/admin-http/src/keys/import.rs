@@ -1,31 +1,23 @@
 //! Import of an exported file. The client uploads it twice: first to compare it with the store, then to
 //! write it. The upload is processed line by line as it arrives.
 
-use std::sync::Arc;
-
-use axum::Extension;
 use axum::body::Body;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, header};
-use axum::response::Response;
+use axum::http::header;
 use bytes::BytesMut;
+use kvorum_admin::bulk::{Batch, BulkPermit, Requester};
+use kvorum_admin::keys::error::StoreError;
+use kvorum_admin::keys::store::{KeyChange, KeyStore};
 use kvorum_admin::text::quote;
+use kvorum_admin_api::queries::ImportQuery;
 use kvorum_admin_api::{BulkChange, BulkChangeKind, KeyMask};
 use kvorum_core::auth::AuthInfo;
-use kvorum_member::ConnectionInfo;
 
-use crate::audit_record::run_to_completion;
+use crate::call::{Call, requester, run_to_completion};
 use crate::error::ApiError;
-use crate::keys::bulk::{Batch, BulkPermit};
 use crate::keys::file_line::{FileLine, is_blank};
 use crate::keys::masking::key_mask;
-use crate::login::Caller;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::error::StoreError;
-use crate::store::keys::{KeyChange, KeyStore};
-use crate::web::query::ImportQuery;
-use crate::web::response::{json_response, parameters};
+use crate::state::ConsoleState;
+use crate::web::query::Validate as _;
 use crate::web::upload::Upload;
 
 /// Line length limit, in bytes. Fits the largest value that a member accepts by default, in base64.
@@ -35,22 +27,24 @@ const LINES_PER_YIELD: u64 = 64;
 
 /// Compares a file with the store or, given the revision of that comparison, imports it.
 pub(crate) async fn import(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<ImportQuery>, QueryRejection>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, ApiError> {
-    let (seen, prefix) = parameters(query)?.parse()?;
+    Call {
+        console,
+        caller,
+        peer,
+        headers,
+        body,
+    }: Call,
+    query: ImportQuery,
+) -> Result<Option<BulkChange>, ApiError> {
+    let (seen, prefix) = query.validate()?;
     let size = headers.get(header::CONTENT_LENGTH);
     let size = size.and_then(|size| size.to_str().ok()?.parse().ok());
+    let requester = requester(&console.gate, caller, peer)?;
     let change = run_to_completion(async move {
         let mut lines = Lines::new(body, prefix);
         let change = receive(
             &console,
-            caller,
-            peer,
+            requester,
             &mut lines,
             size.unwrap_or_default(),
             seen,
@@ -59,14 +53,13 @@ pub(crate) async fn import(
         lines.upload.discard_rest().await;
         change
     });
-    Ok(json_response(&change.await?))
+    change.await
 }
 
 /// Compares or imports a file of `size` bytes, and returns the result.
 async fn receive(
-    console: &Arc<ConsoleState>,
-    caller: Caller,
-    peer: ConnectionInfo,
+    console: &ConsoleState,
+    requester: Requester,
     lines: &mut Lines,
     size: u64,
     seen: Option<i64>,
@@ -76,9 +69,8 @@ async fn receive(
     let current = console.member.status().revision;
     let Some(seen) = seen else {
         let permit = BulkPermit::acquire(
-            console,
-            caller,
-            peer,
+            &console.admin,
+            requester,
             BulkChangeKind::Compare,
             b"",
             current,
@@ -94,17 +86,16 @@ async fn receive(
     }
 
     let permit = BulkPermit::acquire(
-        console,
-        caller,
-        peer,
+        &console.admin,
+        requester,
         BulkChangeKind::Import,
         b"",
         seen,
         size,
     )?;
-    permit.record("started".to_owned(), &Ok(())).await?;
+    permit.record_start("started".to_owned()).await;
     let result = read_file(store, &mask, &permit, lines, Some(seen)).await;
-    permit.finish_and_record(&result).await
+    Ok(permit.finish_and_record(&result).await)
 }
 
 /// Compares each key in the file with the store. If `seen` is set, also writes the keys that differ and were not

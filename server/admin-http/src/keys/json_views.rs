@@ -1,5 +1,6 @@
 //! Converts store results to API types. Masked values are withheld, and large ones truncated.
 
+use kvorum_admin::keys::store::{KeyAt, KeyRevisions, PREVIEW_BYTES};
 use kvorum_admin::text::truncate_utf8;
 use kvorum_admin_api::{
     ByteString, ChangeAuthor, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask,
@@ -12,7 +13,6 @@ use kvorum_proto::kvorumpb::{ChangeStamp, change_stamp::Cause};
 use kvorum_proto::mvccpb::KeyValue;
 
 use crate::keys::value_text;
-use crate::store::keys::{KeyAt, KeyRevisions, PREVIEW_BYTES};
 
 /// Value size limit in the detail view of a key, in bytes.
 const VALUE_BYTES: usize = 256 * 1024;

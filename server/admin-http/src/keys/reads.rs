@@ -1,49 +1,51 @@
 //! Routes that read keys.
 
-use axum::Extension;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use kvorum_admin::keys::store::blocking;
 use kvorum_admin::text::quote;
-use kvorum_admin_api::ErrorCode;
+use kvorum_admin_api::queries::{KeyQuery, KeysQuery, ValueQuery};
+use kvorum_admin_api::{ErrorCode, KeyDetail, KeyHistory, KeyListing};
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::mvccpb::KeyValue;
 
+use crate::call::Call;
 use crate::error::ApiError;
 use crate::keys::json_views;
 use crate::keys::masking::{key_mask, record_disclosure};
 use crate::login::Caller;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::keys::blocking;
-use crate::web::query::{KeyQuery, KeysQuery, ValueQuery};
-use crate::web::response::{json_response, parameters};
+use crate::state::ConsoleState;
+use crate::web::query::Validate as _;
 
 /// Maximum number of changes in the history of a key.
 const HISTORY_LIMIT: usize = 500;
 
 pub(crate) async fn keys(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<KeysQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
-    let request = parameters(query)?.parse()?;
+    Call {
+        console, caller, ..
+    }: Call,
+    query: KeysQuery,
+) -> Result<KeyListing, ApiError> {
+    let request = query.validate()?;
     let page = console
         .store
         .list(caller.auth_info(), request.clone())
         .await?;
     let listing = json_views::listing(&request.prefix, page, &key_mask(&console.member));
-    Ok(json_response(&listing))
+    Ok(listing)
 }
 
 pub(crate) async fn key(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<ValueQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
-    let (key, revision, reveal) = parameters(query)?.parse()?;
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    query: ValueQuery,
+) -> Result<Option<KeyDetail>, ApiError> {
+    let (key, revision, reveal) = query.validate()?;
     let at = console.store.get(caller.auth_info(), key, revision).await?;
 
     let mask = key_mask(&console.member);
@@ -55,7 +57,7 @@ pub(crate) async fn key(
     }
 
     let view = blocking(move || Ok(json_views::view(at, &mask, is_revealed))).await?;
-    Ok(json_response(&view))
+    Ok(view)
 }
 
 async fn record_reveal(
@@ -77,12 +79,15 @@ async fn record_reveal(
 
 /// Returns the full value of a key as a download. Browsers take the file name from the link.
 pub(crate) async fn value(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<ValueQuery>, QueryRejection>,
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    query: ValueQuery,
 ) -> Result<Response, ApiError> {
-    let (key, revision, reveal) = parameters(query)?.parse()?;
+    let (key, revision, reveal) = query.validate()?;
     let at = console.store.get(caller.auth_info(), key, revision).await?;
     let missing = || ApiError::new(ErrorCode::NotFound, "the key does not exist");
     let kv = at.found.ok_or_else(missing)?;
@@ -105,11 +110,12 @@ pub(crate) async fn value(
 }
 
 pub(crate) async fn history(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<KeyQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
-    let (key, _) = parameters(query)?.parse()?;
+    Call {
+        console, caller, ..
+    }: Call,
+    query: KeyQuery,
+) -> Result<KeyHistory, ApiError> {
+    let (key, _) = query.validate()?;
     let revisions = console
         .store
         .history(caller.auth_info(), key.clone(), HISTORY_LIMIT)
@@ -117,5 +123,5 @@ pub(crate) async fn history(
 
     let mask = key_mask(&console.member);
     let history = blocking(move || Ok(json_views::history(&key, &revisions, &mask))).await?;
-    Ok(json_response(&history))
+    Ok(history)
 }

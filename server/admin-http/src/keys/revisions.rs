@@ -1,36 +1,19 @@
 //! Conversion between revisions and times.
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::response::Response;
+use kvorum_admin_api::queries::RevisionQuery;
 use kvorum_admin_api::{ErrorCode, RevisionTime, format};
 use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
 use kvorum_member::RevisionAtTime;
-use serde::Deserialize;
 
+use crate::call::Call;
 use crate::error::ApiError;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::web::response::{json_response, parameters};
-
-/// Parameters of `/admin/v1/keys/revision`: a revision or a time.
-#[derive(Debug, Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct RevisionQuery {
-    /// Revision whose time is requested.
-    #[param(minimum = 1)]
-    revision: Option<i64>,
-    /// Unix time in seconds whose revision is requested.
-    #[param(minimum = 0, maximum = 4_294_967_295i64)]
-    unix_s: Option<u32>,
-}
+use crate::state::ConsoleState;
 
 /// Returns a revision that can be read, and the time of its write.
 pub(crate) async fn revision(
-    State(console): ConsoleStateExt,
-    query: Result<Query<RevisionQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
-    let query = parameters(query)?;
+    Call { console, .. }: Call,
+    query: RevisionQuery,
+) -> Result<RevisionTime, ApiError> {
     let revision = match (query.revision, query.unix_s) {
         (Some(revision @ 1..), None) => revision,
         (Some(revision), None) => {
@@ -59,7 +42,7 @@ pub(crate) async fn revision(
     }
 
     let unix_s = console.store.revision_time(revision).await?;
-    Ok(json_response(&RevisionTime { revision, unix_s }))
+    Ok(RevisionTime { revision, unix_s })
 }
 
 /// Returns the revision at the start of a second, so that a change at 14:05:00.3 is not part of the state at 14:05.

@@ -1,32 +1,29 @@
 //! Search and outline routes. A search is split into time-limited pages, one per request, so it stops as soon as the
 //! client stops requesting more.
 
-use axum::Extension;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::response::Response;
-use kvorum_admin_api::KUBERNETES_PREFIX;
+use kvorum_admin::keys::error::StoreError;
+use kvorum_admin::keys::store::KeyStore;
+use kvorum_admin_api::queries::{KeysQuery, SearchQuery};
+use kvorum_admin_api::{KUBERNETES_PREFIX, KeyOutline, KeySearchPage};
 use kvorum_core::auth::AuthInfo;
 
+use crate::call::Call;
 use crate::error::ApiError;
 use crate::keys::json_views;
 use crate::keys::masking::key_mask;
-use crate::login::Caller;
-use crate::state::ConsoleStateExt;
-use crate::store::error::StoreError;
-use crate::store::keys::KeyStore;
-use crate::web::query::{KeysQuery, SearchQuery};
-use crate::web::response::{json_response, parameters};
+use crate::web::query::Validate as _;
 
 pub(crate) async fn search(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<SearchQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
+    Call {
+        console, caller, ..
+    }: Call,
+    query: SearchQuery,
+) -> Result<KeySearchPage, ApiError> {
     let store = &console.store;
     let auth_info = caller.auth_info();
     let mask = key_mask(&console.member);
-    let mut request = parameters(query)?.parse(mask.clone())?;
+    let mut request = query.validate()?;
+    request.mask = mask.clone();
     let mut total = None;
     if request.from.is_empty() {
         let outline = store
@@ -37,17 +34,18 @@ pub(crate) async fn search(
     }
 
     let page = store.search(auth_info, request).await?;
-    Ok(json_response(&json_views::matches(page, total, &mask)))
+    Ok(json_views::matches(page, total, &mask))
 }
 
 pub(crate) async fn outline(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<KeysQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
+    Call {
+        console, caller, ..
+    }: Call,
+    query: KeysQuery,
+) -> Result<KeyOutline, ApiError> {
     let store = &console.store;
     let auth_info = caller.auth_info();
-    let request = parameters(query)?.parse()?;
+    let request = query.validate()?;
     let outline = store
         .outline(
             auth_info.clone(),
@@ -58,7 +56,7 @@ pub(crate) async fn outline(
         .await?;
     let has_kubernetes =
         has_kubernetes(store, auth_info, &request.prefix, outline.revision).await?;
-    Ok(json_response(&json_views::outline(outline, has_kubernetes)))
+    Ok(json_views::outline(outline, has_kubernetes))
 }
 
 /// Returns `true` if any key under `prefix` belongs to kube-apiserver.

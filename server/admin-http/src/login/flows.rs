@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, header};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
+use kvorum_admin::password;
 use kvorum_admin_api::{
     ChangePasswordRequest, ErrorCode, Secret, SetupLinkCheckResponse, SetupRequest,
 };
@@ -17,10 +18,10 @@ use kvorum_proto::kvorumpb::{
     console_op::Op,
 };
 use sha2::{Digest, Sha256};
+use zeroize::Zeroizing;
 
-use super::password::Password;
 use super::session::{IDLE_MS, LoginMethod, Session, SessionSigner};
-use super::{Gate, Login, password};
+use super::{Gate, Login};
 use crate::error::ApiError;
 
 /// Maximum remaining lifetime of a valid setup link: its full lifetime plus an hour of clock skew.
@@ -172,7 +173,7 @@ impl Gate {
     async fn check_password(
         &self,
         user: &str,
-        password: Password,
+        password: Zeroizing<String>,
         peer: &ConnectionInfo,
         error_message: &str,
     ) -> Result<Bytes, ApiError> {
@@ -214,7 +215,7 @@ impl Gate {
         peer: &ConnectionInfo,
     ) -> Result<Session, ApiError> {
         self.require_login()?;
-        let password = Password::new(secret.0);
+        let password = Zeroizing::new(secret.0);
         let error_message = "invalid user name or password";
         let hash = self
             .check_password(&user, password, peer, error_message)
@@ -278,7 +279,7 @@ impl Gate {
         peer: &ConnectionInfo,
     ) -> Result<Session, ApiError> {
         let user = self.link(&setup.code)?.user;
-        let password = Password::new(setup.password.0);
+        let password = Zeroizing::new(setup.password.0);
         password::check(&password)?;
         let hash = self.member.auth().hash_password(password).await;
         let hash = hash.map_err(hashing_failed)?;
@@ -301,8 +302,8 @@ impl Gate {
         headers: &HeaderMap,
         peer: &ConnectionInfo,
     ) -> Result<Session, ApiError> {
-        let current = Password::new(change.current.0);
-        let new = Password::new(change.new.0);
+        let current = Zeroizing::new(change.current.0);
+        let new = Zeroizing::new(change.new.0);
         password::check(&new)?;
         let error_message = "the current password is incorrect";
         let old_hash = self

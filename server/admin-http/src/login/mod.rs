@@ -5,10 +5,8 @@
 mod cookie;
 mod flows;
 mod gate;
-mod password;
 mod session;
 
 pub use gate::Login;
 pub(crate) use gate::{Caller, Gate};
-pub(crate) use password::{Password, check as check_password};
 pub(crate) use session::Session;

@@ -3,29 +3,23 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::Extension;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::response::Response;
 use kvorum_admin::audit::AuditRecord;
 use kvorum_admin::queries::MemberQuery;
+use kvorum_admin_api::queries::CompactionQuery;
 use kvorum_admin_api::space::alarm_clear_blocker;
 use kvorum_admin_api::{
-    Alarm, CompactRequest, DiskReport, Empty, ErrorCode, HistoryRetention, MemberReport, format,
-    parse_hex_id,
+    Alarm, CompactRequest, CompactionPlan, DiskReport, ErrorCode, HistoryRetention, MemberReport,
+    format, parse_hex_id,
 };
 use kvorum_member::{ConnectionInfo, Error};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
-use serde::Deserialize;
 
-use crate::audit_record::{record, run_to_completion};
+use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
 use crate::login::Caller;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::web::json_body::JsonBody;
-use crate::web::response::{json_response, parameters};
+use crate::state::ConsoleState;
 
 /// Interval between checks for free space after a compaction.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,23 +28,14 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which the alarm is left to the administrator, in case the compaction is stuck.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Parameters of `GET /admin/v1/compactions`.
-#[derive(Debug, Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct PlansQuery {
-    /// Number of revisions that one of the proposed compactions keeps.
-    keep: i64,
-}
-
 /// Previews three compactions, which keep the last hour, the given number of revisions, or no history.
 pub(crate) async fn plans(
-    State(console): ConsoleStateExt,
-    query: Result<Query<PlansQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
+    Call { console, .. }: Call,
+    query: CompactionQuery,
+) -> Result<Vec<CompactionPlan>, ApiError> {
     let retention = [
         HistoryRetention::LastHour,
-        HistoryRetention::Revisions(parameters(query)?.keep.max(1).unsigned_abs()),
+        HistoryRetention::Revisions(query.keep.max(1).unsigned_abs()),
         HistoryRetention::Revisions(0),
     ];
     let inspector = console.member.inspector();
@@ -58,15 +43,18 @@ pub(crate) async fn plans(
     // Planning scans all keys and reads some values from disk.
     let plans = tokio::task::spawn_blocking(move || inspector.plan_compactions(&retention)).await;
     let plans = plans.unwrap_or(Err(Error::Stopped)).map_err(api_error)?;
-    Ok(json_response(&plans))
+    Ok(plans)
 }
 
 pub(crate) async fn compact(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<CompactRequest>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    request: CompactRequest,
+) -> Result<(), ApiError> {
     run_to_completion(async move {
         let auth_info = console.store.current(caller.auth_info());
         let compaction = CompactionRequest {
@@ -88,15 +76,18 @@ pub(crate) async fn compact(
         Ok(())
     })
     .await?;
-    Ok(json_response(&Empty {}))
+    Ok(())
 }
 
 pub(crate) async fn clear_alarm(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(alarm): JsonBody<Alarm>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    alarm: Alarm,
+) -> Result<(), ApiError> {
     run_to_completion(async move {
         let obstacle = if alarm.kind == AlarmType::Nospace.as_str_name() {
             alarm_clear_blocker(&disks(&console).await)
@@ -107,7 +98,7 @@ pub(crate) async fn clear_alarm(
         clear(&console, &caller, &peer, &alarm, obstacle).await
     })
     .await?;
-    Ok(json_response(&Empty {}))
+    Ok(())
 }
 
 /// Clears the `NOSPACE` alarms as soon as all members have free space again. Gives up if there is still none after the

@@ -2,26 +2,23 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt};
 use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::keys::error::StoreError;
 use kvorum_admin::time::unix_ms;
-use kvorum_admin_api::{ErrorCode, MemberIdentity, SnapshotSummary, format};
+use kvorum_admin_api::{Empty, ErrorCode, MemberIdentity, SnapshotSummary, format};
 use kvorum_member::{
     ConnectionInfo, SnapshotChunk, SnapshotError, SnapshotStream, SnapshotUploadError,
 };
 use kvorum_proto::AuditOperation;
 
-use crate::audit_record::record;
+use crate::call::{Call, record};
 use crate::error::ApiError;
 use crate::login::Caller;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::store::error::StoreError;
-use crate::web::response::json_response;
+use crate::state::ConsoleState;
 use crate::web::upload::Upload;
 
 /// Length of the SHA-256 digest at the end of a snapshot file.
@@ -29,9 +26,13 @@ const DIGEST_BYTES: u64 = 32;
 
 /// Takes a snapshot and sends it as a file. The download is audited, because it contains all data.
 pub(crate) async fn download(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    _: Empty,
 ) -> Result<Response, ApiError> {
     let started = start(&console, &caller).await;
     let attempt = AuditRecord {
@@ -115,15 +116,19 @@ fn file_name(identity: &MemberIdentity, revision: i64, unix_ms: u64) -> String {
 
 /// Verifies the snapshot file in the request body.
 pub(crate) async fn check(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    body: Body,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        body,
+        ..
+    }: Call,
+    _: Empty,
+) -> Result<SnapshotSummary, ApiError> {
     let mut upload = Upload::new(body);
     let summary = receive(&console, &caller, &peer, &mut upload).await;
     upload.discard_rest().await;
-    Ok(json_response(&summary?))
+    summary
 }
 
 async fn receive(

@@ -1,51 +1,30 @@
 //! Routes for the metrics history, slow requests and disk usage of all members.
 
-use axum::Extension;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::response::Response;
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin::time::unix_ms;
+use kvorum_admin_api::queries::{HistoryQuery, PrefixQuery};
 use kvorum_admin_api::{
-    DiskReport, ErrorCode, HistoryPoint, HistoryResponse, MemberReport, SlowRequest, StorageUsage,
-    base64,
+    DiskReport, Empty, ErrorCode, HistoryPoint, HistoryResponse, MemberReport, SlowRequest,
+    StorageUsage, base64,
 };
-use serde::Deserialize;
 
+use crate::call::Call;
 use crate::error::ApiError;
-use crate::login::Caller;
 use crate::metrics::peer_copies;
-use crate::state::ConsoleStateExt;
-use crate::web::query::PrefixQuery;
-use crate::web::response::{json_response, parameters};
+use crate::web::query::Validate as _;
 
 /// Longest recorded span, in seconds.
 const SPAN_MAX_S: u64 = 14 * 86_400;
 
-/// Parameters of `/admin/v1/metrics/history`.
-#[derive(Debug, Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct HistoryQuery {
-    /// End of the span, in Unix seconds. The default is now.
-    end_unix_s: Option<u64>,
-    /// Length of the span, in seconds.
-    #[param(minimum = 1, maximum = 1_209_600)]
-    span_s: u64,
-    /// Omits earlier points, which the client already has. In Unix seconds.
-    #[serde(default)]
-    since_unix_s: u64,
-}
-
 pub(crate) async fn history(
-    State(console): ConsoleStateExt,
-    query: Result<Query<HistoryQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
+    Call { console, .. }: Call,
+    query: HistoryQuery,
+) -> Result<HistoryResponse, ApiError> {
     let HistoryQuery {
         end_unix_s,
         span_s,
         since_unix_s,
-    } = parameters(query)?;
+    } = query;
     if !(1..=SPAN_MAX_S).contains(&span_s) {
         return Err(ApiError::invalid(format!(
             "invalid span_s {span_s}: must be from 1 to {SPAN_MAX_S}"
@@ -78,23 +57,27 @@ pub(crate) async fn history(
 
     let copies = peer_copies::fetch(&console.admin.queries, &response, span_s, since_unix_s).await;
     peer_copies::merge(&mut response, copies);
-    Ok(json_response(&response))
+    Ok(response)
 }
 
-pub(crate) async fn disk(State(console): ConsoleStateExt) -> Response {
+pub(crate) async fn disk(
+    Call { console, .. }: Call,
+    _: Empty,
+) -> Result<Vec<MemberReport<DiskReport>>, ApiError> {
     let reports: Vec<MemberReport<DiskReport>> =
         console.admin.queries.query_all(MemberQuery::Disk).await;
-    json_response(&reports)
+    Ok(reports)
 }
 
 /// Returns storage usage under a prefix, largest first. Requires read access to all keys.
 pub(crate) async fn prefixes(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<PrefixQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
+    Call {
+        console, caller, ..
+    }: Call,
+    query: PrefixQuery,
+) -> Result<StorageUsage, ApiError> {
     console.store.check_read_all(caller.auth_info())?;
-    let prefix = parameters(query)?.parse()?;
+    let prefix = query.validate()?;
     let local = console
         .admin
         .queries
@@ -109,20 +92,22 @@ pub(crate) async fn prefixes(
     let usage: Result<StorageUsage, String> =
         console.admin.queries.query_one(local.id, query).await;
     let usage = usage.map_err(|reason| ApiError::new(ErrorCode::Unavailable, reason))?;
-    Ok(json_response(&usage))
+    Ok(usage)
 }
 
 /// Returns each member's recent slow requests, newest first. They contain keys, so this requires read access to all
 /// keys.
 pub(crate) async fn slow(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-) -> Result<Response, ApiError> {
+    Call {
+        console, caller, ..
+    }: Call,
+    _: Empty,
+) -> Result<Vec<MemberReport<Vec<SlowRequest>>>, ApiError> {
     console.store.check_read_all(caller.auth_info())?;
     let reports: Vec<MemberReport<Vec<SlowRequest>>> = console
         .admin
         .queries
         .query_all(MemberQuery::SlowRequests)
         .await;
-    Ok(json_response(&reports))
+    Ok(reports)
 }

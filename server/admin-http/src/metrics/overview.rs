@@ -1,29 +1,31 @@
 //! Routes of the Overview page: the current status, and its updates.
 
-use axum::Extension;
-use axum::extract::State;
 use axum::response::Response;
-use kvorum_admin_api::ErrorCode;
-use kvorum_member::ConnectionInfo;
+use kvorum_admin_api::{Empty, ErrorCode, Overview};
 
+use crate::call::Call;
 use crate::error::ApiError;
 use crate::health::{sees_all_checks, visible_overview};
-use crate::login::Caller;
-use crate::state::{ConsoleStateExt, event_stream};
-use crate::web::response::json_response;
+use crate::state::event_stream;
 
 pub(crate) async fn overview(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-) -> Response {
-    json_response(&visible_overview(&console, &caller))
+    Call {
+        console, caller, ..
+    }: Call,
+    _: Empty,
+) -> Result<Overview, ApiError> {
+    Ok(visible_overview(&console, &caller))
 }
 
 /// Streams one update per second while the client's session is valid.
 pub(crate) async fn events(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    _: Empty,
 ) -> Result<Response, ApiError> {
     let (member, viewer) = (console.member.clone(), caller.clone());
     let stream = console

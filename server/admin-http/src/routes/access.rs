@@ -12,7 +12,7 @@ use crate::login::Caller;
 pub(crate) fn authorize(method: &Method, path: &str, caller: &Caller) -> Result<(), ApiError> {
     let access = |method: Method| {
         let mut rules = RULES.iter();
-        let rule = rules.find(|rule| rule.path == path && rule.method == method);
+        let rule = rules.find(|rule| rule.route.path == path && rule.method() == method);
         rule.map(|rule| rule.access)
     };
     let (get, post) = (access(Method::GET), access(Method::POST));

@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod administrator_guard;
 pub(crate) mod browser_guard;
 mod docs;
+mod handler;
 mod openapi;
 pub(crate) mod rule;
 mod static_files;

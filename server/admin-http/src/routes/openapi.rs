@@ -1,7 +1,7 @@
 //! OpenAPI document, generated from the route table and its request and response types.
 
 use axum::http::Method;
-use kvorum_admin_api::ErrorBody;
+use kvorum_admin_api::{ErrorBody, Input};
 use utoipa::openapi::path::{
     HttpMethod, OperationBuilder, Parameter, ParameterBuilder, ParameterIn,
 };
@@ -30,17 +30,19 @@ Errors have a machine-readable `code` and a human-readable `message`. The status
     without a valid session, 403 without permission, 404 for a missing resource, 409 for a concurrent modification or \
     a conflicting cluster state, 410 for a compacted revision or a used link, 416 for a future revision, 422 for \
     inconsistent or disallowed values, 429 after too many failed logins, and 503 if the member is unavailable.";
-/// Name of the session cookie in the document.
+/// Names of the ways to authenticate.
 const SESSION: &str = "session";
+const CERTIFICATE: &str = "certificate";
+const TOKEN: &str = "token";
 
 /// Builds the document. `cookie` is the session cookie's name, or `None` if login is disabled.
-pub(crate) fn document(rules: &[RouteRule], cookie: Option<&str>) -> OpenApi {
+pub(super) fn document(rules: &[RouteRule], cookie: Option<&str>) -> OpenApi {
     let mut schemas = Schemas::new();
     ErrorBody::schemas(&mut schemas);
     schemas.push((ErrorBody::name().into_owned(), ErrorBody::schema()));
     let mut paths = PathsBuilder::new();
     for rule in rules {
-        let docs = (rule.docs)();
+        let docs = (rule.docs)(&rule.route);
         // Of two schemas with one name, the later one stays. That must be a request's, which is the stricter one.
         let at = if docs.body.is_some() {
             schemas.len()
@@ -48,14 +50,25 @@ pub(crate) fn document(rules: &[RouteRule], cookie: Option<&str>) -> OpenApi {
             0
         };
         schemas.splice(at..at, docs.schemas.iter().cloned());
-        let is_protected = cookie.is_some() && rule.access != RouteAccess::Public;
-        paths = paths.path(rule.path, operation(rule, docs, is_protected));
+        paths = paths.path(rule.route.path, operation(rule, docs, cookie.is_some()));
     }
 
     // utoipa inlines the argument of a generic type, but also lists it, under the same name for every `Vec<T>`.
     schemas.retain(|(name, _)| name != "Vec");
 
-    let mut components = ComponentsBuilder::new().schemas_from_iter(schemas);
+    let certificate = SecurityScheme::MutualTls {
+        description: Some("Administrator certificate from `kvorum admin add`".to_owned()),
+        deprecated: None,
+        extensions: None,
+    };
+    let token = ApiKeyValue::with_description(
+        "Authorization",
+        "Token of a user with the root role, from `POST /v3/auth/authenticate`",
+    );
+    let mut components = ComponentsBuilder::new()
+        .schemas_from_iter(schemas)
+        .security_scheme(CERTIFICATE, certificate)
+        .security_scheme(TOKEN, SecurityScheme::ApiKey(ApiKey::Header(token)));
     if let Some(cookie) = cookie {
         let session = SecurityScheme::ApiKey(ApiKey::Cookie(ApiKeyValue::new(cookie)));
         components = components.security_scheme(SESSION, session);
@@ -98,7 +111,17 @@ fn csrf_headers() -> [Parameter; 2] {
     ]
 }
 
-fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathItem {
+/// Returns the ways to authenticate, of which a request needs one.
+const fn security_schemes(access: RouteAccess, has_login: bool) -> &'static [&'static str] {
+    match (access, has_login) {
+        (RouteAccess::Public, _) | (RouteAccess::Session | RouteAccess::SignedIn, false) => &[],
+        (RouteAccess::Session, true) => &[SESSION],
+        (RouteAccess::Administrator, _) | (_, false) => &[CERTIFICATE, TOKEN],
+        (_, true) => &[SESSION, CERTIFICATE, TOKEN],
+    }
+}
+
+fn operation(rule: &RouteRule, mut docs: RouteDocs, has_login: bool) -> PathItem {
     let access = match rule.access {
         RouteAccess::Public => "Only on the console's port. No login required.",
         RouteAccess::Session => "Only on the console's port. Requires a session.",
@@ -115,14 +138,17 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathI
     let error = ResponseBuilder::new().description("Error");
     let error_body = utoipa::openapi::Ref::from_schema_name(ErrorBody::name());
     let error = error.content("application/json", Content::new(Some(error_body)));
-    let body = docs.body.map(|(media_type, content)| {
+
+    // Like every body, an upload must be declared as JSON, which cross-site forms cannot do.
+    let upload = (rule.route.input == Input::Upload).then(Content::default);
+    let body = docs.body.or(upload).map(|content| {
         RequestBodyBuilder::new()
-            .content(media_type, content)
+            .content("application/json", content)
             .required(Some(Required::True))
             .build()
     });
 
-    let method = match rule.method {
+    let method = match rule.method() {
         Method::POST => HttpMethod::Post,
         _ => HttpMethod::Get,
     };
@@ -131,7 +157,8 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathI
     }
 
     let mut operation = OperationBuilder::new()
-        .summary(Some(docs.summary))
+        .operation_id(Some(rule.route.name))
+        .summary(Some(rule.route.summary))
         .description(Some(access))
         .extensions(Some(
             [("x-access", serde_json::json!(rule.access))]
@@ -142,8 +169,8 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathI
         .request_body(body)
         .response("200", ok.content(media_type, response).build())
         .response("default", error.build());
-    if is_protected {
-        operation = operation.security(SecurityRequirement::new(SESSION, [""; 0]));
+    for scheme in security_schemes(rule.access, has_login) {
+        operation = operation.security(SecurityRequirement::new(*scheme, [""; 0]));
     }
 
     PathItem::new(method, operation)
@@ -156,11 +183,11 @@ mod tests {
 
     #[test]
     fn documents_all_routes_and_schemas() {
-        let document = serde_json::to_value(document(RULES, None)).expect("it is JSON");
-        for rule in RULES {
-            let method = rule.method.as_str().to_ascii_lowercase();
-            let summary = &document["paths"][rule.path][&method]["summary"];
-            assert!(summary.is_string(), "{method} {}", rule.path);
+        let document = serde_json::to_value(document(&RULES, None)).expect("it is JSON");
+        for rule in RULES.iter() {
+            let method = rule.method().as_str().to_ascii_lowercase();
+            let summary = &document["paths"][rule.route.path][&method]["summary"];
+            assert!(summary.is_string(), "{method} {}", rule.route.path);
         }
 
         let text = document.to_string();

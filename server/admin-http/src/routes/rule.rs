@@ -1,13 +1,24 @@
-//! Entry of the route table: path, access rule, handler and documentation.
+//! Entry of the route table: endpoint, access rule, handler and documentation.
 
+use std::mem;
 use std::sync::Arc;
 
-use axum::http::Method;
-use axum::routing::MethodRouter;
+use axum::extract::{Query, Request};
+use axum::http::{Method, Uri};
+use axum::response::Response;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use kvorum_admin_api::{Endpoint, ErrorCode, Input, Route};
 use serde::Serialize;
+use utoipa::{IntoParams, ToSchema};
 
-use crate::routes::docs::RouteDocs;
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::routes::docs::{Described, RouteDocs};
+use crate::routes::handler::{Handler, Reply};
 use crate::state::ConsoleState;
+use crate::web::compression;
+use crate::web::json_body::{FORM_BYTES_MAX, read_json};
 
 /// Clients that a route accepts. An administrator on the admin socket or the client port may use every route, except
 /// those of the console's sessions.
@@ -29,43 +40,107 @@ pub(crate) enum RouteAccess {
     Administrator,
 }
 
-/// Route with its access rule.
+/// Parses a request whose body may have up to this many bytes, and responds to it.
+type Serve =
+    dyn Fn(Call, Uri, usize) -> BoxFuture<'static, Result<Response, ApiError>> + Send + Sync;
+
+/// Endpoint with its access rule and its handler.
 pub(crate) struct RouteRule {
-    pub(crate) method: Method,
-    pub(crate) path: &'static str,
+    pub(crate) route: Route,
     pub(crate) access: RouteAccess,
-    pub(crate) handler: fn() -> MethodRouter<Arc<ConsoleState>>,
-    pub(crate) docs: fn() -> RouteDocs,
+    pub(super) docs: fn(&Route) -> RouteDocs,
+    body_bytes_max: fn(&ConsoleState) -> usize,
+    serve: Box<Serve>,
 }
 
-type Handler = fn() -> MethodRouter<Arc<ConsoleState>>;
+/// Returns the rule of an endpoint whose request is a query.
+pub(super) fn with_query<E, H, Context, Kind>(_: E, access: RouteAccess, handler: H) -> RouteRule
+where
+    E: Endpoint<Request: IntoParams, Response: Described<Kind>>,
+    H: Handler<Context, E::Request, Output: Reply<E::Response>>,
+{
+    const { assert!(!matches!(E::ROUTE.input, Input::Post), "use with_body") };
+    let serve = move |call, uri, _| {
+        let query = Query::try_from_uri(&uri).map_err(|error| ApiError::invalid(error.body_text()));
+        async move { Ok(handler.handle(call, query?.0).await?.reply()) }.boxed()
+    };
 
-pub(crate) const fn reads(
-    path: &'static str,
-    access: RouteAccess,
-    handler: Handler,
-    docs: fn() -> RouteDocs,
-) -> RouteRule {
     RouteRule {
-        method: Method::GET,
-        path,
+        route: E::ROUTE,
         access,
-        handler,
-        docs,
+        docs: |route| E::Response::describe(route).query::<E::Request>(),
+        body_bytes_max: |_| 0,
+        serve: Box::new(serve),
     }
 }
 
-pub(crate) const fn changes(
-    path: &'static str,
-    access: RouteAccess,
-    handler: Handler,
-    docs: fn() -> RouteDocs,
-) -> RouteRule {
+/// Returns the rule of an endpoint whose request is a JSON body.
+pub(super) fn with_body<E, H, Context, Kind>(_: E, access: RouteAccess, handler: H) -> RouteRule
+where
+    E: Endpoint<Request: ToSchema, Response: Described<Kind>>,
+    H: Handler<Context, E::Request, Output: Reply<E::Response>>,
+{
+    const { assert!(matches!(E::ROUTE.input, Input::Post), "use with_query") };
+    let serve = move |mut call: Call, _, bytes_max| {
+        async move {
+            let request = read_json(&call.headers, mem::take(&mut call.body), bytes_max).await?;
+            Ok(handler.handle(call, request).await?.reply())
+        }
+        .boxed()
+    };
+
     RouteRule {
-        method: Method::POST,
-        path,
+        route: E::ROUTE,
         access,
-        handler,
-        docs,
+        docs: |route| E::Response::describe(route).body::<E::Request>(),
+        body_bytes_max: |_| FORM_BYTES_MAX,
+        serve: Box::new(serve),
+    }
+}
+
+impl RouteRule {
+    /// Changes the size limit of the JSON body.
+    pub(super) fn accepting(self, body_bytes_max: fn(&ConsoleState) -> usize) -> Self {
+        Self {
+            body_bytes_max,
+            ..self
+        }
+    }
+
+    pub(crate) const fn method(&self) -> Method {
+        match self.route.input {
+            Input::Get => Method::GET,
+            Input::Post | Input::Upload => Method::POST,
+        }
+    }
+
+    /// Responds to a request that a guard has admitted.
+    pub(super) async fn serve(
+        &self,
+        console: Arc<ConsoleState>,
+        request: Request,
+    ) -> Result<Response, ApiError> {
+        let (mut head, body) = request.into_parts();
+        let caller = head.extensions.remove().zip(head.extensions.remove());
+        let (caller, peer) =
+            caller.ok_or_else(|| ApiError::new(ErrorCode::Internal, "request has no caller"))?;
+
+        let should_compress =
+            self.route.is_compressed && compression::accepts(&head.headers, "gzip");
+        let bytes_max = (self.body_bytes_max)(&console);
+        let call = Call {
+            console,
+            caller,
+            peer,
+            headers: head.headers,
+            body,
+        };
+        let response = (self.serve)(call, head.uri, bytes_max).await?;
+
+        if should_compress {
+            compression::gzip(response).await
+        } else {
+            Ok(response)
+        }
     }
 }

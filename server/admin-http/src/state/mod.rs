@@ -1,6 +1,5 @@
 //! State that all handlers share.
 
-pub(crate) mod bulk_changes;
 pub(crate) mod overview_stream;
 pub(crate) mod tail_limit;
 pub(crate) mod view_slots;
@@ -8,24 +7,19 @@ pub(crate) mod view_slots;
 use std::sync::Arc;
 
 use axum::BoxError;
-use axum::extract::{FromRequestParts, State};
 use axum::http::header;
-use axum::http::request::Parts;
 use axum::response::sse::{self, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::ready;
 use futures_util::{Stream, StreamExt};
-use kvorum_admin::{Actor, Admin};
-use kvorum_admin_api::ErrorCode;
+use kvorum_admin::Admin;
+use kvorum_admin::keys::store::KeyStore;
 use kvorum_member::{ConnectionInfo, MemberHandle};
 use kvorum_pki::acme::AcmeStatus;
 use tokio::sync::watch;
 
-use crate::error::ApiError;
 use crate::login::{Caller, Gate};
 use crate::options::ConsoleOptions;
-use crate::store::keys::KeyStore;
-use bulk_changes::BulkChanges;
 use overview_stream::OverviewStream;
 use tail_limit::TailLimit;
 use view_slots::ViewSlots;
@@ -38,7 +32,6 @@ pub(crate) struct ConsoleState {
     pub(crate) gate: Arc<Gate>,
     pub(crate) tails: TailLimit,
     pub(crate) backup_views: ViewSlots,
-    pub(crate) bulk: BulkChanges,
     pub(crate) public: Option<watch::Receiver<AcmeStatus>>,
 }
 
@@ -48,7 +41,7 @@ impl ConsoleState {
         let member = admin.member.clone();
         Arc::new(Self {
             backup_views: ViewSlots::default(),
-            store: KeyStore::new(member.clone()),
+            store: admin.store.clone(),
             feed: OverviewStream::start(admin.clone(), options.stopping.clone()),
             gate: Arc::new(Gate::new(
                 options.login,
@@ -56,33 +49,12 @@ impl ConsoleState {
                 member.clone(),
             )),
             tails: TailLimit::default(),
-            bulk: BulkChanges::default(),
             public: options.public.clone(),
             admin,
             member,
         })
     }
 }
-
-/// Extractor of the arguments that every audited operation of the control plane takes.
-pub(crate) struct Acting(pub(crate) Admin, pub(crate) Actor);
-
-impl FromRequestParts<Arc<ConsoleState>> for Acting {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(
-        request: &mut Parts,
-        console: &Arc<ConsoleState>,
-    ) -> Result<Self, ApiError> {
-        let caller = request.extensions.get::<Caller>();
-        let caller = caller.zip(request.extensions.get::<ConnectionInfo>());
-        let (caller, peer) =
-            caller.ok_or_else(|| ApiError::new(ErrorCode::Internal, "request has no caller"))?;
-        Ok(Self(console.admin.clone(), caller.actor(peer)?))
-    }
-}
-
-pub(crate) type ConsoleStateExt = State<Arc<ConsoleState>>;
 
 /// Returns a response that streams events until the client's session ends or the process stops.
 pub(crate) fn event_stream<E: Into<BoxError> + Send + 'static>(

@@ -1,11 +1,12 @@
 //! Failures while an application is created. The process tests cover the successful case.
 
+use kvorum_admin::AdminError;
+use kvorum_admin::applications::accounts::Accounts;
+use kvorum_admin_api::ErrorCode;
 use kvorum_member::AuthInfo;
 use kvorum_proto::authpb::Permission;
 
 use super::harness::{TestMember, member_options};
-use crate::applications::accounts::Accounts;
-use crate::error::ApiError;
 
 #[tokio::test]
 async fn failed_creation_removes_only_what_it_added() {
@@ -23,7 +24,12 @@ async fn failed_creation_removes_only_what_it_added() {
             key: "shop/".into(),
             ..Permission::default()
         };
-        let finish = async { Err::<(), _>(ApiError::invalid("no certificate")) };
+        let finish = async {
+            Err::<(), _>(AdminError {
+                code: ErrorCode::Internal,
+                message: "no certificate".into(),
+            })
+        };
         let created = accounts.create(name, vec![permission], None, finish).await;
         let error = created.expect_err("a step fails");
         assert!(error.message.contains(expected), "{error}");

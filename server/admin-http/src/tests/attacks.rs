@@ -153,7 +153,7 @@ async fn enforces_access_rule_of_every_route() {
     let open: Vec<&str> = RULES
         .iter()
         .filter(|rule| rule.access == RouteAccess::Public)
-        .map(|rule| rule.path)
+        .map(|rule| rule.route.path)
         .collect();
 
     let login = [
@@ -171,12 +171,17 @@ async fn enforces_access_rule_of_every_route() {
         .iter()
         .filter(|rule| rule.access != RouteAccess::Public)
     {
-        let response = if rule.method.is_safe() {
-            browser.get(rule.path).await
+        let response = if rule.method().is_safe() {
+            browser.get(rule.route.path).await
         } else {
-            browser.post(rule.path, json!({})).await
+            browser.post(rule.route.path, json!({})).await
         };
-        assert_eq!(response.status, StatusCode::UNAUTHORIZED, "{}", rule.path);
+        assert_eq!(
+            response.status,
+            StatusCode::UNAUTHORIZED,
+            "{}",
+            rule.route.path
+        );
         assert_error(&response, ErrorCode::SignInRequired, "sign in");
     }
 
@@ -200,10 +205,10 @@ async fn enforces_access_rule_of_every_route() {
     browser.sign_in("bob", PASSWORD).await;
     let for_root = |rule: &&RouteRule| rule.access == RouteAccess::Root;
     for rule in RULES.iter().filter(for_root) {
-        let response = if rule.method.is_safe() {
-            browser.get(rule.path).await
+        let response = if rule.method().is_safe() {
+            browser.get(rule.route.path).await
         } else {
-            browser.post(rule.path, json!({})).await
+            browser.post(rule.route.path, json!({})).await
         };
         assert_error(&response, ErrorCode::Forbidden, "root role");
     }

@@ -1,28 +1,24 @@
 //! Routes that list and cancel the watches of all clients.
 
-use axum::Extension;
-use axum::extract::State;
-use axum::response::Response;
 use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::keys::error::StoreError;
 use kvorum_admin::queries::MemberQuery;
-use kvorum_admin_api::{CancelWatchRequest, Empty, ErrorCode, WatchReport, parse_hex_id};
+use kvorum_admin_api::{
+    CancelWatchRequest, Empty, ErrorCode, MemberReport, WatchReport, parse_hex_id,
+};
 use kvorum_core::MemberId;
-use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 
-use crate::audit_record::{record, run_to_completion};
+use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
-use crate::login::Caller;
-use crate::state::ConsoleStateExt;
-use crate::store::error::StoreError;
-use crate::web::json_body::JsonBody;
-use crate::web::response::json_response;
 
 /// Returns the watches of all members. They reveal key names, so this requires read access to all keys.
 pub(crate) async fn list(
-    State(console): ConsoleStateExt,
-    Extension(caller): Extension<Caller>,
-) -> Result<Response, ApiError> {
+    Call {
+        console, caller, ..
+    }: Call,
+    _: Empty,
+) -> Result<Vec<MemberReport<WatchReport>>, ApiError> {
     let allowed = console.store.check_read_all(caller.auth_info());
     allowed.map_err(|error| match error {
         StoreError::Forbidden => ApiError::new(
@@ -36,15 +32,18 @@ pub(crate) async fn list(
         .queries
         .query_all::<WatchReport>(MemberQuery::Watches)
         .await;
-    Ok(json_response(&reports))
+    Ok(reports)
 }
 
 pub(crate) async fn cancel(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    JsonBody(request): JsonBody<CancelWatchRequest>,
-) -> Result<Response, ApiError> {
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    request: CancelWatchRequest,
+) -> Result<(), ApiError> {
     let member = parse_hex_id(&request.member_id).map(MemberId);
     let member = member.ok_or_else(|| ApiError::invalid("member_id is not hexadecimal"))?;
     run_to_completion(async move {
@@ -75,5 +74,5 @@ pub(crate) async fn cancel(
         canceled
     })
     .await?;
-    Ok(json_response(&Empty {}))
+    Ok(())
 }

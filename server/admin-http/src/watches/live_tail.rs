@@ -2,27 +2,24 @@
 
 use std::time::Duration;
 
-use axum::Extension;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
 use axum::response::{Response, sse};
 use futures_util::{Stream, StreamExt};
+use kvorum_admin::keys::store::blocking;
 use kvorum_admin::text::truncate_utf8;
+use kvorum_admin_api::queries::TailQuery;
 use kvorum_admin_api::{ByteString, ErrorCode, KeyMask, TailEvent, TailMessage, ValuePreview};
-use kvorum_member::{ClientOrigin, ConnectionInfo, MemberHandle};
+use kvorum_member::{ClientOrigin, MemberHandle};
 use kvorum_proto::mvccpb::{self, event::EventType};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::call::Call;
 use crate::error::ApiError;
 use crate::keys::masking::key_mask;
 use crate::keys::value_text;
-use crate::login::Caller;
-use crate::state::{ConsoleStateExt, event_stream};
-use crate::store::keys::blocking;
-use crate::web::query::TailQuery;
-use crate::web::response::parameters;
+use crate::state::event_stream;
+use crate::web::query::Validate as _;
 
 /// Minimum time between two messages.
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,12 +35,15 @@ const OBJECT_BYTES_MAX: usize = 32 * 1024;
 
 /// Streams the changes of a key or prefix, as long as the client's session is valid.
 pub(crate) async fn tail(
-    State(console): ConsoleStateExt,
-    Extension(peer): Extension<ConnectionInfo>,
-    Extension(caller): Extension<Caller>,
-    query: Result<Query<TailQuery>, QueryRejection>,
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
+    query: TailQuery,
 ) -> Result<Response, ApiError> {
-    let range = parameters(query)?.parse()?;
+    let range = query.validate()?;
     let permit = console.tails.acquire(caller.user().unwrap_or_default());
     let permit = permit.ok_or_else(|| {
         ApiError::new(

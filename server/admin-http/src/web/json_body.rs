@@ -1,9 +1,8 @@
-//! Extractor for JSON request bodies, with size and time limits.
+//! Parsing of JSON request bodies, with size and time limits.
 
 use std::time::Duration;
 
-use axum::body::to_bytes;
-use axum::extract::{FromRequest, Request};
+use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, header};
 use kvorum_admin_api::ErrorCode;
 use serde::de::DeserializeOwned;
@@ -12,41 +11,29 @@ use serde_json::{Map, Value};
 use crate::error::ApiError;
 
 /// Default body size limit, larger than any console form needs.
-const FORM_BYTES_MAX: usize = 16 * 1024;
+pub(crate) const FORM_BYTES_MAX: usize = 16 * 1024;
 /// 2^53, up to which an `f64` represents every integer exactly.
 const INTEGER_MAX: f64 = 9_007_199_254_740_992.0;
 /// Time limit for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Parsed request body of at most `BYTES_MAX` bytes.
-pub(crate) struct JsonBody<T, const BYTES_MAX: usize = FORM_BYTES_MAX>(pub(crate) T);
-
-impl<T: DeserializeOwned, S: Send + Sync, const BYTES_MAX: usize> FromRequest<S>
-    for JsonBody<T, BYTES_MAX>
-{
-    type Rejection = ApiError;
-
-    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
-        read_json(request, BYTES_MAX).await.map(Self)
-    }
-}
-
 /// Parses a body of at most `bytes_max` bytes.
 pub(crate) async fn read_json<T: DeserializeOwned>(
-    request: Request,
+    headers: &HeaderMap,
+    body: Body,
     bytes_max: usize,
 ) -> Result<T, ApiError> {
     let too_large = || {
         let text = format!("the body is larger than {} KiB", bytes_max / 1024);
         ApiError::new(ErrorCode::TooLarge, text)
     };
-    let declared = request.headers().get(header::CONTENT_LENGTH);
+    let declared = headers.get(header::CONTENT_LENGTH);
     let declared = declared.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
     if declared.is_some_and(|length| length > bytes_max) {
         return Err(too_large());
     }
 
-    let body = to_bytes(request.into_body(), bytes_max);
+    let body = to_bytes(body, bytes_max);
     let body = tokio::time::timeout(BODY_TIMEOUT, body).await;
     let body = body.map_err(|_| ApiError::invalid("timed out reading the request body"))?;
     let body = body.map_err(|_| too_large())?;

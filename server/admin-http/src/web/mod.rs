@@ -1,6 +1,6 @@
 //! Extractors and responses that the handlers share.
 
+pub(crate) mod compression;
 pub(crate) mod json_body;
 pub(crate) mod query;
-pub(crate) mod response;
 pub(crate) mod upload;

@@ -5,8 +5,7 @@ use std::time::Duration;
 use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 use futures_util::stream::{Fuse, StreamExt};
-
-use crate::store::error::StoreError;
+use kvorum_admin::keys::error::StoreError;
 
 /// Timeout for the next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Subcommand;
-use kvorum_admin_api::{CreateSetupLinkRequest, JoinTokenRole, SetupLink};
+use kvorum_admin_api::{CreateSetupLinkRequest, JoinTokenRole, SetupLink, endpoints};
 
 use super::client::{AdminClient, ClientError, EndpointArgs, rename_user_flag};
 use super::credentials::{Holder, IssueArgs, RENEW_HELP, RenewArgs};
@@ -70,5 +70,5 @@ pub(super) fn setup_link(
     client: &AdminClient,
     request: &CreateSetupLinkRequest,
 ) -> Result<SetupLink, ClientError> {
-    client.post("/admin/v1/setup/links", request)
+    client.call(endpoints::CreateSetupLink, request)
 }

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use kvorum_admin_api::queries::CrlQuery;
 use kvorum_admin_api::{
-    BrowserCertificate, CertificateKind, ClusterCaStatus, Empty, RevocationList, RootState,
-    RotateCaRequest,
+    CertificateKind, ClusterCaStatus, Empty, RevocationList, RootState, RotateCaRequest, endpoints,
 };
 use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::CA_PEM;
@@ -139,7 +139,7 @@ fn export(cluster: &EndpointArgs) -> Result<String> {
 }
 
 fn export_for_browsers(client: &AdminClient) -> Result<String> {
-    let certificate: BrowserCertificate = client.get("/admin/v1/ca/browser-certificate")?;
+    let certificate = client.get(endpoints::GetBrowserCertificate)?;
     eprintln!(
         "valid until {}, and only for: {}",
         time::format_utc(certificate.not_after_unix_s),
@@ -149,8 +149,10 @@ fn export_for_browsers(client: &AdminClient) -> Result<String> {
 }
 
 fn revocation_list(args: &CrlArgs) -> Result<String> {
-    let path = format!("/admin/v1/ca/crl?ttl_s={}", args.ttl);
-    let RevocationList { pem } = args.cluster.client()?.get(&path)?;
+    let RevocationList { pem } = args
+        .cluster
+        .client()?
+        .call(endpoints::GetRevocationList, &CrlQuery { ttl_s: args.ttl })?;
 
     match &args.out {
         None => Ok(pem),
@@ -167,7 +169,7 @@ fn rotate(args: &RotateArgs) -> Result<String> {
         skip_unreachable: args.skip_unreachable,
         confirm: ca_status(&client)?.domain,
     };
-    let Empty {} = client.post("/admin/v1/ca/rotate", &request)?;
+    let Empty {} = client.call(endpoints::RotateCa, &request)?;
 
     // The rotation has started, so a failure of this request does not make the command one.
     Ok(match ca_status(&client) {

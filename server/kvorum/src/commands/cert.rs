@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use kvorum_admin_api::{
     CertificateKind, CertificateState, CertificateSummary, Empty, RevocationScopes,
-    RevocationTarget, RevokeRequest,
+    RevocationTarget, RevokeRequest, endpoints,
 };
 use kvorum_pki::Serial;
 use serde_json::{Value, json};
@@ -171,7 +171,7 @@ fn revoke(args: &RevokeArgs, allow_unlisted: bool, with_renewals: bool) -> Resul
 
     let affected = RevocationScopes::new(&listed).affected(&target);
     let request = RevokeRequest::new(target, with_renewals);
-    let Empty {} = client.post("/admin/v1/ca/revoke", &request)?;
+    let Empty {} = client.call(endpoints::Revoke, &request)?;
 
     let mut text = format!("{name} is revoked on all members\n");
     if affected.is_empty() && request.serial.is_some() {
@@ -187,10 +187,7 @@ fn revoke(args: &RevokeArgs, allow_unlisted: bool, with_renewals: bool) -> Resul
 
 fn unrevoke(args: &RevokeArgs) -> Result<String> {
     let (target, name) = revocation_target(args)?;
-    let Empty {} = args
-        .cluster
-        .client()?
-        .post("/admin/v1/ca/unrevoke", &target)?;
+    let Empty {} = args.cluster.client()?.call(endpoints::Unrevoke, &target)?;
     Ok(format!("{name} is accepted again\n"))
 }
 

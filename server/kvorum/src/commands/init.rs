@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use clap::Args;
-use kvorum_admin_api::{CreateSetupLinkRequest, Empty};
-use kvorum_admin_http::socket::START_EMPTY;
+use kvorum_admin_api::{CreateSetupLinkRequest, Empty, endpoints};
 use kvorum_pki::secret_files;
 use kvorum_storage::data_dir::{IDENTITY, PKI};
 
@@ -56,7 +55,7 @@ fn start_empty(data_dir: &Path) -> Result<String> {
         return Ok("This host is already a member of a cluster; nothing changed.\n".to_owned());
     }
 
-    let Empty {} = AdminClient::local(data_dir).post(START_EMPTY, &Empty {})?;
+    let Empty {} = AdminClient::local(data_dir).call(endpoints::StartEmpty, &Empty {})?;
     Ok("The hosts create a new cluster once all of them are reachable and empty. `kvorum status` shows the progress.\n".to_owned())
 }
 

@@ -5,8 +5,7 @@ use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
-use kvorum_admin_api::MemberRole;
-use kvorum_admin_api::StatusReport;
+use kvorum_admin_api::{MemberRole, StatusReport, endpoints};
 use kvorum_member::ca::{self, JoinError, JoinOptions, JoinedMember};
 use kvorum_pki::{JoinToken, RootPin, certificates_from_pem, safe_path, secret_files, shell_quote};
 use kvorum_storage::data_dir::{IDENTITY, Marker, PKI, STATE};
@@ -73,7 +72,8 @@ fn join(mut flags: Flags, token: &JoinToken) -> Result<String> {
     let settings = read_settings(&flags)?;
     // A member that has run and is stopped may have been removed.
     let dir = &settings.data_dir;
-    let is_current = || !dir.join(STATE).exists() || AdminClient::local(dir).status().is_ok();
+    let is_current =
+        || !dir.join(STATE).exists() || AdminClient::local(dir).get(endpoints::GetStatus).is_ok();
     if is_member_of(&settings, token) && is_current() {
         return Ok("this host is already a member of that cluster; nothing changed\n".to_owned());
     }

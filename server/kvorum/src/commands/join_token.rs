@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
-use kvorum_admin_api::{CreateJoinTokenRequest, CreateJoinTokenResponse};
+use kvorum_admin_api::{CreateJoinTokenRequest, endpoints};
 use kvorum_pki::{JoinToken, shell_quote};
 use zeroize::Zeroizing;
 
@@ -20,7 +20,7 @@ pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates a token, and returns the command that redeems it on the other host.
 pub(super) fn create(client: &AdminClient, request: &CreateJoinTokenRequest) -> Result<String> {
-    let created: CreateJoinTokenResponse = client.post("/admin/v1/ca/tokens", request)?;
+    let created = client.call(endpoints::CreateJoinToken, request)?;
     let command = request.role.join_command(&shell_quote(&request.name));
     Ok(format!("{command} {}\n", created.token.0))
 }

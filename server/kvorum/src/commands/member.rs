@@ -6,13 +6,13 @@ mod verify;
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use kvorum_admin_api::backups::BackupOverview;
 use kvorum_admin_api::members::{
     AddMemberRequest, AddedMember, AdmitHostRequest, MemberAddress, MemberUrlsRequest, Membership,
     NewMemberRole, RelocateRequest,
 };
 use kvorum_admin_api::{
-    CaResponse, ChangeMemberRequest, Empty, MemberRole, MemberStatus, Overview, parse_hex_id,
+    ChangeMemberRequest, Empty, Endpoint, MemberRole, MemberStatus, Overview, endpoints,
+    parse_hex_id,
 };
 use kvorum_pki::shell_quote;
 use kvorum_settings::{BACKUP_MEMBER, BACKUP_TARGET};
@@ -146,7 +146,7 @@ fn parse_move(text: &str) -> Result<(String, String)> {
 /// Returns the hexadecimal ID of the member with this name or ID.
 pub(super) fn resolve_id(client: &AdminClient, name_or_id: &str) -> Result<String> {
     // The member's own view is also available without a quorum.
-    let Overview { members, .. } = client.get("/admin/v1/overview")?;
+    let Overview { members, .. } = client.get(endpoints::GetOverview)?;
     find_id(&members, name_or_id)
 }
 
@@ -188,7 +188,7 @@ impl MembershipCommand {
         match self {
             Self::List { json, cluster } => {
                 let Membership { members, is_stale } =
-                    cluster.client()?.get("/admin/v1/members")?;
+                    cluster.client()?.get(endpoints::ListMembers)?;
                 warn_if_stale(is_stale);
                 Ok(if json.is_set {
                     format_json(&members)
@@ -204,20 +204,18 @@ impl MembershipCommand {
             Self::Remove { target, .. } => remove(&target),
             Self::Admit { name, cluster } => {
                 let request = AdmitHostRequest { name };
-                let Empty {} = cluster
-                    .client()?
-                    .post("/admin/v1/members/admit", &request)?;
+                let Empty {} = cluster.client()?.call(endpoints::AdmitHost, &request)?;
                 Ok(format!(
                     "{} may join; it does so as soon as kvorum runs on it\n",
                     request.name
                 ))
             }
             Self::Promote(target) => {
-                let id = target.change("/admin/v1/members/promote")?;
+                let id = target.change(endpoints::PromoteMember)?;
                 Ok(format!("member {id} is now a voter\n"))
             }
             Self::Update { peer_urls, target } => {
-                let (id, Empty {}) = target.set_urls("/admin/v1/members/update", &peer_urls)?;
+                let (id, Empty {}) = target.set_urls(endpoints::UpdateMember, &peer_urls)?;
                 let urls = split_list(&peer_urls, ',').join(",");
                 Ok(format!("member {id} now has peer URLs {urls}\n"))
             }
@@ -225,9 +223,9 @@ impl MembershipCommand {
                 let request = RelocateRequest {
                     hosts: moves.into_iter().collect(),
                 };
-                let members: Vec<MemberAddress> = cluster
+                let members = cluster
                     .client()?
-                    .post("/admin/v1/members/relocate", &request)?;
+                    .call(endpoints::RelocateMembers, &request)?;
                 let line = |member: &MemberAddress| {
                     format!(
                         "member {} now has peer URLs {}\n",
@@ -242,38 +240,45 @@ impl MembershipCommand {
 }
 
 impl Target {
-    /// Posts the member's ID to `path`, and returns it.
-    fn change(&self, path: &str) -> Result<String> {
+    /// Sends the member's ID, and returns it.
+    fn change(
+        &self,
+        endpoint: impl Endpoint<Request = ChangeMemberRequest, Response = Empty>,
+    ) -> Result<String> {
         let client = self.cluster.client()?;
         let request = ChangeMemberRequest {
             member_id: resolve_id(&client, &self.member)?,
         };
-        let Empty {} = client.post(path, &request)?;
+        let Empty {} = client.call(endpoint, &request)?;
         Ok(request.member_id)
     }
 
-    /// Posts the member's ID and comma-separated peer URLs to `path`. Returns the ID and the response.
-    fn set_urls<T: DeserializeOwned>(&self, path: &str, peer_urls: &str) -> Result<(String, T)> {
+    /// Sends the member's ID and comma-separated peer URLs. Returns the ID and the response.
+    fn set_urls<T: DeserializeOwned>(
+        &self,
+        endpoint: impl Endpoint<Request = MemberUrlsRequest, Response = T>,
+        peer_urls: &str,
+    ) -> Result<(String, T)> {
         let client = self.cluster.client()?;
         let request = MemberUrlsRequest {
             member_id: resolve_id(&client, &self.member)?,
             peer_urls: split_list(peer_urls, ','),
         };
-        let response = client.post(path, &request)?;
+        let response = client.call(endpoint, &request)?;
         Ok((request.member_id, response))
     }
 }
 
 fn remove(target: &Target) -> Result<String> {
     // Requested first, because the member may be removing itself.
-    let ca: CaResponse = target.cluster.client()?.get("/admin/v1/ca")?;
-    let backups: BackupOverview = target.cluster.client()?.get("/admin/v1/backups/overview")?;
+    let ca = target.cluster.client()?.get(endpoints::GetCa)?;
+    let backups = target.cluster.client()?.get(endpoints::GetBackupOverview)?;
     let backup_member = backups
         .setting(BACKUP_MEMBER)
         .filter(|_| backups.setting(BACKUP_TARGET).is_some());
     let backup_member =
         backup_member.and_then(|name| resolve_id(&target.cluster.client().ok()?, &name.value).ok());
-    let id = target.change("/admin/v1/members/remove")?;
+    let id = target.change(endpoints::RemoveMember)?;
 
     let mut text = format!("member {id} is removed permanently and stops automatically\n");
     if backup_member.as_ref() == Some(&id) {
@@ -298,10 +303,10 @@ fn add(args: &AddArgs) -> Result<String> {
             _ => NewMemberRole::Voter,
         },
     };
-    let added: AddedMember = args
+    let added = args
         .cluster
         .client()?
-        .post("/admin/v1/members/add", &request)?;
+        .call(endpoints::AddMember, &request)?;
     Ok(format!(
         "member {} is added\n{}",
         added.id,
@@ -312,7 +317,7 @@ fn add(args: &AddArgs) -> Result<String> {
 fn replace(args: &ReplaceArgs) -> Result<String> {
     let (old, added): (_, AddedMember) = args
         .old
-        .set_urls("/admin/v1/members/replace", &args.peer_urls)?;
+        .set_urls(endpoints::ReplaceMember, &args.peer_urls)?;
     Ok(format!(
         "member {} replaces {old}; it becomes a voter automatically once it has caught up\n{}",
         added.id,

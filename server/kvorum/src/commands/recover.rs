@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand, value_parser};
-use kvorum_admin_api::recovery::RecoveryPlan;
+use kvorum_admin_api::endpoints;
 use kvorum_backup::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, MemberFilesSummary, force_new_cluster,
     inspect,
@@ -122,7 +122,7 @@ impl ForceSingleArgs {
 }
 
 fn plan(cluster: &EndpointArgs, json: JsonFlag) -> Result<String> {
-    match cluster.client()?.get::<RecoveryPlan>("/admin/v1/recovery") {
+    match cluster.client()?.get(endpoints::GetRecoveryPlan) {
         Err(error @ ClientError::NotRunning { .. }) => {
             bail!(
                 "{error}\nIf no member can run, see `kvorum recover --help` and `kvorum restore --help`"

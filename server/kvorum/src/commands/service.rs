@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use kvorum_admin_api::StatusReport;
+use kvorum_admin_api::{StatusReport, endpoints};
 use kvorum_backup::check_empty;
 use kvorum_pki::{safe_path, shell_quote};
 use kvorum_settings::{CONFIG, SettingDefinition, host_settings};
@@ -215,7 +215,7 @@ pub(super) fn start(
             );
         }
         if unit.is("active")
-            && let Ok(report) = AdminClient::local(&settings.data_dir).status()
+            && let Ok(report) = AdminClient::local(&settings.data_dir).get(endpoints::GetStatus)
             && is_ready(&report)
         {
             return Ok(report);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::{Args, Subcommand, value_parser};
-use kvorum_admin_api::format;
+use kvorum_admin_api::{Empty, endpoints, format};
 use kvorum_backup::{check_snapshot, snapshot_status};
 use kvorum_ctl::{Endpoint, save_snapshot};
 use kvorum_pki::safe_path;
@@ -118,7 +118,7 @@ fn download(client: &AdminClient, path: &Path) -> Result<()> {
     let mut file = safe_path::create_new(&part)?;
 
     let mut save = || {
-        client.download("/admin/v1/snapshot", &mut file)?;
+        client.download(endpoints::DownloadSnapshot, &Empty {}, &mut file)?;
         kvorum_durable::sync_output(&file, &part)?;
         check_snapshot(&part).map_err(|error| anyhow!(error))?;
         Ok(kvorum_durable::rename_output(&part, path)?)

@@ -7,7 +7,7 @@ use kvorum_admin_api::health::{
 };
 use kvorum_admin_api::{
     BackupReport, ErrorCode, MemberRole, MemberStatus, Overview, RaftStatus, StatusReport,
-    StoreStatus, format,
+    StoreStatus, endpoints, format,
 };
 use kvorum_backup::format_time;
 use kvorum_pki::{CertificateChain, claims_cluster_identity};
@@ -37,13 +37,13 @@ impl StatusArgs {
         let report = if self.cluster.is_local()? {
             // Not the other members: their view would hide that this one is down. A failed service explains more than
             // the socket error does.
-            let status = AdminClient::local(&self.cluster.data_dir()).status();
+            let status = AdminClient::local(&self.cluster.data_dir()).get(endpoints::GetStatus);
             status.map_err(|error| {
                 service::failure().map_or_else(|| error.into(), |failure| anyhow!(failure))
             })?
         } else {
             let client = self.cluster.client()?;
-            match client.status() {
+            match client.get(endpoints::GetStatus) {
                 Err(
                     error @ (ClientError::Rejected {
                         code: ErrorCode::Forbidden,
@@ -79,9 +79,9 @@ impl StatusArgs {
 
         // An endpoint that does not respond is in the report of the others.
         let clients = self.cluster.client()?.split();
-        let overviews = clients
-            .into_iter()
-            .filter_map(|(address, client)| Some((address, client.status().ok()?.overview)));
+        let overviews = clients.into_iter().filter_map(|(address, client)| {
+            Some((address, client.get(endpoints::GetStatus).ok()?.overview))
+        });
         Ok(find_split(&overviews.collect::<Vec<_>>()))
     }
 
@@ -90,7 +90,7 @@ impl StatusArgs {
         let mut statuses = Vec::new();
         let mut is_healthy = true;
         for endpoint in self.cluster.resolve()? {
-            match client.call(&endpoint, async |client| {
+            match client.rpc(&endpoint, async |client| {
                 client.maintenance().status(StatusRequest {}).await
             }) {
                 Ok(status) => {

@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use kvorum_admin_api::{
     CreateJoinTokenRequest, Empty, JoinTokenRole, JoinTokenSummary, RevokeJoinTokenRequest,
-    TokenState,
+    TokenState, endpoints,
 };
 
 use super::client::{EndpointArgs, ca_status};
@@ -96,7 +96,7 @@ impl TokenCommand {
                 let request = RevokeJoinTokenRequest { id };
                 let Empty {} = cluster
                     .client()?
-                    .post("/admin/v1/ca/tokens/revoke", &request)?;
+                    .call(endpoints::RevokeJoinToken, &request)?;
                 Ok(format!("token {} is revoked\n", request.id))
             }
         }

@@ -8,9 +8,8 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Args, value_parser};
 use kvorum_admin_api::health::member_label;
-use kvorum_admin_api::{
-    HistoryPoint, HistoryResponse, MemberStatus, Overview, RequestRates, format,
-};
+use kvorum_admin_api::queries::{HistoryQuery, TrafficQuery};
+use kvorum_admin_api::{HistoryPoint, MemberStatus, Overview, RequestRates, endpoints, format};
 use serde::Serialize;
 
 use super::client::{AdminClient, ClientError, EndpointArgs};
@@ -86,7 +85,13 @@ impl TopArgs {
 
     fn update(&self, client: &AdminClient) -> Result<String> {
         if self.clients {
-            let report = client.get("/admin/v1/traffic?span_s=60")?;
+            let report = client.call(
+                endpoints::GetTraffic,
+                &TrafficQuery {
+                    span_s: 60,
+                    to: None,
+                },
+            )?;
             self.json.render(&report, clients::tables)
         } else {
             self.json.render(&samples(client)?[..], table)
@@ -102,9 +107,15 @@ struct Sample {
 }
 
 fn samples(client: &AdminClient) -> Result<Vec<Sample>, ClientError> {
-    let Overview { members, .. } = client.get("/admin/v1/overview")?;
+    let Overview { members, .. } = client.get(endpoints::GetOverview)?;
     // Three seconds are sure to contain a point of every member.
-    let history: HistoryResponse = client.get("/admin/v1/metrics/history?span_s=3")?;
+    let history = client.call(
+        endpoints::GetMetricsHistory,
+        &HistoryQuery {
+            span_s: 3,
+            ..HistoryQuery::default()
+        },
+    )?;
 
     let sample = |member: MemberStatus| {
         let is_same = |id: &str| id.trim_start_matches('0') == member.id.trim_start_matches('0');

@@ -84,7 +84,7 @@ pub(super) fn applications(
                 certificate_dir: table.certificate_dir,
                 source,
             };
-            kvorum_admin_http::check_declared(&application).map_err(InvalidValue::new)?;
+            kvorum_admin::applications::check_declared(&application).map_err(InvalidValue::new)?;
             applications.push(application);
             Ok(())
         },

@@ -1,5 +1,6 @@
 //! Container for metrics charts: zoom controls, shared cursor, and notices about unreachable members.
 
+use kvorum_admin_api::endpoints;
 use leptos::prelude::*;
 
 use super::chart::ChartGroup;
@@ -108,7 +109,9 @@ fn provide_group(history: HistoryContext) -> ChartGroup {
         let range = history.span.get().absolute_query().unwrap_or_default();
         format!("except=audit&limit={MARKS_MAX}&{range}")
     });
-    let list = last_response::response(use_polled_value(query, history.refresh, api::events));
+    let fetch =
+        |query: String| async move { api::get_filtered(endpoints::ListEvents, &query).await };
+    let list = last_response::response(use_polled_value(query, history.refresh, fetch));
     let marks = Memo::new(move |_| {
         let list = list.get();
         let events = list.iter().flat_map(|list| &list.events).map(|event| {

@@ -1,10 +1,10 @@
 //! Dialogs of the Applications page.
 
-use kvorum_admin_api::UserChange;
 use kvorum_admin_api::applications::{
     Application, ApplicationsResponse, CreateApplicationRequest, KeyScope, Prefixes,
     ReissueCredentialsRequest, UpdateAccessRequest,
 };
+use kvorum_admin_api::{UserChange, endpoints};
 
 use super::credentials;
 use crate::api;
@@ -100,7 +100,7 @@ pub(super) fn change_access(application: &Application) -> Form {
             keys: scope(&values),
             read_only: Some(values.get("access") == "read"),
         };
-        async move { api::update_application_access(&request).await.map(|_| FormOutcome::Close) }
+        async move { api::call(endpoints::UpdateApplicationAccess, &request).await.map(|_| FormOutcome::Close) }
     })
     .text("Replaces the permissions of its role. The application keeps its credentials, and needs no restart.")
     .command(move |values| {
@@ -130,7 +130,7 @@ pub(super) fn create(state: &ApplicationsResponse) -> Form {
          own CA."
     };
     Form::new("New application", "Create", fields, |values| async move {
-        let created = api::create_application(&request(&values)).await?;
+        let created = api::call(endpoints::CreateApplication, &request(&values)).await?;
         Ok(credentials::outcome(created))
     })
     .text(text)
@@ -196,7 +196,7 @@ pub(super) fn reissue(application: &Application) -> Form {
             };
             async move {
                 Ok(credentials::outcome(
-                    api::reissue_credentials(&request).await?,
+                    api::call(endpoints::ReissueCredentials, &request).await?,
                 ))
             }
         },
@@ -228,7 +228,7 @@ pub(super) fn enable_auth(warning: String) -> Confirmation {
         "kvorum ctl auth enable".to_owned(),
         || async {
             let change = UserChange::SetAuthentication { enabled: true };
-            api::change_users(&change).await.map(drop)
+            api::call(endpoints::ChangeUsers, &change).await.map(drop)
         },
     )
 }

@@ -1,7 +1,7 @@
 //! Table of applications.
 
-use kvorum_admin_api::GrantedAccess;
 use kvorum_admin_api::applications::{Application, Denial};
+use kvorum_admin_api::{GrantedAccess, endpoints};
 
 use super::forms;
 use crate::api;
@@ -12,7 +12,7 @@ const EXPIRY_WARNING_MS: i64 = 30 * 24 * 3600 * 1000;
 
 pub(super) fn fetch(_: String) -> TablesFuture {
     Box::pin(async {
-        let response = api::applications().await?;
+        let response = api::get(endpoints::ListApplications).await?;
         let now_ms = api::now_ms().cast_signed();
         let mut tables = vec![DataTable {
             title: "Applications".to_owned(),

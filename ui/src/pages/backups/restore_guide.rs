@@ -1,6 +1,6 @@
 //! Restore instructions, with the commands for each member of this cluster.
 
-use kvorum_admin_api::{DiskReport, MemberReport, MemberStatus, Overview};
+use kvorum_admin_api::{DiskReport, MemberReport, MemberStatus, endpoints};
 
 use crate::api;
 use crate::components::{Cell, DataTable, TableRow, TablesFuture};
@@ -12,9 +12,9 @@ const DATA_DIR: &str = "/var/lib/kvorum";
 /// Fetches the membership, data directories and CA status, and builds the instructions.
 pub(super) fn fetch(_: String) -> TablesFuture {
     Box::pin(async {
-        let overview: Overview = api::get("/admin/v1/overview").await?;
-        let disks = api::disk_reports().await?;
-        let has_ca = api::ca_status().await?.cluster_ca.is_some();
+        let overview = api::get(endpoints::GetOverview).await?;
+        let disks = api::get(endpoints::ListDisks).await?;
+        let has_ca = api::get(endpoints::GetCa).await?.cluster_ca.is_some();
         Ok(vec![guide(&overview.members, &disks, has_ca)])
     })
 }

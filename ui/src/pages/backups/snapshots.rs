@@ -1,7 +1,8 @@
 //! Snapshot download and verification.
 
+use kvorum_admin_api::Endpoint as _;
 use kvorum_admin_api::space::upload_blocker;
-use kvorum_admin_api::{Overview, SnapshotSummary, format};
+use kvorum_admin_api::{Overview, SnapshotSummary, endpoints, format};
 use leptos::ev::Event;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -50,7 +51,7 @@ pub(super) fn Snapshots() -> impl IntoView {
                 <p>{estimate}</p>
                 <Show when=move || current_user.with(Option::is_some)>
                     <div class="actions">
-                        <a href="/admin/v1/snapshot" class="button" download="" rel="external">"Download snapshot"</a>
+                        <a href=endpoints::DownloadSnapshot::ROUTE.path class="button" download="" rel="external">"Download snapshot"</a>
                         <label class="file">
                             <span>"Verify snapshot"</span>
                             <input type="file" on:change=verify/>
@@ -74,7 +75,7 @@ fn take_file(event: &Event) -> Option<File> {
 }
 
 async fn verify(file: File) -> Result<SnapshotSummary, ApiError> {
-    let disks = api::disk_reports().await?;
+    let disks = api::get(endpoints::ListDisks).await?;
     let local = disks.iter().find(|member| member.is_self);
     let local = local.and_then(|member| member.report());
 

@@ -1,7 +1,7 @@
 //! Status of the backups, their target, and the snapshots.
 
 use kvorum_admin_api::backups::{BackupInventory, BackupOverview, BackupSnapshot, RestorableRange};
-use kvorum_admin_api::format;
+use kvorum_admin_api::{endpoints, format};
 use kvorum_settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_RETENTION, BACKUP_S3_ENDPOINT, BACKUP_TARGET,
     RESTORE_DRILL,
@@ -211,7 +211,7 @@ pub(super) fn target(overview: Overview, confirm: ConfirmContext) -> AnyView {
 
 pub(super) fn fetch_snapshots(_: String) -> TablesFuture {
     Box::pin(async {
-        let overview = api::backups::overview().await?;
+        let overview = api::get(endpoints::GetBackupOverview).await?;
         Ok(tables(inventory(&overview)))
     })
 }

@@ -1,6 +1,6 @@
 //! Cluster CA: the root CA and the console's public certificate.
 
-use kvorum_admin_api::{CaResponse, ClusterCaStatus};
+use kvorum_admin_api::{CaResponse, ClusterCaStatus, endpoints};
 use leptos::prelude::*;
 
 use super::public_certificate::PublicCertificateCard;
@@ -14,7 +14,7 @@ const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_secs(3);
 
 #[component]
 pub(super) fn CaCards(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView {
-    let state = use_async_value(Memo::new(|_| ()), refresh, |()| api::ca_status());
+    let state = use_async_value(Memo::new(|_| ()), refresh, |()| api::get(endpoints::GetCa));
     let is_rotating = Memo::new(move |_| {
         state.with(|state| {
             let cluster_ca = state.value.as_ref().and_then(|ca| ca.cluster_ca.as_ref());

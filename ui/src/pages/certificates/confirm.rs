@@ -1,6 +1,6 @@
 //! Confirmations for cluster CA actions.
 
-use kvorum_admin_api::{Empty, RevocationTarget, RevokeRequest, RotateCaRequest};
+use kvorum_admin_api::{Empty, RevocationTarget, RevokeRequest, RotateCaRequest, endpoints};
 
 use crate::api::{self, ApiError};
 use crate::components::Confirmation;
@@ -116,23 +116,27 @@ impl CaAction {
                 ..
             } => {
                 let target = RevocationTarget::Serial(serial);
-                api::revoke(&RevokeRequest::new(target, with_renewals)).await
+                api::call(
+                    endpoints::Revoke,
+                    &RevokeRequest::new(target, with_renewals),
+                )
+                .await
             }
-            Self::Allow(target, _) => api::unrevoke(&target).await,
+            Self::Allow(target, _) => api::call(endpoints::Unrevoke, &target).await,
             Self::RevokeToken(id) => api::revoke_token(&id).await,
             Self::Rotate(confirm) => {
                 let request = RotateCaRequest {
                     confirm,
                     ..RotateCaRequest::default()
                 };
-                api::rotate(&request).await
+                api::call(endpoints::RotateCa, &request).await
             }
             Self::Force(confirm) => {
                 let request = RotateCaRequest {
                     confirm,
                     skip_unreachable: true,
                 };
-                api::rotate(&request).await
+                api::call(endpoints::RotateCa, &request).await
             }
         }
     }

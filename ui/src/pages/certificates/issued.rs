@@ -1,9 +1,8 @@
 //! Issued certificates and revocations.
 
-use kvorum_admin_api::format;
 use kvorum_admin_api::{
     CertificateKind, CertificateState, CertificateSummary, Revocation, RevocationScopes,
-    RevocationTarget,
+    RevocationTarget, endpoints, format,
 };
 use leptos::prelude::*;
 
@@ -21,7 +20,7 @@ const EXPIRY_WARNING_MS: u64 = 5 * DAY_MS;
 /// Fetches the certificates and, if there are any, the revocations.
 pub(super) fn fetch(_: String) -> TablesFuture {
     Box::pin(async {
-        let Some(ca) = api::ca_status().await?.cluster_ca else {
+        let Some(ca) = api::get(endpoints::GetCa).await?.cluster_ca else {
             return Ok(Vec::new());
         };
 

@@ -1,6 +1,8 @@
 //! Unused tokens, and the token with which an administrator obtains a certificate.
 
-use kvorum_admin_api::{CreateJoinTokenRequest, JoinTokenRole, JoinTokenSummary, TokenState};
+use kvorum_admin_api::{
+    CreateJoinTokenRequest, JoinTokenRole, JoinTokenSummary, TokenState, endpoints,
+};
 use leptos::prelude::*;
 
 use super::confirm::CaAction;
@@ -21,7 +23,10 @@ pub(crate) fn fetch_for_members(_: String) -> TablesFuture {
 
 /// Returns a table of the tokens that can still be used, if there are any.
 async fn fetch(title: &str, is_for_users: bool) -> Result<Vec<DataTable>, ApiError> {
-    let ca = api::ca_status().await?.cluster_ca.unwrap_or_default();
+    let ca = api::get(endpoints::GetCa)
+        .await?
+        .cluster_ca
+        .unwrap_or_default();
     let active = ca.tokens.iter().filter(|token| {
         token.state == TokenState::Active && token.role.is_user_role() == is_for_users
     });
@@ -84,7 +89,7 @@ async fn create(values: FormValues) -> Result<FormOutcome, ApiError> {
         name: values.get("name").trim().to_owned(),
         ..CreateJoinTokenRequest::default()
     };
-    let created = api::create_token(&request).await?;
+    let created = api::call(endpoints::CreateJoinToken, &request).await?;
 
     let name = shell_word(request.name.as_bytes());
     let command = format!("{} {}", request.role.join_command(&name), created.token.0);

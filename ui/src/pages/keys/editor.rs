@@ -1,6 +1,6 @@
 //! Key editor. It shows a diff before saving, and both sides of a write conflict.
 
-use kvorum_admin_api::{ByteString, ErrorCode, PutKeyRequest, format};
+use kvorum_admin_api::{ByteString, ErrorCode, PutKeyRequest, endpoints, format};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -288,7 +288,7 @@ impl EditorState {
 /// Writes a key. Returns the stored version if there is a conflict.
 async fn put(mut request: PutKeyRequest, lease: LeaseChoice) -> Result<Option<Version>, ApiError> {
     request.lease = lease.resolve().await?;
-    let conflict = match api::put(&request).await {
+    let conflict = match api::call(endpoints::PutKey, &request).await {
         Err(error) if error.code == Some(ErrorCode::Conflict) => error,
         other => return other.map(|_| None),
     };

@@ -1,10 +1,10 @@
 //! Masked values: the placeholder with its Reveal button, and the dialog for the masked prefixes.
 
+use kvorum_admin_api::endpoints;
 use kvorum_admin_api::settings::{ClusterConfig, SettingChanges, UpdateConfigRequest};
 use kvorum_settings::MASKED_PREFIXES;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use serde::de::IgnoredAny;
 
 use super::KeysContext;
 use crate::api;
@@ -14,7 +14,6 @@ use crate::components::{
 };
 use crate::text::bytes;
 
-const CONFIG: &str = "/admin/v1/config";
 const TITLE: &str = "Masked prefixes";
 
 /// Shown instead of the selected key's value while it is masked.
@@ -49,7 +48,7 @@ pub(super) fn MaskedPrefixesButton() -> impl IntoView {
     let failure = RwSignal::new(None);
     let open = move |_| {
         spawn_local(async move {
-            let config = api::get::<ClusterConfig>(CONFIG).await;
+            let config = api::get(endpoints::GetConfig).await;
             let message = config.as_ref().err().map(|error| sentence(&error.message));
             // `try_set` returns the value if the page has been left in the meantime.
             if let (None, Ok(config)) = (failure.try_set(message), config) {
@@ -79,7 +78,7 @@ fn form(config: &ClusterConfig) -> Form {
 
     let save = |values: FormValues| async move {
         let changes = SettingChanges::default().set(MASKED_PREFIXES, setting(&values));
-        api::post::<IgnoredAny>(CONFIG, &UpdateConfigRequest { changes }).await?;
+        api::call(endpoints::UpdateConfig, &UpdateConfigRequest { changes }).await?;
         Ok(FormOutcome::Close)
     };
     Form::new(TITLE, "Save", vec![field], save)

@@ -4,7 +4,7 @@ mod browse;
 mod restore;
 
 use kvorum_admin_api::backups::RestorableRange;
-use kvorum_admin_api::{ErrorCode, KeyOutline, Overview, PrefixDeletion, format};
+use kvorum_admin_api::{ErrorCode, KeyOutline, PrefixDeletion, endpoints, format};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
@@ -35,9 +35,9 @@ pub(crate) struct UndeleteSources {
 
 impl UndeleteSources {
     pub(crate) async fn fetch(with_backups: bool) -> Result<Self, ApiError> {
-        let overview: Overview = api::get("/admin/v1/overview").await?;
+        let overview = api::get(endpoints::GetOverview).await?;
         let backups = if with_backups {
-            api::backups::overview().await.ok()
+            api::get(endpoints::GetBackupOverview).await.ok()
         } else {
             None
         };

@@ -1,6 +1,6 @@
 //! Replaces a value with a file. Unlike the editor, this works for values of any size.
 
-use kvorum_admin_api::{ByteString, KeySummary, PutKeyRequest, base64, format};
+use kvorum_admin_api::{ByteString, KeySummary, PutKeyRequest, base64, endpoints, format};
 use leptos::html::Input;
 use leptos::prelude::*;
 use wasm_bindgen_futures::JsFuture;
@@ -63,5 +63,5 @@ async fn upload(row: KeySummary, file: File) -> Result<(), ApiError> {
         lease: None,
         replace_masked: true,
     };
-    api::put(&request).await.map(drop)
+    api::call(endpoints::PutKey, &request).await.map(drop)
 }

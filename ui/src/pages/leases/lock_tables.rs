@@ -1,6 +1,6 @@
 //! Lock and election tables, and the confirmations for removing a client from a queue.
 
-use kvorum_admin_api::{LockEntry, LockReport, LockSummary, format};
+use kvorum_admin_api::{LockEntry, LockReport, LockSummary, endpoints, format};
 
 use super::lease_href;
 use super::lease_table::{
@@ -12,7 +12,11 @@ use crate::keys_url::KeysUrl;
 use crate::text::bytes;
 
 pub(super) fn fetch(_: String) -> TablesFuture {
-    Box::pin(async { api::locks().await.map(|report| tables(&report)) })
+    Box::pin(async {
+        api::get(endpoints::ListLocks)
+            .await
+            .map(|report| tables(&report))
+    })
 }
 
 fn tables(report: &LockReport) -> Vec<DataTable> {

@@ -1,7 +1,7 @@
 //! Member actions: their buttons, the reasons why they are disabled, and their confirmations.
 
 use kvorum_admin_api::health::member_label;
-use kvorum_admin_api::{MemberAction, MemberRole, Overview};
+use kvorum_admin_api::{MemberAction, MemberRole, Overview, endpoints};
 use kvorum_settings::{BACKUP_MEMBER, BACKUP_TARGET};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -135,11 +135,13 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
 }
 
 async fn is_backup_member(name: &str) -> bool {
-    api::backups::overview().await.is_ok_and(|backups| {
-        let member = backups.setting(BACKUP_MEMBER);
-        backups.setting(BACKUP_TARGET).is_some()
-            && member.is_some_and(|member| member.value == name)
-    })
+    api::get(endpoints::GetBackupOverview)
+        .await
+        .is_ok_and(|backups| {
+            let member = backups.setting(BACKUP_MEMBER);
+            backups.setting(BACKUP_TARGET).is_some()
+                && member.is_some_and(|member| member.value == name)
+        })
 }
 
 /// Builds the confirmation for an action, including its effect on the quorum. Returns `None` for an unknown member.

@@ -2,7 +2,7 @@
 
 use kvorum_admin_api::members::describe_addition;
 use kvorum_admin_api::{
-    CreateJoinTokenRequest, CreateJoinTokenResponse, JoinTokenRole, MemberStatus,
+    CreateJoinTokenRequest, CreateJoinTokenResponse, JoinTokenRole, MemberStatus, endpoints,
 };
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
@@ -31,7 +31,7 @@ pub(super) fn NewMemberEffect() -> impl IntoView {
 pub(super) fn JoinSteps(#[prop(optional)] is_arbiter: bool) -> impl IntoView {
     let is_arbiter = RwSignal::new(is_arbiter);
     let refresh = RwSignal::new(0);
-    let state = use_async_value(Memo::new(|_| ()), refresh, |()| api::ca_status());
+    let state = use_async_value(Memo::new(|_| ()), refresh, |()| api::get(endpoints::GetCa));
     (move || {
         state.with(|state| match (&state.value, &state.failure) {
             (Some(ca), _) if ca.cluster_ca.is_some() => {
@@ -106,7 +106,7 @@ fn JoinCommand(is_arbiter: RwSignal<bool>) -> impl IntoView {
                 role,
                 ..CreateJoinTokenRequest::default()
             };
-            let result = api::create_token(&request).await;
+            let result = api::call(endpoints::CreateJoinToken, &request).await;
 
             // No-op if the guide has been closed.
             let _ = busy.try_set(false);

@@ -1,7 +1,7 @@
 //! Guide for a stolen host: review all that has access, and lock out whatever is not confirmed.
 
-use kvorum_admin_api::format;
 use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview, REVIEW_DAYS};
+use kvorum_admin_api::{endpoints, format};
 use leptos::prelude::*;
 
 use crate::api;
@@ -147,7 +147,7 @@ fn confirmation(review: &LockoutReview, toggled: &[String]) -> Confirmation {
     let request = review.confirm(&rejected);
     let run = move || {
         let request = request.clone();
-        async move { api::lock_out(&request).await.map(drop) }
+        async move { api::call(endpoints::LockOut, &request).await.map(drop) }
     };
     let command = format!(
         "kvorum member remove {} --compromised{flags}",

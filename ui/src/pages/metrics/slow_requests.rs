@@ -1,6 +1,8 @@
 //! Table of slow requests from all members, with client and latency breakdown.
 
-use kvorum_admin_api::{ByteString, ClientOrigin, CommitStages, MemberReport, SlowRequest, format};
+use kvorum_admin_api::{
+    ByteString, ClientOrigin, CommitStages, MemberReport, SlowRequest, endpoints, format,
+};
 use leptos::prelude::*;
 
 use crate::api;
@@ -24,7 +26,9 @@ type SlowRequestList = Vec<(String, SlowRequest)>;
 pub(super) fn SlowRequests() -> impl IntoView {
     let refresh = RwSignal::new(0);
     poll_while_mounted(refresh, REFRESH_MS);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| api::slow_requests());
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
+        api::get(endpoints::ListSlowRequests)
+    });
     let status = last_response::status(state);
     let response = last_response::response(state);
     let missing_members = Memo::new(move |_| {

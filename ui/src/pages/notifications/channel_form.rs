@@ -1,9 +1,9 @@
 //! Dialog that adds or edits a notification channel.
 
-use kvorum_admin_api::Secret;
 use kvorum_admin_api::notifications::{
     ChannelKind, EmailSettings, NotificationChannel, SaveChannelRequest, SmtpSecurity,
 };
+use kvorum_admin_api::{Secret, endpoints};
 
 use crate::api;
 use crate::components::{Form, FormField, FormOutcome, FormValues};
@@ -45,7 +45,7 @@ pub(super) fn channel_form(old: Option<&NotificationChannel>) -> Form {
     let save = move |values: FormValues| {
         let request = request(&values, saved.as_ref());
         async move {
-            api::save_channel(&request)
+            api::call(endpoints::SaveChannel, &request)
                 .await
                 .map(|_| FormOutcome::Close)
         }
@@ -53,7 +53,7 @@ pub(super) fn channel_form(old: Option<&NotificationChannel>) -> Form {
     let test = move |values: FormValues| {
         let request = request(&values, tested.as_ref());
         async move {
-            api::test_channel_draft(&request).await?;
+            api::call(endpoints::TestChannelDraft, &request).await?;
             Ok("Test notification sent.".to_owned())
         }
     };

@@ -1,6 +1,7 @@
 //! Checklist for a cluster that has no keys yet.
 
 use kvorum_admin_api::applications::SetupProgress;
+use kvorum_admin_api::endpoints;
 use leptos::prelude::*;
 
 use crate::api;
@@ -31,7 +32,7 @@ fn polled_card() -> AnyView {
     let refresh = RwSignal::new(0);
     poll_while_mounted(refresh, REFRESH_MS);
     let state = use_polled_value(Memo::new(|_| String::new()), refresh, |_| {
-        api::setup_progress()
+        api::get(endpoints::GetSetupProgress)
     });
     let response = last_response::response(state);
     let progress = Memo::new(move |_| response.get().map(|progress| *progress));

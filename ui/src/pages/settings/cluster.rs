@@ -1,5 +1,6 @@
 //! Table of the cluster settings, with the members that override them or failed to apply them.
 
+use kvorum_admin_api::endpoints;
 use kvorum_admin_api::settings::{ClusterConfig, ClusterSetting};
 use kvorum_settings::{
     BACKUP_TARGET, NOTIFICATION_CHANNELS, SettingDefinition, SettingKind, SettingTopic,
@@ -12,7 +13,7 @@ use crate::charts::history::missing;
 use crate::components::{Cell, DataTable, TableRow, TablesFuture};
 
 pub(super) fn fetch(_: String) -> TablesFuture {
-    Box::pin(async move { Ok(vec![table(&api::cluster_config().await?)]) })
+    Box::pin(async move { Ok(vec![table(&api::get(endpoints::GetConfig).await?)]) })
 }
 
 fn table(config: &ClusterConfig) -> DataTable {

@@ -1,6 +1,6 @@
 //! Table of all members' effective settings, with mismatches listed first.
 
-use kvorum_admin_api::{MemberReport, SettingReport, format};
+use kvorum_admin_api::{MemberReport, SettingReport, endpoints, format};
 
 use crate::api;
 use crate::charts::history::{member_name, missing};
@@ -15,7 +15,11 @@ pub(super) const DIFFERENT: &str = "different";
 pub(super) fn fetch(params: String) -> TablesFuture {
     Box::pin(async move {
         let (only, text) = params.split_once('\n').unwrap_or_default();
-        Ok(vec![table(&api::settings().await?, only, text)])
+        Ok(vec![table(
+            &api::get(endpoints::ListSettings).await?,
+            only,
+            text,
+        )])
     })
 }
 

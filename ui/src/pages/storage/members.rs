@@ -1,6 +1,6 @@
 //! Per-member disk cards: usage forecast, database size relative to the quota, and file system usage.
 
-use kvorum_admin_api::{DiskReport, MemberReport, explain, format};
+use kvorum_admin_api::{DiskReport, MemberReport, endpoints, explain, format};
 use leptos::prelude::*;
 
 use crate::api;
@@ -15,7 +15,9 @@ const REFRESH_MS: u32 = 10_000;
 pub(super) fn MemberDisks() -> impl IntoView {
     let refresh = RwSignal::new(0);
     poll_while_mounted(refresh, REFRESH_MS);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| api::disk_reports());
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
+        api::get(endpoints::ListDisks)
+    });
     let status = last_response::status(state);
     let response = last_response::response(state);
     let missing_members = Memo::new(move |_| {

@@ -3,13 +3,14 @@
 use kvorum_admin_api::health::{describe_alarm, member_label};
 use kvorum_admin_api::space::{Advice, Benefit, Remedy, advise, alarm_clear_blocker};
 use kvorum_admin_api::{
-    Alarm, CompactionPlan, DiskReport, HistoryRetention, MemberReport, Overview, format,
+    Alarm, CompactionPlan, DiskReport, HistoryRetention, MemberReport, Overview, endpoints, format,
 };
 
 use crate::api::{self, ApiError};
 use crate::components::{
     Cell, Confirmation, DataTable, Form, FormField, FormOutcome, FormValues, TableRow, TablesFuture,
 };
+
 /// Default number of revisions that a compaction retains.
 const KEEP_DEFAULT: u64 = 1000;
 const NO_SPACE: &str = "NOSPACE";
@@ -17,8 +18,8 @@ const NO_SPACE: &str = "NOSPACE";
 /// Fetches the alarms and the recommended actions. A cluster with enough space has neither.
 pub(super) fn fetch(_: String) -> TablesFuture {
     Box::pin(async move {
-        let overview: Overview = api::get("/admin/v1/overview").await?;
-        let disks = api::disk_reports().await?;
+        let overview = api::get(endpoints::GetOverview).await?;
+        let disks = api::get(endpoints::ListDisks).await?;
         // Planning a compaction scans all keys.
         let has_space = advise(&disks, 0).is_empty();
         let plans = if has_space {
@@ -167,7 +168,7 @@ async fn preview_compaction(values: FormValues) -> Result<FormOutcome, ApiError>
         ApiError::invalid_input("nothing to compact: the history has no older revisions")
     })?;
 
-    let overview: Overview = api::get("/admin/v1/overview").await?;
+    let overview = api::get(endpoints::GetOverview).await?;
     let is_raised = overview.alarms.iter().any(|alarm| alarm.kind == NO_SPACE);
     Ok(FormOutcome::Next(confirm_compact(plan, is_raised)))
 }

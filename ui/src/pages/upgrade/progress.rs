@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kvorum_admin_api::backups::BackupState;
+use kvorum_admin_api::endpoints;
 use kvorum_admin_api::upgrade::{
     RestartMemberRequest, RollingUpgrade, UpgradeClient, UpgradeError, UpgradeOutcome, UpgradePlan,
 };
@@ -49,11 +50,13 @@ impl Progress {
 
 impl UpgradeClient for Progress {
     async fn plan(&self) -> Result<UpgradePlan, String> {
-        api::upgrade::plan().await.map_err(|error| error.message)
+        api::get(endpoints::GetUpgradePlan)
+            .await
+            .map_err(|error| error.message)
     }
 
     async fn restart(&self, request: RestartMemberRequest) -> Result<(), String> {
-        match api::upgrade::restart(&request).await {
+        match api::call(endpoints::RestartMember, &request).await {
             Err(error) if error.code.is_some() => Err(error.message),
             _ => Ok(()),
         }
@@ -95,7 +98,7 @@ impl UpgradeClient for Progress {
 }
 
 async fn backup_state() -> Result<BackupState, String> {
-    let overview = api::backups::overview().await;
+    let overview = api::get(endpoints::GetBackupOverview).await;
     let state = overview.map_err(|error| error.message)?.state;
     state.ok_or_else(|| "no reachable member is taking backups".to_owned())
 }

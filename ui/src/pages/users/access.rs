@@ -1,6 +1,8 @@
 //! Access check: whether a user can read or write a key or prefix, and which role grants it.
 
-use kvorum_admin_api::{AccessDecision, AccessResponse, ByteString, RolePermission, UsersResponse};
+use kvorum_admin_api::{
+    AccessDecision, AccessResponse, ByteString, RolePermission, UsersResponse, endpoints,
+};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
@@ -110,7 +112,11 @@ fn CheckForm(
 }
 
 fn fetch_access(query: String) -> TablesFuture {
-    Box::pin(async move { Ok(vec![describe(&api::user_access(&query).await?)]) })
+    Box::pin(async move {
+        Ok(vec![describe(
+            &api::get_filtered(endpoints::ExplainAccess, &query).await?,
+        )])
+    })
 }
 
 /// Builds the result table, with one row each for read and write access.

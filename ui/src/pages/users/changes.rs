@@ -1,7 +1,7 @@
 //! Changes to users and roles, their confirmations, and the equivalent etcdctl command for each.
 
 use kvorum_admin_api::{
-    ByteString, GrantedAccess, KeyRange, UserChange, UserSummary, UsersResponse,
+    ByteString, GrantedAccess, KeyRange, UserChange, UserSummary, UsersResponse, endpoints,
 };
 
 use crate::api;
@@ -13,7 +13,7 @@ pub(super) const ROOT: &str = "root";
 
 /// Sends a change to the server.
 pub(super) fn apply(change: UserChange) -> ChangeFuture {
-    Box::pin(async move { api::change_users(&change).await.map(drop) })
+    Box::pin(async move { api::call(endpoints::ChangeUsers, &change).await.map(drop) })
 }
 
 /// Returns the equivalent etcdctl command, or an empty string if a name is missing. etcdctl prompts for passwords.

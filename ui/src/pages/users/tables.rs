@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::{
     ClientOrigin, KeyPermission, MemberReport, UserChange, UserSummary, UsersResponse, WatchReport,
+    endpoints,
 };
 
 use super::changes::{ROOT, action, guard_last_root, is_last_root, is_root};
@@ -16,12 +17,12 @@ use crate::text::client_name::describe_client;
 /// Fetches the users and the authentication status.
 pub(super) fn fetch_users(_: String) -> TablesFuture {
     Box::pin(async {
-        let store = api::users().await?;
+        let store = api::get(endpoints::ListUsers).await?;
         // The clients that would lose access matter only while roles are not enforced.
         let watching = if store.is_enforced {
             None
         } else {
-            api::watches().await.ok()
+            api::get(endpoints::ListWatches).await.ok()
         };
         let clients = watching.map(|reports| find_unknown_clients(&store, &reports));
 
@@ -31,12 +32,17 @@ pub(super) fn fetch_users(_: String) -> TablesFuture {
 
 /// Fetches the roles.
 pub(super) fn fetch_roles(_: String) -> TablesFuture {
-    Box::pin(async { Ok(vec![list_roles(&api::users().await?)]) })
+    Box::pin(async { Ok(vec![list_roles(&api::get(endpoints::ListUsers).await?)]) })
 }
 
 /// Fetches a role's permissions.
 pub(super) fn fetch_role(name: String) -> TablesFuture {
-    Box::pin(async move { Ok(vec![permissions_of(&api::users().await?, &name)]) })
+    Box::pin(async move {
+        Ok(vec![permissions_of(
+            &api::get(endpoints::ListUsers).await?,
+            &name,
+        )])
+    })
 }
 
 fn list_users(store: &UsersResponse) -> DataTable {

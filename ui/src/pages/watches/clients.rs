@@ -1,6 +1,6 @@
 //! Table of clients with watches, lagging clients first.
 
-use kvorum_admin_api::format;
+use kvorum_admin_api::{endpoints, format};
 use leptos::prelude::*;
 
 use super::cluster::{ClientWatches, ClusterWatches};
@@ -18,7 +18,9 @@ const REFRESH_MS: u32 = 2000;
 #[component]
 pub(super) fn Clients(url: Memo<WatchesUrl>) -> impl IntoView {
     let refresh = RwSignal::new(0);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| api::watches());
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
+        api::get(endpoints::ListWatches)
+    });
     poll_while_mounted(refresh, REFRESH_MS);
     let status = last_response::status(state);
     let response = last_response::response(state);

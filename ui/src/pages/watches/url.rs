@@ -1,6 +1,8 @@
 //! URL of the Watches page.
 
-use kvorum_admin_api::{ClientOrigin, base64};
+use kvorum_admin_api::Endpoint as _;
+use kvorum_admin_api::queries::TailQuery;
+use kvorum_admin_api::{ClientOrigin, base64, endpoints};
 
 use crate::keys_url::escape;
 use crate::text::bytes;
@@ -27,12 +29,14 @@ pub(super) struct TailRange {
 impl TailRange {
     /// Returns the event stream URL. Keys cannot be empty, so an empty name means all keys.
     pub(super) fn stream_url(&self) -> String {
-        let encoded = base64::encode_url(&self.name);
+        let encoded = Some(base64::encode_url(&self.name));
+        let mut query = TailQuery::default();
         if self.is_key && !self.name.is_empty() {
-            format!("/admin/v1/watches/tail?key64={encoded}")
+            query.key64 = encoded;
         } else {
-            format!("/admin/v1/watches/tail?prefix64={encoded}")
+            query.prefix64 = encoded;
         }
+        endpoints::TailKeys.url(&query)
     }
 }
 

@@ -80,7 +80,7 @@ impl UpgradeMember {
     }
 }
 
-/// Response of `GET /admin/v1/upgrade`.
+/// Response of `GetUpgradePlan`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UpgradePlan {
@@ -186,7 +186,7 @@ impl UpgradePlan {
     }
 }
 
-/// Request body of `POST /admin/v1/upgrade/restart`.
+/// Request body of `RestartMember`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -198,7 +198,7 @@ pub struct RestartMemberRequest {
     pub allow_downtime: bool,
 }
 
-/// Response of `POST /admin/v1/upgrade/finalize`.
+/// Response of `FinalizeUpgrade`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct FinalizedUpgrade {

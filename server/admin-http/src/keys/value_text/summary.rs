@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_admin::keys::store::HEAD_BYTES;
+
 use super::{Budget, Node, kubernetes};
-use crate::store::keys::HEAD_BYTES;
 
 /// Size of the largest objects that are compared, in bytes.
 const COMPARED_BYTES_MAX: usize = 64 * 1024;

@@ -12,6 +12,8 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 
+use crate::web::compression::accepts;
+
 #[cfg(not(embedded_files))]
 use from_disk::{ASSETS, MANUAL};
 
@@ -124,30 +126,12 @@ impl Asset {
 
     /// Returns the smallest copy that the client accepts.
     fn best_encoding(&self, request: &HeaderMap) -> (&'static [u8], Option<&'static str>) {
-        let accepted = request
-            .get(header::ACCEPT_ENCODING)
-            .and_then(|value| value.to_str().ok());
-        let accepted = accepted.unwrap_or_default();
         match (self.brotli, self.gzip) {
-            (Some(bytes), _) if accepts(accepted, "br") => (bytes, Some("br")),
-            (_, Some(bytes)) if accepts(accepted, "gzip") => (bytes, Some("gzip")),
+            (Some(bytes), _) if accepts(request, "br") => (bytes, Some("br")),
+            (_, Some(bytes)) if accepts(request, "gzip") => (bytes, Some("gzip")),
             _ => (self.plain, None),
         }
     }
-}
-
-/// Returns `true` if an Accept-Encoding list contains `encoding` without excluding it by `q=0`.
-fn accepts(list: &str, encoding: &str) -> bool {
-    list.split(',').any(|item| {
-        let mut parts = item.split(';').map(str::trim);
-        let named = parts
-            .next()
-            .is_some_and(|name| name.eq_ignore_ascii_case(encoding));
-        let quality = parts
-            .find_map(|part| part.strip_prefix("q="))
-            .map(str::parse::<f32>);
-        named && !matches!(quality, Some(Ok(0.0)))
-    })
 }
 
 fn content_type(name: &str) -> &'static str {
@@ -160,18 +144,5 @@ fn content_type(name: &str) -> &'static str {
         "svg" => "image/svg+xml",
         "png" => "image/png",
         _ => "application/octet-stream",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::accepts;
-
-    #[test]
-    fn parses_accept_encoding() {
-        assert!(accepts("gzip, deflate, br;q=0.9", "br"));
-        assert!(!accepts("gzip, br;q=0", "br"));
-        assert!(!accepts("", "gzip"));
-        assert!(!accepts("brotli", "br"));
     }
 }

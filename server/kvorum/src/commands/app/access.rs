@@ -7,10 +7,10 @@ use clap::{ArgGroup, Args};
 use kvorum_admin_api::applications::{
     GrantAccessRequest, KeyScope, Prefixes, UpdateAccessRequest, describe_keys,
 };
-use kvorum_admin_api::{Empty, GrantedAccess, JoinTokenRole, UsersResponse};
+use kvorum_admin_api::{Empty, GrantedAccess, JoinTokenRole, UsersResponse, endpoints};
 use kvorum_core::auth::{ROOT_ROLE, ROOT_USER};
 
-use super::{APPLICATIONS, find, warn_if_unenforced};
+use super::{find, warn_if_unenforced};
 use crate::commands::client::{AdminClient, EndpointArgs};
 use crate::commands::credentials::Holder;
 
@@ -82,7 +82,7 @@ impl UpdateArgs {
         };
 
         let client = self.cluster.client()?;
-        let Empty {} = client.post(&format!("{APPLICATIONS}/access"), &request)?;
+        let Empty {} = client.call(endpoints::UpdateApplicationAccess, &request)?;
         Ok(super::applications_table(
             find(&client, &request.name)?.as_slice(),
         ))
@@ -91,7 +91,7 @@ impl UpdateArgs {
 
 /// A certificate has the roles of its user. The console creates the user `root` at the first sign-in.
 fn warn_if_administrator(client: &AdminClient, name: &str) -> Result<()> {
-    let UsersResponse { users, .. } = client.get("/admin/v1/users")?;
+    let UsersResponse { users, .. } = client.get(endpoints::ListUsers)?;
     let mut roles = users
         .iter()
         .filter(|user| user.name == name)
@@ -123,8 +123,8 @@ impl Holder for AccessArgs {
             include_existing_credentials: self.no_credentials,
             enable_auth: self.enable_auth,
         };
-        let Empty {} = client.post(&format!("{APPLICATIONS}/grant"), &request)?;
-        warn_if_unenforced(&client.get(APPLICATIONS)?);
+        let Empty {} = client.call(endpoints::GrantApplicationAccess, &request)?;
+        warn_if_unenforced(&client.get(endpoints::ListApplications)?);
         Ok(())
     }
 
@@ -159,7 +159,7 @@ impl Holder for AccessArgs {
         );
 
         if self.enable_auth {
-            let UsersResponse { auth_enabled, .. } = client.get("/admin/v1/users")?;
+            let UsersResponse { auth_enabled, .. } = client.get(endpoints::ListUsers)?;
             ensure!(
                 auth_enabled,
                 "authentication is off (`kvorum auth enable` turns it on)"

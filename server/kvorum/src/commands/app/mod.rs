@@ -9,7 +9,7 @@ mod password_files;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use kvorum_admin_api::applications::{Application, ApplicationsResponse, DeleteApplicationRequest};
-use kvorum_admin_api::{Empty, GrantedAccess};
+use kvorum_admin_api::{Empty, GrantedAccess, endpoints};
 
 use super::client::{AdminClient, EndpointArgs};
 use super::credentials::{Holder as _, IssueArgs, RENEW_HELP, RenewArgs};
@@ -17,8 +17,6 @@ use super::output::escape::escape_for_terminal;
 use super::output::report::{JsonFlag, table};
 use super::output::time;
 use access::{AccessArgs, UpdateArgs};
-
-const APPLICATIONS: &str = "/admin/v1/applications";
 
 const ADD_HELP: &str = "\
 Creates the user NAME and the role app:NAME, and issues a certificate. For more certificates of the
@@ -73,7 +71,7 @@ impl AppCommand {
         match self {
             Self::Add(args) => add(args),
             Self::List { json, cluster } => {
-                let response = cluster.client()?.get(APPLICATIONS)?;
+                let response = cluster.client()?.get(endpoints::ListApplications)?;
                 warn_if_unenforced(&response);
                 json.render(&response.applications, |applications| {
                     applications_table(applications) + &denials_table(&response)
@@ -83,8 +81,9 @@ impl AppCommand {
             Self::Renew(args) => renew(args),
             Self::Remove { name, cluster } => {
                 let request = DeleteApplicationRequest { name };
-                let path = format!("{APPLICATIONS}/delete");
-                let Empty {} = cluster.client()?.post(&path, &request)?;
+                let Empty {} = cluster
+                    .client()?
+                    .call(endpoints::DeleteApplication, &request)?;
                 Ok(format!("application {} is removed\n", request.name))
             }
         }
@@ -107,7 +106,7 @@ fn add(args: AddArgs) -> Result<String> {
         return Ok(format!("application {name} has the access{change}\n"));
     }
 
-    let response: ApplicationsResponse = client.get(APPLICATIONS)?;
+    let response = client.get(endpoints::ListApplications)?;
     if response.uses_certificates {
         args.issue.run(&args.access)
     } else {
@@ -130,7 +129,7 @@ fn renew(args: RenewArgs) -> Result<String> {
 }
 
 fn find(client: &AdminClient, name: &str) -> Result<Option<Application>> {
-    let ApplicationsResponse { applications, .. } = client.get(APPLICATIONS)?;
+    let ApplicationsResponse { applications, .. } = client.get(endpoints::ListApplications)?;
     let mut applications = applications.into_iter();
     Ok(applications.find(|application| application.name == name))
 }

@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use kvorum_admin_api::UsersResponse;
 use kvorum_admin_api::applications::{
     ApplicationCredentials, CreateApplicationRequest, ReissueCredentialsRequest,
 };
+use kvorum_admin_api::{UsersResponse, endpoints};
 use kvorum_pki::{safe_path, shell_quote};
 use kvorum_proto::etcdserverpb::AuthenticateRequest;
 
+use super::AddArgs;
 use super::password_files::{OutputDir, password_file};
-use super::{APPLICATIONS, AddArgs};
 use crate::commands::block_on;
 use crate::commands::client::AdminClient;
 use crate::commands::credentials::Holder as _;
@@ -52,7 +52,10 @@ pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
         ttl_s: None,
         enable_auth: args.access.enable_auth,
     };
-    save(&client.post(APPLICATIONS, &request)?, &output)
+    save(
+        &client.call(endpoints::CreateApplication, &request)?,
+        &output,
+    )
 }
 
 /// Replaces the password. The old one stops working immediately.
@@ -62,8 +65,10 @@ pub(super) fn renew(client: &AdminClient, name: &str, dir: PathBuf) -> Result<St
         name: name.to_owned(),
         ttl_s: None,
     };
-    let path = format!("{APPLICATIONS}/credentials");
-    save(&client.post(&path, &request)?, &output)
+    save(
+        &client.call(endpoints::ReissueCredentials, &request)?,
+        &output,
+    )
 }
 
 fn save(credentials: &ApplicationCredentials, output: &OutputDir) -> Result<String> {
@@ -81,7 +86,7 @@ fn check_existing(args: &AddArgs, client: &AdminClient, dir: &Path) -> Result<()
     args.access.check(client, name)?;
 
     // Members verify passwords only while authentication is on.
-    let UsersResponse { auth_enabled, .. } = client.get("/admin/v1/users")?;
+    let UsersResponse { auth_enabled, .. } = client.get(endpoints::ListUsers)?;
     if !auth_enabled {
         return Ok(());
     }

@@ -4,27 +4,34 @@ use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, value_parser};
 use kvorum_admin_api::backups::{
-    BackupEntry, BackupListing, BackupViewRef, BackupViewStatus, OpenBackupRequest, RestoreAction,
-    RestoreKeysRequest, RestorePreview,
+    BackupEntry, BackupViewRef, OpenBackupRequest, RestoreAction, RestoreKeysRequest,
+    RestorePreview,
 };
-use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, Empty, base64, format};
+use kvorum_admin_api::queries::{BackupKeysQuery, BackupViewQuery, RevisionQuery};
+use kvorum_admin_api::{
+    BulkChange, BulkChangeState, ByteString, ErrorCode, base64, endpoints, format,
+};
 use kvorum_backup::parse_time;
+use kvorum_settings::BACKUP_TARGET;
 
 use super::POLL_INTERVAL;
-use crate::commands::client::{AdminClient, EndpointArgs};
+use crate::commands::client::{AdminClient, ClientError, EndpointArgs};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::report::{JsonFlag, columns};
 use crate::commands::print;
 
 const RESTORE_HELP: &str = "\
+With --at or --revision, reads the keys from the store's history if that has the point, and otherwise
+from the backups. Without either, reads the latest backup.
+
 Shows a preview and asks for confirmation. Without a terminal, nothing is written unless --yes is
-given. A key that changes after the preview is never overwritten. Keys that are not in the backup
+given. A key that changes after the preview is never overwritten. Keys that did not exist then
 are kept, and keys that had a lease are skipped.";
 
-/// Point in the backups.
+/// Point in the past.
 #[derive(Debug, Args)]
 struct PointArgs {
     /// Time, such as "2026-12-01 14:05"; append Z for UTC [default: latest]
@@ -41,31 +48,32 @@ struct PointArgs {
 }
 
 /// Backup that is open on a member. Dropping it closes the backup.
-struct View {
-    client: AdminClient,
+struct View<'a> {
+    client: &'a AdminClient,
     id: String,
     revision: i64,
 }
 
 impl PointArgs {
-    fn open(&self) -> Result<View> {
+    fn open<'a>(&self, client: &'a AdminClient) -> Result<View<'a>> {
         let request = OpenBackupRequest {
             unix_ms: self.at,
             revision: self.at_revision,
             timeline: self.timeline.clone(),
         };
 
-        let client = self.cluster.client()?;
-        let opened: BackupViewRef = client.post("/admin/v1/backups/view", &request)?;
+        let opened = client.call(endpoints::OpenBackup, &request)?;
         let mut view = View {
             client,
             id: opened.view,
             revision: 0,
         };
 
-        let url = format!("/admin/v1/backups/view?view={}", view.id);
+        let query = BackupViewQuery {
+            view: view.id.clone(),
+        };
         view.revision = loop {
-            let status: BackupViewStatus = view.client.get(&url)?;
+            let status = view.client.call(endpoints::GetBackupView, &query)?;
             match (status.revision, status.error) {
                 (Some(revision), _) => break revision,
                 (_, Some(error)) => {
@@ -78,13 +86,13 @@ impl PointArgs {
     }
 }
 
-impl Drop for View {
+impl Drop for View<'_> {
     fn drop(&mut self) {
         let view = self.id.clone();
         // The member also closes it once it is idle.
         let _ = self
             .client
-            .post::<Empty>("/admin/v1/backups/view/close", &BackupViewRef { view });
+            .call(endpoints::CloseBackup, &BackupViewRef { view });
     }
 }
 
@@ -107,18 +115,20 @@ pub(crate) struct BrowseArgs {
 
 impl BrowseArgs {
     pub(super) fn run(self) -> Result<String> {
-        let view = self.point.open()?;
+        let client = self.point.cluster.client()?;
+        let view = self.point.open(&client)?;
         let prefix = base64::encode_url(self.prefix.unwrap_or_default().as_bytes());
 
         let mut cursor = Some(String::new());
         let mut before_deletion = None;
         let mut entries = Vec::new();
         while let Some(from) = cursor {
-            let url = format!(
-                "/admin/v1/backups/keys?view={}&prefix64={prefix}&cursor={from}",
-                view.id
-            );
-            let page: BackupListing = view.client.get(&url)?;
+            let query = BackupKeysQuery {
+                view: view.id.clone(),
+                prefix64: prefix.clone(),
+                cursor: from,
+            };
+            let page = view.client.call(endpoints::ListBackupKeys, &query)?;
             entries.extend(page.entries);
             before_deletion = before_deletion.or(page.before_deletion);
             cursor = page.next_cursor;
@@ -172,19 +182,63 @@ pub(crate) struct RestoreKeysArgs {
 }
 
 impl RestoreKeysArgs {
+    /// Returns the revision to restore from, if the store's own history has it. Returns `None` for the backups.
+    fn revision_in_history(&self, client: &AdminClient) -> Result<Option<i64>> {
+        let point = &self.point;
+        // The same revision of another timeline has other keys.
+        if point.timeline.is_some() {
+            return Ok(None);
+        }
+
+        let query = match (point.at, point.at_revision) {
+            (Some(unix_ms), _) => Some(RevisionQuery::at_time(unix_ms)),
+            (None, revision @ Some(_)) => Some(RevisionQuery {
+                revision,
+                unix_s: None,
+            }),
+            (None, None) => None,
+        };
+        let reason = match query.map(|query| client.call(endpoints::FindRevision, &query)) {
+            Some(Ok(found)) => return Ok(Some(found.revision)),
+            Some(Err(ClientError::Rejected {
+                code: ErrorCode::Compacted | ErrorCode::NotFound | ErrorCode::FutureRevision,
+                message,
+            })) => message,
+            Some(Err(error)) => return Err(error.into()),
+            None => "specify when the keys existed, with --at or --revision; `kvorum keys history KEY` shows that".to_owned(),
+        };
+
+        let backups = client.get(endpoints::GetBackupOverview)?;
+        ensure!(
+            backups.setting(BACKUP_TARGET).is_some(),
+            "there are no backups, so only the history can be used: {reason}"
+        );
+        Ok(None)
+    }
+
     pub(crate) fn run(self) -> Result<String> {
-        let view = self.point.open()?;
+        let client = self.point.cluster.client()?;
+        let (revision, view) = match self.revision_in_history(&client)? {
+            Some(revision) => (revision, None),
+            None => {
+                let view = self.point.open(&client)?;
+                (view.revision, Some(view))
+            }
+        };
+
         let mut request = RestoreKeysRequest {
-            view: view.id.clone(),
+            view: view
+                .as_ref()
+                .map(|view| view.id.clone())
+                .unwrap_or_default(),
+            revision: view.is_none().then_some(revision),
             key: ByteString::new(self.key.as_bytes()),
             is_prefix: self.prefix,
             overwrite: self.overwrite,
             expected_revision: 0,
         };
-        let preview: RestorePreview = view
-            .client
-            .post("/admin/v1/backups/restore/preview", &request)?;
-        print(&describe_preview(&preview, view.revision, self.overwrite)?);
+        let preview = client.call(endpoints::PreviewRestore, &request)?;
+        print(&describe_preview(&preview, revision, self.overwrite)?);
 
         if preview.create == 0 && preview.overwrite > 0 && !self.overwrite {
             return Ok(
@@ -204,13 +258,15 @@ impl RestoreKeysArgs {
         }
 
         request.expected_revision = preview.expected_revision;
-        let started: BulkChange = view.client.post("/admin/v1/backups/restore", &request)?;
+        let started = client.call(endpoints::RestoreKeys, &request)?;
         loop {
-            let change: BulkChange = view.client.get("/admin/v1/keys/bulk")?;
-            ensure!(
-                change.number == started.number,
-                "the restore has ended; the audit log has its result"
-            );
+            let change = client.get(endpoints::GetBulkChange)?;
+            let change = change.filter(|change| {
+                started
+                    .as_ref()
+                    .is_some_and(|started| started.number == change.number)
+            });
+            let change = change.context("the restore has ended; the audit log has its result")?;
             if change.state != BulkChangeState::Running {
                 return describe_result(&change);
             }

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Subcommand;
-use kvorum_admin_api::backups::{BackupOverview, BackupState, BackupTestRequest, BackupTestResult};
-use kvorum_admin_api::{Empty, format};
+use kvorum_admin_api::backups::{BackupState, BackupTestRequest};
+use kvorum_admin_api::queries::BackupFileQuery;
+use kvorum_admin_api::{Empty, endpoints, format};
 use kvorum_backup::format_time;
 use kvorum_pki::safe_path;
 use kvorum_settings::BACKUP_TARGET;
@@ -18,6 +19,7 @@ use kvorum_settings::BACKUP_TARGET;
 use super::client::{AdminClient, EndpointArgs};
 use super::output::escape::escape_for_terminal;
 use super::output::report::{JsonFlag, table};
+
 pub(super) use keys::RestoreKeysArgs;
 
 /// Interval between requests for the progress of an operation.
@@ -70,7 +72,7 @@ impl BackupCommand {
 
 /// Returns the member that reports on the backups, and their state.
 fn state(client: &AdminClient) -> Result<(String, BackupState)> {
-    let overview: BackupOverview = client.get("/admin/v1/backups/overview")?;
+    let overview = client.get(endpoints::GetBackupOverview)?;
     let is_configured = overview.setting(BACKUP_TARGET).is_some();
 
     match overview.state {
@@ -149,7 +151,7 @@ fn list(client: &AdminClient, json: JsonFlag) -> Result<String> {
 
 pub(super) fn back_up(client: &AdminClient) -> Result<String> {
     let (_, before) = state(client)?;
-    let Empty {} = client.post("/admin/v1/backups/snapshot", &Empty {})?;
+    let Empty {} = client.call(endpoints::RequestBackup, &Empty {})?;
 
     let after = loop {
         let (_, state) = state(client)?;
@@ -170,7 +172,7 @@ pub(super) fn back_up(client: &AdminClient) -> Result<String> {
 
 fn test(client: &AdminClient) -> Result<String> {
     let request = BackupTestRequest::default();
-    let results: Vec<BackupTestResult> = client.post("/admin/v1/backups/test", &request)?;
+    let results = client.call(endpoints::TestBackupTarget, &request)?;
 
     let mut text = String::new();
     for result in &results {
@@ -207,8 +209,13 @@ fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {
     let mut file = file.with_context(|| format!("failed to create {}", path.display()))?;
 
     let mut copy = || {
-        let url = format!("/admin/v1/backups/download?name={name}");
-        client.download(&url, &mut file)?;
+        client.download(
+            endpoints::DownloadBackup,
+            &BackupFileQuery {
+                name: name.to_owned(),
+            },
+            &mut file,
+        )?;
         let bytes = file.metadata()?.len();
         ensure!(snapshot.bytes == bytes, "the download was interrupted");
         kvorum_durable::sync_output(&file, path)?;

@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use kvorum_admin_api::backups::BackupOverview;
-use kvorum_admin_api::settings::{ClusterConfig, SettingChanges, UpdateConfigRequest};
+use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
+use kvorum_admin_api::{Empty, endpoints};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::safe_path;
 use kvorum_settings::{BACKUP_KEY, BACKUP_MEMBER, BACKUP_TARGET};
-use serde::de::IgnoredAny;
 
 use crate::commands::client::{AdminClient, EndpointArgs};
 use crate::commands::{confirm, print};
@@ -59,7 +58,7 @@ fn write_new(path: &Path, text: &str) -> Result<()> {
 fn wait_for_start(client: &AdminClient, public_key: &str) -> Result<Option<String>> {
     let mut reason = None;
     for _ in 0..100 {
-        let overview: BackupOverview = client.get("/admin/v1/backups/overview")?;
+        let overview = client.get(endpoints::GetBackupOverview)?;
         let report = overview.state.map(|state| state.report).unwrap_or_default();
         if report.recovery_public_key.as_deref() == Some(public_key) {
             return Ok(None);
@@ -90,8 +89,8 @@ impl SetupArgs {
 
         // Fail before a key is generated that nothing uses.
         let client = self.cluster.client()?;
-        let overview: BackupOverview = client.get("/admin/v1/backups/overview")?;
-        let config: ClusterConfig = client.get("/admin/v1/config")?;
+        let overview = client.get(endpoints::GetBackupOverview)?;
+        let config = client.get(endpoints::GetConfig)?;
         let has_key = overview.recovery_public_key.is_some() && self.recovery_key.exists();
         ensure!(
             config.can_store_secrets || has_key,
@@ -126,7 +125,7 @@ impl SetupArgs {
             return Ok("Backups are already set up this way; nothing changed.\n".to_owned());
         }
 
-        let IgnoredAny = client.post("/admin/v1/config", &UpdateConfigRequest { changes })?;
+        let Empty {} = client.call(endpoints::UpdateConfig, &UpdateConfigRequest { changes })?;
         let configured = overview.setting(BACKUP_TARGET).map(|target| &target.value);
         let Some(target) = self.target.as_ref().or(configured) else {
             return Ok(

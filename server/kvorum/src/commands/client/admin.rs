@@ -8,28 +8,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
-use kvorum_admin_api::{ErrorBody, ErrorCode, StatusReport};
+use kvorum_admin_api::{
+    Download, Empty, Endpoint as ApiEndpoint, ErrorBody, ErrorCode, Input, Route,
+};
 use kvorum_ctl::extension::Credentials;
 use kvorum_ctl::{CallError, Client, ConnectError, Endpoint, HttpConnection, RpcResult};
 use kvorum_member::self_replacement;
 use kvorum_pki::local_socket::{self, ADMIN_SOCKET};
 use kvorum_proto::etcdserverpb::AuthenticateRequest;
 use kvorum_storage::data_dir::Marker;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tonic::Code;
 
 use crate::commands::output::escape::escape_for_terminal;
-
-/// Timeouts for the head of a response, and for each part of its body.
-const READ_TIMEOUT: Duration = Duration::from_secs(20);
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The member may have to wait for a remote backup target.
-const BACKUP_TIMEOUT: Duration = Duration::from_secs(300);
-/// The response follows the last key of the file.
-const IMPORT_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Failed request. The message includes the recommended action.
 #[derive(Debug, thiserror::Error)]
@@ -115,45 +108,51 @@ impl AdminClient {
         endpoints.map(client).collect()
     }
 
-    pub(crate) fn status(&self) -> Result<StatusReport, ClientError> {
-        self.get("/admin/v1/status")
-    }
-
-    /// Sends a GET request. `path` may have a percent-encoded query.
-    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        self.json(&Method::GET, path, &Bytes::new())
-    }
-
-    /// Sends a POST request with a JSON body.
-    pub(crate) fn post<T: DeserializeOwned>(
+    /// Sends a request.
+    pub(crate) fn call<E: ApiEndpoint<Response: DeserializeOwned>>(
         &self,
-        path: &str,
-        body: &impl Serialize,
-    ) -> Result<T, ClientError> {
-        let body = serde_json::to_vec(body).map_err(io::Error::from)?;
-        self.json(&Method::POST, path, &body.into())
+        endpoint: E,
+        request: &E::Request,
+    ) -> Result<E::Response, ClientError> {
+        let body = match E::ROUTE.input {
+            Input::Post => serde_json::to_vec(request).map_err(io::Error::from)?,
+            Input::Get | Input::Upload => Vec::new(),
+        };
+        self.upload(endpoint, request, &body.into())
     }
 
-    /// Sends a POST request with the contents of a file.
-    pub(crate) fn upload<T: DeserializeOwned>(
+    /// Sends a request that has no parameters.
+    pub(crate) fn get<E: ApiEndpoint<Request = Empty, Response: DeserializeOwned>>(
         &self,
-        path: &str,
+        endpoint: E,
+    ) -> Result<E::Response, ClientError> {
+        self.call(endpoint, &Empty {})
+    }
+
+    /// Sends a request with the contents of a file.
+    pub(crate) fn upload<E: ApiEndpoint<Response: DeserializeOwned>>(
+        &self,
+        endpoint: E,
+        query: &E::Request,
         file: &Bytes,
-    ) -> Result<T, ClientError> {
-        self.json(&Method::POST, path, file)
+    ) -> Result<E::Response, ClientError> {
+        let mut response = Vec::new();
+        self.exchange(&E::ROUTE, &endpoint.url(query), file, &mut response)?;
+        serde_json::from_slice(&response).map_err(no_response)
     }
 
-    /// Sends a GET request, and streams the response to `output`.
-    pub(crate) fn download(
+    /// Sends a request, and streams the response to `output`.
+    pub(crate) fn download<E: ApiEndpoint<Response = Download>>(
         &self,
-        path: &str,
-        output: &mut (impl Write + Send),
+        endpoint: E,
+        query: &E::Request,
+        output: &mut (dyn Write + Send),
     ) -> Result<(), ClientError> {
-        block_on(self.request(&Method::GET, path, &Bytes::new(), output))
+        self.exchange(&E::ROUTE, &endpoint.url(query), &Bytes::new(), output)
     }
 
     /// Calls an RPC of etcd's API on `endpoint`, as the user that the command has specified.
-    pub(crate) fn call<T: Send, F>(
+    pub(crate) fn rpc<T: Send, F>(
         &self,
         endpoint: &Endpoint,
         rpc: impl FnOnce(Client) -> F + Send,
@@ -172,23 +171,22 @@ impl AdminClient {
         })
     }
 
-    fn json<T: DeserializeOwned>(
+    fn exchange(
         &self,
-        method: &Method,
+        route: &Route,
         path: &str,
         body: &Bytes,
-    ) -> Result<T, ClientError> {
-        let mut response = Vec::new();
-        block_on(self.request(method, path, body, &mut response))?;
-        serde_json::from_slice(&response).map_err(no_response)
+        output: &mut (dyn Write + Send),
+    ) -> Result<(), ClientError> {
+        block_on(self.request(route, path, body, output))
     }
 
     async fn request(
         &self,
-        method: &Method,
+        route: &Route,
         path: &str,
         body: &Bytes,
-        output: &mut (impl Write + Send),
+        output: &mut (dyn Write + Send),
     ) -> Result<(), ClientError> {
         let kept = self
             .token
@@ -196,7 +194,7 @@ impl AdminClient {
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
         if kept.is_some() {
-            match self.send(method, path, body, kept, output).await {
+            match self.send(route, path, body, kept, output).await {
                 // The token has expired, so the request was not executed.
                 Err(ClientError::Rejected {
                     code: ErrorCode::InvalidCredentials,
@@ -211,7 +209,7 @@ impl AdminClient {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone_from(&token);
-        self.send(method, path, body, token, output).await
+        self.send(route, path, body, token, output).await
     }
 
     /// Returns a token; `None` without credentials, or while authentication is disabled.
@@ -236,12 +234,16 @@ impl AdminClient {
 
     async fn send(
         &self,
-        method: &Method,
+        route: &Route,
         path: &str,
         body: &Bytes,
         token: Option<String>,
-        output: &mut (impl Write + Send),
+        output: &mut (dyn Write + Send),
     ) -> Result<(), ClientError> {
+        let method = match route.input {
+            Input::Get => Method::GET,
+            Input::Post | Input::Upload => Method::POST,
+        };
         let mut request = Request::builder()
             .method(method)
             .uri(path)
@@ -253,12 +255,7 @@ impl AdminClient {
             .body(Full::new(body.clone()))
             .map_err(io::Error::other)?;
 
-        let limit = match *method {
-            _ if path.starts_with("/admin/v1/backups") => BACKUP_TIMEOUT,
-            _ if path.starts_with("/admin/v1/keys/import") => IMPORT_TIMEOUT,
-            Method::GET => READ_TIMEOUT,
-            _ => CHANGE_TIMEOUT,
-        };
+        let limit = Duration::from_secs(route.timeout_s);
         let timed_out = |_| no_response(format_args!("timed out after {} s", limit.as_secs()));
         let response = timeout(limit, self.connect().await?.send(request)).await;
         let response = response.map_err(timed_out)?.map_err(no_response)?;

@@ -9,14 +9,13 @@ use clap::Subcommand;
 use kvorum_admin_api::settings::{
     ClusterConfig, ClusterSetting, SettingChanges, UpdateConfigRequest,
 };
-use kvorum_admin_api::{Empty, MemberResponse};
+use kvorum_admin_api::{Empty, MemberResponse, endpoints};
 use kvorum_member::settings::SettingsError;
 
 use super::client::{AdminClient, EndpointArgs};
 use super::output::escape::escape_for_terminal;
 use super::output::report::{JsonFlag, columns};
 
-const PATH: &str = "/admin/v1/config";
 /// Longer values are shortened in the list.
 const LISTED_CHARS_MAX: usize = 48;
 
@@ -65,13 +64,15 @@ pub(crate) enum ConfigCommand {
 impl ConfigCommand {
     pub(super) fn run(self) -> Result<String> {
         match self {
-            Self::List { json, cluster } => json.render(&cluster.client()?.get(PATH)?, list),
+            Self::List { json, cluster } => {
+                json.render(&cluster.client()?.get(endpoints::GetConfig)?, list)
+            }
             Self::Get {
                 name,
                 json,
                 cluster,
             } => {
-                let config: ClusterConfig = cluster.client()?.get(PATH)?;
+                let config = cluster.client()?.get(endpoints::GetConfig)?;
                 let text = get(&config, &name)?;
                 let setting = config.settings.iter().find(|setting| setting.name == name);
                 json.render(&setting, |_| text)
@@ -182,10 +183,10 @@ fn get(config: &ClusterConfig, name: &str) -> Result<String> {
 
 fn update(client: &AdminClient, changes: SettingChanges) -> Result<String> {
     let request = UpdateConfigRequest { changes };
-    let Empty {} = client.post(PATH, &request)?;
+    let Empty {} = client.call(endpoints::UpdateConfig, &request)?;
 
     // The change is committed, so a failure to read the overrides is not an error.
-    let config: Option<ClusterConfig> = client.get(PATH).ok();
+    let config = client.get(endpoints::GetConfig).ok();
     let mut text = String::new();
     for (name, value) in &request.changes.0 {
         let _ = writeln!(

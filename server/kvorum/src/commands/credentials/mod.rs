@@ -17,8 +17,7 @@ use clap::Args;
 use kvorum_admin_api::applications::CERTIFICATE_TTL_MAX_S;
 use kvorum_admin_api::members::Membership;
 use kvorum_admin_api::{
-    CreateJoinTokenRequest, IssueCertificateRequest, IssuedCertificate, JoinTokenRole, MemberRole,
-    base64,
+    CreateJoinTokenRequest, IssueCertificateRequest, JoinTokenRole, MemberRole, base64, endpoints,
 };
 use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, certificates_from_pem, csr};
 use rustls::pki_types::CertificateDer;
@@ -28,10 +27,10 @@ use super::join_token::{self, read_token};
 use super::output::time;
 use crate::error_chain::error_chain;
 use crate::host::sudo;
-
 use output_files::{CreatedDirs, OutputFiles, check_file_name};
-pub(super) use output_files::{absolute, write_public};
 use usage_hint::usage_hint;
+
+pub(super) use output_files::{absolute, write_public};
 
 pub(super) const RENEW_HELP: &str = "\
 A certificate authorizes its own renewal, up to 30 days after its access has ended, and keeps its type
@@ -269,7 +268,7 @@ fn issue(
     request.csr = base64::encode(&csr::create(&key)?);
     request.user.clone_from(&output.user);
 
-    let issued: IssuedCertificate = client.post("/admin/v1/ca/certificates", &request)?;
+    let issued = client.call(endpoints::IssueCertificate, &request)?;
     let chain = CertificateChain::from_pem(issued.chain_pem.as_bytes())?;
     let bundle = KeyPairChain::new(key, chain)?;
     output.write(
@@ -287,7 +286,7 @@ fn addresses(client: &AdminClient, cluster: &EndpointArgs) -> Result<Vec<String>
     }
 
     // The certificate has already been issued, so this lookup must not fail the command.
-    let Membership { members, .. } = client.get("/admin/v1/members").unwrap_or_default();
+    let Membership { members, .. } = client.get(endpoints::ListMembers).unwrap_or_default();
     let voters = members
         .into_iter()
         .filter(|member| member.role != MemberRole::Learner);

@@ -12,6 +12,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
+use kvorum_admin_api::endpoints;
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::io::AsyncWriteExt as _;
 
@@ -61,7 +62,10 @@ impl Cluster {
 
             self.spawn(name, &flags)?;
             self.retry(async || {
-                let raft = AdminClient::local(data_dir).status()?.overview.raft;
+                let raft = AdminClient::local(data_dir)
+                    .get(endpoints::GetStatus)?
+                    .overview
+                    .raft;
                 ensure!(
                     raft.voters == voters && !raft.leader_name.is_empty(),
                     "{name} has not become a voter"

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use kvorum_admin_api::applications::ApplicationCredentials;
+use kvorum_admin_api::endpoints;
 use kvorum_ctl::{Client, EndpointOptions};
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{
@@ -69,13 +69,18 @@ impl Application {
     /// Creates an application that connects to the member in `data_dir`. Its files are written beside that directory.
     pub(super) fn create(data_dir: &Path, name: &'static str) -> Result<Self> {
         let admin = AdminClient::local(data_dir);
-        let request = serde_json::json!({"name": name, "keys": {"prefix": "/"}});
-        let credentials: ApplicationCredentials = admin.post("/admin/v1/applications", &request)?;
+        let request =
+            serde_json::from_value(serde_json::json!({"name": name, "keys": {"prefix": "/"}}))?;
+        let credentials = admin.call(endpoints::CreateApplication, &request)?;
         for file in credentials.files {
             std::fs::write(data_dir.with_file_name(file.name), file.content.0)?;
         }
 
-        let members = admin.status()?.overview.members.into_iter();
+        let members = admin
+            .get(endpoints::GetStatus)?
+            .overview
+            .members
+            .into_iter();
         let options = EndpointOptions {
             endpoints: members
                 .filter(|member| member.is_self)

@@ -6,9 +6,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
-use kvorum_admin_api::BackupReport;
-use kvorum_admin_api::StatusReport;
 use kvorum_admin_api::health::{CheckSeverity, Severity, needing_attention};
+use kvorum_admin_api::{BackupReport, StatusReport, endpoints};
 use kvorum_pki::safe_path;
 
 use super::encryption;
@@ -36,7 +35,7 @@ pub(super) fn check(settings: &Config) -> Vec<Finding> {
         finding("clock", clock()),
     ];
 
-    match AdminClient::local(&settings.data_dir).status() {
+    match AdminClient::local(&settings.data_dir).get(endpoints::GetStatus) {
         Ok(report) => {
             findings.extend(cluster(&report));
             findings.extend(

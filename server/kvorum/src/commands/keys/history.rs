@@ -2,7 +2,8 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
-use kvorum_admin_api::{ChangeKind, KeyHistory, KeyVersion, base64, format};
+use kvorum_admin_api::queries::KeyQuery;
+use kvorum_admin_api::{ChangeKind, KeyHistory, KeyVersion, endpoints, format};
 use kvorum_backup::format_time;
 
 use crate::commands::client::EndpointArgs;
@@ -23,9 +24,14 @@ pub(crate) struct HistoryArgs {
 
 impl HistoryArgs {
     pub(super) fn run(self) -> Result<String> {
-        let key64 = base64::encode_url(self.key.as_bytes());
-        let path = format!("/admin/v1/key/history?key64={key64}");
-        let history: KeyHistory = self.cluster.client()?.get(&path)?;
+        let query = KeyQuery {
+            key: Some(self.key.clone()),
+            ..KeyQuery::default()
+        };
+        let history = self
+            .cluster
+            .client()?
+            .call(endpoints::GetKeyHistory, &query)?;
 
         if history.versions.is_empty() && !self.json.is_set {
             bail!(

@@ -17,7 +17,7 @@ pub(crate) enum KeysCommand {
     History(history::HistoryArgs),
     /// Write the keys of an exported file
     Import(transfer::ImportArgs),
-    /// Restore a key or a prefix from the backups into the running cluster
+    /// Restore a key or a prefix from the history or the backups
     Restore(RestoreKeysArgs),
     /// Print the revision that the store had at a time, for use with `get --rev`
     RevisionAt(revision_at::RevisionAtArgs),

@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
-use kvorum_admin_api::RevisionTime;
+use kvorum_admin_api::endpoints;
+use kvorum_admin_api::queries::RevisionQuery;
 use kvorum_backup::parse_time;
 
 use crate::commands::client::EndpointArgs;
@@ -21,9 +22,11 @@ pub(crate) struct RevisionAtArgs {
 
 impl RevisionAtArgs {
     pub(super) fn run(self) -> Result<String> {
-        let unix_s = (self.unix_ms / 1000).clamp(0, u32::MAX.into());
-        let path = format!("/admin/v1/keys/revision?unix_s={unix_s}");
-        let found: RevisionTime = self.cluster.client()?.get(&path)?;
+        let query = RevisionQuery::at_time(self.unix_ms);
+        let found = self
+            .cluster
+            .client()?
+            .call(endpoints::FindRevision, &query)?;
         self.json
             .render(&found, |found| format!("{}\n", found.revision))
     }

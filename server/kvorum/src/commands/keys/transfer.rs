@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
-use kvorum_admin_api::{BulkChange, BulkChangeState, base64, format};
+use kvorum_admin_api::queries::{ExportQuery, FileFormat, ImportQuery};
+use kvorum_admin_api::{BulkChange, BulkChangeState, endpoints, format};
 use kvorum_pki::safe_path;
 use rustix::fs::OFlags;
 
@@ -19,8 +20,8 @@ pub(crate) struct ExportArgs {
     /// Prefix of the keys [default: all keys]
     prefix: Option<String>,
     /// Revision to read [default: the latest]
-    #[arg(long, value_name = "N")]
-    revision: Option<u64>,
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    revision: Option<i64>,
     /// Print JSON Lines with base64, instead of YAML
     #[arg(long)]
     json: bool,
@@ -30,13 +31,19 @@ pub(crate) struct ExportArgs {
 
 impl ExportArgs {
     pub(crate) fn run(self) -> Result<String> {
-        let prefix = base64::encode_url(self.prefix.unwrap_or_default().as_bytes());
-        let revision = self.revision.unwrap_or_default();
-        let format = if self.json { "jsonl" } else { "yaml" };
-
-        let path =
-            format!("/admin/v1/keys/export?prefix64={prefix}&revision={revision}&format={format}");
-        self.cluster.client()?.download(&path, &mut io::stdout())?;
+        let query = ExportQuery {
+            prefix: self.prefix,
+            prefix64: None,
+            revision: self.revision,
+            format: Some(if self.json {
+                FileFormat::Jsonl
+            } else {
+                FileFormat::Yaml
+            }),
+        };
+        self.cluster
+            .client()?
+            .download(endpoints::ExportKeys, &query, &mut io::stdout())?;
         Ok(String::new())
     }
 }
@@ -65,15 +72,15 @@ impl ImportArgs {
         let client = self.cluster.client()?;
 
         // The comparison also finds invalid lines before anything is written.
-        let mut change = send(&client, "", &file).context("nothing was imported")?;
+        let mut change = send(&client, None, &file).context("nothing was imported")?;
         if !self.dry_run {
             ensure!(
                 self.overwrite || change.replaced == 0,
                 "nothing was imported: the file would change {}\nList them with --dry-run, or add --overwrite.",
                 format::plural(change.replaced, "existing key", "existing keys")
             );
-            let query = format!("?expected_revision={}", change.revision);
-            change = send(&client, &query, &file).context("the import may be incomplete")?;
+            change = send(&client, Some(change.revision), &file)
+                .context("the import may be incomplete")?;
         }
 
         self.json.render(&change, |change| self.describe(change))
@@ -114,8 +121,13 @@ impl ImportArgs {
     }
 }
 
-fn send(client: &AdminClient, query: &str, file: &Bytes) -> Result<BulkChange> {
-    let change: BulkChange = client.upload(&format!("/admin/v1/keys/import{query}"), file)?;
+fn send(client: &AdminClient, expected_revision: Option<i64>, file: &Bytes) -> Result<BulkChange> {
+    let query = ImportQuery {
+        expected_revision,
+        ..ImportQuery::default()
+    };
+    let change = client.upload(endpoints::ImportKeys, &query, file)?;
+    let change = change.context("the member reports no import")?;
     match change.state {
         BulkChangeState::Done => Ok(change),
         BulkChangeState::Failed => bail!("{}", escape_for_terminal(&change.error)),

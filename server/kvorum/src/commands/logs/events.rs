@@ -3,10 +3,10 @@
 use anyhow::Result;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use kvorum_admin_api::events::{ClusterEvent, EventKind, EventList};
-use kvorum_admin_api::format;
+use kvorum_admin_api::events::{ClusterEvent, EventKind};
+use kvorum_admin_api::queries::EventsQuery;
+use kvorum_admin_api::{endpoints, format};
 
-use super::encode;
 use crate::commands::client::EndpointArgs;
 use crate::commands::output::report::{JsonFlag, table};
 use crate::commands::output::time;
@@ -33,16 +33,20 @@ pub(crate) struct EventsArgs {
 
 impl EventsArgs {
     pub(crate) fn run(self) -> Result<String> {
-        let text = encode(&self.filter.unwrap_or_default());
-        let mut path = format!("/admin/v1/events?text={text}&failed={}", self.failed);
-        if let Some(kind) = self.kind {
-            path += &format!("&kind={kind}");
-        }
-        if let Some(since_s) = self.since {
-            path += &format!("&from={}", (kvorum_admin::time::unix_s() - since_s).max(0));
-        }
+        let from = self
+            .since
+            .map(|since_s| kvorum_admin::time::unix_s() - since_s);
+        let query = EventsQuery {
+            kind: EventKind::ALL
+                .into_iter()
+                .find(|kind| self.kind.as_deref() == Some(kind.as_str())),
+            text: self.filter.unwrap_or_default(),
+            failed: self.failed,
+            from: from.and_then(|from| u32::try_from(from).ok()),
+            ..EventsQuery::default()
+        };
 
-        let mut list: EventList = self.cluster.client()?.get(&path)?;
+        let mut list = self.cluster.client()?.call(endpoints::ListEvents, &query)?;
         if list.is_restricted {
             eprintln!("only leader changes are shown; other events require the root role");
         }

@@ -5,8 +5,3 @@ mod recent;
 
 pub(super) use events::EventsArgs;
 pub(super) use recent::LogsArgs;
-
-/// Percent-encodes the value of a query parameter.
-fn encode(value: &str) -> String {
-    form_urlencoded::byte_serialize(value.as_bytes()).collect()
-}

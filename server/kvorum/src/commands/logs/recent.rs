@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use kvorum_admin_api::{LogPage, MemberReport, MemberResponse};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use kvorum_admin_api::queries::LogQuery;
+use kvorum_admin_api::{LogLevel, LogPage, MemberReport, MemberResponse, endpoints};
 use serde_json::json;
 
-use super::encode;
 use crate::commands::client::EndpointArgs;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::exit::ProcessExit;
@@ -19,8 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 pub(crate) struct LogsArgs {
     /// Minimum level
-    #[arg(long, default_value = "debug", value_parser = ["debug", "info", "warn", "error"])]
-    level: String,
+    #[arg(long, default_value = "debug", value_parser = level_parser())]
+    level: LogLevel,
     /// Show only lines that contain this text
     #[arg(
         long,
@@ -39,20 +40,26 @@ pub(crate) struct LogsArgs {
     cluster: EndpointArgs,
 }
 
+fn level_parser() -> impl TypedValueParser<Value = LogLevel> {
+    PossibleValuesParser::new(["debug", "info", "warn", "error"])
+        .try_map(|name| serde_json::from_value(name.into()))
+}
+
 impl LogsArgs {
     pub(crate) fn run(self) -> Result<ProcessExit> {
         let client = self.cluster.client()?;
-        let path = format!(
-            "/admin/v1/logs?level={}&text={}",
-            self.level,
-            encode(&self.filter)
-        );
+        let mut query = LogQuery {
+            level: self.level,
+            text: self.filter,
+            ..LogQuery::default()
+        };
         let mut reader = Reader {
             is_json: self.json,
             ..Reader::default()
         };
         loop {
-            let reports = client.get(&format!("{path}&after={}", reader.after()))?;
+            query.after = reader.after();
+            let reports = client.call(endpoints::ListLogLines, &query)?;
 
             // A write fails when the reading end of a pipe has been closed.
             let written = io::stdout().write_all(reader.merge(reports).as_bytes());

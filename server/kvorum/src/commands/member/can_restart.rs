@@ -2,8 +2,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use kvorum_admin_api::Overview;
-use kvorum_admin_api::upgrade::UpgradePlan;
+use kvorum_admin_api::{Overview, endpoints};
 use serde_json::json;
 
 use crate::commands::client::{AdminClient, EndpointArgs};
@@ -35,7 +34,7 @@ pub(crate) struct CanRestartArgs {
 impl CanRestartArgs {
     pub(super) fn run(self) -> Result<ProcessExit> {
         let (client, id) = self.find_member()?;
-        let plan: UpgradePlan = client.get("/admin/v1/upgrade")?;
+        let plan = client.get(endpoints::GetUpgradePlan)?;
         let member = plan.members.iter().find(|member| member.id == id);
         let member = member.with_context(|| {
             format!("unknown member {id}\n`kvorum member list` shows the names and IDs")
@@ -70,7 +69,7 @@ impl CanRestartArgs {
 
         // Not the other members: they would respond with their own ID.
         let client = AdminClient::local(&self.cluster.data_dir());
-        let Overview { identity, .. } = client.get("/admin/v1/overview")?;
+        let Overview { identity, .. } = client.get(endpoints::GetOverview)?;
         Ok((client, identity.member_id))
     }
 }

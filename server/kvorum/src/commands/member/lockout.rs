@@ -6,7 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use kvorum_admin_api::lockout::{AccessGroup, LockoutReport, LockoutReview, REVIEW_DAYS};
-use kvorum_admin_api::{CertificateSummary, Empty, format};
+use kvorum_admin_api::queries::ReviewQuery;
+use kvorum_admin_api::{CertificateSummary, Empty, endpoints, format};
 
 use crate::commands::client::{AdminClient, ca_status};
 use crate::commands::output::escape::escape_for_terminal;
@@ -56,17 +57,18 @@ fn parse_since(text: &str) -> Result<i64> {
 impl LockoutArgs {
     pub(super) fn run(&self, client: &AdminClient, member: &str) -> Result<String> {
         if self.done {
-            let Empty {} = client.post("/admin/v1/members/lockout/dismiss", &Empty {})?;
+            let Empty {} = client.call(endpoints::DismissLockout, &Empty {})?;
             return Ok("The tasks after the lockout are marked as done.\n".to_owned());
         }
 
         let since = self
             .since
             .map_or_else(|| parse_since(&format!("{REVIEW_DAYS}d")), Ok)?;
-        let member: String = form_urlencoded::byte_serialize(member.as_bytes()).collect();
-        let review: LockoutReview = client.get(&format!(
-            "/admin/v1/members/lockout/review?member={member}&since_unix_ms={since}"
-        ))?;
+        let query = ReviewQuery {
+            member: member.to_owned(),
+            since_unix_ms: since,
+        };
+        let review = client.call(endpoints::ReviewLockout, &query)?;
         let rejected = self.rejected(&review, &ca_status(client)?.certificates)?;
 
         if self.confirm.as_ref() != Some(&review.code) {
@@ -85,7 +87,7 @@ impl LockoutArgs {
             }
         }
 
-        let report = client.post("/admin/v1/members/lockout", &review.confirm(&rejected))?;
+        let report = client.call(endpoints::LockOut, &review.confirm(&rejected))?;
         describe_report(&review.member_name, &report)
     }
 

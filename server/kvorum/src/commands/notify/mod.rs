@@ -8,12 +8,10 @@ use kvorum_admin_api::notifications::{
     ChannelKind, ChannelRef, ChannelStatus, Delivery, EmailSettings, NotificationsResponse,
     SaveChannelRequest, SavedChannel, SmtpSecurity,
 };
-use kvorum_admin_api::{Empty, Secret, format};
+use kvorum_admin_api::{Empty, Endpoint, Secret, endpoints, format};
 
 use super::client::EndpointArgs;
 use super::output::report::{JsonFlag, table};
-
-const API: &str = "/admin/v1/notifications";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NotifyCommand {
@@ -102,9 +100,10 @@ impl NotifyCommand {
     pub(super) fn run(self) -> Result<String> {
         match self {
             Self::Add(args) => {
-                let path = format!("{API}/channels");
-                let SavedChannel { is_changed } =
-                    args.cluster.client()?.post(&path, &args.request()?)?;
+                let SavedChannel { is_changed } = args
+                    .cluster
+                    .client()?
+                    .call(endpoints::SaveChannel, &args.request()?)?;
                 let name = &args.name;
                 if !is_changed {
                     return Ok(format!(
@@ -116,13 +115,14 @@ impl NotifyCommand {
                 ))
             }
             Self::Remove(args) => args
-                .post("remove")
+                .send(endpoints::RemoveChannel)
                 .map(|name| format!("channel {name} is removed\n")),
             Self::Test(args) => args
-                .post("test")
+                .send(endpoints::TestChannel)
                 .map(|name| format!("test notification sent to {name}\n")),
             Self::List(args) => {
-                let NotificationsResponse { channels, .. } = args.cluster.client()?.get(API)?;
+                let NotificationsResponse { channels, .. } =
+                    args.cluster.client()?.get(endpoints::ListNotifications)?;
                 args.json.render(&channels, |channels| {
                     let header = ["NAME", "TYPE", "DESTINATION", "QUEUED", "LAST DELIVERY"];
                     table(header, channels.iter().map(row))
@@ -133,10 +133,12 @@ impl NotifyCommand {
 }
 
 impl ChannelArgs {
-    fn post(self, action: &str) -> Result<String> {
+    fn send(
+        self,
+        endpoint: impl Endpoint<Request = ChannelRef, Response = Empty>,
+    ) -> Result<String> {
         let channel = ChannelRef { name: self.name };
-        let path = format!("{API}/channels/{action}");
-        let Empty {} = self.cluster.client()?.post(&path, &channel)?;
+        let Empty {} = self.cluster.client()?.call(endpoint, &channel)?;
         Ok(channel.name)
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use kvorum_admin::BuildInfo;
-use kvorum_admin_api::Empty;
 use kvorum_admin_api::upgrade::{FinalizedUpgrade, RollingUpgrade};
+use kvorum_admin_api::{Empty, endpoints};
 
 use super::block_on;
 use super::client::{AdminClient, EndpointArgs};
@@ -64,7 +64,7 @@ impl UpgradeArgs {
 }
 
 fn finalize(client: &AdminClient) -> Result<String> {
-    let response = client.post("/admin/v1/upgrade/finalize", &Empty {});
+    let response = client.call(endpoints::FinalizeUpgrade, &Empty {});
     let FinalizedUpgrade {
         previous_level,
         level,

@@ -4,8 +4,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use kvorum_admin_api::Empty;
-use kvorum_admin_api::backups::BackupOverview;
+use kvorum_admin_api::endpoints;
 use kvorum_admin_api::upgrade::{
     RestartMemberRequest, RollingUpgrade, UpgradeClient, UpgradeError, UpgradeOutcome, UpgradePlan,
 };
@@ -45,12 +44,12 @@ pub(super) async fn run(client: &AdminClient, mut upgrade: RollingUpgrade) -> Re
 
 /// Returns `true` if backups are configured. Fails if no member is reachable.
 fn has_backups(client: &AdminClient) -> Result<bool> {
-    if client.status()?.backups.is_some() {
+    if client.get(endpoints::GetStatus)?.backups.is_some() {
         return Ok(true);
     }
 
     // No member reports backups just after a leader change.
-    let overview = client.get::<BackupOverview>("/admin/v1/backups/overview");
+    let overview = client.get(endpoints::GetBackupOverview);
     Ok(overview.is_ok_and(|overview| overview.setting(BACKUP_TARGET).is_some()))
 }
 
@@ -63,15 +62,12 @@ struct BlockingClient<'a> {
 impl UpgradeClient for BlockingClient<'_> {
     async fn plan(&self) -> Result<UpgradePlan, String> {
         self.client
-            .get("/admin/v1/upgrade")
+            .get(endpoints::GetUpgradePlan)
             .map_err(|error| error.to_string())
     }
 
     async fn restart(&self, request: RestartMemberRequest) -> Result<(), String> {
-        match self
-            .client
-            .post::<Empty>("/admin/v1/upgrade/restart", &request)
-        {
+        match self.client.call(endpoints::RestartMember, &request) {
             Ok(_) | Err(ClientError::NoResponse(_)) => Ok(()),
             Err(error) => Err(error_chain(&error.into())),
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kvorum_admin_api::backups::{
     BackupEntry, BackupListing, OpenBackupRequest, RestoreKeysRequest,
 };
-use kvorum_admin_api::{ByteString, ErrorCode, format};
+use kvorum_admin_api::{ByteString, ErrorCode, endpoints, format};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -77,7 +77,7 @@ async fn hold_view(
 ) {
     let is_needed = || !is_obsolete.load(Ordering::Relaxed);
     let publish = |new| is_needed().then(|| state.try_set(new));
-    let opened = match api::backups::open(&request).await {
+    let opened = match api::call(endpoints::OpenBackup, &request).await {
         Ok(opened) => opened,
         Err(failure) => return drop(publish(ViewState::Failed(failure))),
     };
@@ -103,7 +103,7 @@ async fn hold_view(
     }
 
     // The member also closes it once it is idle.
-    let _ = api::backups::close(&opened).await;
+    let _ = api::call(endpoints::CloseBackup, &opened).await;
 }
 
 /// What the rows of a listing have in common.
@@ -121,6 +121,7 @@ impl Listed {
         let open = move |_| {
             let request = RestoreKeysRequest {
                 view: self.view.get_value(),
+                revision: None,
                 key: key.clone(),
                 is_prefix,
                 overwrite: false,

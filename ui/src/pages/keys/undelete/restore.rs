@@ -3,7 +3,7 @@
 use kvorum_admin_api::backups::{
     RestoreAction, RestoreKeysRequest, RestorePreview, RestorePreviewKey,
 };
-use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, format};
+use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, endpoints, format};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -58,7 +58,7 @@ impl RestoreDialog {
         self.is_open.set(true);
 
         self.run(async move {
-            let preview = api::backups::preview(&request).await?;
+            let preview = api::call(endpoints::PreviewRestore, &request).await?;
             let expected_revision = preview.expected_revision;
             Ok(Step::Preview(
                 RestoreKeysRequest {
@@ -89,7 +89,7 @@ impl RestoreDialog {
     /// Starts a restore and follows it. It continues on the member if the dialog is closed.
     async fn restore(self, request: RestoreKeysRequest) -> Result<Step, ApiError> {
         let serial = self.serial.try_get_value();
-        let mut latest = api::backups::restore(&request).await?;
+        let mut latest = api::call(endpoints::RestoreKeys, &request).await?;
         let number = latest.as_ref().map(|change| change.number);
 
         while self.serial.try_get_value() == serial
@@ -104,7 +104,7 @@ impl RestoreDialog {
             }
 
             api::backups::next_poll().await;
-            latest = api::backups::restore_status().await?;
+            latest = api::get(endpoints::GetBulkChange).await?;
         }
         Ok(Step::Failed(
             "the restore has ended; the audit log has its result".to_owned(),

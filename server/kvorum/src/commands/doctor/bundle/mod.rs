@@ -12,8 +12,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use kvorum_admin_api::StatusReport;
-use kvorum_admin_api::{LogPage, MemberReport, SettingReport};
+use kvorum_admin_api::queries::LogQuery;
+use kvorum_admin_api::{LogLevel, LogPage, MemberReport, SettingReport, StatusReport, endpoints};
 use kvorum_pki::local_socket::{self, CLIENT_SOCKET};
 use kvorum_pki::safe_path;
 use serde_json::{Map, Value, json};
@@ -21,6 +21,7 @@ use serde_json::{Map, Value, json};
 use crate::commands::client::AdminClient;
 use crate::commands::output::time;
 use crate::config::Config;
+
 pub(super) use allowlist::filter_finding;
 
 const MODE: u32 = 0o600;
@@ -30,7 +31,7 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) fn write(path: &Path, settings: &Config, findings: String) -> Result<Vec<&'static str>> {
     let data_dir = &settings.data_dir;
     let version = format!("kvorum {}\n", env!("CARGO_PKG_VERSION"));
-    let report = AdminClient::local(data_dir).status().ok();
+    let report = AdminClient::local(data_dir).get(endpoints::GetStatus).ok();
     let report = report.as_ref();
     let json = |value: Value| format!("{value:#}\n");
 
@@ -164,8 +165,7 @@ fn health(report: &StatusReport) -> Value {
 
 /// Returns the effective settings of each member, or null for one that did not respond.
 fn member_settings(data_dir: &Path) -> Result<Value> {
-    let reports: Vec<MemberReport<Vec<SettingReport>>> =
-        AdminClient::local(data_dir).get("/admin/v1/settings")?;
+    let reports = AdminClient::local(data_dir).get(endpoints::ListSettings)?;
     let members = reports.iter().map(|member| {
         let settings = member.report().map(|settings| setting_values(settings));
         json!({ "member": member.member_name, "settings": settings })
@@ -200,8 +200,13 @@ fn metrics(data_dir: &Path) -> Result<String> {
 
 /// Returns the recent log lines of all members, oldest first.
 fn log(data_dir: &Path) -> Result<String> {
-    let reports: Vec<MemberReport<LogPage>> =
-        AdminClient::local(data_dir).get("/admin/v1/logs?level=debug&text=&after=")?;
+    let reports: Vec<MemberReport<LogPage>> = AdminClient::local(data_dir).call(
+        endpoints::ListLogLines,
+        &LogQuery {
+            level: LogLevel::Debug,
+            ..LogQuery::default()
+        },
+    )?;
 
     let mut lines = Vec::new();
     for member in &reports {

@@ -6,7 +6,7 @@ use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
 use kvorum_member::MemberHandle;
 
-use kvorum_admin::ClientTls;
+use crate::process::host::ClientTls;
 
 /// Client URLs of the cluster, and how clients authenticate at them.
 pub(super) struct Endpoints {

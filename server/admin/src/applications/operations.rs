@@ -1,21 +1,14 @@
-//! Routes that list, create, change and delete applications and reissue their credentials. Every attempted change is recorded in
+//! Operations that list, create, change and delete applications and reissue their credentials. Every attempted change is recorded in
 //! the audit log, without the credentials.
 
 use std::cmp::Reverse;
 
-use axum::Extension;
-use axum::extract::State;
-use axum::response::Response;
-use kvorum_admin::audit::AuditRecord;
-use kvorum_admin::queries::MemberQuery;
-use kvorum_admin::text::quote;
 use kvorum_admin_api::applications::{
     ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_MAX_S, CreateApplicationRequest,
     DeleteApplicationRequest, Denial, GrantAccessRequest, KeyScope, ReissueCredentialsRequest,
     SetupProgress, UpdateAccessRequest,
 };
-use kvorum_admin_api::{Empty, ErrorCode, MemberReport};
-use kvorum_member::ConnectionInfo;
+use kvorum_admin_api::{ErrorCode, MemberReport};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::CertificateKind;
 use kvorum_settings::{BACKUP_TARGET, NOTIFICATION_CHANNELS};
@@ -25,46 +18,38 @@ use super::credentials::{generate_password, issue_certificate};
 use super::declared;
 use super::endpoints::Endpoints;
 use super::snippets::Connection;
-use crate::audit_record::{record, run_to_completion};
-use crate::error::ApiError;
-use crate::login::Caller;
-use crate::state::{ConsoleState, ConsoleStateExt};
-use crate::web::json_body::JsonBody;
-use crate::web::response::json_response;
+use crate::audit::{Actor, AuditRecord, run_to_completion};
+use crate::context::Admin;
+use crate::error::AdminError;
+use crate::queries::MemberQuery;
+use crate::text::quote;
 
 /// Smallest number of voters that tolerates a failure.
 const FAULT_TOLERANT_VOTERS: usize = 3;
 
-/// Extractors shared by all routes that change an application.
-type RequestContext = (
-    ConsoleStateExt,
-    Extension<ConnectionInfo>,
-    Extension<Caller>,
-);
-
-pub(crate) async fn list(State(console): ConsoleStateExt) -> Response {
-    let member = &console.member;
+/// Returns the applications with their access, credentials and recent denials.
+pub async fn list(admin: Admin) -> ApplicationsResponse {
+    let member = &admin.member;
     let mut applications = accounts::list(&member.auth().store(), &member.ca().state());
-    let mut denials = denials(&console).await;
+    let mut denials = denials(&admin).await;
     for application in &mut applications {
         let own = denials.extract_if(.., |denial| denial.user == application.name);
         application.denials = own.collect();
-        application.declared_in = declared::source(&console.admin, &application.name);
+        application.declared_in = declared::source(&admin, &application.name);
     }
 
-    json_response(&ApplicationsResponse {
+    ApplicationsResponse {
         applications,
-        uses_certificates: Endpoints::of(member, console.admin.process.host.client_tls)
+        uses_certificates: Endpoints::of(member, admin.process.host.client_tls)
             .accept_certificates(),
-        auth_warning: accounts::auth_warning(&console.admin),
+        auth_warning: accounts::auth_warning(&admin),
         other_denials: denials,
-    })
+    }
 }
 
 /// Returns the recent denials of all members that respond, newest first.
-async fn denials(console: &ConsoleState) -> Vec<Denial> {
-    let reports = console
-        .admin
+async fn denials(admin: &Admin) -> Vec<Denial> {
+    let reports = admin
         .queries
         .query_all::<Vec<Denial>>(MemberQuery::Denials)
         .await;
@@ -87,8 +72,9 @@ async fn denials(console: &ConsoleState) -> Vec<Denial> {
 }
 
 /// Returns which steps of setting up the cluster are done.
-pub(crate) async fn setup_progress(State(console): ConsoleStateExt) -> Response {
-    let member = &console.member;
+#[must_use]
+pub fn setup_progress(admin: &Admin) -> SetupProgress {
+    let member = &admin.member;
     let ca_state = member.ca().state();
     let mut keys = ca_state.client_keys.values();
     let has_certificate =
@@ -101,76 +87,75 @@ pub(crate) async fn setup_progress(State(console): ConsoleStateExt) -> Response 
     let channels =
         channels.and_then(|text| serde_json::from_str::<Vec<serde_json::Value>>(&text).ok());
 
-    json_response(&SetupProgress {
+    SetupProgress {
         has_application: has_certificate
             || !accounts::list(&member.auth().store(), &ca_state).is_empty(),
         is_fault_tolerant: voters.count() >= FAULT_TOLERANT_VOTERS,
         has_backups: member.settings().get(BACKUP_TARGET).is_some(),
         has_notifications: channels.is_some_and(|channels| !channels.is_empty()),
-    })
+    }
 }
 
-pub(crate) async fn create(
-    (State(console), Extension(peer), Extension(caller)): RequestContext,
-    JsonBody(request): JsonBody<CreateApplicationRequest>,
-) -> Result<Response, ApiError> {
+/// Creates an application's user, role and credentials.
+pub async fn create(
+    admin: Admin,
+    actor: Actor,
+    request: CreateApplicationRequest,
+) -> Result<ApplicationCredentials, AdminError> {
     run_to_completion(async move {
-        let created = create_application(&console, &caller, &request).await;
+        let created = create_application(&admin, &actor, &request).await;
         let attempt = creation_record(&request.name, &request.keys, request.read_only);
-        record(&console.gate, &caller, &peer, attempt, &created).await?;
+        actor.record(&admin.member, attempt, &created).await;
         let mut credentials = created?;
 
         // The credentials are returned even if this fails, because they cannot be retrieved later.
         if request.enable_auth {
-            let enabled = enable_auth(&console, &caller, &peer).await;
+            let enabled = enable_auth(&admin, &actor).await;
             let failure = enabled
                 .err()
                 .map(|error| format!("Failed to turn on authentication: {error}."));
             credentials.warnings.extend(failure);
         }
 
-        Ok(respond(&console, credentials))
+        Ok(with_warnings(&admin, credentials))
     })
     .await
 }
 
 /// Creates an application without credentials. Succeeds if it exists with the same access, so that each of its hosts
 /// can request a certificate with the same command.
-pub(crate) async fn grant(
-    (State(console), Extension(peer), Extension(caller)): RequestContext,
-    JsonBody(request): JsonBody<GrantAccessRequest>,
-) -> Result<Response, ApiError> {
+pub async fn grant(
+    admin: Admin,
+    actor: Actor,
+    request: GrantAccessRequest,
+) -> Result<(), AdminError> {
     run_to_completion(async move {
-        let is_new = grant_access(&console, &caller, &request).await;
+        let is_new = grant_access(&admin, &actor, &request).await;
         if !matches!(is_new, Ok(false)) {
             let attempt = creation_record(&request.name, &request.keys, request.read_only);
-            record(&console.gate, &caller, &peer, attempt, &is_new).await?;
+            actor.record(&admin.member, attempt, &is_new).await;
         }
         is_new?;
 
         if request.enable_auth {
-            enable_auth(&console, &caller, &peer).await?;
+            enable_auth(&admin, &actor).await?;
         }
-        Ok(json_response(&Empty {}))
+        Ok(())
     })
     .await
 }
 
-async fn enable_auth(
-    console: &ConsoleState,
-    caller: &Caller,
-    peer: &ConnectionInfo,
-) -> Result<(), ApiError> {
-    if console.member.auth().is_enabled() {
+async fn enable_auth(admin: &Admin, actor: &Actor) -> Result<(), AdminError> {
+    if admin.member.auth().is_enabled() {
         return Ok(());
     }
 
-    let enabled = accounts(console, caller).enable_auth().await;
+    let enabled = accounts(admin, actor).enable_auth().await;
     let attempt = AuditRecord {
         operation: AuditOperation::AuthenticationEnabled,
         detail: String::new(),
     };
-    record(&console.gate, caller, peer, attempt, &enabled).await?;
+    actor.record(&admin.member, attempt, &enabled).await;
     enabled
 }
 
@@ -186,10 +171,11 @@ fn creation_record(name: &str, keys: &KeyScope, is_read_only: bool) -> AuditReco
 }
 
 /// Changes the keys that an application may access. Its credentials stay the same.
-pub(crate) async fn update_access(
-    (State(console), Extension(peer), Extension(caller)): RequestContext,
-    JsonBody(request): JsonBody<UpdateAccessRequest>,
-) -> Result<Response, ApiError> {
+pub async fn update_access(
+    admin: Admin,
+    actor: Actor,
+    request: UpdateAccessRequest,
+) -> Result<(), AdminError> {
     run_to_completion(async move {
         let UpdateAccessRequest {
             name,
@@ -198,10 +184,10 @@ pub(crate) async fn update_access(
         } = request;
         let mut is_read_only = read_only.unwrap_or_default();
         let updated = async {
-            check_not_declared(&console, &name, "change")?;
-            catch_up(&console).await?;
+            check_not_declared(&admin, &name, "change")?;
+            catch_up(&admin).await?;
 
-            let accounts = accounts(&console, &caller);
+            let accounts = accounts(&admin, &actor);
             is_read_only = read_only.unwrap_or(accounts.find(&name)?.is_read_only());
             accounts
                 .set_permissions(&name, &permissions(&keys, is_read_only)?)
@@ -213,110 +199,110 @@ pub(crate) async fn update_access(
             operation: AuditOperation::ApplicationAccessChanged,
             ..creation_record(&name, &keys, is_read_only)
         };
-        record(&console.gate, &caller, &peer, attempt, &updated).await?;
-        updated.map(|()| json_response(&Empty {}))
+        actor.record(&admin.member, attempt, &updated).await;
+        updated
     })
     .await
 }
 
 /// Rejects a change that the configuration file would undo.
-fn check_not_declared(console: &ConsoleState, name: &str, verb: &str) -> Result<(), ApiError> {
-    let Some(source) = declared::source(&console.admin, name) else {
+fn check_not_declared(admin: &Admin, name: &str, verb: &str) -> Result<(), AdminError> {
+    let Some(source) = declared::source(admin, name) else {
         return Ok(());
     };
 
     let text = format!(
         "{name} is declared in {source}: first {verb} it there on all hosts, and reload the service"
     );
-    Err(ApiError::new(ErrorCode::Conflict, text))
+    Err(AdminError::new(ErrorCode::Conflict, text))
 }
 
-pub(crate) async fn reissue(
-    (State(console), Extension(peer), Extension(caller)): RequestContext,
-    JsonBody(request): JsonBody<ReissueCredentialsRequest>,
-) -> Result<Response, ApiError> {
+/// Issues a new certificate or password.
+pub async fn reissue(
+    admin: Admin,
+    actor: Actor,
+    request: ReissueCredentialsRequest,
+) -> Result<ApplicationCredentials, AdminError> {
     run_to_completion(async move {
-        let issued = reissue_credentials(&console, &caller, &request).await;
+        let issued = reissue_credentials(&admin, &actor, &request).await;
         let attempt = AuditRecord {
             operation: AuditOperation::ApplicationCredentialsReissued,
             detail: quote(request.name.as_bytes()),
         };
-        record(&console.gate, &caller, &peer, attempt, &issued).await?;
-        Ok(respond(&console, issued?))
+        actor.record(&admin.member, attempt, &issued).await;
+        Ok(with_warnings(&admin, issued?))
     })
     .await
 }
 
-pub(crate) async fn delete(
-    (State(console), Extension(peer), Extension(caller)): RequestContext,
-    JsonBody(DeleteApplicationRequest { name }): JsonBody<DeleteApplicationRequest>,
-) -> Result<Response, ApiError> {
+/// Deletes an application, and revokes its certificates.
+pub async fn delete(
+    admin: Admin,
+    actor: Actor,
+    DeleteApplicationRequest { name }: DeleteApplicationRequest,
+) -> Result<(), AdminError> {
     run_to_completion(async move {
         let deleted = async {
-            check_not_declared(&console, &name, "remove")?;
-            catch_up(&console).await?;
-            accounts(&console, &caller)
-                .delete(&name, caller.user().unwrap_or_default())
-                .await
+            check_not_declared(&admin, &name, "remove")?;
+            catch_up(&admin).await?;
+            accounts(&admin, &actor).delete(&name, &actor.name).await
         };
         let deleted = deleted.await;
         let attempt = AuditRecord {
             operation: AuditOperation::ApplicationDeleted,
             detail: quote(name.as_bytes()),
         };
-        record(&console.gate, &caller, &peer, attempt, &deleted).await?;
-        deleted.map(|()| json_response(&Empty {}))
+        actor.record(&admin.member, attempt, &deleted).await;
+        deleted
     })
     .await
 }
 
-fn respond(console: &ConsoleState, mut credentials: ApplicationCredentials) -> Response {
+fn with_warnings(admin: &Admin, mut credentials: ApplicationCredentials) -> ApplicationCredentials {
+    credentials.warnings.extend(accounts::auth_warning(admin));
     credentials
-        .warnings
-        .extend(accounts::auth_warning(&console.admin));
-    json_response(&credentials)
 }
 
-fn accounts<'a>(console: &'a ConsoleState, caller: &Caller) -> Accounts<'a> {
+fn accounts<'a>(admin: &'a Admin, actor: &Actor) -> Accounts<'a> {
     Accounts {
-        member: &console.member,
-        caller: caller.auth_info(),
+        member: &admin.member,
+        caller: actor.auth_info.clone(),
     }
 }
 
 /// Waits until this member has applied all committed changes, so that nothing is started without a quorum or decided
 /// on stale users and certificates.
-async fn catch_up(console: &ConsoleState) -> Result<(), ApiError> {
-    let status = console.member.auth().status().await;
+async fn catch_up(admin: &Admin) -> Result<(), AdminError> {
+    let status = admin.member.auth().status().await;
     status.map(drop).map_err(|error| {
         let text = format!("{error}: nothing was changed; try again when the cluster has a leader");
-        ApiError::new(ErrorCode::Unavailable, text)
+        AdminError::new(ErrorCode::Unavailable, text)
     })
 }
 
-async fn endpoints(console: &ConsoleState) -> Result<Endpoints, ApiError> {
-    if console.member.is_self_arbiter() == Some(true) {
+async fn endpoints(admin: &Admin) -> Result<Endpoints, AdminError> {
+    if admin.member.is_self_arbiter() == Some(true) {
         let text = "an arbiter serves no clients: run this on another member";
-        return Err(ApiError::new(ErrorCode::Conflict, text));
+        return Err(AdminError::new(ErrorCode::Conflict, text));
     }
 
-    catch_up(console).await?;
-    let endpoints = Endpoints::of(&console.member, console.admin.process.host.client_tls);
+    catch_up(admin).await?;
+    let endpoints = Endpoints::of(&admin.member, admin.process.host.client_tls);
     if endpoints.urls.is_empty() {
         let text =
             "no voter advertises a client URL: try again in a moment, or set advertise-client-urls";
-        return Err(ApiError::new(ErrorCode::Conflict, text));
+        return Err(AdminError::new(ErrorCode::Conflict, text));
     }
 
     Ok(endpoints)
 }
 
 /// Returns the lifetime to request from the CA, where 0 selects the default.
-fn lifetime_s(requested: Option<i64>) -> Result<i64, ApiError> {
+fn lifetime_s(requested: Option<i64>) -> Result<i64, AdminError> {
     match requested {
         None => Ok(0),
         Some(ttl_s @ 1..=CERTIFICATE_TTL_MAX_S) => Ok(ttl_s),
-        _ => Err(ApiError::unprocessable(
+        _ => Err(AdminError::unprocessable(
             "the certificate lifetime is out of range: use 1s to 3650d",
         )),
     }
@@ -324,16 +310,16 @@ fn lifetime_s(requested: Option<i64>) -> Result<i64, ApiError> {
 
 /// Returns `false` if the application already has the access.
 async fn grant_access(
-    console: &ConsoleState,
-    caller: &Caller,
+    admin: &Admin,
+    actor: &Actor,
     request: &GrantAccessRequest,
-) -> Result<bool, ApiError> {
+) -> Result<bool, AdminError> {
     let name = request.name.as_str();
     accounts::check_name(name)?;
     let permissions = permissions(&request.keys, request.read_only)?;
 
-    catch_up(console).await?;
-    let accounts = accounts(console, caller);
+    catch_up(admin).await?;
+    let accounts = accounts(admin, actor);
     if accounts.exists_with(name, &permissions) {
         return Ok(false);
     }
@@ -349,18 +335,18 @@ async fn grant_access(
 }
 
 async fn create_application(
-    console: &ConsoleState,
-    caller: &Caller,
+    admin: &Admin,
+    actor: &Actor,
     request: &CreateApplicationRequest,
-) -> Result<ApplicationCredentials, ApiError> {
+) -> Result<ApplicationCredentials, AdminError> {
     let name = request.name.as_str();
     accounts::check_name(name)?;
     let permissions = permissions(&request.keys, request.read_only)?;
     let ttl_s = lifetime_s(request.ttl_s)?;
 
-    let member = &console.member;
-    let endpoints = endpoints(console).await?;
-    let accounts = accounts(console, caller);
+    let member = &admin.member;
+    let endpoints = endpoints(admin).await?;
+    let accounts = accounts(admin, actor);
     accounts.check_no_user(name)?;
     accounts.check_no_credentials(name)?;
 
@@ -371,7 +357,7 @@ async fn create_application(
             .create(name, permissions, Some(hash), async { Ok(issued) })
             .await?
     } else {
-        let by = caller.user().unwrap_or_default().to_owned();
+        let by = actor.name.clone();
         let certificate = issue_certificate(member, name, ttl_s, &by);
         accounts
             .create(name, permissions, None, certificate)
@@ -389,15 +375,15 @@ async fn create_application(
 }
 
 async fn reissue_credentials(
-    console: &ConsoleState,
-    caller: &Caller,
+    admin: &Admin,
+    actor: &Actor,
     request: &ReissueCredentialsRequest,
-) -> Result<ApplicationCredentials, ApiError> {
+) -> Result<ApplicationCredentials, AdminError> {
     let name = request.name.as_str();
     let ttl_s = lifetime_s(request.ttl_s)?;
-    let member = &console.member;
-    let endpoints = endpoints(console).await?;
-    let accounts = accounts(console, caller);
+    let member = &admin.member;
+    let endpoints = endpoints(admin).await?;
+    let accounts = accounts(admin, actor);
     let application = accounts.find(name)?;
 
     let is_usable =
@@ -406,7 +392,7 @@ async fn reissue_credentials(
         let text = format!(
             "application {name} has no usable user or permission: remove it and add it again"
         );
-        return Err(ApiError::new(ErrorCode::Conflict, text));
+        return Err(AdminError::new(ErrorCode::Conflict, text));
     }
 
     let issued = if application.has_password {
@@ -414,7 +400,7 @@ async fn reissue_credentials(
         accounts.set_password(name, hash).await?;
         issued
     } else {
-        issue_certificate(member, name, ttl_s, caller.user().unwrap_or_default()).await?
+        issue_certificate(member, name, ttl_s, &actor.name).await?
     };
 
     let connection = Connection {

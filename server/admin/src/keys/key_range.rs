@@ -2,16 +2,18 @@
 
 use kvorum_proto::prefix_range_end;
 
+/// A key, or a range of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KeyInterval {
+pub struct KeyInterval {
     /// The key, or the first key of the range.
-    pub(crate) key: Vec<u8>,
+    pub key: Vec<u8>,
     /// End of the range, exclusive: empty for a single key, one zero byte for all keys from `key` on.
-    pub(crate) range_end: Vec<u8>,
+    pub range_end: Vec<u8>,
 }
 
 impl KeyInterval {
-    pub(crate) const fn key(key: Vec<u8>) -> Self {
+    /// Selects one key.
+    pub const fn key(key: Vec<u8>) -> Self {
         Self {
             key,
             range_end: Vec::new(),
@@ -19,7 +21,7 @@ impl KeyInterval {
     }
 
     /// Selects all keys with `prefix`. An empty prefix selects the whole keyspace.
-    pub(crate) fn prefix(prefix: &[u8]) -> Self {
+    pub fn prefix(prefix: &[u8]) -> Self {
         Self {
             key: match prefix {
                 [] => vec![0],

@@ -1,9 +1,13 @@
-//! Errors of key operations. `crate::error` maps them to HTTP status codes.
+//! Errors of key operations.
 
+use kvorum_admin_api::ErrorCode;
 use kvorum_member::Error;
 
+use crate::error::AdminError;
+
+/// Failed read or write of keys.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum StoreError {
+pub enum StoreError {
     #[error("required revision has been compacted")]
     Compacted,
     #[error("required revision is a future revision")]
@@ -28,7 +32,7 @@ pub(crate) enum StoreError {
 
 impl StoreError {
     /// Returns the error that aborts a long-running operation when its session ends.
-    pub(crate) fn session_ended() -> Self {
+    pub fn session_ended() -> Self {
         Self::Unavailable("the session has ended".to_owned())
     }
 }
@@ -53,5 +57,21 @@ impl From<Error> for StoreError {
             ),
             other => Self::Unavailable(other.to_string()),
         }
+    }
+}
+
+impl From<StoreError> for AdminError {
+    fn from(error: StoreError) -> Self {
+        let message = error.to_string();
+        let code = match error {
+            StoreError::Compacted => ErrorCode::Compacted,
+            StoreError::Conflict => ErrorCode::Conflict,
+            StoreError::TooLarge(_) => ErrorCode::TooLarge,
+            StoreError::FutureRevision => ErrorCode::FutureRevision,
+            StoreError::Unauthenticated | StoreError::Forbidden => ErrorCode::Forbidden,
+            StoreError::Invalid(_) => ErrorCode::Unprocessable,
+            StoreError::Unavailable(_) => ErrorCode::Unavailable,
+        };
+        Self::new(code, message)
     }
 }

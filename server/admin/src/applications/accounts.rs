@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kvorum_admin::text::quote;
-use kvorum_admin::{Admin, AdminError};
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::applications::{Application, KeyScope, OtherRole};
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
@@ -19,7 +17,9 @@ use kvorum_proto::kvorumpb::{
 };
 use kvorum_proto::{AuditOperation, prefix_range_end};
 
-use crate::error::ApiError;
+use crate::context::Admin;
+use crate::error::AdminError;
+use crate::text::quote;
 use crate::users;
 
 const ROLE_PREFIX: &str = "app:";
@@ -42,13 +42,13 @@ pub(super) fn role_name(name: &str) -> String {
 }
 
 /// Checks that a name is safe as a user name, as a file name and in source code.
-pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
+pub(super) fn check_name(name: &str) -> Result<(), AdminError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if !name.starts_with(|first: char| first.is_ascii_alphanumeric())
         || name.len() > NAME_BYTES_MAX
         || !name.bytes().all(is_allowed)
     {
-        return Err(ApiError::unprocessable(format!(
+        return Err(AdminError::unprocessable(format!(
             "invalid name: use up to {NAME_BYTES_MAX} letters, digits, hyphens, underscores and dots, starting with a \
              letter or digit"
         )));
@@ -58,7 +58,7 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
         .iter()
         .any(|reserved| name.eq_ignore_ascii_case(reserved))
     {
-        return Err(ApiError::unprocessable(format!(
+        return Err(AdminError::unprocessable(format!(
             "the name {name} is reserved: name the application after what it does, such as billing"
         )));
     }
@@ -70,7 +70,7 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
 pub(super) fn permissions(
     keys: &KeyScope,
     is_read_only: bool,
-) -> Result<Vec<Permission>, ApiError> {
+) -> Result<Vec<Permission>, AdminError> {
     let access = if is_read_only {
         Type::Read
     } else {
@@ -87,7 +87,7 @@ pub(super) fn permissions(
         return Ok(vec![permission(vec![0], vec![0])]);
     };
     if !(1..=PREFIXES_MAX).contains(&prefixes.len()) {
-        return Err(ApiError::unprocessable(format!(
+        return Err(AdminError::unprocessable(format!(
             "specify 1 to {PREFIXES_MAX} prefixes"
         )));
     }
@@ -145,13 +145,13 @@ pub(super) fn describe_access(keys: &KeyScope, is_read_only: bool) -> String {
     format!("{access} {}", keys.as_deref().unwrap_or("all keys"))
 }
 
-fn prefix_end(prefix: &str) -> Result<Vec<u8>, ApiError> {
+fn prefix_end(prefix: &str) -> Result<Vec<u8>, AdminError> {
     let is_valid = prefix.len() <= PREFIX_BYTES_MAX
         && prefix.trim() == prefix
         && !prefix.contains(is_terminal_control);
     let range_end = prefix_range_end(prefix.as_bytes()).filter(|_| is_valid);
     range_end.ok_or_else(|| {
-        ApiError::unprocessable(format!(
+        AdminError::unprocessable(format!(
             "invalid prefix: use 1 to {PREFIX_BYTES_MAX} bytes without control characters or surrounding spaces, such \
              as /billing/"
         ))
@@ -213,13 +213,13 @@ pub(super) fn auth_warning(admin: &Admin) -> Option<String> {
 }
 
 /// Changes users and roles on behalf of an administrator.
-pub(crate) struct Accounts<'a> {
-    pub(crate) member: &'a MemberHandle,
-    pub(crate) caller: AuthInfo,
+pub struct Accounts<'a> {
+    pub member: &'a MemberHandle,
+    pub caller: AuthInfo,
 }
 
 impl Accounts<'_> {
-    async fn change(&self, op: Op) -> Result<(), ApiError> {
+    async fn change(&self, op: Op) -> Result<(), AdminError> {
         // Each change advances the auth revision. The caller's role is still checked when the change is applied.
         let auth = self.member.auth();
         let caller = self.caller.clone().at_revision(auth.store().revision());
@@ -228,7 +228,7 @@ impl Accounts<'_> {
     }
 
     /// Returns an application that exists.
-    pub(super) fn find(&self, name: &str) -> Result<Application, ApiError> {
+    pub(super) fn find(&self, name: &str) -> Result<Application, AdminError> {
         check_name(name)?;
         let all = list(&self.member.auth().store(), &self.member.ca().state());
         let found = all.into_iter().find(|application| application.name == name);
@@ -237,7 +237,7 @@ impl Accounts<'_> {
                 "application {name} does not exist: check the name in the list of applications. For a certificate \
                  without an application, use `kvorum cert revoke`"
             );
-            ApiError::new(ErrorCode::NotFound, text)
+            AdminError::new(ErrorCode::NotFound, text)
         })
     }
 
@@ -256,7 +256,7 @@ impl Accounts<'_> {
         &self,
         name: &str,
         wanted: &[Permission],
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), AdminError> {
         let role = role_name(name);
         let next_step = || {
             let store = self.member.auth().store();
@@ -273,11 +273,11 @@ impl Accounts<'_> {
 
         let text =
             "the role is being changed by someone else too: check `kvorum app list`, and try again";
-        Err(ApiError::new(ErrorCode::Conflict, text))
+        Err(AdminError::new(ErrorCode::Conflict, text))
     }
 
     /// Rejects the name of an existing application or user, or of a revoked one.
-    pub(super) fn check_no_user(&self, name: &str) -> Result<(), ApiError> {
+    pub(super) fn check_no_user(&self, name: &str) -> Result<(), AdminError> {
         let store = self.member.auth().store();
         let problem = if store.role(&role_name(name)).is_some() {
             format!(
@@ -291,14 +291,14 @@ impl Accounts<'_> {
         } else {
             return Ok(());
         };
-        Err(ApiError::new(
+        Err(AdminError::new(
             ErrorCode::Conflict,
             format!("{problem}, or choose another name"),
         ))
     }
 
     /// Rejects a name whose existing credentials would gain the new application's permissions.
-    pub(super) fn check_no_credentials(&self, name: &str) -> Result<(), ApiError> {
+    pub(super) fn check_no_credentials(&self, name: &str) -> Result<(), AdminError> {
         let ca_state = self.member.ca().state();
         let now_s = self.member.time().now_s();
         let has_open_token = ca_state.tokens.values().any(|token| {
@@ -315,19 +315,19 @@ impl Accounts<'_> {
             "a certificate or token for {name} exists, and its holder would gain access: revoke it, choose another \
              name, or grant it the access with `kvorum app add --no-credentials`"
         );
-        Err(ApiError::new(ErrorCode::Conflict, text))
+        Err(AdminError::new(ErrorCode::Conflict, text))
     }
 
     /// Creates the role and the user, and then awaits `finish`. If a step fails, the earlier ones are undone.
     ///
     /// Adding a role or user fails if it exists, so nothing that this call did not create is modified.
-    pub(crate) async fn create<T>(
+    pub async fn create<T>(
         &self,
         name: &str,
         permissions: Vec<Permission>,
         password_hash: Option<Bytes>,
-        finish: impl Future<Output = Result<T, ApiError>>,
-    ) -> Result<T, ApiError> {
+        finish: impl Future<Output = Result<T, AdminError>>,
+    ) -> Result<T, AdminError> {
         let role = role_name(name);
         let grants = permissions.into_iter().map(|permission| RoleGrant {
             role: role.clone(),
@@ -385,7 +385,7 @@ impl Accounts<'_> {
         &self,
         name: &str,
         password_hash: Bytes,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), AdminError> {
         let name = name.to_owned();
         self.change(Op::UserChangePassword(UserPassword {
             name,
@@ -395,12 +395,12 @@ impl Accounts<'_> {
     }
 
     /// Revokes an application's certificates, and deletes its user and role. Can be repeated after a failure.
-    pub(super) async fn delete(&self, name: &str, by: &str) -> Result<(), ApiError> {
+    pub(super) async fn delete(&self, name: &str, by: &str) -> Result<(), AdminError> {
         let application = self.find(name)?;
         let store = self.member.auth().store();
         if store.is_root(name) {
             let text = format!("user {name} has the root role: revoke that role first");
-            return Err(ApiError::new(ErrorCode::Conflict, text));
+            return Err(AdminError::new(ErrorCode::Conflict, text));
         }
 
         // A user that has only other roles does not belong to the application.
@@ -429,7 +429,7 @@ impl Accounts<'_> {
     }
 
     /// Turns on authentication. Adds the root user if it is missing, because etcd's rules require it.
-    pub(super) async fn enable_auth(&self) -> Result<(), ApiError> {
+    pub(super) async fn enable_auth(&self) -> Result<(), AdminError> {
         if self.member.auth().store().user(ROOT_USER).is_none() {
             let root = UserAdd {
                 name: ROOT_USER.to_owned(),

@@ -269,9 +269,8 @@ fn kube_apiserver(connection: &Connection<'_>) -> Snippet {
 mod tests {
     use std::fs;
 
-    use kvorum_admin::ClientTls;
-
     use super::*;
+    use crate::process::host::ClientTls;
 
     const PAGE: &str = concat!(
         env!("CARGO_MANIFEST_DIR"),

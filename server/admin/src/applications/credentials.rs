@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use kvorum_admin::AdminError;
 use kvorum_admin_api::applications::{ApplicationCredentials, CredentialFile, Snippet};
 use kvorum_admin_api::{ErrorCode, Secret, base64, format};
 use kvorum_member::MemberHandle;
@@ -13,7 +12,7 @@ use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind, client_ke
 use rustls::pki_types::CertificateDer;
 
 use super::snippets::{self, Connection};
-use crate::error::ApiError;
+use crate::error::AdminError;
 
 const PASSWORD_BYTES: usize = 24;
 
@@ -23,8 +22,8 @@ pub(super) struct Issued {
     renewal: String,
 }
 
-fn internal(error: impl ToString) -> ApiError {
-    ApiError::new(ErrorCode::Internal, error.to_string())
+fn internal(error: impl ToString) -> AdminError {
+    AdminError::new(ErrorCode::Internal, error.to_string())
 }
 
 fn file(name: impl Into<String>, content: String, is_private: bool) -> CredentialFile {
@@ -48,7 +47,7 @@ pub(super) async fn issue_certificate(
     name: &str,
     ttl_s: i64,
     by: &str,
-) -> Result<Issued, ApiError> {
+) -> Result<Issued, AdminError> {
     let key = KeyPair::generate().map_err(internal)?;
     let request = CertificateIssueRequest {
         user: name.to_owned(),
@@ -81,12 +80,12 @@ pub(super) async fn issue_certificate(
 pub(super) async fn generate_password(
     member: &MemberHandle,
     name: &str,
-) -> Result<(Issued, Bytes), ApiError> {
+) -> Result<(Issued, Bytes), AdminError> {
     let mut random = [0; PASSWORD_BYTES];
     getrandom::fill(&mut random).map_err(internal)?;
     let password = HEXLOWER.encode(&random);
     let hash = member.auth().hash_password(password.clone().into()).await;
-    let hash = hash.map_err(|error| ApiError::new(ErrorCode::Unavailable, error.to_string()))?;
+    let hash = hash.map_err(|error| AdminError::new(ErrorCode::Unavailable, error.to_string()))?;
 
     let issued = Issued {
         files: vec![file(format!("{name}.password"), password, true)],
@@ -104,7 +103,7 @@ impl Issued {
         self,
         member: &MemberHandle,
         connection: &Connection<'_>,
-    ) -> Result<ApplicationCredentials, ApiError> {
+    ) -> Result<ApplicationCredentials, AdminError> {
         let Self { mut files, renewal } = self;
         let endpoints = connection.endpoints;
         if endpoints.has_tls() && endpoints.tls.uses_cluster_ca {

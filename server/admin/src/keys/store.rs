@@ -1,6 +1,9 @@
-//! Key reads, compare-and-swap writes and watches on behalf of a console user.
+//! Key reads, compare-and-swap writes and watches on behalf of a user.
 //!
 //! All reads are served from this member's applied state, so the console works without a quorum.
+
+use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::{Buf as _, Bytes};
 use futures_util::stream::{self, Stream};
@@ -8,7 +11,10 @@ use kvorum_core::mvcc::listing_outline::ListingOutline;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::key_search::{KeySearchRequest, KeySearchResult};
 use kvorum_member::prefix_listing::{KeyListing, KeyListingEntry};
-use kvorum_member::{AuthInfo, ClientOrigin, Error, MemberHandle, RequiredPermission, WatchStream};
+use kvorum_member::{
+    AuthInfo, ClientOrigin, Error, MemberHandle, RequestCounters, RequestType, RequiredPermission,
+    TrafficRecorder, TrafficSample, WatchStream,
+};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::compare::TargetUnion;
 use kvorum_proto::etcdserverpb::request_op::Request;
@@ -16,73 +22,117 @@ use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::mvccpb::{Event, KeyValue};
 use prost::Message as _;
 
-use crate::store::error::StoreError;
-use crate::store::key_range::KeyInterval;
+use crate::audit::Actor;
+use crate::keys::error::StoreError;
+use crate::keys::key_range::KeyInterval;
 
 /// Value size limit in listings and search results, in bytes.
-pub(crate) const PREVIEW_BYTES: usize = 120;
+pub const PREVIEW_BYTES: usize = 120;
 /// Number of leading bytes of a value that a listing reads. Enough to identify a Kubernetes object.
-pub(crate) const HEAD_BYTES: usize = 768;
+pub const HEAD_BYTES: usize = 768;
 /// Number of times a write is retried after a concurrent change to users or roles.
 const RETRIES: usize = 5;
 
 /// Change to one key, applied only if the key was not modified since the user read it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KeyChange {
-    pub(crate) key: Vec<u8>,
+pub struct KeyChange {
+    pub key: Vec<u8>,
     /// New value; `None` deletes the key.
-    pub(crate) value: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
     /// Expected modification revision; 0 if the key must not exist.
-    pub(crate) expected_revision: i64,
+    pub expected_revision: i64,
 }
 
 /// Key from a listing, with its value truncated to [`HEAD_BYTES`].
 #[derive(Debug)]
-pub(crate) struct ListedKey {
-    pub(crate) pair: KeyValue,
+pub struct ListedKey {
+    pub pair: KeyValue,
     /// Size of the full value.
-    pub(crate) value_bytes: usize,
+    pub value_bytes: usize,
 }
 
 /// Result of reading one key.
 #[derive(Debug)]
-pub(crate) struct KeyAt {
-    pub(crate) revision: i64,
-    pub(crate) current_revision: i64,
+pub struct KeyAt {
+    pub revision: i64,
+    pub current_revision: i64,
     /// `None` if the key does not exist at `revision`.
-    pub(crate) found: Option<KeyValue>,
+    pub found: Option<KeyValue>,
 }
 
 /// Retained history of a key.
 #[derive(Debug)]
-pub(crate) struct KeyRevisions {
+pub struct KeyRevisions {
     /// Changes, newest first.
-    pub(crate) changes: Vec<kvorum_member::KeyVersion>,
+    pub changes: Vec<kvorum_member::KeyVersion>,
     /// Whether older retained changes were omitted.
-    pub(crate) is_truncated: bool,
+    pub is_truncated: bool,
     /// −1 if the store was never compacted.
-    pub(crate) compact_revision: i64,
-    pub(crate) current_revision: i64,
+    pub compact_revision: i64,
+    pub current_revision: i64,
+}
+
+/// Write through the admin API, as the request of etcd's API that it corresponds to.
+#[derive(Debug)]
+pub struct CountedWrite<'a> {
+    /// Series in the metrics history.
+    pub request_type: RequestType,
+    /// Name of the RPC, such as `Txn`.
+    pub method: &'static str,
+    /// First key, if there is one.
+    pub key: Option<&'a [u8]>,
+    /// Size of the encoded request.
+    pub bytes: usize,
+    /// True if it returned an error.
+    pub has_failed: bool,
 }
 
 /// The member's key-value store. Every call checks the permissions of `auth_info`.
-pub(crate) struct KeyStore {
+#[derive(Clone)]
+pub struct KeyStore {
     member: MemberHandle,
+    requests: Arc<RequestCounters>,
+    traffic: TrafficRecorder,
 }
 
 impl KeyStore {
-    pub(crate) const fn new(member: MemberHandle) -> Self {
-        Self { member }
+    pub(crate) fn new(member: MemberHandle) -> Self {
+        Self {
+            requests: member.new_request_counters(),
+            traffic: member.new_traffic_recorder(),
+            member,
+        }
+    }
+
+    /// Counts a write in the request metrics, and in the traffic of its user and of the prefix of `key`.
+    pub fn count_write(&self, actor: &Actor, write: &CountedWrite<'_>) {
+        if !write.has_failed {
+            self.requests.count_success(write.request_type);
+        }
+        self.requests.count_received(write.bytes as u64);
+
+        let sample = TrafficSample {
+            address: actor.source.parse().ok(),
+            user: &actor.name,
+            user_agent: b"admin API",
+            method: write.method,
+            key: write.key,
+            requests: 1,
+            failed: write.has_failed,
+            received_bytes: write.bytes,
+            sent_bytes: 0,
+        };
+        self.traffic.record(&sample, Instant::now());
     }
 
     /// Moves `auth_info` to the current auth revision. The session proves the user's identity regardless of what has
     /// changed since the request started.
-    pub(crate) fn current(&self, auth_info: AuthInfo) -> AuthInfo {
+    pub fn current(&self, auth_info: AuthInfo) -> AuthInfo {
         auth_info.at_revision(self.member.auth().store().revision())
     }
 
     /// Checks that the user may read the whole keyspace.
-    pub(crate) fn check_read_all(&self, auth_info: AuthInfo) -> Result<(), StoreError> {
+    pub fn check_read_all(&self, auth_info: AuthInfo) -> Result<(), StoreError> {
         self.check_read(&self.current(auth_info), &KeyInterval::prefix(b""))
     }
 
@@ -92,7 +142,7 @@ impl KeyStore {
     }
 
     /// Returns one page of a listing.
-    pub(crate) async fn list(
+    pub async fn list(
         &self,
         auth_info: AuthInfo,
         request: PrefixListingRequest,
@@ -105,7 +155,7 @@ impl KeyStore {
     }
 
     /// Returns the size of a listing and cursors into it. Scans every key under `prefix`.
-    pub(crate) async fn outline(
+    pub async fn outline(
         &self,
         auth_info: AuthInfo,
         prefix: &[u8],
@@ -120,7 +170,7 @@ impl KeyStore {
     }
 
     /// Returns one page of search results, limited by match count and time.
-    pub(crate) async fn search(
+    pub async fn search(
         &self,
         auth_info: AuthInfo,
         request: KeySearchRequest,
@@ -131,7 +181,7 @@ impl KeyStore {
     }
 
     /// Reads one key at `revision`, or at the latest revision if that is 0.
-    pub(crate) async fn get(
+    pub async fn get(
         &self,
         auth_info: AuthInfo,
         key: Vec<u8>,
@@ -166,7 +216,7 @@ impl KeyStore {
     }
 
     /// Returns the full value of a key that was listed at `revision`.
-    pub(crate) async fn full_value(
+    pub async fn full_value(
         &self,
         auth_info: AuthInfo,
         listed: ListedKey,
@@ -184,7 +234,7 @@ impl KeyStore {
     }
 
     /// Returns the latest `limit` retained changes of a key.
-    pub(crate) async fn history(
+    pub async fn history(
         &self,
         auth_info: AuthInfo,
         key: Vec<u8>,
@@ -212,7 +262,7 @@ impl KeyStore {
     }
 
     /// Returns the revision that the store had at a time, in Unix milliseconds.
-    pub(crate) async fn revision_at_time(
+    pub async fn revision_at_time(
         &self,
         unix_ms: i64,
     ) -> Result<kvorum_member::RevisionAtTime, StoreError> {
@@ -221,31 +271,30 @@ impl KeyStore {
     }
 
     /// Returns the time of a revision in Unix seconds, if it has one.
-    pub(crate) async fn revision_time(&self, revision: i64) -> Result<Option<u64>, StoreError> {
+    pub async fn revision_time(&self, revision: i64) -> Result<Option<u64>, StoreError> {
         let inspector = self.member.inspector();
         blocking(move || Ok(inspector.revision_times(&[revision])?.pop().flatten())).await
     }
 
     /// Applies all changes atomically and returns their revision. A put keeps the key's lease.
-    pub(crate) async fn change(
-        &self,
-        auth_info: AuthInfo,
-        changes: Vec<KeyChange>,
-    ) -> Result<i64, StoreError> {
-        self.change_with_lease(auth_info, changes, None).await
+    pub async fn change(&self, actor: &Actor, changes: Vec<KeyChange>) -> Result<i64, StoreError> {
+        self.change_with_lease(actor, changes, None).await
     }
 
     /// Like [`Self::change`], but with `lease`, attaches the written keys to that lease, or to none if it is 0.
-    pub(crate) async fn change_with_lease(
+    pub async fn change_with_lease(
         &self,
-        auth_info: AuthInfo,
+        actor: &Actor,
         changes: Vec<KeyChange>,
         lease: Option<i64>,
     ) -> Result<i64, StoreError> {
+        let auth_info = &actor.auth_info;
+        let first_key = changes.first().map(|change| change.key.clone());
         let only_creates = changes
             .iter()
             .all(|change| change.value.is_some() && change.expected_revision == 0);
         let request = compare_and_swap(changes, lease);
+        let bytes = request.encoded_len();
         let mut response = self
             .member
             .txn(&self.current(auth_info.clone()), request.clone())
@@ -270,9 +319,18 @@ impl KeyStore {
             };
             response = self
                 .member
-                .txn(&self.current(auth_info), unconditional)
+                .txn(&self.current(auth_info.clone()), unconditional)
                 .await;
         }
+
+        let write = CountedWrite {
+            request_type: RequestType::Txn,
+            method: "Txn",
+            key: first_key.as_deref(),
+            bytes,
+            has_failed: response.is_err(),
+        };
+        self.count_write(actor, &write);
 
         let response = response?;
         if response.succeeded {
@@ -284,7 +342,7 @@ impl KeyStore {
 
     /// Watches a range from the current revision on. Yields non-empty batches of events with previous values, and ends
     /// if the user loses read access.
-    pub(crate) fn watch(
+    pub fn watch(
         &self,
         auth_info: AuthInfo,
         client: ClientOrigin,
@@ -308,7 +366,7 @@ impl KeyStore {
 }
 
 /// Returns the keys of a listing page, skipping folders.
-pub(crate) fn listed_keys(entries: Vec<KeyListingEntry>) -> impl Iterator<Item = ListedKey> {
+pub fn listed_keys(entries: Vec<KeyListingEntry>) -> impl Iterator<Item = ListedKey> {
     entries.into_iter().filter_map(|entry| match entry {
         KeyListingEntry::Key { pair, value_bytes } => Some(ListedKey { pair, value_bytes }),
         KeyListingEntry::CommonPrefix { .. } => None,
@@ -316,7 +374,7 @@ pub(crate) fn listed_keys(entries: Vec<KeyListingEntry>) -> impl Iterator<Item =
 }
 
 /// Runs a read that may access the disk on the blocking pool.
-pub(crate) async fn blocking<T: Send + 'static>(
+pub async fn blocking<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
     let result = tokio::task::spawn_blocking(read).await;

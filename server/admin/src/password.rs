@@ -1,26 +1,21 @@
 //! Length limits for new passwords.
 
-use zeroize::Zeroizing;
-
-use crate::error::ApiError;
-
-/// Password that is zeroed on drop.
-pub(crate) type Password = Zeroizing<String>;
+use crate::error::AdminError;
 
 const BYTES_MIN: usize = 12;
 /// bcrypt ignores the rest.
 const BYTES_MAX: usize = 72;
 
 /// Checks the length of a new password.
-pub(crate) fn check(password: &str) -> Result<(), ApiError> {
+pub fn check(password: &str) -> Result<(), AdminError> {
     let length = password.len();
     if length < BYTES_MIN {
-        return Err(ApiError::unprocessable(format!(
+        return Err(AdminError::unprocessable(format!(
             "the password is too short: it must have at least {BYTES_MIN} characters"
         )));
     }
     if length > BYTES_MAX {
-        return Err(ApiError::unprocessable(format!(
+        return Err(AdminError::unprocessable(format!(
             "the password is too long: the limit is {BYTES_MAX} bytes"
         )));
     }

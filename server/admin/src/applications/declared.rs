@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use kvorum_admin::audit::AuditRecord;
-use kvorum_admin::{Actor, Admin, AdminError, DeclaredApplication};
 use kvorum_admin_api::ErrorCode;
 use kvorum_core::auth::AuthStore;
 use kvorum_member::{AuthInfo, MemberHandle, NoticeKind};
@@ -13,7 +11,10 @@ use kvorum_proto::authpb::Permission;
 use kvorum_proto::kvorumpb::{UserAdd, UserRole, auth_op::Op};
 
 use super::accounts::{check_name, describe_access, permission_step, permissions, role_name};
-use crate::error::ApiError;
+use crate::audit::{Actor, AuditRecord};
+use crate::context::Admin;
+use crate::error::AdminError;
+use crate::process::DeclaredApplication;
 use crate::users;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -27,9 +28,7 @@ pub fn check_declared(application: &DeclaredApplication) -> Result<(), AdminErro
     let access = &application.access;
     let checked =
         check_name(&access.name).and_then(|()| permissions(&access.keys, access.read_only));
-    checked
-        .map(drop)
-        .map_err(|ApiError { code, message, .. }| AdminError { code, message })
+    checked.map(drop)
 }
 
 /// Returns where this member's configuration declares an application.
@@ -89,7 +88,7 @@ pub async fn reconcile_declared(admin: Admin) {
 async fn reconcile(
     member: &MemberHandle,
     application: &DeclaredApplication,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     let access = &application.access;
     let name = &access.name;
     let wanted = permissions(&access.keys, access.read_only)?;
@@ -103,7 +102,7 @@ async fn reconcile(
             .record(
                 member,
                 AuditRecord { operation, detail },
-                &Ok::<(), ApiError>(()),
+                &Ok::<(), AdminError>(()),
             )
             .await;
     };
@@ -128,11 +127,7 @@ async fn reconcile(
 
     if let Some(dir) = &application.certificate_dir
         && member.is_self_arbiter() == Some(false)
-        && member
-            .ca()
-            .ensure_managed(dir, name)
-            .await
-            .map_err(AdminError::from)?
+        && member.ca().ensure_managed(dir, name).await?
     {
         record(
             AuditOperation::CertificateIssued,
@@ -149,7 +144,7 @@ fn next_step(
     name: &str,
     wanted: &[Permission],
     is_leader: bool,
-) -> Result<Option<(Op, AuditOperation)>, ApiError> {
+) -> Result<Option<(Op, AuditOperation)>, AdminError> {
     let role = role_name(name);
     let user = store.user(name);
 
@@ -159,7 +154,7 @@ fn next_step(
     });
     if is_foreign {
         let text = "a user of this name exists, and is not an application";
-        return Err(ApiError::new(ErrorCode::Conflict, text));
+        return Err(AdminError::new(ErrorCode::Conflict, text));
     }
 
     let Some(granted) = store.role(&role).map(|role| &role.key_permission) else {

@@ -1,12 +1,40 @@
-//! Records a caller's attempted changes in the audit log.
+//! The context of a request, which every handler gets.
 
 use std::fmt::Display;
+use std::sync::Arc;
 
+use axum::body::Body;
+use axum::http::HeaderMap;
+use kvorum_admin::bulk::Requester;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::kvorumpb::AuditEvent;
 
 use crate::error::ApiError;
 use crate::login::{Caller, Gate};
+use crate::state::ConsoleState;
+
+/// Request that has passed the access rule of its route.
+pub(crate) struct Call {
+    pub(crate) console: Arc<ConsoleState>,
+    pub(crate) caller: Caller,
+    pub(crate) peer: ConnectionInfo,
+    pub(crate) headers: HeaderMap,
+    /// The file of an upload.
+    pub(crate) body: Body,
+}
+
+/// Returns the caller as the author of a bulk operation, which ends with the caller's session.
+pub(crate) fn requester(
+    gate: &Arc<Gate>,
+    caller: Caller,
+    peer: ConnectionInfo,
+) -> Result<Requester, ApiError> {
+    let gate = Arc::clone(gate);
+    Ok(Requester {
+        actor: caller.actor(&peer)?,
+        is_signed_in: Box::new(move || gate.should_continue(&caller, &peer)),
+    })
+}
 
 /// Runs `change` in its own task, so that it completes and is audited even if the client disconnects.
 pub(crate) async fn run_to_completion<T: Send + 'static>(

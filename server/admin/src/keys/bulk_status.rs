@@ -4,8 +4,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kvorum_admin_api::{BulkChange, BulkChangeState};
 
-use crate::login::Caller;
-
 /// Slot for the latest bulk operation of this member.
 #[derive(Debug, Default)]
 pub(crate) struct BulkChanges(Mutex<LatestChange>);
@@ -13,8 +11,8 @@ pub(crate) struct BulkChanges(Mutex<LatestChange>);
 #[derive(Debug, Default)]
 pub(crate) struct LatestChange {
     pub(crate) change: Option<BulkChange>,
-    /// User who started the operation; `None` if login is disabled.
-    pub(crate) author: Option<String>,
+    /// User who started the operation.
+    pub(crate) author: String,
     pub(crate) is_stopping: bool,
     /// The first few changed keys, for the audit log.
     pub(crate) changed: Vec<String>,
@@ -23,13 +21,6 @@ pub(crate) struct LatestChange {
 impl BulkChanges {
     pub(crate) fn latest(&self) -> MutexGuard<'_, LatestChange> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the latest operation if `caller` started it or is an administrator. Others must not see its key names.
-    pub(crate) fn visible_to(&self, caller: &Caller) -> Option<BulkChange> {
-        let latest = self.latest();
-        let is_own = latest.author.as_deref() == caller.user();
-        latest.change.clone().filter(|_| is_own || caller.is_root())
     }
 
     /// Stops operation `number` before its next transaction. Returns `None` if it is not running.

@@ -1,0 +1,394 @@
+//! Query parameters of the [endpoints](crate::endpoints). The server checks their ranges.
+//!
+//! A key or prefix is given either as text, or as base64 in the parameter whose name ends in `64`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::history::events::EventKind;
+use crate::log::LogLevel;
+
+/// Result that an event must have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum ResultFilter {
+    /// The operation succeeded.
+    Ok,
+    /// The operation failed.
+    Failed,
+}
+
+/// Parameters of [`ListAuditEvents`](crate::endpoints::ListAuditEvents) and [`ExportAuditEvents`](crate::endpoints::ExportAuditEvents).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct AuditQuery {
+    /// `next` from the previous page.
+    pub before: Option<i64>,
+    /// Words that must all occur in the user, source, event, details or result. Case is ignored.
+    pub text: Option<String>,
+    /// Selects only successful or only failed events.
+    #[cfg_attr(feature = "openapi", param(inline))]
+    pub result: Option<ResultFilter>,
+    /// Selects only the events of this many past seconds.
+    #[cfg_attr(feature = "openapi", param(maximum = 4_294_967_295_u32))]
+    pub max_age_s: Option<u32>,
+}
+
+/// Parameters of [`GetBackupView`](crate::endpoints::GetBackupView).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct BackupViewQuery {
+    /// ID of the view.
+    pub view: String,
+}
+
+/// Parameters of [`ListBackupKeys`](crate::endpoints::ListBackupKeys).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct BackupKeysQuery {
+    /// ID of the view.
+    pub view: String,
+    /// Prefix of the keys, as URL-safe base64.
+    #[serde(default)]
+    pub prefix64: String,
+    /// `next_cursor` of the previous page.
+    #[serde(default)]
+    pub cursor: String,
+}
+
+/// Parameters of [`DownloadBackup`](crate::endpoints::DownloadBackup).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct BackupFileQuery {
+    /// File name of the snapshot.
+    pub name: String,
+}
+
+/// Parameters of [`GetRevocationList`](crate::endpoints::GetRevocationList).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct CrlQuery {
+    /// Time until the next list is due, in seconds. The default is a week.
+    #[serde(default)]
+    pub ttl_s: i64,
+}
+
+/// Parameters of [`FindRevision`](crate::endpoints::FindRevision): a revision or a time.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct RevisionQuery {
+    /// Revision whose time is requested.
+    #[cfg_attr(feature = "openapi", param(minimum = 1))]
+    pub revision: Option<i64>,
+    /// Unix time in seconds whose revision is requested.
+    #[cfg_attr(feature = "openapi", param(minimum = 0, maximum = 4_294_967_295i64))]
+    pub unix_s: Option<u32>,
+}
+
+impl RevisionQuery {
+    /// Requests the revision at a time, in Unix milliseconds.
+    #[must_use]
+    pub fn at_time(unix_ms: i64) -> Self {
+        Self {
+            revision: None,
+            unix_s: Some(u32::try_from(unix_ms.max(0) / 1000).unwrap_or(u32::MAX)),
+        }
+    }
+}
+
+/// Parameters of [`ListLeases`](crate::endpoints::ListLeases).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct LeasesQuery {
+    /// Returns only the lease with this hexadecimal ID.
+    #[cfg_attr(
+        feature = "openapi",
+        param(pattern = "^0*[1-9a-fA-F][0-9a-fA-F]{0,15}$")
+    )]
+    pub id: Option<String>,
+}
+
+/// Parameters of [`PlanCompactions`](crate::endpoints::PlanCompactions).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct CompactionQuery {
+    /// Number of revisions that one of the proposed compactions keeps.
+    pub keep: i64,
+}
+
+/// Parameters of [`ReviewLockout`](crate::endpoints::ReviewLockout).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct ReviewQuery {
+    /// Name or ID of the compromised member. It may have been removed earlier.
+    pub member: String,
+    /// Changes from this time on are marked, in Unix milliseconds.
+    pub since_unix_ms: i64,
+}
+
+/// Parameters of [`GetMetricsHistory`](crate::endpoints::GetMetricsHistory).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct HistoryQuery {
+    /// End of the span, in Unix seconds. The default is now.
+    pub end_unix_s: Option<u64>,
+    /// Length of the span, in seconds.
+    #[cfg_attr(feature = "openapi", param(minimum = 1, maximum = 1_209_600))]
+    pub span_s: u64,
+    /// Omits earlier points, which the client already has. In Unix seconds.
+    #[serde(default)]
+    pub since_unix_s: u64,
+}
+
+/// Parameters of [`ListEvents`](crate::endpoints::ListEvents).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields, default)]
+pub struct EventsQuery {
+    /// Selects one category.
+    #[cfg_attr(feature = "openapi", param(inline))]
+    pub kind: Option<EventKind>,
+    /// Omits one category.
+    #[cfg_attr(feature = "openapi", param(inline))]
+    pub except: Option<EventKind>,
+    /// Words that must all occur in the event. Case is ignored.
+    pub text: String,
+    /// Selects only failed operations and deliveries.
+    pub failed: bool,
+    /// First second, in Unix time.
+    #[cfg_attr(feature = "openapi", param(maximum = 4_294_967_295_u32))]
+    pub from: Option<u32>,
+    /// Last second, in Unix time.
+    #[cfg_attr(feature = "openapi", param(maximum = 4_294_967_295_u32))]
+    pub to: Option<u32>,
+    /// Maximum number of events. By default, all are returned.
+    #[cfg_attr(feature = "openapi", param(maximum = 65_535))]
+    pub limit: Option<u16>,
+}
+
+/// Parameters of [`GetTraffic`](crate::endpoints::GetTraffic).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct TrafficQuery {
+    /// Length of the span, in seconds.
+    #[cfg_attr(feature = "openapi", param(minimum = 10, maximum = 3600))]
+    pub span_s: u64,
+    /// Last second of the span, in Unix time. The default is now. Members keep one hour, in intervals of 30 seconds.
+    #[cfg_attr(feature = "openapi", param(maximum = 4_294_967_295_u32))]
+    pub to: Option<u32>,
+}
+
+/// Parameters of [`ListLogLines`](crate::endpoints::ListLogLines).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields, default)]
+pub struct LogQuery {
+    /// Minimum level.
+    pub level: LogLevel,
+    /// Component; empty for all.
+    pub component: String,
+    /// Text that the lines contain; empty for all.
+    pub text: String,
+    /// Hexadecimal ID of the only member to query; empty for all.
+    #[cfg_attr(feature = "openapi", param(pattern = "^(0*[0-9a-fA-F]{1,16})?$"))]
+    pub member: String,
+    /// `LogPage::last` from each member's previous response, as `ID:NUMBER,…`.
+    #[cfg_attr(
+        feature = "openapi",
+        param(pattern = "^(0*[0-9a-fA-F]{1,16}:[0-9]{1,18}(,0*[0-9a-fA-F]{1,16}:[0-9]{1,18})*)?$")
+    )]
+    pub after: String,
+    /// First second, in Unix time.
+    #[cfg_attr(feature = "openapi", param(maximum = 4_294_967_295_u32))]
+    pub from: Option<u32>,
+    /// Last second, in Unix time.
+    #[cfg_attr(feature = "openapi", param(maximum = 4_294_967_295_u32))]
+    pub to: Option<u32>,
+}
+
+/// Parameters of [`ListKeys`](crate::endpoints::ListKeys) and [`GetKeyOutline`](crate::endpoints::GetKeyOutline).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct KeysQuery {
+    /// Key prefix. Defaults to all keys.
+    pub prefix: Option<String>,
+    /// `prefix` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub prefix64: Option<String>,
+    /// Delimiter that groups keys into folders, such as `/`. By default, keys are not grouped.
+    pub delimiter: Option<String>,
+    /// Start of the page: `next_cursor` from the previous page, or any key as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub cursor: Option<String>,
+    /// Number of entries to skip before the page.
+    #[cfg_attr(feature = "openapi", param(minimum = 0, maximum = 1_000_000))]
+    pub skip: Option<i64>,
+    /// Maximum number of entries. Defaults to 100.
+    #[cfg_attr(feature = "openapi", param(minimum = 1, maximum = 1000))]
+    pub limit: Option<i64>,
+    /// Revision to read at; 0 for the latest.
+    #[cfg_attr(feature = "openapi", param(minimum = 0))]
+    pub revision: Option<i64>,
+}
+
+/// Parameters of [`ExportKeys`](crate::endpoints::ExportKeys).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct ExportQuery {
+    /// Key prefix. Defaults to all keys.
+    pub prefix: Option<String>,
+    /// `prefix` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub prefix64: Option<String>,
+    /// Revision to read at; 0 for the latest.
+    #[cfg_attr(feature = "openapi", param(minimum = 0))]
+    pub revision: Option<i64>,
+    /// Format of the file. Defaults to `jsonl`.
+    #[cfg_attr(feature = "openapi", param(inline))]
+    pub format: Option<FileFormat>,
+}
+
+/// Format of an export.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum FileFormat {
+    /// JSON Lines, with base64.
+    #[default]
+    Jsonl,
+    /// One `'key': 'value'` per line.
+    Yaml,
+}
+
+/// Parameters of [`TailKeys`](crate::endpoints::TailKeys): a key or a prefix.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct TailQuery {
+    /// A single key.
+    pub key: Option<String>,
+    /// `key` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub key64: Option<String>,
+    /// Key prefix. Without a prefix or a key, all keys are selected.
+    pub prefix: Option<String>,
+    /// `prefix` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub prefix64: Option<String>,
+}
+
+/// Parameters of [`ExplainAccess`](crate::endpoints::ExplainAccess): a user, and a key or a prefix.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct AccessQuery {
+    /// Name of the user.
+    pub user: String,
+    /// A single key.
+    pub key: Option<String>,
+    /// `key` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub key64: Option<String>,
+    /// Key prefix. Without a prefix or a key, all keys are selected.
+    pub prefix: Option<String>,
+    /// `prefix` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub prefix64: Option<String>,
+}
+
+/// Parameters of [`SearchKeys`](crate::endpoints::SearchKeys).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct SearchQuery {
+    /// Text to find. The case of ASCII letters is ignored.
+    #[cfg_attr(feature = "openapi", param(min_length = 1, max_length = 1024))]
+    pub text: String,
+    /// Whether to search values as well, except masked ones.
+    #[serde(default)]
+    pub values: bool,
+    /// Prefix of the searched keys.
+    pub prefix: Option<String>,
+    /// `prefix` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub prefix64: Option<String>,
+    /// `next_cursor` from the previous page.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub cursor: Option<String>,
+    /// Revision to read at; 0 for the latest.
+    #[cfg_attr(feature = "openapi", param(minimum = 0))]
+    pub revision: Option<i64>,
+}
+
+/// Parameters of [`ImportKeys`](crate::endpoints::ImportKeys).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct ImportQuery {
+    /// Revision returned by a previous comparison. If omitted, the file is only compared.
+    #[cfg_attr(feature = "openapi", param(minimum = 0))]
+    pub expected_revision: Option<i64>,
+    /// Prefix that all keys of the file must have.
+    pub prefix: Option<String>,
+    /// `prefix` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub prefix64: Option<String>,
+}
+
+/// Parameters of [`GetKey`](crate::endpoints::GetKey) and [`DownloadValue`](crate::endpoints::DownloadValue).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct ValueQuery {
+    /// The key.
+    pub key: Option<String>,
+    /// `key` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub key64: Option<String>,
+    /// Revision to read at; 0 for the latest.
+    #[cfg_attr(feature = "openapi", param(minimum = 0))]
+    pub revision: Option<i64>,
+    /// Whether to return the value even if it is masked. This is recorded in the audit log.
+    #[serde(default)]
+    pub reveal: bool,
+}
+
+/// Parameters of [`GetKeyHistory`](crate::endpoints::GetKeyHistory).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct KeyQuery {
+    /// The key.
+    pub key: Option<String>,
+    /// `key` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub key64: Option<String>,
+    /// Revision to read at; 0 for the latest.
+    #[cfg_attr(feature = "openapi", param(minimum = 0))]
+    pub revision: Option<i64>,
+}
+
+/// Parameters of [`GetStorageUsage`](crate::endpoints::GetStorageUsage).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct PrefixQuery {
+    /// Key prefix. Defaults to all keys.
+    pub prefix: Option<String>,
+    /// `prefix` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub prefix64: Option<String>,
+}

@@ -1,0 +1,13 @@
+//! Applications: a user, its role and its credentials, managed as one.
+//!
+//! An application has no state of its own: it is the role `app:NAME` and the user `NAME`. Start reading at [`create`].
+
+pub mod accounts;
+mod credentials;
+mod declared;
+mod endpoints;
+mod operations;
+mod snippets;
+
+pub use declared::{check_declared, reconcile_declared};
+pub use operations::{create, delete, grant, list, reissue, setup_progress, update_access};

@@ -1,0 +1,323 @@
+//! Operations that list and change users and roles, and explain a user's access. Every attempted change is recorded in the
+//! audit log, without passwords.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kvorum_admin_api::{
+    AccessDecision, AccessResponse, ByteString, ErrorCode, GrantedAccess, KeyPermission, KeyRange,
+    RolePermission, RoleSummary, Secret, UserChange, UserSummary, UsersResponse, base64,
+};
+use kvorum_core::auth::{self, AuthStore, KeyAccess};
+use kvorum_core::mvcc::Interval;
+use kvorum_member::{Error, MemberHandle, PasswordError, RequiredPermission};
+use kvorum_pki::check_subject_name;
+use kvorum_proto::AuditOperation;
+use kvorum_proto::authpb::{Permission, permission::Type};
+use kvorum_proto::kvorumpb::{
+    AuthDisable, AuthEnable, RoleGrant, RoleInterval, UserAdd, UserPassword, UserRole, auth_op::Op,
+};
+use zeroize::Zeroizing;
+
+use crate::audit::{Actor, AuditRecord, run_to_completion};
+use crate::context::Admin;
+use crate::error::AdminError;
+use crate::keys::input::{decode_bytes, not_empty};
+use crate::keys::key_range::KeyInterval;
+use crate::password;
+use crate::text::quote;
+
+/// Returns all users and roles.
+pub fn list(admin: &Admin, actor: &Actor) -> Result<UsersResponse, AdminError> {
+    let store = auth_store(&admin.member, actor)?;
+    let users = store.users().map(|user| UserSummary {
+        name: text(&user.name),
+        has_password: !user.password.is_empty(),
+        roles: user.roles.clone(),
+    });
+
+    let roles = store.roles().map(|role| RoleSummary {
+        name: text(&role.name),
+        permissions: role.key_permission.iter().filter_map(summary).collect(),
+    });
+
+    Ok(UsersResponse {
+        auth_enabled: store.is_enabled(),
+        is_enforced: admin.enforces_roles(),
+        users: users.collect(),
+        roles: roles.collect(),
+    })
+}
+
+/// Explains whether a user may read and write a key range.
+pub fn access(
+    admin: &Admin,
+    actor: &Actor,
+    user: String,
+    range: &KeyInterval,
+) -> Result<AccessResponse, AdminError> {
+    let store = auth_store(&admin.member, actor)?;
+    let keys = Interval::new(&range.key, &range.range_end);
+    let decide = |access| {
+        let decision = store.decide_access(&user, access, keys);
+        decision
+            .map(view)
+            .ok_or_else(|| api_error(Error::UserNotFound))
+    };
+    let read = decide(KeyAccess::Read)?;
+    let write = decide(KeyAccess::Write)?;
+
+    Ok(AccessResponse {
+        keys: key_range(&range.key, &range.range_end),
+        read,
+        write,
+        is_enforced: admin.enforces_roles(),
+        user,
+    })
+}
+
+/// Changes a user or a role, or turns authentication on or off.
+pub async fn change(admin: Admin, actor: Actor, change: UserChange) -> Result<(), AdminError> {
+    run_to_completion(async move {
+        let (operation, detail) = describe(&change);
+        let changed = apply(&admin.member, &actor, change).await;
+        let attempt = AuditRecord { operation, detail };
+        actor.record(&admin.member, attempt, &changed).await;
+        changed
+    })
+    .await
+}
+
+/// Returns the users and roles after checking that the caller has the root role.
+fn auth_store(member: &MemberHandle, actor: &Actor) -> Result<Arc<AuthStore>, AdminError> {
+    let store = member.auth().store();
+    let needed = [RequiredPermission::RootRole];
+    store
+        .authorize(&actor.auth_info, &needed)
+        .map_err(api_error)?;
+    Ok(store)
+}
+
+async fn apply(member: &MemberHandle, actor: &Actor, change: UserChange) -> Result<(), AdminError> {
+    if let UserChange::SetPassword { name, .. } = &change {
+        check_can_have_password(&*auth_store(member, actor)?, name)?;
+    }
+    let op = operation(member, change).await?;
+    let changed = member.auth().change(&actor.auth_info, op).await;
+    changed.map(drop).map_err(api_error)
+}
+
+/// Rejects a user that was created without a password, for whom the store would silently ignore a new one.
+fn check_can_have_password(store: &AuthStore, name: &str) -> Result<(), AdminError> {
+    let options = store.user(name).and_then(|user| user.options.as_ref());
+    if options.is_some_and(|options| options.no_password) {
+        Err(AdminError::new(
+            ErrorCode::Conflict,
+            "this user was created without a password and cannot be given one: delete the user and add it again",
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+/// Converts a request to an auth operation. Rejects new names that do not fit in a certificate, which only the etcd API
+/// can create.
+async fn operation(member: &MemberHandle, change: UserChange) -> Result<Op, AdminError> {
+    if let UserChange::AddUser { name, .. } | UserChange::AddRole { name } = &change {
+        check_subject_name(name).map_err(|error| AdminError::unprocessable(error.to_string()))?;
+    }
+    Ok(match change {
+        UserChange::AddUser { name, password } => Op::UserAdd(UserAdd {
+            no_password: password.is_none(),
+            password_hash: match password {
+                Some(password) => hash(member, password).await?,
+                None => Bytes::new(),
+            },
+            name,
+        }),
+        UserChange::DeleteUser { name } => Op::UserDelete(name),
+        UserChange::SetPassword { name, password } => Op::UserChangePassword(UserPassword {
+            password_hash: hash(member, password).await?,
+            name,
+        }),
+        UserChange::GrantRole { user, role } => Op::UserGrantRole(UserRole { user, role }),
+        UserChange::RevokeRole { user, role } => Op::UserRevokeRole(UserRole { user, role }),
+        UserChange::AddRole { name } => Op::RoleAdd(name),
+        UserChange::DeleteRole { name } => Op::RoleDelete(name),
+        UserChange::GrantPermission { role, permission } => {
+            let (key, range_end) = interval(&permission.keys)?;
+            let permission = Permission {
+                perm_type: match permission.access {
+                    GrantedAccess::Read => Type::Read.into(),
+                    GrantedAccess::Write => Type::Write.into(),
+                    GrantedAccess::ReadWrite => Type::Readwrite.into(),
+                },
+                key,
+                range_end,
+            };
+
+            Op::RoleGrantPermission(RoleGrant {
+                role,
+                permission: Some(permission),
+            })
+        }
+        UserChange::RevokePermission { role, keys } => {
+            let (key, range_end) = interval(&keys)?;
+            Op::RoleRevokePermission(RoleInterval {
+                role,
+                key,
+                range_end,
+            })
+        }
+        UserChange::SetAuthentication { enabled: true } => Op::Enable(AuthEnable {}),
+        UserChange::SetAuthentication { enabled: false } => Op::Disable(AuthDisable {}),
+    })
+}
+
+async fn hash(member: &MemberHandle, Secret(password): Secret) -> Result<Bytes, AdminError> {
+    let password = Zeroizing::new(password);
+    password::check(&password)?;
+    let hash = member.auth().hash_password(password).await;
+    hash.map_err(|error| match error {
+        PasswordError::TooLong => {
+            AdminError::unprocessable("the password is too long: the limit is 72 bytes")
+        }
+        PasswordError::Busy => AdminError::new(
+            ErrorCode::Unavailable,
+            "too many passwords are being checked: try again in a moment",
+        ),
+        PasswordError::System => AdminError::new(ErrorCode::Internal, error.to_string()),
+    })
+}
+
+/// Decodes and validates a key range.
+fn interval(keys: &KeyRange) -> Result<(Bytes, Bytes), AdminError> {
+    let key = not_empty(decode_bytes("key", &keys.key)?)?;
+    let end = keys.range_end.as_ref();
+    let end = end.map_or(Ok(Vec::new()), |end| decode_bytes("range_end", end))?;
+    match end[..] {
+        [] | [0] => {}
+        _ if key < end => {}
+        _ => {
+            return Err(AdminError::unprocessable(
+                "the range is empty: its end must come after its first key",
+            ));
+        }
+    }
+
+    Ok((key.into(), end.into()))
+}
+
+/// Describes a change for the audit log, without its password.
+fn describe(change: &UserChange) -> (AuditOperation, String) {
+    let name = |name: &String| quote(name.as_bytes());
+    // Only the base64 is authoritative; a client could send different text.
+    let raw = |encoded: &ByteString| quote(&base64::decode(&encoded.base64).unwrap_or_default());
+    let range = |keys: &KeyRange| match &keys.range_end {
+        None => raw(&keys.key),
+        Some(end) => format!("{} to {}", raw(&keys.key), raw(end)),
+    };
+
+    match change {
+        UserChange::AddUser { name: user, .. } => (AuditOperation::UserAdded, name(user)),
+        UserChange::DeleteUser { name: user } => (AuditOperation::UserDeleted, name(user)),
+        UserChange::SetPassword { name: user, .. } => {
+            (AuditOperation::UserPasswordChanged, name(user))
+        }
+        UserChange::GrantRole { user, role } => (
+            AuditOperation::RoleGranted,
+            format!("{} to user {}", name(role), name(user)),
+        ),
+        UserChange::RevokeRole { user, role } => (
+            AuditOperation::RoleRevoked,
+            format!("{} from user {}", name(role), name(user)),
+        ),
+        UserChange::AddRole { name: role } => (AuditOperation::RoleAdded, name(role)),
+        UserChange::DeleteRole { name: role } => (AuditOperation::RoleDeleted, name(role)),
+        UserChange::GrantPermission { role, permission } => {
+            let access = match permission.access {
+                GrantedAccess::Read => "read",
+                GrantedAccess::Write => "write",
+                GrantedAccess::ReadWrite => "read and write",
+            };
+            let keys = range(&permission.keys);
+            let detail = format!("{access} {keys}, to role {}", name(role));
+            (AuditOperation::PermissionGranted, detail)
+        }
+        UserChange::RevokePermission { role, keys } => (
+            AuditOperation::PermissionRevoked,
+            format!("{}, from role {}", range(keys), name(role)),
+        ),
+        UserChange::SetAuthentication { enabled: true } => {
+            (AuditOperation::AuthenticationEnabled, String::new())
+        }
+        UserChange::SetAuthentication { enabled: false } => {
+            (AuditOperation::AuthenticationDisabled, String::new())
+        }
+    }
+}
+
+/// Converts an auth error to an API error with etcd's message, followed by advice.
+pub(crate) fn api_error(error: Error) -> AdminError {
+    let (code, advice) = match error {
+        Error::UserExists | Error::RoleExists => (ErrorCode::Conflict, "choose another one"),
+        Error::UserNotFound => (ErrorCode::NotFound, "check the name in the list of users"),
+        Error::RoleNotFound => (ErrorCode::NotFound, "add the role first"),
+        Error::UserEmpty | Error::RoleEmpty => (ErrorCode::Unprocessable, "enter one"),
+        Error::RoleNotGranted | Error::PermissionNotGranted => {
+            (ErrorCode::Conflict, "it may already have been revoked")
+        }
+        Error::RootUserNotExist => (ErrorCode::Conflict, "add the user root first"),
+        Error::RootRoleNotExist => (ErrorCode::Conflict, "grant it first"),
+        Error::InvalidAuthMgmt => (
+            ErrorCode::Conflict,
+            "the root user must keep the root role while authentication is enabled",
+        ),
+        Error::PermissionDenied => (ErrorCode::Forbidden, "the root role is required"),
+        Error::AuthOldRevision => (
+            ErrorCode::Conflict,
+            "users or roles were modified concurrently; review them and try again",
+        ),
+        other => return AdminError::new(ErrorCode::Unavailable, other.to_string()),
+    };
+    AdminError::new(code, format!("{error}: {advice}"))
+}
+
+fn view(decision: auth::AccessDecision<'_>) -> AccessDecision {
+    let named = |permissions: Vec<auth::RolePermission<'_>>| {
+        let named = permissions.into_iter().filter_map(|granted| {
+            Some(RolePermission {
+                role: granted.role.to_owned(),
+                permission: summary(granted.permission)?,
+            })
+        });
+        named.collect()
+    };
+    match decision {
+        auth::AccessDecision::Root => AccessDecision::Root,
+        auth::AccessDecision::Allowed(by) => AccessDecision::Allowed(named(by)),
+        auth::AccessDecision::Denied(closest) => AccessDecision::Denied(named(closest)),
+    }
+}
+
+/// Returns `None` for a permission type from a later version, which grants nothing here.
+pub(crate) fn summary(permission: &Permission) -> Option<KeyPermission> {
+    let access = match Type::try_from(permission.perm_type).ok()? {
+        Type::Read => GrantedAccess::Read,
+        Type::Write => GrantedAccess::Write,
+        Type::Readwrite => GrantedAccess::ReadWrite,
+    };
+    let keys = key_range(&permission.key, &permission.range_end);
+    Some(KeyPermission { keys, access })
+}
+
+fn key_range(key: &[u8], end: &[u8]) -> KeyRange {
+    KeyRange {
+        key: ByteString::new(key),
+        range_end: (!end.is_empty()).then(|| ByteString::new(end)),
+    }
+}
+
+fn text(name: &[u8]) -> String {
+    String::from_utf8_lossy(name).into_owned()
+}
