@@ -19,17 +19,23 @@ pub(crate) const INTERRUPTED: u8 = 5;
 pub(crate) const BAD_ARGS: u8 = 128;
 
 /// A command error with its exit code.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Failure {
     pub code: u8,
     /// Message printed after `Error: `; empty if the error has already been reported.
     pub text: String,
+    /// True if another attempt, perhaps on another member, may succeed. A write may have been executed nevertheless.
+    pub(crate) is_transient: bool,
 }
 
 impl Failure {
     pub fn new(code: u8, text: impl Display) -> Self {
         let text = text.to_string();
-        Self { code, text }
+        Self {
+            code,
+            text,
+            is_transient: false,
+        }
     }
 
     pub fn error(text: impl Display) -> Self {
@@ -38,6 +44,18 @@ impl Failure {
 
     pub fn bad_args(text: impl Display) -> Self {
         Self::new(BAD_ARGS, text)
+    }
+
+    /// Creates an error that another attempt may not have.
+    pub(crate) fn transient(text: impl Display) -> Self {
+        Self {
+            is_transient: true,
+            ..Self::error(text)
+        }
+    }
+
+    pub(crate) fn timeout() -> Self {
+        Self::transient("context deadline exceeded")
     }
 
     /// Returns the same error with another exit code.
@@ -62,6 +80,21 @@ impl From<io::Error> for Failure {
             _ => Self::error(error),
         }
     }
+}
+
+/// Returns `true` for a status that a restart, an election or an expired token causes.
+pub(crate) fn is_transient(status: &Status) -> bool {
+    // etcd's clients can recognize these only by their text. The election service sends all errors without a code.
+    const MESSAGES: [&str; 6] = [
+        "context canceled",
+        "etcdserver: invalid auth token",
+        "etcdserver: leader changed",
+        "etcdserver: no leader",
+        "etcdserver: revision of auth store is old",
+        "etcdserver: server stopped",
+    ];
+    matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
+        || MESSAGES.contains(&status.message())
 }
 
 /// Formats a gRPC status as etcdctl does, which omits the code for etcd's own errors.

@@ -12,6 +12,7 @@ mod client;
 mod commands;
 mod failure;
 mod flags;
+mod guard;
 mod output;
 mod session;
 mod unary;

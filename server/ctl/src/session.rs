@@ -1,5 +1,7 @@
 //! Context of a command: its options and its connections to the members.
 
+mod link;
+
 use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -9,9 +11,10 @@ use kvorum_proto::etcdserverpb::AuthenticateRequest;
 use prost::Message;
 use tonic::{Code, Response, Status, Streaming};
 
-use crate::client::connection::{Connection, Transport};
+use crate::client::connection::{Connection, Transport, first_responding};
 use crate::client::endpoint::Endpoint;
-use crate::failure::{BAD_ARGS, BAD_CONNECTION, Failure, describe_status};
+use crate::client::error::ConnectError;
+use crate::failure::{BAD_ARGS, BAD_CONNECTION, Failure, describe_status, is_transient};
 use crate::flags::GlobalFlags;
 use crate::generated::etcdserverpb::auth_client::AuthClient;
 use crate::generated::etcdserverpb::cluster_client::ClusterClient;
@@ -22,6 +25,8 @@ use crate::generated::etcdserverpb::watch_client::WatchClient;
 use crate::generated::v3electionpb::election_client::ElectionClient;
 use crate::generated::v3lockpb::lock_client::LockClient;
 use crate::output::printer::Printer;
+
+pub(crate) use link::Link;
 
 /// Default request size limit, as in etcd's client.
 const MAX_REQUEST_BYTES: usize = 2 << 20;
@@ -117,14 +122,28 @@ impl Session {
         }
     }
 
-    /// Connects to the first reachable member and authenticates.
+    /// Connects to the first member that responds, and authenticates.
     pub async fn connect(&self) -> Result<Client, Failure> {
-        let client = self.first_reachable(&self.endpoints()?).await;
-        let client = client.map_err(|failure| match self.flags.endpoints.as_slice() {
-            [] => Failure::error(failure.text + NO_LOCAL_MEMBER),
+        Ok(self.link().await?.client)
+    }
+
+    /// Like [`Self::connect`], for a command that continues on another member after a failure.
+    pub(crate) async fn link(&self) -> Result<Link<'_>, Failure> {
+        let linked = Link::open(self, self.endpoints()?, self.user()?).await;
+        linked.map_err(|failure| match self.flags.endpoints.as_slice() {
+            [] if failure.is_transient && failure.code != BAD_CONNECTION => {
+                Failure::error(failure.text + NO_LOCAL_MEMBER)
+            }
             _ => failure,
-        })?;
-        client.log_in(self.user()?).await
+        })
+    }
+
+    /// Sends a request that is harmless to repeat, and repeats it after a transient failure until the command's timeout.
+    pub(crate) async fn repeatable<T>(
+        &self,
+        request: impl AsyncFn(&Client) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        self.link().await?.retry_briefly(request).await
     }
 
     /// Connects to a specific member and authenticates.
@@ -146,25 +165,33 @@ impl Session {
 
     /// Connects to the first reachable of these endpoints, without authenticating.
     pub async fn first_reachable(&self, endpoints: &[Endpoint]) -> Result<Client, Failure> {
-        let limit = |bytes: usize, default| if bytes == 0 { default } else { bytes };
-        let mut unreachable = Vec::new();
-        for endpoint in endpoints {
-            match endpoint.connect().await {
-                Ok(connection) => {
-                    let flags = &self.flags;
-                    return Ok(Client {
-                        timeout: flags.command_timeout,
-                        max_request_bytes: limit(flags.max_request_bytes, MAX_REQUEST_BYTES),
-                        max_response_bytes: limit(flags.max_recv_bytes, usize::MAX),
-                        ..Client::new(connection)
-                    });
-                }
-                Err(error) => unreachable.push(error.to_string()),
-            }
-        }
-
-        Err(Failure::error(unreachable.join("; ")))
+        let (_, client) = self
+            .dial(endpoints)
+            .await
+            .map_err(|errors| unreachable(&errors))?;
+        Ok(client)
     }
+
+    /// Returns the position of the first endpoint that responds, and an unauthenticated client of it.
+    async fn dial(&self, endpoints: &[Endpoint]) -> Result<(usize, Client), Vec<ConnectError>> {
+        let flags = &self.flags;
+        let timeout = flags.dial_timeout.max(flags.command_timeout);
+        let (position, connection) = first_responding(endpoints, timeout).await?;
+
+        let limit = |bytes: usize, default| if bytes == 0 { default } else { bytes };
+        let client = Client {
+            timeout: flags.command_timeout,
+            max_request_bytes: limit(flags.max_request_bytes, MAX_REQUEST_BYTES),
+            max_response_bytes: limit(flags.max_recv_bytes, usize::MAX),
+            ..Client::new(connection)
+        };
+        Ok((position, client))
+    }
+}
+
+fn unreachable(errors: &[ConnectError]) -> Failure {
+    let reasons: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    Failure::transient(reasons.join("; "))
 }
 
 /// Parses `NAME` or `NAME:PASSWORD`, prompting for a missing password.
@@ -301,7 +328,7 @@ impl Client {
 
     async fn with_timeout<T>(&self, call: impl Future<Output = T>) -> Result<T, Failure> {
         let response = tokio::time::timeout(self.timeout, call).await;
-        response.map_err(|_| Failure::error("context deadline exceeded"))
+        response.map_err(|_| Failure::timeout())
     }
 
     /// Returns the next message of a stream, or `None` at its end.
@@ -314,9 +341,10 @@ impl Client {
 
     /// Converts a status to a failure, preferring the connection's close reason.
     pub(crate) async fn failure(&self, status: &Status) -> Failure {
-        Failure::error(match self.connection.transport_error(status).await {
-            Some(reason) => reason.to_string(),
-            None => describe_status(status),
-        })
+        match self.connection.transport_error(status).await {
+            Some(reason) => Failure::transient(reason),
+            None if is_transient(status) => Failure::transient(describe_status(status)),
+            None => Failure::error(describe_status(status)),
+        }
     }
 }

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use tonic::{Response, Status};
 
-use crate::client::connection::Connection;
+use crate::client::connection::first_responding;
 use crate::client::endpoint::Endpoint;
 use crate::client::error::CallError;
 use crate::session::Client;
 
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Result of a method of a generated client.
@@ -19,7 +20,8 @@ pub async fn call<T>(
     endpoints: &[Endpoint],
     rpc: impl AsyncFnOnce(Client) -> RpcResult<T>,
 ) -> Result<T, CallError> {
-    let connection = first_reachable(endpoints).await?;
+    let connected = first_responding(endpoints, CONNECT_TIMEOUT).await;
+    let (_, connection) = connected.map_err(CallError::Unreachable)?;
     let authority = connection.authority().to_string();
 
     let client = Client::new(connection.clone()).without_request_limit();
@@ -37,16 +39,4 @@ pub async fn call<T>(
             message: status.message().to_owned(),
         },
     })
-}
-
-/// Connects to the first reachable endpoint.
-async fn first_reachable(endpoints: &[Endpoint]) -> Result<Connection, CallError> {
-    let mut errors = Vec::new();
-    for endpoint in endpoints {
-        match endpoint.connect().await {
-            Ok(connection) => return Ok(connection),
-            Err(error) => errors.push(error),
-        }
-    }
-    Err(CallError::Unreachable(errors))
 }

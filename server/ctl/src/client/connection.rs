@@ -1,11 +1,14 @@
 //! Connection to a member: gRPC over HTTP/2, with or without TLS.
 
+use std::collections::BTreeMap;
 use std::error::Error;
-use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use std::{io, mem};
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use http::uri::{Authority, Scheme, Uri};
 use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
@@ -18,6 +21,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_util::io::InspectReader;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
@@ -36,6 +40,11 @@ const WINDOW_BYTES: u32 = 16 << 20;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Shortest ping interval that servers accept from a client.
 const MIN_PING_INTERVAL: Duration = Duration::from_secs(10);
+/// Time after which the next endpoint is tried beside one that has not responded. (RFC 8305, section 5)
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// A server's first frame has this type. (RFC 9113, sections 3.4 and 4.1)
+const SETTINGS_FRAME: u8 = 4;
+const FRAME_TYPE_OFFSET: usize = 3;
 
 /// Connection to a member.
 #[derive(Clone)]
@@ -44,6 +53,8 @@ pub(crate) struct Connection {
     sender: SendRequest<Body>,
     /// Set to the close reason when the connection ends.
     closed: watch::Receiver<Option<String>>,
+    /// Becomes `true` with the first HTTP/2 frame of the member.
+    greeted: watch::Receiver<bool>,
     /// Auth token, sent with each request.
     pub(crate) token: Option<HeaderValue>,
 }
@@ -66,12 +77,27 @@ impl Connection {
                 .keep_alive_timeout(timeout);
         }
 
+        let (greeting, greeted) = watch::channel(false);
+        let mut is_first_read = true;
+        let stream = InspectReader::new(stream, move |bytes: &[u8]| {
+            if mem::take(&mut is_first_read)
+                && bytes.get(FRAME_TYPE_OFFSET) == Some(&SETTINGS_FRAME)
+            {
+                greeting.send_replace(true);
+            }
+        });
+
         let handshake = builder.handshake(TokioIo::new(stream)).await;
         let (sender, connection) =
             handshake.map_err(|e| ConnectError::connection(authority, root_cause(&e, offered)))?;
         let (close_sender, closed) = watch::channel(None);
+        let was_greeted = greeted.clone();
         tokio::spawn(async move {
-            let reason = match connection.await {
+            let result = connection.await;
+            let reason = match result {
+                Err(error) if error.is_timeout() => "the member has stopped responding".to_owned(),
+                // The member has accepted this client, so a hint about TLS would be false.
+                _ if *was_greeted.borrow() => "the member closed the connection".to_owned(),
                 Err(error) => root_cause(&error, offered),
                 Ok(()) => root_cause(&io::Error::from(io::ErrorKind::UnexpectedEof), offered),
             };
@@ -83,6 +109,7 @@ impl Connection {
                 .map_err(|e| ConnectError::connection(authority, e))?,
             sender,
             closed,
+            greeted,
             token: None,
         };
         match connection.sender.ready().await {
@@ -91,10 +118,29 @@ impl Connection {
         }
     }
 
-    /// Returns the transport for a generated client.
+    /// Waits until the member has sent anything. The kernel accepts connections for a frozen process too.
+    async fn wait_for_greeting(mut self) -> Result<Self, ConnectError> {
+        if self
+            .greeted
+            .wait_for(|is_greeted| *is_greeted)
+            .await
+            .is_ok()
+        {
+            return Ok(self);
+        }
+        Err(self.close_reason("connection closed".to_owned()).await)
+    }
+
+    /// Returns `true` if the member has accepted this connection.
+    pub(crate) fn is_greeted(&self) -> bool {
+        *self.greeted.borrow()
+    }
+
     pub(crate) fn authority(&self) -> &Authority {
         &self.authority
     }
+
+    /// Returns the transport for a generated client.
     pub(crate) fn service(&self) -> Transport {
         Transport {
             authority: self.authority.clone(),
@@ -167,6 +213,59 @@ pub(super) fn root_cause(error: &(dyn Error + 'static), offered: Offered) -> Str
     }
 }
 
+/// Connects to the first member that responds within `timeout`. Returns its position in `endpoints` too.
+///
+/// # Errors
+/// Returns one error for each endpoint. No request has been sent then.
+pub(crate) async fn first_responding(
+    endpoints: &[Endpoint],
+    timeout: Duration,
+) -> Result<(usize, Connection), Vec<ConnectError>> {
+    let attempt = |position: usize| async move {
+        let connected = connect_within(&endpoints[position], timeout, endpoints.len() > 1);
+        (position, connected.await)
+    };
+
+    let mut untried = 0..endpoints.len();
+    let mut attempts = FuturesUnordered::new();
+    let mut errors = BTreeMap::new();
+    while errors.len() < endpoints.len() {
+        attempts.extend(untried.next().map(attempt));
+        match tokio::time::timeout(ATTEMPT_DELAY, attempts.next()).await {
+            Ok(Some((position, Ok(connection)))) => return Ok((position, connection)),
+            Ok(Some((position, Err(error)))) => drop(errors.insert(position, error)),
+            Ok(None) | Err(_) => {}
+        }
+    }
+    Err(errors.into_values().collect())
+}
+
+async fn connect_within(
+    endpoint: &Endpoint,
+    timeout: Duration,
+    has_alternative: bool,
+) -> Result<Connection, ConnectError> {
+    let connect = async {
+        let connection = endpoint.connect().await?;
+        // Without an alternative, the request's own timeout applies.
+        if has_alternative {
+            connection.wait_for_greeting().await
+        } else {
+            Ok(connection)
+        }
+    };
+
+    let silent = |_| {
+        Err(ConnectError::connection(
+            endpoint.authority().1,
+            "the member does not respond",
+        ))
+    };
+    tokio::time::timeout(timeout, connect)
+        .await
+        .unwrap_or_else(silent)
+}
+
 impl Endpoint {
     /// Connects to the member, preferring its Unix socket if it runs on this host.
     pub(crate) async fn connect(&self) -> Result<Connection, ConnectError> {
@@ -197,6 +296,12 @@ impl Endpoint {
         };
         match tokio::time::timeout(self.dial_timeout, connect).await {
             Ok(Ok(stream)) => Ok(stream),
+            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                Err(ConnectError::NotListening {
+                    authority: authority.to_owned(),
+                    reason: error.to_string(),
+                })
+            }
             Ok(Err(error)) => Err(ConnectError::connection(authority, error)),
             Err(_) => Err(ConnectError::connection(authority, "connection timed out")),
         }

@@ -37,6 +37,9 @@ pub enum TlsConfigError {
 pub enum ConnectError {
     #[error("{authority}: {reason}")]
     Connection { authority: String, reason: String },
+    /// Nothing accepts connections at the address, as while a member restarts.
+    #[error("{authority}: {reason}")]
+    NotListening { authority: String, reason: String },
     #[error(transparent)]
     TlsConfig(#[from] TlsConfigError),
     #[error(transparent)]

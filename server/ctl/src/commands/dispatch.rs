@@ -21,6 +21,7 @@ use crate::commands::users::{Auth, User};
 use crate::commands::watch::Watch;
 use crate::failure::{ERROR, Failure};
 use crate::flags::{GlobalFlags, check_variables, like_etcdctl};
+use crate::guard;
 use crate::output::printer::print;
 use crate::session::{FindEndpoints, Session};
 
@@ -130,8 +131,9 @@ pub fn command<E: Extension>() -> Command {
 /// Runs a command line. The first argument is the command name shown in help output.
 #[must_use]
 pub fn run<E: Extension>(args: Vec<OsString>, find: FindEndpoints) -> ExitCode {
-    let failure = match execute::<E>(args, find) {
-        Ok(()) => return ExitCode::SUCCESS,
+    let result = guard::run_stage(&args).unwrap_or_else(|| execute::<E>(args, find).map(|()| 0));
+    let failure = match result {
+        Ok(code) => return ExitCode::from(code),
         Err(failure) => failure,
     };
     if !failure.text.is_empty() {

@@ -148,8 +148,9 @@ impl Get {
 
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let request = self.request()?;
-        let client = session.connect().await?;
-        let response = client.call(client.kv().range(request)).await?;
+        let response = session
+            .repeatable(async |client| client.call(client.kv().range(request.clone())).await)
+            .await?;
         let printer = session.printer;
         if self.count_only && printer.format != Format::Fields {
             return Err(Failure::bad_args(

@@ -1,18 +1,25 @@
 //! `lease`: grant, revoke, renew and show leases.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use kvorum_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader,
 };
 use prost::Name;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::StreamExt as _;
 
 use crate::commands::keys::parse_lease;
 use crate::failure::{BAD_CONNECTION, Failure};
 use crate::output::go_text::NumError;
 use crate::output::printer::{Fields, Format, Printer, print};
-use crate::session::{Client, Session};
+use crate::session::{Client, Link, Session};
+
+/// Limits of the time after which a renewal is repeated on another member.
+const RENEWAL_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+const RENEWAL_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Lease {
@@ -125,10 +132,14 @@ async fn revoke(session: &Session, id: &Id) -> Result<(), Failure> {
 
 async fn time_to_live(session: &Session, id: &Id, keys: bool) -> Result<(), Failure> {
     let id = id.parse("lease timetolive command needs lease ID as argument")?;
-    let client = session.connect().await?;
+    let mut link = session.link().await?;
     let request = LeaseTimeToLiveRequest { id, keys };
-    let response = client
-        .call(client.lease().lease_time_to_live(request))
+    let response = link
+        .retry_briefly(async |client| {
+            client
+                .call(client.lease().lease_time_to_live(request))
+                .await
+        })
         .await;
     let response = response.map_err(|e| e.with_code(BAD_CONNECTION))?;
     session.printer.show(
@@ -193,20 +204,31 @@ async fn list(session: &Session) -> Result<(), Failure> {
 
 async fn keep_alive(session: &Session, id: &Id, once: bool) -> Result<(), Failure> {
     let id = id.parse("lease keep-alive command needs lease ID as argument")?;
-    let client = session.connect().await?;
     let printer = session.printer;
-    let is_expired = renew(&client, id, |renewed| {
-        show_renewed(printer, renewed)?;
-        Ok(!once)
-    });
-    match is_expired.await.map_err(|e| e.with_code(BAD_CONNECTION))? {
-        true if once => {
-            let text = "etcdserver: requested lease not found";
-            Err(Failure::new(BAD_CONNECTION, text))
+    let mut link = session.link().await?;
+    let renewed = link.retry_briefly(async |client| renew_once(client, id).await);
+    let renewed = renewed.await.map_err(|e| e.with_code(BAD_CONNECTION))?;
+
+    if renewed.ttl > 0 {
+        show_renewed(printer, &renewed)?;
+        if once {
+            return Ok(());
         }
-        true if printer.format == Format::Simple => {
-            print(format!("lease {id:016x} expired or revoked.\n"))
-        }
+
+        sleep(Duration::from_secs(renewed.ttl.unsigned_abs()) / 3).await;
+        let renewing = keep_renewing(link, id, renewed.ttl, |renewed, _| {
+            show_renewed(printer, renewed)
+        });
+        renewing.await.map_err(|e| e.with_code(BAD_CONNECTION))?;
+    } else if once {
+        return Err(Failure::new(
+            BAD_CONNECTION,
+            "etcdserver: requested lease not found",
+        ));
+    }
+
+    match printer.format {
+        Format::Simple => print(format!("lease {id:016x} expired or revoked.\n")),
         _ => Ok(()),
     }
 }
@@ -218,36 +240,42 @@ fn show_renewed(printer: Printer, renewed: &LeaseKeepAliveResponse) -> Result<()
     show_ttl(printer, renewed, renewed.header.as_ref(), id, ttl, text)
 }
 
-/// Renews a lease three times per TTL while `on_renewed` returns `true`. Returns `true` if the lease has expired or was
-/// revoked.
-pub(crate) async fn renew(
-    client: &Client,
-    id: i64,
-    mut on_renewed: impl FnMut(&LeaseKeepAliveResponse) -> Result<bool, Failure>,
-) -> Result<bool, Failure> {
-    let (trigger, requests) = tokio::sync::mpsc::channel(1);
-    let requests = tokio_stream::wrappers::ReceiverStream::new(requests);
-    let requests = requests.map(move |()| LeaseKeepAliveRequest { id });
-
-    // The channel has capacity for the first request.
-    let _ = trigger.try_send(());
-    let mut stream = client
+/// Renews a lease once. The TTL in the response is 0 if the lease has expired or was revoked.
+async fn renew_once(client: &Client, id: i64) -> Result<LeaseKeepAliveResponse, Failure> {
+    let requests = tokio_stream::once(LeaseKeepAliveRequest { id }).chain(tokio_stream::pending());
+    let mut responses = client
         .wait(client.lease().lease_keep_alive(requests))
         .await?;
-    while let Some(renewed) = client.next(&mut stream).await? {
+    let response = client.next(&mut responses).await?;
+    response.ok_or_else(|| Failure::transient("the keep-alive stream ended"))
+}
+
+/// Renews a lease three times per TTL, on whichever member responds, until it has expired or was revoked.
+///
+/// `ttl_s` is the expected TTL. `on_renewed` gets each response, and the time at which its request was sent.
+pub(crate) async fn keep_renewing(
+    mut link: Link<'_>,
+    id: i64,
+    mut ttl_s: i64,
+    mut on_renewed: impl FnMut(&LeaseKeepAliveResponse, Instant) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    loop {
+        // A frozen member must leave time for attempts on the others.
+        let limit = Duration::from_secs(ttl_s.unsigned_abs()) / 6;
+        let limit = limit.clamp(RENEWAL_TIMEOUT_MIN, RENEWAL_TIMEOUT_MAX);
+        let renewing = link.retry(async |client| {
+            let sent = Instant::now();
+            let response = timeout(limit, renew_once(client, id)).await;
+            Ok((response.map_err(|_| Failure::timeout())??, sent))
+        });
+
+        let (renewed, sent) = renewing.await?;
         if renewed.ttl <= 0 {
-            return Ok(true);
+            return Ok(());
         }
-        if !on_renewed(&renewed)? {
-            return Ok(false);
-        }
+        on_renewed(&renewed, sent)?;
 
-        let ttl_s = u64::try_from(renewed.ttl).unwrap_or_default();
-        tokio::time::sleep(std::time::Duration::from_millis(ttl_s * 1000 / 3)).await;
-
-        // If the stream has ended, the next read reports it.
-        let _ = trigger.send(()).await;
+        ttl_s = renewed.ttl;
+        sleep_until(sent + Duration::from_secs(ttl_s.unsigned_abs()) / 3).await;
     }
-
-    Ok(true)
 }

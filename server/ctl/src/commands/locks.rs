@@ -1,22 +1,28 @@
 //! `lock` and `elect`: hold a lock or leadership while this process or a command runs.
 
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt as _;
-use std::os::unix::process::ExitStatusExt as _;
+mod queue;
 
+use std::cell::Cell;
+use std::ffi::{OsStr, OsString};
+use std::mem;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::ffi::OsStringExt as _;
+use std::time::Duration;
+
+use bytes::Bytes;
 use clap::Args;
-use kvorum_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseRevokeRequest, RangeRequest, RangeResponse,
-};
-use kvorum_proto::v3electionpb::{CampaignRequest, LeaderRequest};
-use kvorum_proto::v3lockpb::LockRequest;
-use tokio::process::Command;
-use tokio::signal::unix::{SignalKind, signal};
+use kvorum_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RangeResponse};
+use kvorum_proto::v3electionpb::LeaderRequest;
+use tokio::time::{Instant, sleep_until};
+use tonic::Code;
 
 use crate::commands::keys::show_range;
-use crate::commands::leases::renew;
-use crate::failure::{ERROR, Failure};
-use crate::session::{Client, Session};
+use crate::commands::leases::keep_renewing;
+use crate::commands::watch::requiring_leader;
+use crate::failure::Failure;
+use crate::guard;
+use crate::guard::Signals;
+use crate::session::{Link, Session};
 
 /// TTL of an election's lease, in seconds.
 const ELECTION_TTL: i64 = 60;
@@ -37,40 +43,29 @@ impl Lock {
         let name = args.next().ok_or_else(|| {
             Failure::bad_args("lock takes a lock name argument and an optional command to execute")
         })?;
-        let client = session.connect().await?;
         let command: Vec<OsString> = args.collect();
 
         // As in etcd's client, a non-positive TTL selects the default.
         let ttl = if self.ttl > 0 { self.ttl } else { ELECTION_TTL };
-        with_lease(&client, ttl, async |lease| {
-            let name = name.into_vec().into();
-            let locked = client
-                .wait(client.lock().lock(LockRequest { name, lease }))
-                .await?;
-            let [program, args @ ..] = command.as_slice() else {
-                let key = get(&client, locked.key).await?;
-                if key.kvs.is_empty() {
-                    return Err(Failure::error("lock lost on init"));
-                }
-                show_range(session.printer, &key)?;
-                return std::future::pending().await;
+        with_lease(session, ttl, async |link, lease, signals| {
+            let locked = tokio::select! {
+                locked = queue::acquire(link, name.as_bytes(), lease, Bytes::new()) => locked?,
+                () = signals.next() => return Ok(()),
             };
+            if command.is_empty() {
+                show_range(session.printer, &locked)?;
+                signals.next().await;
+                return Ok(());
+            }
 
-            let revision = locked.header.map_or(0, |header| header.revision);
-            let status = Command::new(program)
-                .args(args)
-                .env("ETCD_LOCK_KEY", OsString::from_vec(locked.key.into()))
-                .env("ETCD_LOCK_REV", revision.to_string())
-                .status()
-                .await
-                .map_err(|e| Failure::error(format!("{}: {e}", program.display())))?;
-            match (status.code(), status.signal()) {
-                (Some(0), _) => Ok(()),
-                (Some(code), _) => {
-                    let text = format!("exit status {code}");
-                    Err(Failure::new(u8::try_from(code).unwrap_or(ERROR), text))
-                }
-                (None, _) => Err(Failure::error(status)),
+            // A signal ends neither the command nor the lock.
+            let key = OsStr::from_bytes(&locked.kvs[0].key);
+            let revision = locked.header.as_ref().map_or(0, |header| header.revision);
+            let revision = OsString::from(revision.to_string());
+            let variables = [("ETCD_LOCK_KEY", key), ("ETCD_LOCK_REV", &revision)];
+            match guard::run(&command, variables).await? {
+                0 => Ok(()),
+                code => Err(Failure::new(code, format!("exit status {code}"))),
             }
         })
         .await
@@ -104,12 +99,19 @@ impl Elect {
     }
 }
 
-async fn observe(session: &Session, name: bytes::Bytes) -> Result<(), Failure> {
-    let client = session.connect().await?;
-    let observed = async {
-        let request = LeaderRequest { name };
+async fn observe(session: &Session, name: Bytes) -> Result<(), Failure> {
+    let mut signals = Signals::listen()?;
+    let mut link = session.link().await?;
+    let mut shown = None;
+    let observed = link.retry(async |client| {
+        let request = requiring_leader(LeaderRequest { name: name.clone() });
         let mut leaders = client.wait(client.election().observe(request)).await?;
         while let Some(leader) = client.next(&mut leaders).await? {
+            // A new stream starts with the current leader.
+            if mem::replace(&mut shown, leader.kv.clone()) == leader.kv {
+                continue;
+            }
+
             let response = RangeResponse {
                 header: leader.header,
                 kvs: leader.kv.into_iter().collect(),
@@ -118,69 +120,84 @@ async fn observe(session: &Session, name: bytes::Bytes) -> Result<(), Failure> {
             show_range(session.printer, &response)?;
         }
 
-        Err(Failure::error("elect: observer lost"))
-    };
+        Err(Failure::transient("elect: observer lost"))
+    });
 
     tokio::select! {
         result = observed => result,
-        result = interrupted() => result,
+        () = signals.next() => Ok(()),
     }
 }
 
-async fn campaign(
-    session: &Session,
-    name: bytes::Bytes,
-    value: bytes::Bytes,
-) -> Result<(), Failure> {
-    let client = session.connect().await?;
-    with_lease(&client, ELECTION_TTL, async |lease| {
-        let request = CampaignRequest { name, lease, value };
-        let won = client.wait(client.election().campaign(request)).await?;
-        let key = won.leader.map(|leader| leader.key).unwrap_or_default();
-        show_range(session.printer, &get(&client, key).await?)?;
-        std::future::pending().await
+async fn campaign(session: &Session, name: Bytes, value: Bytes) -> Result<(), Failure> {
+    with_lease(session, ELECTION_TTL, async |link, lease, signals| {
+        tokio::select! {
+            won = queue::acquire(link, &name, lease, value) => show_range(session.printer, &won?)?,
+            () = signals.next() => return Ok(()),
+        }
+        signals.next().await;
+        Ok(())
     })
     .await
 }
 
-async fn get(client: &Client, key: bytes::Bytes) -> Result<RangeResponse, Failure> {
-    let request = RangeRequest {
-        key,
-        ..Default::default()
-    };
-    client.call(client.kv().range(request)).await
-}
-
-/// Runs `work` with a lease that is kept alive. The lease and its keys are revoked on completion or on a signal.
+/// Runs `work` with a lease that is kept alive, and then revokes the lease with its keys.
+///
+/// The lease lasts at least its TTL from the time at which an acknowledged request was sent. `work` is dropped before that
+/// time ends, whether or not a member can be reached.
 async fn with_lease(
-    client: &Client,
+    session: &Session,
     ttl: i64,
-    work: impl AsyncFnOnce(i64) -> Result<(), Failure>,
+    work: impl AsyncFnOnce(&mut Link<'_>, i64, &mut Signals) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let request = LeaseGrantRequest { ttl, id: 0 };
-    let id = client.call(client.lease().lease_grant(request)).await?.id;
-    let result = tokio::select! {
-        result = work(id) => result,
-        result = interrupted() => result,
-        result = renew(client, id, |_| Ok(true)) => {
-            result?;
-            return Err(Failure::error("session expired"));
+    let mut link = session.link().await?;
+    let mut signals = Signals::listen()?;
+    let granting = link.retry_briefly(async |client| {
+        let (sent, request) = (Instant::now(), LeaseGrantRequest { ttl, id: 0 });
+        Ok((
+            client.call(client.lease().lease_grant(request)).await?,
+            sent,
+        ))
+    });
+    let (lease, sent) = granting.await?;
+
+    let deadline = Cell::new(safe_until(sent, lease.ttl));
+    let renewing = keep_renewing(link.clone(), lease.id, lease.ttl, |renewed, sent| {
+        deadline.set(safe_until(sent, renewed.ttl));
+        Ok(())
+    });
+    let expiring = async {
+        while Instant::now() < deadline.get() {
+            sleep_until(deadline.get()).await;
         }
     };
 
-    let revoked = client
-        .call(client.lease().lease_revoke(LeaseRevokeRequest { id }))
-        .await;
-    result.and(revoked.map(drop))
+    let expired = Err(Failure::error("session expired"));
+    let result = tokio::select! {
+        // After a pause of this process, the command must not even start.
+        biased;
+        () = expiring => return expired,
+        ended = renewing => return ended.and(expired),
+        result = work(&mut link, lease.id, &mut signals) => result,
+    };
+
+    let request = LeaseRevokeRequest { id: lease.id };
+
+    // The link has been idle and its member may have frozen since, so connect anew.
+    let revoking =
+        session.repeatable(
+            async |client| match client.lease().lease_revoke(request).await {
+                // An earlier attempt has succeeded.
+                Err(status) if status.code() == Code::NotFound => Ok(()),
+                Err(status) => Err(client.failure(&status).await),
+                Ok(_) => Ok(()),
+            },
+        );
+    result.and(revoking.await)
 }
 
-/// Waits for SIGINT or SIGTERM.
-async fn interrupted() -> Result<(), Failure> {
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::select! {
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
-    }
-    Ok(())
+/// Returns the time until which a lease can be relied on. The margin covers the drift of clocks and killing a command.
+fn safe_until(sent: Instant, ttl_s: i64) -> Instant {
+    let ttl = Duration::from_secs(ttl_s.unsigned_abs());
+    sent + ttl - ttl / 10
 }

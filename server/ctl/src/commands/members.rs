@@ -210,8 +210,9 @@ async fn list(session: &Session, consistency: &str) -> Result<(), Failure> {
     let request = MemberListRequest {
         linearizable: !is_serializable(consistency)?,
     };
-    let client = session.connect().await?;
-    let list = client.call(client.cluster().member_list(request)).await?;
+    let list = session
+        .repeatable(async |client| client.call(client.cluster().member_list(request)).await)
+        .await?;
     let printer = session.printer;
     let rows = || list.members.iter().map(row).collect::<Vec<_>>();
 

@@ -5,10 +5,8 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use clap::Args;
 use kvorum_proto::etcdserverpb::request_op::Request;
-use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
-    WatchRequest,
 };
 use kvorum_proto::mvccpb::event::EventType;
 use kvorum_proto::mvccpb::{Event, KeyValue};
@@ -16,9 +14,10 @@ use tokio::time::{Duration, Instant};
 
 use crate::client::endpoint::Endpoint;
 use crate::commands::keys::{ZERO, prefix_end};
+use crate::commands::watch;
 use crate::failure::Failure;
 use crate::output::printer::print;
-use crate::session::{Client, Session, credentials};
+use crate::session::{Link, Session, credentials};
 
 /// Keys read per request.
 const PAGE_SIZE: i64 = 1000;
@@ -63,10 +62,10 @@ pub(crate) struct MakeMirror {
 }
 
 /// Copies from one cluster to another.
-struct Mirror {
+struct Mirror<'a> {
     options: MakeMirror,
-    source: Client,
-    destination: Client,
+    source: Link<'a>,
+    destination: Link<'a>,
     copied: u64,
     reported: Instant,
 }
@@ -90,16 +89,19 @@ impl MakeMirror {
             cert: self.dest_cert.clone(),
             key: self.dest_key.clone(),
             dial_timeout: session.flags.dial_timeout,
+            keep_alive: Some((
+                session.flags.keepalive_time,
+                session.flags.keepalive_timeout,
+            )),
             ..Default::default()
         };
 
         let user = self.dest_user.as_deref();
         let password = self.dest_password.as_deref();
         let user = credentials(user, password, "Destination Password: ")?;
-        let destination = session.first_reachable(&[endpoint]).await?;
         let mut mirror = Mirror {
-            destination: destination.log_in(user).await?,
-            source: session.connect().await?,
+            destination: Link::open(session, vec![endpoint], user).await?,
+            source: session.link().await?,
             options: self,
             copied: 0,
             reported: Instant::now(),
@@ -112,7 +114,7 @@ impl MakeMirror {
     }
 }
 
-impl Mirror {
+impl Mirror<'_> {
     /// Returns the key range to mirror.
     fn range(&self) -> (Bytes, Bytes) {
         match self.options.prefix.as_bytes() {
@@ -152,7 +154,10 @@ impl Mirror {
                 revision,
                 ..Default::default()
             };
-            let page = self.source.call(self.source.kv().range(request)).await?;
+            let page = self
+                .source
+                .retry(async |client| client.wait(client.kv().range(request.clone())).await)
+                .await?;
             if revision == 0 {
                 revision = page.header.map_or(0, |header| header.revision);
             }
@@ -171,26 +176,27 @@ impl Mirror {
     }
 
     /// Replicates all changes, starting at `start_revision`.
-    async fn follow(&mut self, start_revision: i64) -> Result<(), Failure> {
+    async fn follow(&mut self, mut start_revision: i64) -> Result<(), Failure> {
+        loop {
+            match self.follow_stream(&mut start_revision).await {
+                Err(failure) if failure.is_transient => self.source.reconnect().await?,
+                result => return result,
+            }
+        }
+    }
+
+    /// Replicates the changes of one watch stream, and advances `start_revision` past them.
+    async fn follow_stream(&mut self, start_revision: &mut i64) -> Result<(), Failure> {
         let (key, range_end) = self.range();
         let create = WatchCreateRequest {
             key,
             range_end,
-            start_revision,
+            start_revision: *start_revision,
             ..Default::default()
         };
-        let request = WatchRequest {
-            request_union: Some(RequestUnion::CreateRequest(create)),
-        };
 
-        // Keep the request stream open for the lifetime of the watch.
-        let requests =
-            tokio_stream::StreamExt::chain(tokio_stream::once(request), tokio_stream::pending());
-        let mut changes = self
-            .source
-            .wait(self.source.watch().watch(requests))
-            .await?;
-        while let Some(response) = self.source.next(&mut changes).await? {
+        let mut changes = watch::open(&self.source.client, create).await?;
+        while let Some(response) = self.source.client.next(&mut changes).await? {
             if response.compact_revision != 0 {
                 return Err(Failure::error(
                     "etcdserver: mvcc: required revision has been compacted",
@@ -207,10 +213,11 @@ impl Mirror {
                     self.write(events.iter().map(|event| self.to_request(event)).collect())
                         .await?;
                 }
+                *start_revision = revision(&events[0]) + 1;
             }
         }
 
-        Err(Failure::error("the watch on the source ended"))
+        Err(Failure::transient("the watch on the source ended"))
     }
 
     fn to_request(&self, event: &Event) -> Request {
@@ -233,9 +240,12 @@ impl Mirror {
             success: changes.into_iter().map(operation).collect(),
             ..Default::default()
         };
+
+        // Without a timeout, because a slow write must not be overtaken by its repetition and by later changes.
         self.destination
-            .call(self.destination.kv().txn(txn))
+            .retry(async |client| client.wait(client.kv().txn(txn.clone())).await)
             .await?;
+
         if self.reported.elapsed() > REPORT_INTERVAL {
             self.reported = Instant::now();
             print(format!("{}\n", self.copied))?;

@@ -5,7 +5,6 @@ use std::ffi::OsString;
 use std::io::{self, BufRead as _};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, Parser};
@@ -18,8 +17,10 @@ use kvorum_proto::mvccpb::event::EventType;
 use tokio::process::Command;
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::JoinSet;
+use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Code, Request, Status};
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Status, Streaming};
 
 use crate::commands::keys::{ZERO, prefix_end};
 use crate::failure::{Failure, INTERRUPTED, INVALID_INPUT, describe_status};
@@ -27,9 +28,6 @@ use crate::flags;
 use crate::output::go_text::{quote, split_words};
 use crate::output::printer::{Fields, print};
 use crate::session::{Client, Session};
-
-/// Delay between attempts to resume a watch.
-const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Args, Debug)]
 pub(crate) struct Watch {
@@ -183,26 +181,20 @@ impl Watcher {
         session: &Session,
         mut progress: broadcast::Receiver<()>,
     ) -> Result<(), Failure> {
-        let mut client = session.connect().await?;
+        let mut link = session.link().await?;
         loop {
-            let Err(status) = self.stream(session, &client, &mut progress).await? else {
+            let Err(status) = self.stream(session, &link.client, &mut progress).await? else {
                 return Ok(());
             };
 
-            let is_transport_error = std::error::Error::source(&status).is_some();
-            if !is_transport_error && status.code() != Code::Unavailable {
-                eprintln!("watch was canceled ({})", describe_status(&status));
+            let failure = link.client.failure(&status).await;
+            if !failure.is_transient {
+                eprintln!("watch was canceled ({failure})");
                 return Ok(());
             }
 
-            let reason = client.failure(&status).await.text;
-            eprintln!("Warning: {reason}; the watch will resume when a member is reachable");
-            client = loop {
-                tokio::time::sleep(RETRY_DELAY).await;
-                if let Ok(client) = session.connect().await {
-                    break client;
-                }
-            };
+            eprintln!("Warning: {failure}; the watch will resume when a member is reachable");
+            link.reconnect().await?;
         }
     }
 
@@ -221,9 +213,7 @@ impl Watcher {
         };
         send(RequestUnion::CreateRequest(self.request.clone()));
 
-        let mut request = Request::new(UnboundedReceiverStream::new(stream));
-        let leader = tonic::metadata::MetadataValue::from_static("true");
-        request.metadata_mut().insert("hasleader", leader);
+        let request = requiring_leader(UnboundedReceiverStream::new(stream));
         let mut responses = match client.watch().watch(request).await {
             Ok(responses) => responses.into_inner(),
             Err(status) => return Ok(Err(status)),
@@ -325,6 +315,31 @@ impl Watcher {
             "command [{words}] error ({reason})"
         )))
     }
+}
+
+/// Returns a streaming request that fails on a member without a leader, which would otherwise stay silent.
+pub(crate) fn requiring_leader<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request
+        .metadata_mut()
+        .insert("hasleader", MetadataValue::from_static("true"));
+    request
+}
+
+/// Opens a stream with one watcher.
+pub(crate) async fn open(
+    client: &Client,
+    create: WatchCreateRequest,
+) -> Result<Streaming<WatchResponse>, Failure> {
+    let request = WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(create)),
+    };
+
+    // Keep the request stream open for the lifetime of the watch.
+    let requests = tokio_stream::once(request).chain(tokio_stream::pending());
+    client
+        .wait(client.watch().watch(requiring_leader(requests)))
+        .await
 }
 
 fn cancel_reason(response: &WatchResponse) -> String {
