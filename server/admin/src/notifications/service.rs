@@ -214,12 +214,12 @@ impl Service {
         let elapsed = self.position_since.elapsed();
         match position {
             Position::NoQuorum => {
-                let is_first = !list.is_empty() && self.exchange_outage_reports(standing).await;
+                let is_first = self.exchange_outage_reports(standing).await;
                 Role::NoQuorum {
                     is_sender: is_first && elapsed >= TAKEOVER_DELAY,
                 }
             }
-            Position::Leader { .. } if elapsed >= TAKEOVER_DELAY && !self.is_idle() => {
+            Position::Leader { .. } if elapsed >= TAKEOVER_DELAY => {
                 if !self.is_caught_up {
                     let barrier = timeout(REQUEST_TIMEOUT, self.admin.member.read_barrier()).await;
                     self.is_caught_up =
@@ -233,11 +233,6 @@ impl Service {
             }
             Position::Leader { .. } | Position::Follower => Role::Follower,
         }
-    }
-
-    /// Returns `true` if notifications have never been used.
-    fn is_idle(&self) -> bool {
-        self.channels.list().is_empty() && self.version == 0
     }
 
     /// Learns what the reachable members have reported about the outage. Returns `true` if this member is the one to

@@ -80,7 +80,7 @@ impl Holds {
 
             let is_inhibited = is_aftermath && key.0 == CheckName::ErrorRate && alert.is_none();
             let next = next_change(key, *timers, check, alert, seen).filter(|_| !is_inhibited);
-            match next.filter(|(_, change)| may_report(key.0, change.event, seen)) {
+            match next.filter(|_| may_report(key.0, seen)) {
                 Some((0, change)) if alert.is_some() || key.0 == CheckName::Quorum => {
                     due.push(change)
                 }
@@ -177,13 +177,12 @@ fn passes((name, subject): &Key, seen: &Observation<'_>) -> bool {
     }
 }
 
-fn may_report(name: CheckName, event: AlertEvent, seen: &Observation<'_>) -> bool {
-    let is_responsible = match seen.role {
+fn may_report(name: CheckName, seen: &Observation<'_>) -> bool {
+    match seen.role {
         Role::Leader => true,
         Role::Follower => false,
         Role::NoQuorum { is_sender } => is_sender && name == CheckName::Quorum,
-    };
-    is_responsible && (event == AlertEvent::Resolved || !seen.channels.is_empty())
+    }
 }
 
 fn fire_hold_ms(name: CheckName, seen: &Observation<'_>) -> u64 {
@@ -232,6 +231,10 @@ fn next_change(
 
     let (event, elapsed_ms) = match alert {
         None => (AlertEvent::Firing, timers.failing_ms),
+        // The first channel gets the alerts that are already active.
+        Some(alert) if !alert.is_sent && !seen.channels.is_empty() => {
+            (AlertEvent::Firing, timers.failing_ms)
+        }
         Some(alert) if check.severity > alert.severity => {
             (AlertEvent::Escalated, timers.critical_ms)
         }

@@ -26,6 +26,8 @@ pub(super) struct Alert {
     resolved_unix_ms: Option<u64>,
     /// Number of consecutive times that it fired soon after a resolution.
     pub(super) flaps: u32,
+    /// False if there was no channel when it last changed, so that it is only an event.
+    pub(super) is_sent: bool,
     /// Generation of the entry that last changed it.
     generation: u64,
 }
@@ -106,7 +108,7 @@ impl Ledger {
     fn insert(&mut self, mut entry: Entry) {
         let mut is_news = false;
         for change in &entry.notification.changes {
-            is_news |= self.apply(change, entry.generation, entry.notification.unix_ms);
+            is_news |= self.apply(change, &entry);
         }
 
         // A test, or another member has reported the same. Keep what was sent as history, and send no more.
@@ -122,12 +124,16 @@ impl Ledger {
     }
 
     /// Returns `false` if the change is outdated or already known.
-    fn apply(&mut self, change: &AlertChange, generation: u64, unix_ms: u64) -> bool {
+    fn apply(&mut self, change: &AlertChange, entry: &Entry) -> bool {
+        let (generation, unix_ms) = (entry.generation, entry.notification.unix_ms);
+        let is_sent = !entry.notification.deliveries.is_empty();
         let old = self.alert(&change.check, &change.subject);
         let active = old.filter(|old| old.is_active());
         let is_resolved = change.event == AlertEvent::Resolved;
         let is_news = match active {
-            Some(active) => is_resolved || change.severity > active.severity,
+            Some(active) => {
+                is_resolved || change.severity > active.severity || is_sent && !active.is_sent
+            }
             None => !is_resolved,
         };
         if !is_news || old.is_some_and(|old| old.generation >= generation) {
@@ -151,6 +157,7 @@ impl Ledger {
             since_unix_ms: change.since_unix_ms,
             resolved_unix_ms: is_resolved.then_some(unix_ms),
             flaps,
+            is_sent,
             generation,
         });
         true

@@ -20,6 +20,7 @@ struct Cluster {
     writes: usize,
     is_disk_full: bool,
     is_link_down: bool,
+    has_no_channel: bool,
     checks: Vec<HealthCheck>,
     now_ms: u64,
     received: Vec<Notification>,
@@ -72,7 +73,7 @@ impl Cluster {
             role,
             election_timeout_ms: 1000,
             checks: &checks,
-            channels: &["hook".to_owned()],
+            channels: &["hook".to_owned()][usize::from(self.has_no_channel)..],
         };
         self.save(index, role);
         self.members[index].observe(&seen, || format!("{index}-{now_ms}"));
@@ -112,6 +113,20 @@ impl Cluster {
         self.run(seconds);
         self.events(CheckName::Quota)
     }
+}
+
+#[test]
+fn alert_is_recorded_without_a_channel_and_sent_to_the_first() {
+    let mut cluster = Cluster {
+        has_no_channel: true,
+        ..Cluster::default()
+    };
+    assert_eq!(cluster.set_quota(Some(Warning), 100), []);
+    assert_eq!(cluster.record.notifications().count(), 1);
+
+    cluster.has_no_channel = false;
+    assert_eq!(cluster.set_quota(Some(Warning), 100), [Firing]);
+    assert_eq!(cluster.set_quota(None, 100), [Firing, Resolved]);
 }
 
 #[test]
