@@ -159,7 +159,7 @@ async fn restore_keeps_later_revocations() {
         "--from",
         &target,
         &keys.recovery_flag(),
-        "--to-revision",
+        "--revision",
         &revision,
     ];
 

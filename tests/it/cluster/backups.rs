@@ -203,7 +203,7 @@ async fn restore(dir: &TestDir, keys: &BackupKeys, target: &Path, revision: i64)
         .arg("--from")
         .arg(target)
         .arg(keys.recovery_flag())
-        .args(["--to-revision", &revision.to_string(), "--data-dir"])
+        .args(["--revision", &revision.to_string(), "--data-dir"])
         .arg(&member.data_dir)
         .output()
         .expect("starts");

@@ -203,7 +203,7 @@ fn revert_and_recovery_start_new_timelines() {
     );
 
     // A revision from before the recovery is found without naming its timeline.
-    let earlier = member.run_ok(&["backup", "browse", "--at-revision=3"]);
+    let earlier = member.run_ok(&["backup", "browse", "--revision=3"]);
     assert!(earlier.contains("kept"), "{earlier}");
 }
 
@@ -253,7 +253,7 @@ fn replaced_recovery_key_loses_no_backup() {
     eventually(&member, &["backup", "now"]);
     member.stop();
 
-    let member = restore("earlier", "3.key", &["--to-revision=2"]);
+    let member = restore("earlier", "3.key", &["--revision=2"]);
     assert_eq!(member.run_ok(&["get", "k"]), "k\nold\n");
 }
 

@@ -40,7 +40,7 @@ impl RestorablePoint {
     /// Returns a sentence that says how to restore this point instead.
     pub(crate) fn advice(self) -> String {
         format!(
-            "The last point that can be restored is {self}: use --timeline {} --to-revision {}",
+            "The last point that can be restored is {self}: use --timeline {} --revision {}",
             self.timeline, self.revision
         )
     }

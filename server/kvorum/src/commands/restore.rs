@@ -46,11 +46,11 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "TARGET")]
     from: Option<String>,
     /// Restore to this time, such as "2026-12-01 14:05"; append Z for UTC [default: latest]
-    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "to_revision")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "revision")]
     to: Option<i64>,
     /// Restore to this revision
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
-    to_revision: Option<i64>,
+    revision: Option<i64>,
     /// Restore from this timeline [default: the newest one that has the time or revision]
     #[arg(long, value_name = "ID")]
     timeline: Option<TimelineId>,
@@ -170,7 +170,7 @@ impl RestoreArgs {
         let point = self
             .to
             .map(RestorePoint::Time)
-            .or(self.to_revision.map(RestorePoint::Revision));
+            .or(self.revision.map(RestorePoint::Revision));
         point.unwrap_or(RestorePoint::Latest)
     }
 

@@ -35,11 +35,11 @@ are kept, and keys that had a lease are skipped.";
 #[derive(Debug, Args)]
 struct PointArgs {
     /// Time, such as "2026-12-01 14:05"; append Z for UTC [default: latest]
-    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "at_revision")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "revision")]
     at: Option<i64>,
     /// Revision
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
-    at_revision: Option<i64>,
+    revision: Option<i64>,
     /// Timeline from `kvorum backup list` [default: the newest one that has the time or revision]
     #[arg(long, value_name = "ID")]
     timeline: Option<String>,
@@ -58,7 +58,7 @@ impl PointArgs {
     fn open<'a>(&self, client: &'a AdminClient) -> Result<View<'a>> {
         let request = OpenBackupRequest {
             unix_ms: self.at,
-            revision: self.at_revision,
+            revision: self.revision,
             timeline: self.timeline.clone(),
         };
 
@@ -142,7 +142,7 @@ impl BrowseArgs {
                 .collect();
             let mut text = format!("Backup at revision {}:\n{}", view.revision, columns(&rows));
             if let Some(revision) = before_deletion {
-                text += &format!("To see the deleted keys, use --at-revision {revision}\n");
+                text += &format!("To see the deleted keys, use --revision {revision}\n");
             }
             text
         })
@@ -190,7 +190,7 @@ impl RestoreKeysArgs {
             return Ok(None);
         }
 
-        let query = match (point.at, point.at_revision) {
+        let query = match (point.at, point.revision) {
             (Some(unix_ms), _) => Some(RevisionQuery::at_time(unix_ms)),
             (None, revision @ Some(_)) => Some(RevisionQuery {
                 revision,
@@ -247,7 +247,7 @@ impl RestoreKeysArgs {
         }
         if preview.create + preview.overwrite == 0 {
             return Ok(
-                "Nothing to restore. To go back to an earlier state, use --at or --at-revision.\n"
+                "Nothing to restore. To go back to an earlier state, use --at or --revision.\n"
                     .to_owned(),
             );
         }
