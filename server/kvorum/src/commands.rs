@@ -188,9 +188,18 @@ pub(crate) fn exit_code(result: Result<ProcessExit>) -> ProcessExit {
         }
 
         eprintln!("kvorum: {}", escape_lines(&error_chain(&error)));
-        ProcessExit::CommandFailed
+        if error.is::<UsageError>() {
+            ProcessExit::InvalidConfig
+        } else {
+            ProcessExit::CommandFailed
+        }
     })
 }
+
+/// Mistake in a command line that the parser cannot detect. It has the exit code of those that it does detect.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct UsageError(&'static str);
 
 pub(crate) fn report_invalid_settings(problems: &[ConfigError]) -> ProcessExit {
     for problem in problems {

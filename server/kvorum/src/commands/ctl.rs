@@ -34,6 +34,7 @@ pub(crate) const UNLISTED_SHORTCUTS: [&str; 15] = [
 ];
 /// Subcommand of `kvorum migrate` that uses etcdctl's connection flags.
 const SHADOW: &str = "shadow";
+const MIGRATE: &str = "kvorum migrate";
 /// Abbreviation of `compaction` that etcd's documentation uses. etcdctl's parser accepts it as a prefix.
 const COMPACT: &str = "compact";
 
@@ -53,6 +54,16 @@ pub(crate) fn shadow_command() -> Option<Command> {
 /// Runs the command if it is one of etcdctl's. These have their own parser, to match etcdctl's errors and exit codes.
 pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let args = ctl_args(args.collect())?;
+
+    // This command is kvorum's own, and only shares etcdctl's connection flags.
+    if args[0] == MIGRATE
+        && let Err(error) = kvorum_ctl::command::<ShadowCommand>()
+            .bin_name(MIGRATE)
+            .try_get_matches_from(&args)
+    {
+        error.exit();
+    }
+
     Some(kvorum_ctl::run::<ShadowCommand>(args, |access| {
         find_endpoints(access).map_err(|error| error_chain(&error).into())
     }))
@@ -72,7 +83,7 @@ fn ctl_args(mut args: Vec<OsString>) -> Option<Vec<OsString>> {
     if command == "ctl" {
         args.splice(..2, ["kvorum ctl".into()]);
     } else if command == "migrate" && args.get(2)? == SHADOW {
-        args.splice(..2, ["kvorum migrate".into()]);
+        args.splice(..2, [MIGRATE.into()]);
     } else if SHORTCUTS.contains(&command)
         || UNLISTED_SHORTCUTS.contains(&command)
         || command == COMPACT

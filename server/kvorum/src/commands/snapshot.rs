@@ -14,6 +14,7 @@ use serde_json::json;
 use super::block_on;
 use super::client::{AdminClient, ClientError, EndpointArgs};
 use super::output::report::{JsonFlag, table};
+use crate::commands::UsageError;
 
 const SAVE_HELP: &str =
     "A snapshot is taken from a single member: the one in --endpoints, or else the local one.";
@@ -59,7 +60,9 @@ impl SnapshotCommand {
 impl SaveArgs {
     pub(super) fn run(self) -> Result<String> {
         if self.cluster.explicit_urls().len() > 1 {
-            bail!("--endpoints: a snapshot is taken from one member; specify a single URL");
+            bail!(UsageError(
+                "--endpoints: a snapshot is taken from one member; specify a single URL"
+            ));
         }
 
         let endpoint = self.cluster.resolve()?.into_iter().next();

@@ -12,7 +12,7 @@ mod usage_hint;
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use kvorum_admin_api::applications::CERTIFICATE_TTL_MAX_S;
 use kvorum_admin_api::members::Membership;
@@ -38,6 +38,14 @@ and lifetime. To change those, or after a revocation, issue a new one with `add`
 restart: the members accept earlier certificates of the same key too.";
 
 const TOKEN_TTL_MAX_S: i64 = 24 * 3600;
+
+/// Parses a lifetime. The member checks its range too, but only after the access has been granted.
+fn lifetime_up_to(max_s: i64, max: &'static str) -> impl Fn(&str) -> Result<i64, String> + Clone {
+    move |text| match time::parse_lifetime(text) {
+        Ok(ttl_s) if ttl_s > max_s => Err(format!("out of range: use up to {max}")),
+        parsed => parsed.map_err(|error| error.to_string()),
+    }
+}
 
 /// What the holder of a certificate may do.
 pub(super) trait Holder {
@@ -70,7 +78,7 @@ pub(crate) struct IssueArgs {
     #[arg(long, conflicts_with_all = ["out_dir", "ttl", "managed", "no_renewal", "owner"])]
     remote: bool,
     /// Time within which that command must be run, up to 24h [default: 30m, or 10m for an administrator]
-    #[arg(long, value_name = "DURATION", requires = "remote", value_parser = time::parse_lifetime)]
+    #[arg(long, value_name = "DURATION", requires = "remote", value_parser = lifetime_up_to(TOKEN_TTL_MAX_S, "24h"))]
     token_ttl: Option<i64>,
     /// Token from --remote, instead of an administrator's rights; - reads it from standard input
     #[arg(long, conflicts_with_all = ["remote", "ttl", "managed", "no_renewal", "owner"])]
@@ -81,7 +89,7 @@ pub(crate) struct IssueArgs {
     no_timer: bool,
     /// Certificate lifetime; with --managed, only the period of its renewal [default: 3650d for an application; the
     /// setting client-cert-ttl for an administrator, with --managed and with --no-renewal]
-    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = time::parse_lifetime)]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = lifetime_up_to(CERTIFICATE_TTL_MAX_S, "3650d"))]
     ttl: Option<i64>,
     /// Forbid renewal, so that access ends when the certificate expires
     #[arg(long)]
@@ -105,15 +113,6 @@ impl IssueArgs {
 
     pub(super) fn run<H: Holder>(self, holder: &H) -> Result<String> {
         check_file_name(&self.name)?;
-        // The member checks these too, but only after the access has been granted.
-        ensure!(
-            self.ttl.is_none_or(|ttl_s| ttl_s <= CERTIFICATE_TTL_MAX_S),
-            "--ttl is out of range: use up to 3650d"
-        );
-        ensure!(
-            self.token_ttl.is_none_or(|ttl_s| ttl_s <= TOKEN_TTL_MAX_S),
-            "--token-ttl is out of range: use up to 24h"
-        );
 
         match &self.token {
             Some(token) => self.redeem(token, holder),

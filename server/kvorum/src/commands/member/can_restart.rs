@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::commands::client::{AdminClient, EndpointArgs};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::report::JsonFlag;
-use crate::commands::print;
+use crate::commands::{UsageError, print};
 use crate::exit::ProcessExit;
 
 const AFTER_HELP: &str = "\
@@ -64,7 +64,9 @@ impl CanRestartArgs {
             return Ok((client, id));
         }
         if !self.cluster.is_local()? {
-            bail!("specify the member's name or ID, because any of the endpoints may respond");
+            bail!(UsageError(
+                "specify the member's name or ID, because any of the endpoints may respond"
+            ));
         }
 
         // Not the other members: they would respond with their own ID.
