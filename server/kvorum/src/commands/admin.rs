@@ -6,6 +6,7 @@ use kvorum_admin_api::{CreateSetupLinkRequest, JoinTokenRole, SetupLink, endpoin
 
 use super::client::{AdminClient, ClientError, EndpointArgs, rename_user_flag};
 use super::credentials::{Holder, IssueArgs, RENEW_HELP, RenewArgs};
+use crate::commands::output::report::JsonFlag;
 use crate::commands::output::time;
 
 #[derive(Debug, Subcommand)]
@@ -22,19 +23,30 @@ pub(crate) enum AdminCommand {
         #[arg(long, value_name = "NAME")]
         user: Option<String>,
         #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
         cluster: EndpointArgs,
     },
     /// Revoke all console sessions and print a link to reset the root password
-    Reset(EndpointArgs),
+    Reset {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
 }
 
 impl AdminCommand {
     pub(super) fn run(self) -> Result<String> {
-        let (cluster, user, end_sessions) = match self {
+        let (cluster, json, user, end_sessions) = match self {
             Self::Add(args) => return args.run(&Administrator),
             Self::Renew(args) => return args.run(),
-            Self::LoginLink { user, cluster } => (cluster, user, false),
-            Self::Reset(cluster) => (cluster, None, true),
+            Self::LoginLink {
+                user,
+                json,
+                cluster,
+            } => (cluster, json, user, false),
+            Self::Reset { json, cluster } => (cluster, json, None, true),
         };
         let link = setup_link(
             &cluster.client()?,
@@ -42,7 +54,9 @@ impl AdminCommand {
         )?;
 
         let expiry = time::format_utc(link.expires_unix_ms / 1000);
-        Ok(format!("{}\nsingle use, expires {expiry}\n", link.url.0))
+        json.render(&link, |link| {
+            format!("{}\nsingle use, expires {expiry}\n", link.url.0)
+        })
     }
 }
 

@@ -11,6 +11,7 @@ use kvorum_pki::{JoinToken, shell_quote};
 use zeroize::Zeroizing;
 
 use super::client::AdminClient;
+use crate::commands::output::report::JsonFlag;
 
 /// Token argument that means "read from standard input".
 const STDIN: &str = "-";
@@ -19,10 +20,16 @@ const TOKEN_BYTES_MAX: u64 = 4096;
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates a token, and returns the command that redeems it on the other host.
-pub(super) fn create(client: &AdminClient, request: &CreateJoinTokenRequest) -> Result<String> {
+pub(super) fn create(
+    client: &AdminClient,
+    request: &CreateJoinTokenRequest,
+    json: JsonFlag,
+) -> Result<String> {
     let created = client.call(endpoints::CreateJoinToken, request)?;
     let command = request.role.join_command(&shell_quote(&request.name));
-    Ok(format!("{command} {}\n", created.token.0))
+    json.render(&created, |created| {
+        format!("{command} {}\n", created.token.0)
+    })
 }
 
 /// Reads the token from standard input.

@@ -113,6 +113,8 @@ pub(crate) struct AddArgs {
     #[arg(long, conflicts_with = "learner")]
     arbiter: bool,
     #[command(flatten)]
+    json: JsonFlag,
+    #[command(flatten)]
     cluster: EndpointArgs,
 }
 
@@ -124,6 +126,8 @@ pub(crate) struct ReplaceArgs {
     /// Comma-separated peer URLs of the new member
     #[arg(long, value_name = "URLS")]
     peer_urls: String,
+    #[command(flatten)]
+    json: JsonFlag,
     #[command(flatten)]
     old: Target,
 }
@@ -307,22 +311,26 @@ fn add(args: &AddArgs) -> Result<String> {
         .cluster
         .client()?
         .call(endpoints::AddMember, &request)?;
-    Ok(format!(
-        "member {} is added\n{}",
-        added.id,
-        start_instructions(&args.name, &added)
-    ))
+    args.json.render(&added, |added| {
+        format!(
+            "member {} is added\n{}",
+            added.id,
+            start_instructions(&args.name, added)
+        )
+    })
 }
 
 fn replace(args: &ReplaceArgs) -> Result<String> {
     let (old, added): (_, AddedMember) = args
         .old
         .set_urls(endpoints::ReplaceMember, &args.peer_urls)?;
-    Ok(format!(
-        "member {} replaces {old}; it becomes a voter automatically once it has caught up\n{}",
-        added.id,
-        start_instructions(&args.name, &added)
-    ))
+    args.json.render(&added, |added| {
+        format!(
+            "member {} replaces {old}; it becomes a voter automatically once it has caught up\n{}",
+            added.id,
+            start_instructions(&args.name, added)
+        )
+    })
 }
 
 fn format_table(members: &[MemberStatus]) -> String {

@@ -47,6 +47,8 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = time::parse_lifetime)]
     ttl: Option<i64>,
     #[command(flatten)]
+    json: JsonFlag,
+    #[command(flatten)]
     cluster: EndpointArgs,
 }
 
@@ -114,7 +116,7 @@ fn create(args: CreateArgs) -> Result<String> {
         ttl_s: args.ttl.unwrap_or_default(),
         member_id: member_id.transpose()?,
     };
-    join_token::create(&client, &request)
+    join_token::create(&client, &request, args.json)
 }
 
 fn row(token: &JoinTokenSummary) -> [String; 7] {

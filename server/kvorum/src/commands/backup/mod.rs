@@ -39,7 +39,12 @@ pub(crate) enum BackupCommand {
     /// Take a snapshot now, and wait until it is verified
     Now(EndpointArgs),
     /// Write, read and delete a file in the backup target on every member that may take backups
-    Test(EndpointArgs),
+    Test {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
     /// Copy an encrypted snapshot from the backup target
     Download {
         /// Name from `kvorum backup list`
@@ -59,7 +64,7 @@ impl BackupCommand {
             Self::Setup(args) => args.run(),
             Self::List { json, cluster } => list(&cluster.client()?, json),
             Self::Now(cluster) => back_up(&cluster.client()?),
-            Self::Test(cluster) => test(&cluster.client()?),
+            Self::Test { json, cluster } => test(&cluster.client()?, json),
             Self::Download {
                 snapshot,
                 file,
@@ -170,7 +175,7 @@ pub(super) fn back_up(client: &AdminClient) -> Result<String> {
     }
 }
 
-fn test(client: &AdminClient) -> Result<String> {
+fn test(client: &AdminClient, json: JsonFlag) -> Result<String> {
     let request = BackupTestRequest::default();
     let results = client.call(endpoints::TestBackupTarget, &request)?;
 
@@ -189,12 +194,16 @@ fn test(client: &AdminClient) -> Result<String> {
         "no member can take backups: check backup-member"
     );
     let has_passed = results.iter().all(|result| result.error.is_none());
+    let output = json.render(&results, |_| text.clone())?;
+    if json.is_set && !has_passed {
+        super::print(&output);
+    }
     ensure!(
         has_passed,
         "the connection test failed\n{}",
         text.trim_end()
     );
-    Ok(text)
+    Ok(output)
 }
 
 fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {

@@ -25,6 +25,7 @@ use rustls::pki_types::CertificateDer;
 use super::client::{AdminClient, EndpointArgs};
 use super::join_token::{self, read_token};
 use super::output::time;
+use crate::commands::output::report::JsonFlag;
 use crate::error_chain::error_chain;
 use crate::host::sudo;
 use output_files::{CreatedDirs, OutputFiles, check_file_name};
@@ -131,7 +132,7 @@ impl IssueArgs {
             ttl_s: self.token_ttl.unwrap_or_default(),
             member_id: None,
         };
-        join_token::create(&client, &request)
+        join_token::create(&client, &request, JsonFlag { is_set: false })
     }
 
     fn redeem(&self, token: &str, holder: &impl Holder) -> Result<String> {
