@@ -8,7 +8,7 @@ use kvorum_pki::secret_files::SECRET_MODE;
 use kvorum_pki::{JoinToken, KeyPair, safe_path};
 
 use super::output_files::{self, OutputFiles};
-use super::{Holder, certificates, renew, usage_hint};
+use super::{Holder, certificates, renew, usage_hint, write_profile};
 use crate::commands::join_token::JOIN_TIMEOUT;
 
 /// Obtains and saves the certificate. The token must have been issued for `user`.
@@ -53,13 +53,18 @@ pub(super) fn enroll<H: Holder>(
         endpoints.to_vec()
     };
     output.write_endpoints(&addresses)?;
+    let profile = write_profile::<H>(&output, &addresses)?;
 
     let renewal = if no_timer {
         String::new()
     } else {
         renew::enable_timer(&output.dir, H::COMMAND)
     };
-    Ok(usage_hint::usage_hint(&output, &bundle, &addresses, holder.suits_kubernetes()) + &renewal)
+    Ok(
+        usage_hint::usage_hint(&output, &bundle, &addresses, holder.suits_kubernetes())
+            + &profile
+            + &renewal,
+    )
 }
 
 /// Fails if another certificate's key would be overwritten.

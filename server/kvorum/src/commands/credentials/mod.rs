@@ -10,7 +10,7 @@ mod ownership;
 mod renew;
 mod usage_hint;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
@@ -19,8 +19,11 @@ use kvorum_admin_api::members::Membership;
 use kvorum_admin_api::{
     CreateJoinTokenRequest, IssueCertificateRequest, JoinTokenRole, MemberRole, base64, endpoints,
 };
-use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, certificates_from_pem, csr};
+use kvorum_pki::{
+    CertificateChain, KeyPair, KeyPairChain, certificates_from_pem, csr, shell_quote,
+};
 use rustls::pki_types::CertificateDer;
+use serde_json::json;
 
 use super::client::{AdminClient, EndpointArgs};
 use super::join_token::{self, read_token};
@@ -38,6 +41,8 @@ A certificate authorizes its own renewal, up to 30 days after its access has end
 and lifetime. To change those, or after a revocation, issue a new one with `add`. Clients need no
 restart: the members accept earlier certificates of the same key too.";
 
+/// Where the manual keeps the files of applications, in one directory each.
+const CLIENTS_DIR: &str = "/etc/kvorum/clients";
 const TOKEN_TTL_MAX_S: i64 = 24 * 3600;
 
 /// Parses a lifetime. The member checks its range too, but only after the access has been granted.
@@ -207,6 +212,7 @@ impl IssueArgs {
             }
         };
 
+        let profile = write_profile::<H>(&output, &addresses)?;
         if let Some(owner) = owner {
             ownership::set(&[&output.key, &output.cert], owner)?;
             // The owner must be able to enter the directory, and to replace the files at a renewal.
@@ -214,7 +220,11 @@ impl IssueArgs {
                 ownership::set(&[&output.dir], owner)?;
             }
         }
-        Ok(usage_hint(&output, &bundle, &addresses, holder.suits_kubernetes()) + &renewal)
+        Ok(
+            usage_hint(&output, &bundle, &addresses, holder.suits_kubernetes())
+                + &profile
+                + &renewal,
+        )
     }
 }
 
@@ -222,7 +232,8 @@ impl IssueArgs {
 pub(crate) struct RenewArgs {
     /// Renew only this name, and also if it is not due [default: all certificates in --out-dir that are due]
     pub(super) name: Option<String>,
-    /// Directory of the files [default: NAME if that exists, or else the current directory]
+    /// Directory of the files [default: the first of NAME, the current directory, that of client.toml's certificate and
+    /// /etc/kvorum/clients/NAME that has them]
     #[arg(long, value_name = "DIR")]
     out_dir: Option<PathBuf>,
     /// Also generate a new private key. Restart the clients: the old key is accepted until its certificate expires, and
@@ -235,9 +246,29 @@ pub(crate) struct RenewArgs {
 
 impl RenewArgs {
     pub(super) fn out_dir(&self) -> PathBuf {
+        if let Some(dir) = &self.out_dir {
+            return dir.clone();
+        }
+
         let named = self.name.as_ref().map(PathBuf::from);
-        let default = named.filter(|dir| dir.is_dir());
-        self.out_dir.clone().or(default).unwrap_or(".".into())
+        let own_cert = self.cluster.options().ok().and_then(|options| options.cert);
+        let candidates = [
+            named.clone(),
+            Some(".".into()),
+            own_cert.and_then(|cert| Some(cert.parent()?.to_owned())),
+            named.as_ref().map(|name| Path::new(CLIENTS_DIR).join(name)),
+        ];
+        let has_files = |dir: &PathBuf| match &self.name {
+            Some(name) => ["key", "password"]
+                .iter()
+                .any(|extension| dir.join(format!("{name}.{extension}")).exists()),
+            None => renew::users_in(dir).is_ok(),
+        };
+
+        let found = candidates.into_iter().flatten().find(has_files);
+        found
+            .or(named.filter(|dir| dir.is_dir()))
+            .unwrap_or(".".into())
     }
 
     /// Returns the directory for credentials that replace lost ones, and so need no earlier files.
@@ -256,6 +287,26 @@ impl RenewArgs {
     pub(super) fn run(self) -> Result<String> {
         renew::run(&self)
     }
+}
+
+/// Writes an administrator's `client.toml` beside the certificate, unless one exists. Returns a note on how to use it.
+fn write_profile<H: Holder>(output: &OutputFiles, addresses: &[String]) -> Result<String> {
+    let path = output.dir.join("client.toml");
+    if H::ROLE != JoinTokenRole::Admin || path.symlink_metadata().is_ok() {
+        return Ok(String::new());
+    }
+
+    // JSON's strings and lists are valid TOML.
+    let [cert, key] = ["crt", "key"].map(|extension| json!(format!("{}.{extension}", output.user)));
+    let endpoints = json!(addresses);
+    let text =
+        format!("endpoints = {endpoints}\ncacert = \"ca.crt\"\ncert = {cert}\nkey = {key}\n");
+    write_public(&path, text.as_bytes())?;
+
+    Ok(format!(
+        "\nkvorum's commands need no flags if this directory is ~/.config/kvorum, or after:\n  export KVORUM_CLIENT_CONFIG={}\n",
+        shell_quote(&path.to_string_lossy())
+    ))
 }
 
 /// Completes the request with the user and the key, sends it and writes the files.

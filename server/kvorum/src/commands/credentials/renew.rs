@@ -59,7 +59,7 @@ pub(super) fn run(args: &RenewArgs) -> Result<String> {
 }
 
 /// Returns the users that have a key and a certificate in `dir`. Fails if there are none.
-fn users_in(dir: &Path) -> Result<Vec<String>> {
+pub(super) fn users_in(dir: &Path) -> Result<Vec<String>> {
     let entries = fs::read_dir(dir).with_context(|| format!("failed to read {}", dir.display()))?;
     let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let users = names.filter_map(|name| Some(name.strip_suffix(".key")?.to_owned()));
