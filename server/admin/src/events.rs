@@ -46,8 +46,19 @@ pub async fn leader_changes(admin: &Admin) -> Vec<LeaderChange> {
     let mut by_term: BTreeMap<u64, LeaderChange> = BTreeMap::new();
     for change in reports.iter().filter_map(MemberReport::report).flatten() {
         let found = by_term.entry(change.term).or_default();
-        if found.cause == LeaderChangeCause::Unknown {
+        if found.cause == LeaderChangeCause::Unknown
+            || found.previous.is_empty() && !change.previous.is_empty()
+        {
             found.clone_from(change);
+        }
+    }
+
+    // If no member knows the name of a leader that was replaced, the preceding change has it.
+    let mut last_leader = String::new();
+    for change in by_term.values_mut() {
+        let previous = std::mem::replace(&mut last_leader, change.leader.clone());
+        if change.previous.is_empty() && change.leaderless_ms.is_some() {
+            change.previous = previous;
         }
     }
 

@@ -210,7 +210,8 @@ fn format_status(status: &ClusterCaStatus) -> String {
             (true, Some(_)) => ", does not trust all roots yet".to_owned(),
         };
         let expiry = time::format_utc(member.not_after_unix_s);
-        lines += &format!("member {id}, expires {expiry}{problem}\n");
+        let name = escape_for_terminal(&member.subject);
+        lines += &format!("member {name} ({id}), expires {expiry}{problem}\n");
     }
 
     lines

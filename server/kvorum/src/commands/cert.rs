@@ -127,19 +127,11 @@ pub(super) const fn state_name(certificate: &CertificateSummary) -> &'static str
     }
 }
 
-/// Returns the user's name or the member's ID.
-fn subject(certificate: &CertificateSummary) -> &str {
-    certificate
-        .member_id
-        .as_ref()
-        .unwrap_or(&certificate.subject)
-}
-
 fn entry_row(certificate: &CertificateSummary) -> [String; 8] {
     [
         certificate.serial.clone(),
         kind_name(certificate).to_owned(),
-        subject(certificate).to_owned(),
+        certificate.subject.clone(),
         state_name(certificate).to_owned(),
         time::format_utc(certificate.not_after_unix_s),
         time::format_utc(certificate.access_ends_unix_s),
@@ -152,7 +144,8 @@ fn entry_json(certificate: &CertificateSummary) -> Value {
     json!({
         "serial": certificate.serial,
         "type": kind_name(certificate),
-        "subject": subject(certificate),
+        "subject": certificate.subject,
+        "member_id": certificate.member_id,
         "status": state_name(certificate),
         "expires": time::format_utc(certificate.not_after_unix_s),
         "access_ends": time::format_utc(certificate.access_ends_unix_s),

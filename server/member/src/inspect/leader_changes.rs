@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvorum_admin_api::{ClusterActivity, HistoryPoint, LeaderChange, LeaderChangeCause, explain};
+use kvorum_core::MemberId;
 use kvorum_core::replica::LeaderElection;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ElectionCause;
@@ -57,19 +58,22 @@ pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
 
 /// Resolves member names again, because they may have been unknown at the time of the election.
 fn with_current_names(election: RecordedElection, members: &[pb::Member]) -> LeaderChange {
-    let name = |(id, name): (u64, String)| {
+    let known_name = |(id, name): (u64, String)| {
         let member = members.iter().find(|member| member.id == id);
-        match member.map_or(name, |member| member.name.clone()) {
-            name if name.is_empty() && id != 0 => format!("{id:x}"),
-            name => name,
-        }
+        member.map_or(name, |member| member.name.clone())
     };
+    let leader = MemberId(election.leader.0);
+
     LeaderChange {
         term: election.term,
         unix_ms: election.unix_ms,
         leaderless_ms: (election.previous.0 != 0).then_some(election.leaderless_ms.into()),
-        leader: name(election.leader),
-        previous: name(election.previous),
+        leader: match known_name(election.leader) {
+            name if name.is_empty() => leader.to_string(),
+            name => name,
+        },
+        // A member that has left is unknown to one that started later. Other members can complete the record.
+        previous: known_name(election.previous),
         cause: election.cause,
     }
 }
