@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod conventions;
+mod examples;
 #[cfg(test)]
 mod frozen;
 mod help;
@@ -149,7 +150,7 @@ fn command() -> clap::Command {
 
     // List them after kvorum's own commands.
     let others = commands::ctl::commands().into_iter().chain([etcd]);
-    Cli::command()
+    examples::add(Cli::command(), &["kvorum"])
         .subcommands(others.map(|command| command.display_order(100)))
         .mut_subcommand("migrate", |migrate| {
             migrate.subcommands(commands::ctl::shadow_command())
