@@ -142,6 +142,9 @@ fn start_clients(
 ) -> Result<ClientServer, EarlyExit> {
     let handles: Result<Vec<_>, _> = (0..settings.io_threads).map(|_| member.handle()).collect();
     let handles = handles.map_err(|error| system_error("start an I/O thread", &error))?;
+    if let Some(handle) = handles.first() {
+        warn_of_unused_initial_cluster(settings, handle.members().len());
+    }
     if let Some((endpoints, handle)) = EndpointsFile::new(settings, urls).zip(handles.first()) {
         endpoints.create(handle);
     }
@@ -255,6 +258,18 @@ fn start_backups(
         .spawn_handle()
         .map_err(|error| system_error("start a thread", &error))?;
     Ok((Some(service.start(handle)), service))
+}
+
+/// `initial-cluster` applies only to an empty data directory, so adding hosts to it does not grow a cluster of one.
+fn warn_of_unused_initial_cluster(settings: &Config, members: usize) {
+    let listed = settings.cluster.initial.len();
+    if settings.etcd.is_some() && members == 1 && listed > 1 {
+        let reason = format!(
+            "initial-cluster: no effect, because the data directory holds a cluster of one member, not {listed}; add the \
+             others with `etcdctl member add`"
+        );
+        warn!(reason, "configuration warning");
+    }
 }
 
 /// Logs that the member serves requests, and notifies systemd.

@@ -44,7 +44,12 @@ pub(crate) fn read(
         .find(|(name, value)| name == CONFIG_FILE_VARIABLE && !value.is_empty());
     let variable = variable.map(|(_, file)| file.to_string_lossy().into_owned());
     match flags.config_file.clone().or(variable) {
-        Some(file) => translation.add_file(file.into()),
+        Some(file) => {
+            translation
+                .warnings
+                .extend(overridden_by_file(flags, &environment));
+            translation.add_file(file.into());
+        }
         None => {
             for (flag, value) in &flags.given {
                 translation.add(flag, value, ConfigSource::Flag(flag.name));
@@ -112,6 +117,26 @@ pub(crate) fn read(
         }),
         certificate_users,
         ..config
+    })
+}
+
+/// Returns a warning if flags or variables are given beside a configuration file, which makes etcd ignore them.
+fn overridden_by_file(flags: &EtcdFlags, environment: &[(OsString, OsString)]) -> Option<String> {
+    let variables = environment.iter().filter(|(_, value)| !value.is_empty());
+    let variables = variables.filter_map(|(name, _)| name.to_str());
+    let variables =
+        variables.filter(|name| name.starts_with(VARIABLE_PREFIX) && *name != CONFIG_FILE_VARIABLE);
+
+    let flags = flags
+        .given
+        .iter()
+        .map(|(flag, _)| format!("--{}", flag.name));
+    let ignored: Vec<String> = flags.chain(variables.map(str::to_owned)).collect();
+    (!ignored.is_empty()).then(|| {
+        format!(
+            "{}: no effect, because a configuration file replaces all flags and ETCD_ variables; set the values in the file",
+            ignored.join(", ")
+        )
     })
 }
 
