@@ -200,14 +200,14 @@ const fn token_command(is_arbiter: bool) -> &'static str {
 
 fn describe_added(added: kvorum_member::AddedMember) -> AddedMember {
     AddedMember {
-        id: format!("{:x}", added.member.id),
+        id: MemberId(added.member.id).to_string(),
         members: added.members.into_iter().map(address).collect(),
     }
 }
 
 fn address(member: Member) -> MemberAddress {
     MemberAddress {
-        id: format!("{:x}", member.id),
+        id: MemberId(member.id).to_string(),
         name: member.name,
         peer_urls: member.peer_ur_ls,
     }
@@ -234,7 +234,7 @@ pub async fn change(
         // Without a quorum, `blocker` says what to do.
         admin.catch_up().await;
         let overview = admin.overview();
-        let hex = format!("{:x}", id.0);
+        let hex = id.to_string();
         let member = overview.members.iter().find(|member| member.id == hex);
         let attempt = |operation| AuditRecord {
             operation,

@@ -7,6 +7,7 @@ use kvorum_admin_api::{
     Alarm, MemberIdentity, MemberRole, MemberStatus, MetricsSample, Overview, RaftStatus,
     StoreStatus,
 };
+use kvorum_core::MemberId;
 use kvorum_member::{MemberHandle, Offline};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_settings::CLUSTER_NAME;
@@ -45,8 +46,8 @@ impl OverviewReader {
                 .settings()
                 .get(CLUSTER_NAME)
                 .unwrap_or_else(|| self.cluster_name.clone()),
-            cluster_id: format!("{:x}", identity.cluster_id.0),
-            member_id: format!("{:x}", identity.member_id.0),
+            cluster_id: identity.cluster_id.to_string(),
+            member_id: identity.member_id.to_string(),
             member_name: identity.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             started_unix_ms: self.started_unix_ms,
@@ -93,7 +94,7 @@ impl OverviewReader {
                     .as_ref()
                     .map(|build| build.kvorum_version().to_owned()),
                 feature_level_max: build.map(|build| build.levels.max.0),
-                id: format!("{:x}", member.id),
+                id: MemberId(member.id).to_string(),
                 role: if member.is_learner {
                     MemberRole::Learner
                 } else if member.id == leader {
@@ -140,7 +141,7 @@ impl OverviewReader {
                 leader_id: if status.leader == 0 {
                     String::new()
                 } else {
-                    format!("{:x}", status.leader)
+                    MemberId(status.leader).to_string()
                 },
                 leader_name: leader.map(|member| member.name.clone()).unwrap_or_default(),
                 is_leader: status.leader == local_id,
@@ -187,7 +188,7 @@ fn alarm(raised: &pb::AlarmMember) -> Alarm {
     );
     Alarm {
         kind,
-        member_id: format!("{:x}", raised.member_id),
+        member_id: MemberId(raised.member_id).to_string(),
     }
 }
 

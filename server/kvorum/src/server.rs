@@ -9,6 +9,7 @@ use std::time::Duration;
 use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
 use kvorum_admin_http::Login;
 use kvorum_backup::{BackupService, Backups};
+use kvorum_core::MemberId;
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::{
     ExitReason, Member, MemberHandle, NoticeKind, arbiter, data_loss, self_replacement,
@@ -517,7 +518,7 @@ async fn transfer_leadership(member: &Member) {
     ) {
         (true, true) => info!(
             took_ms = start.elapsed().as_millis(),
-            leader = format!("{:x}", handle.leader()),
+            leader = %MemberId(handle.leader()),
             "transferred leadership"
         ),
         (true, false) => warn!("failed to transfer leadership"),

@@ -280,8 +280,8 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
     remove_marker(&dir)?;
     tracing::info!(
         name = options.name,
-        old_id = format!("{:x}", old.0),
-        member_id = format!("{:x}", member_id.0),
+        old_id = %old,
+        %member_id,
         "member was replaced under a new ID; fetching state from a peer"
     );
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_admin::queries::{ClusterQueries, MemberQuery};
 use kvorum_admin_api::{
     HistoryPoint, HistoryResponse, MemberReport, MemberResponse, UnreachableMember, parse_hex_id,
 };
+use kvorum_core::MemberId;
 use kvorum_member::PeerHistory;
-
-use kvorum_admin::queries::{ClusterQueries, MemberQuery};
 
 /// Fetches the copies for the span of `response`.
 pub(super) async fn fetch(
@@ -73,7 +73,7 @@ pub(super) fn merge(response: &mut HistoryResponse, mut copies: Vec<PeerHistory>
                 member.response = MemberResponse::Report(finest(known, copy.points));
             }
             None => response.members.push(MemberReport {
-                member_id: format!("{:x}", copy.id),
+                member_id: MemberId(copy.id).to_string(),
                 member_name: format!("{} (removed)", copy.name),
                 is_self: false,
                 response: MemberResponse::Report(copy.points),

@@ -45,7 +45,7 @@ async fn compaction_clears_nospace_alarm() {
     let member = &console.member;
     let mut browser = console.sign_up_ada().await;
     while put(member, "k").await.is_ok() {}
-    let member_id = format!("{:x}", member.handle.identity().member_id.0);
+    let member_id = member.handle.identity().member_id.to_string();
     let alarm = json!({"kind": "NOSPACE", "member_id": member_id});
     assert_error(
         &browser.post(CLEAR, alarm).await,

@@ -18,7 +18,7 @@ const LEADER: &str = "/admin/v1/members/transfer-leadership";
 #[tokio::test]
 async fn changes_members_or_explains_obstacle() {
     let cluster = DegradedCluster::start().await;
-    let [a, b, c] = [cluster.a.id(), cluster.b_id, cluster.c.id()].map(|id| format!("{:x}", id.0));
+    let [a, b, c] = [cluster.a.id(), cluster.b_id, cluster.c.id()].map(|id| id.to_string());
     let console = TestConsole::with_login(cluster.a);
     let mut browser = console.browser();
     for path in [PROMOTE, REMOVE, LEADER] {

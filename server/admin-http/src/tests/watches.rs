@@ -21,7 +21,7 @@ const CANCEL: &str = "/admin/v1/watches/cancel";
 #[tokio::test]
 async fn lists_and_cancels_watches() {
     let cluster = DegradedCluster::start().await;
-    let [a, b] = [cluster.a.id(), cluster.b_id].map(|id| format!("{:x}", id.0));
+    let [a, b] = [cluster.a.id(), cluster.b_id].map(|id| id.to_string());
     let console = TestConsole::with_login(cluster.a);
 
     let eve = ClientOrigin {

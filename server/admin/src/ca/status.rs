@@ -6,7 +6,8 @@ use kvorum_admin_api::{
     JoinTokenRole, JoinTokenSummary, Revocation, RevocationTarget, RootCertificate, RootState,
     RotationStage, RotationStatus, TokenState,
 };
-use kvorum_core::ca::{self, CaState};
+use kvorum_core::ca::CaState;
+use kvorum_core::{MemberId, ca};
 use kvorum_member::MemberHandle;
 use kvorum_pki::{Serial, Validity, certificates_to_pem, fingerprint};
 use kvorum_proto::etcdserverpb::Member;
@@ -77,7 +78,7 @@ fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> Cluste
         rotation: rotation(handle, ca_state, &members),
         certificates,
         members_missing_roots: missing_roots
-            .map(|status| format!("{:x}", status.member_id))
+            .map(|status| MemberId(status.member_id).to_string())
             .collect(),
         cross_signed_roots,
         is_cross_signing_full: cross_signed_roots >= ca::CROSS_SIGNED_MAX,
@@ -134,7 +135,7 @@ fn certificates(ca_state: &CaState, members: &[Member], now_s: i64) -> Vec<Certi
             series: hex(&status.serial),
             kind: CertificateKind::Member,
             subject: member_name(members, status.member_id),
-            member_id: Some(format!("{:x}", status.member_id)),
+            member_id: Some(MemberId(status.member_id).to_string()),
             not_after_unix_s: status.not_after_unix_s,
             access_ends_unix_s: status.not_after_unix_s,
             state,
@@ -226,7 +227,7 @@ fn token(token: &JoinToken) -> JoinTokenSummary {
         created_by: token.created_by.clone(),
         state,
         used_unix_s: Some(token.used_unix_s).filter(|time| *time > 0),
-        member_id: (token.member_id != 0).then(|| format!("{:x}", token.member_id)),
+        member_id: (token.member_id != 0).then(|| MemberId(token.member_id).to_string()),
         expires_unix_s: token.expires_unix_s,
     }
 }

@@ -191,7 +191,7 @@ impl MemberChecks {
         let peers = self.handle.peers().into_iter();
         let lost =
             peers.filter(|peer| !peer.is_connected && peer.since.elapsed() >= LINK_DOWN_AFTER);
-        lost.map(|peer| format!("{:x}", peer.id.0)).collect()
+        lost.map(|peer| peer.id.to_string()).collect()
     }
 
     /// Evaluates the errors since the last outage, which other checks report.

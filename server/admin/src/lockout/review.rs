@@ -99,7 +99,7 @@ pub async fn review(
     let reviewed = format!("{:x}/{fingerprints}", stolen.id);
     Ok(LockoutReview {
         is_member: members.iter().any(|member| stolen.id == member.id),
-        member_id: format!("{:x}", stolen.id),
+        member_id: MemberId(stolen.id).to_string(),
         member_name: stolen.name,
         since_unix_ms,
         code: HEXLOWER.encode(&digest(reviewed.as_bytes())[..8]),

@@ -38,7 +38,7 @@ pub struct MemberFilesSummary {
 
 impl fmt::Display for MemberFilesSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let voters: Vec<String> = self.voters.iter().map(|v| format!("{:x}", v.0)).collect();
+        let voters: Vec<String> = self.voters.iter().map(|id| id.to_string()).collect();
         write!(
             f,
             "member={:x} cluster={:x} last={} commit={} applied={} revision={} voters={} name={:?}",

@@ -82,15 +82,11 @@ impl RecoverCommand {
 }
 
 fn summary_json(files: &MemberFilesSummary) -> Value {
-    let voters: Vec<_> = files
-        .voters
-        .iter()
-        .map(|id| format!("{:x}", id.0))
-        .collect();
+    let voters: Vec<_> = files.voters.iter().map(|id| id.to_string()).collect();
     json!({
-        "member": format!("{:x}", files.member_id.0),
+        "member": files.member_id.to_string(),
         "name": files.name,
-        "cluster": format!("{:x}", files.cluster_id.0),
+        "cluster": files.cluster_id.to_string(),
         "last": files.last.to_string(),
         "commit": files.commit,
         "applied": files.applied,
@@ -154,8 +150,8 @@ fn survivor(text: &str) -> Result<SurvivorLog> {
         return Ok(SurvivorLog {
             last: survivor.last,
             ids: Some((
-                format!("{:x}", survivor.cluster_id.0),
-                format!("{:x}", survivor.member_id.0),
+                survivor.cluster_id.to_string(),
+                survivor.member_id.to_string(),
             )),
         });
     }
@@ -182,8 +178,8 @@ fn check_survivors(known: &[SurvivorLog], data_dir: &Path) -> Result<()> {
     }
 
     let own = inspect(data_dir)?;
-    let own_cluster = format!("{:x}", own.cluster_id.0);
-    let own_member = format!("{:x}", own.member_id.0);
+    let own_cluster = own.cluster_id.to_string();
+    let own_member = own.member_id.to_string();
     for (cluster, member) in others {
         if *cluster != own_cluster {
             bail!(
@@ -203,11 +199,7 @@ fn check_survivors(known: &[SurvivorLog], data_dir: &Path) -> Result<()> {
 }
 
 fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -> String {
-    let removed: Vec<String> = recovered
-        .removed
-        .iter()
-        .map(|id| format!("{:x}", id.0))
-        .collect();
+    let removed: Vec<String> = recovered.removed.iter().map(|id| id.to_string()).collect();
     let compared: Vec<&String> = known
         .iter()
         .filter_map(|log| log.ids.as_ref().map(|(_, member)| member))

@@ -45,7 +45,7 @@ pub(crate) fn report(handle: &MemberHandle, settings: &Config, urls: &Advertised
     let unreachable: Vec<String> = unreachable
         .map(|peer| match members.iter().find(|m| m.id == peer.id.0) {
             Some(member) if !member.name.is_empty() => member.name.clone(),
-            _ => format!("{:x}", peer.id.0),
+            _ => peer.id.to_string(),
         })
         .collect();
     warn!(

@@ -94,8 +94,7 @@ impl ClusterHandle<'_> {
     }
 
     async fn commit_if_reached(self, id: MemberId, urls: &[String]) -> Result<(), RelocateError> {
-        self.probe(&format!("{:x}", id.0), id, urls.to_vec())
-            .await?;
+        self.probe(&id.to_string(), id, urls.to_vec()).await?;
         let committed = self.commit_address(id, urls).await;
         committed.map_err(RelocateError::Rejected)
     }
@@ -117,8 +116,9 @@ impl ClusterHandle<'_> {
         let mut probes = Vec::new();
 
         for (name, hosts) in moves {
-            let is_named =
-                |member: &&pb::Member| member.name == *name || format!("{:x}", member.id) == *name;
+            let is_named = |member: &&pb::Member| {
+                member.name == *name || MemberId(member.id).to_string() == *name
+            };
             let member = members.iter().find(is_named);
             let member = member.ok_or_else(|| RelocateError::UnknownMember(name.clone()))?;
             let id = MemberId(member.id);
@@ -200,7 +200,7 @@ impl ClusterHandle<'_> {
 
         self.member_update(&caller, id, &urls).await?;
         tracing::info!(
-            member = format!("{:x}", id.0),
+            member = %id,
             ?urls,
             "updated peer URLs in the member list"
         );

@@ -26,8 +26,8 @@ pub(crate) fn bootstrap(
     let identity = bootstrap_new_member(options, remote)?;
     tracing::info!(
         name = identity.name,
-        member_id = format!("{:x}", identity.member_id.0),
-        cluster_id = format!("{:x}", identity.cluster_id.0),
+        member_id = %identity.member_id,
+        cluster_id = %identity.cluster_id,
         members = identity.members.len(),
         joins = identity.origin == MemberOrigin::Joined,
         "bootstrapped this member"

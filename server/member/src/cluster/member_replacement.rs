@@ -103,7 +103,7 @@ async fn replace(
     let old = MemberId(request.old_member);
     let name = &request.name;
     tracing::info!(
-        old_id = format!("{:x}", old.0),
+        old_id = %old,
         name,
         "member requested its replacement"
     );

@@ -166,7 +166,7 @@ impl std::fmt::Debug for MetricsCollector {
 
 impl MetricsCollector {
     pub(crate) fn new(registry: &Registry, member: MemberId) -> Self {
-        let id = format!("{:x}", member.0);
+        let id = member.to_string();
         let server_id = gauges(
             registry,
             "etcd_server_id",
@@ -228,7 +228,7 @@ impl MetricsCollector {
 
         self.alarms.reset();
         for alarm in &snapshot.status.alarms {
-            let member = format!("{:x}", alarm.member_id);
+            let member = MemberId(alarm.member_id).to_string();
             let kind = alarm.alarm().as_str_name();
             self.alarms
                 .with_label_values(&[member.as_str(), kind])
@@ -236,9 +236,9 @@ impl MetricsCollector {
         }
 
         self.known_peers.reset();
-        let local = format!("{:x}", snapshot.member_id.0);
+        let local = snapshot.member_id.to_string();
         for member in &snapshot.members {
-            let remote = format!("{:x}", member.id);
+            let remote = MemberId(member.id).to_string();
             self.known_peers
                 .with_label_values(&[&local, &remote])
                 .set(1.0);

@@ -281,7 +281,7 @@ impl PeerService {
             reason = wait_revoked(certificate.as_ref()) => Some(reason),
         };
 
-        let peer = format!("{:x}", from.0);
+        let peer = from.to_string();
         let reason = reason.map(|reason| reason.to_string());
         tracing::debug!(peer, ?kind, reason, "inbound peer connection closed");
         Ok(())
@@ -390,7 +390,7 @@ impl PeerService {
 
         checked.map_err(|reason| {
             let text = handshake::describe(reason, &hello, identity);
-            let peer = format!("{:x}", hello.from);
+            let peer = MemberId(hello.from).to_string();
             let urls = hello.peer_urls.join(",");
             if reason != Reason::Starting && self.state.should_log(format!("{peer} {text}")) {
                 let urls = &urls[..urls.floor_char_boundary(LOGGED_BYTES_MAX)];
@@ -490,7 +490,7 @@ async fn next_pong(
                 if !lost.contains(&status.code()) {
                     let failures = &state.metrics.received_failures;
                     failures.with_label_values(&label(from)).inc();
-                    let peer = format!("{:x}", from.0);
+                    let peer = from.to_string();
                     let error = describe(&status);
                     tracing::warn!(peer, error, "failed to read from peer");
                 }

@@ -33,7 +33,7 @@ pub(crate) struct SnapshotMetrics {
 
 /// Returns the label of a member.
 pub(crate) fn label(id: MemberId) -> [String; 1] {
-    [format!("{:x}", id.0)]
+    [id.to_string()]
 }
 
 impl PeerMetrics {

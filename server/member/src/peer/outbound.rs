@@ -96,7 +96,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
         }
 
         let is_control = channel == PeerChannel::Control;
-        let peer_id = format!("{:x}", id.0);
+        let peer_id = id.to_string();
         let was_open = queue.set_input(None);
         if was_open {
             let lost = state.metrics.sent_failures.with_label_values(&label(id));
@@ -244,7 +244,7 @@ fn report_connected(state: &TransportState, peer: &RemotePeer, pong: &PeerPong) 
         levels: SupportedLevels::new(pong.feature_level_min, pong.feature_level_max),
     };
     tracing::info!(
-        peer = format!("{:x}", peer.id.0),
+        peer = %peer.id,
         version = build.version,
         // Scripts wait for this etcd log message.
         "established TCP streaming connection with remote peer"

@@ -131,7 +131,7 @@ pub(crate) async fn send(
     timer.is_complete = result.is_ok();
 
     let ok = result.is_ok();
-    let peer = format!("{:x}", to.0);
+    let peer = to.to_string();
     tracing::info!(peer, ?result, "finished snapshot transfer");
     state.notify(PeerEvent::SnapshotSent { to, ok });
 }
@@ -302,7 +302,7 @@ fn accept(
     let local = state.local();
     let local = local.ok_or_else(|| Status::unavailable("the peer is still starting"))?;
     let sink = (local.staging)().map_err(storage_failure)?;
-    tracing::info!(peer = format!("{:x}", id.0.0), "receiving a snapshot");
+    tracing::info!(peer = %id.0, "receiving a snapshot");
     *slot = Some(IncomingSnapshot {
         id,
         sink,

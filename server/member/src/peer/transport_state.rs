@@ -289,7 +289,7 @@ impl TransportState {
         let learned = peers.values().filter(|peer| peer.is_learned).count();
         // It may have been removed since its handshake.
         if learned < LEARNED_MAX && !self.removed.read().contains(&id) {
-            let peer = format!("{:x}", id.0);
+            let peer = id.to_string();
             let urls = &hello.peer_urls;
             tracing::info!(peer, ?urls, "unknown member connected");
             peers.insert(id, self.connect(id, urls, true));
@@ -301,7 +301,7 @@ impl TransportState {
         let peer = self.peers.read().get(&id).cloned();
         if let Some(peer) = peer.filter(|peer| peer.addresses.lock().set_hint(urls)) {
             tracing::info!(
-                peer = format!("{:x}", id.0),
+                peer = %id,
                 ?urls,
                 "peer has a new address"
             );

@@ -66,7 +66,7 @@ impl SentSnapshots {
         self.0.insert(to, (Instant::now(), count));
         if count > 1 {
             tracing::warn!(
-                peer = format!("{:x}", to.0),
+                peer = %to,
                 count,
                 "repeated snapshots to a peer; check its disk, its link, and the free disk space of this member"
             );

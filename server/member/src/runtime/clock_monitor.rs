@@ -74,7 +74,7 @@ impl ClockMonitor {
         let view = shared.view.read().clone();
         let sentences = offsets.into_iter().map(|(id, offset_ms)| {
             let member = view.members.iter().find(|member| member.id == id.0);
-            let name = member.map_or_else(|| format!("{:x}", id.0), |member| member.name.clone());
+            let name = member.map_or_else(|| id.to_string(), |member| member.name.clone());
             let direction = if offset_ms > 0 { "ahead" } else { "behind" };
             // Rounded to minutes, so that the text does not change with each reading.
             let amount = format::duration((offset_ms.unsigned_abs() + 30_000) / 60_000 * 60_000);

@@ -122,7 +122,7 @@ pub(crate) fn send_snapshot(shared: &MemberState, number: u64, request: Snapshot
     let head = source.header();
     raft.snapshot = crate::runtime::snapshot_install::snapshot_metadata(head);
     tracing::info!(
-        peer = format!("{:x}", to.0),
+        peer = %to,
         index = head.index.0,
         records = head.counts.records,
         "sending a snapshot to a member that is too far behind"

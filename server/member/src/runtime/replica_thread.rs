@@ -215,7 +215,7 @@ impl ReplicaThread {
                 self.handle_snapshot(from, *raft, staged);
             }
             PeerEvent::SnapshotAborted { from } => tracing::warn!(
-                peer = format!("{:x}", from.0),
+                peer = %from,
                 "incoming snapshot was aborted"
             ),
             PeerEvent::SnapshotSent { to, ok } => self.replica.report_snapshot(to, ok),
@@ -227,7 +227,7 @@ impl ReplicaThread {
             PeerEvent::Removed { by } => {
                 self.has_removal_notice = true;
                 self.replica.on_removal_notice(by, &mut self.out);
-                let peer = format!("{:x}", by.0);
+                let peer = by.to_string();
                 tracing::debug!(peer, "peer reported that this member was removed");
             }
         }
@@ -374,7 +374,7 @@ impl ReplicaThread {
             MessageError::InstallingSnapshot => {}
             MessageError::Unsupported(what) => self.shared.end(ExitReason::Unsupported(what)),
             MessageError::Malformed(_) | MessageError::SenderDataLost => {
-                tracing::warn!(peer = format!("{:x}", from.0), %error, "rejected a message from a peer");
+                tracing::warn!(peer = from.to_string(), %error, "rejected a message from a peer");
             }
             MessageError::LostEntries { .. }
             | MessageError::Conflict { .. }
@@ -387,7 +387,7 @@ impl ReplicaThread {
         let member = if self.has_removal_notice {
             self.shared.options.name.clone()
         } else {
-            format!("{:x}", self.replica.id().0)
+            self.replica.id().to_string()
         };
 
         let reason = fence::set(&member, &self.shared.options, reason);
@@ -397,7 +397,7 @@ impl ReplicaThread {
     /// Acts on what the peers have shown about this member's files.
     fn check_files(&mut self) {
         if let Some(peer) = self.out.forked_from.take() {
-            let peer = member_names::get(peer.0).unwrap_or_else(|| format!("{:x}", peer.0));
+            let peer = member_names::get(peer.0).unwrap_or_else(|| peer.to_string());
             self.fence(&format!(
                 "member {peer} knows of membership changes that this data directory lacks: the directory was reverted to \
                  an earlier copy, and writes that it has accepted since are not in the cluster"
@@ -526,7 +526,7 @@ impl ReplicaThread {
             published.leader_changes.fetch_add(1, Ordering::Relaxed);
             self.shared.metrics.leader_changes.inc();
             tracing::info!(
-                leader = format!("{:x}", leadership.leader),
+                leader = %MemberId(leadership.leader),
                 term = leadership.term.0,
                 "leader elected"
             );

@@ -172,7 +172,7 @@ async fn audits_join_and_token_reuse_once() {
 
     assert_eq!((&*joined.actor, &*joined.result), (&*actor, "ok"));
     assert_eq!(joined.from, "127.0.0.1");
-    let id = format!("{:x}", first.member_id.0);
+    let id = first.member_id.to_string();
     assert!(joined.detail.contains(&id), "{joined:?}");
 
     let stolen = audit_events(&seed, used);

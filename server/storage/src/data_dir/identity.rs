@@ -178,8 +178,8 @@ impl StoredIdentity {
         let io_error = |op, e| StorageError::io(&path, op, e);
         let on_disk = IdentityJson {
             format: FORMAT,
-            cluster_id: format!("{:x}", self.cluster_id.0),
-            member_id: format!("{:x}", self.member_id.0),
+            cluster_id: self.cluster_id.to_string(),
+            member_id: self.member_id.to_string(),
             name: self.name.clone(),
             origin: self.origin,
             members: self.members.iter().map(member_to_json).collect(),
@@ -207,7 +207,7 @@ impl StoredIdentity {
 
 fn member_to_json(member: &StoredMember) -> StoredMemberJson {
     StoredMemberJson {
-        member_id: format!("{:x}", member.id.0),
+        member_id: member.id.to_string(),
         name: member.name.clone(),
         peer_urls: member.peer_urls.clone(),
     }

@@ -73,7 +73,7 @@ async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReaso
     }
     let states = join_all(queries).await;
 
-    let member = format!("{:x}", handle.identity().member_id.0);
+    let member = handle.identity().member_id.to_string();
     let fenced = |reason: &str| {
         Some(ExitReason::Fenced(fence::set(
             &member,

@@ -172,7 +172,7 @@ fn rejects_bootstrap_that_contradicts_running_cluster() {
     assert!(new(&fresh).is_ok());
 
     let wiped = error_text(new(&started));
-    let id = format!("{:x}", initial_identity().member_id.0);
+    let id = initial_identity().member_id.to_string();
     assert!(wiped.contains("has already been bootstrapped"), "{wiped}");
 
     let command = format!("kvorum member replace {id} --name a --peer-urls {A}");
@@ -298,7 +298,7 @@ fn rejects_data_of_another_member() {
     );
 
     let swapped = at("a", A).expect_err("a's address").to_string();
-    let a = format!("{:x}", initial_identity().member_id.0);
+    let a = initial_identity().member_id.to_string();
     let command = format!("kvorum member replace {a} --name a --peer-urls {A}");
     assert!(swapped.contains("holds the files of member"), "{swapped}");
     assert!(swapped.contains(&command), "{swapped}");
