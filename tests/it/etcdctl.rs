@@ -2,6 +2,7 @@
 //! same.
 
 mod commands;
+mod faults;
 mod normalize;
 mod script;
 mod users;
