@@ -7,6 +7,7 @@ mod backups;
 mod certificate;
 mod certificate_files;
 mod cluster;
+mod generated_client;
 mod history;
 mod https;
 mod incidents;
