@@ -167,6 +167,22 @@ async fn lists_folders_and_keys() {
 }
 
 #[tokio::test]
+async fn compresses_large_reports_but_no_values() {
+    let console = console().await;
+    console.member.put("large", &[b'x'; 10_000]).await;
+    let accepted = [("accept-encoding", "gzip")];
+
+    let plain = fetch(&console, "/admin/v1/openapi.json", &[]).await;
+    let compressed = fetch(&console, "/admin/v1/openapi.json", &accepted).await;
+    assert_eq!(compressed.header("content-encoding"), "gzip");
+    let decoder = flate2::read::GzDecoder::new(&compressed.body[..]);
+    assert!(std::io::read_to_string(decoder).expect("gzip").as_bytes() == plain.body);
+
+    let value = fetch(&console, "/admin/v1/key?key=large", &accepted).await;
+    assert_eq!(value.header("content-encoding"), "");
+}
+
+#[tokio::test]
 async fn counts_large_folders_exactly() {
     let console = console().await;
     let before: serde_json::Value = get(&console, "/admin/v1/keys?delimiter=/").await;

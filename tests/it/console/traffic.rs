@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::rpc::Rpc;
 use serde_json::json;
@@ -58,4 +59,35 @@ async fn lists_client_with_large_ranges_first() {
     let text = String::from_utf8_lossy(&output.stdout);
     let first_row = text.lines().nth(1).unwrap_or_default();
     assert!(first_row.starts_with("127.0.0.3"), "{output:?}");
+}
+
+#[test]
+fn restore_from_the_history_counts_under_its_prefix() {
+    let dir = TestDir::new("console-traffic-restore");
+    let member = Member::plain(&dir).started();
+    member.run_ok(&["put", "shop/price", "10"]);
+    member.run_ok(&["put", "shop/prices", "other"]);
+    member.run_ok(&["del", "shop/", "--prefix"]);
+
+    member.run_ok(&["keys", "restore", "shop/price", "--revision", "3", "--yes"]);
+    assert_eq!(
+        member.run_ok(&["get", "shop/", "--prefix"]),
+        "shop/price\n10\n"
+    );
+    member.run_ok(&[
+        "keys",
+        "restore",
+        "shop/",
+        "--prefix",
+        "--revision",
+        "3",
+        "--yes",
+    ]);
+    assert_eq!(
+        member.run_ok(&["get", "shop/prices"]),
+        "shop/prices\nother\n"
+    );
+
+    let traffic = member.admin("GET /admin/v1/traffic?span_s=600", None).text;
+    assert!(traffic.contains("admin API"), "{traffic}");
 }
