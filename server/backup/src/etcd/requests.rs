@@ -219,6 +219,7 @@ fn request(data: &[u8], lease_ttl_min_s: i64) -> Result<Option<kv::Command>, Tra
         user: header.username,
         auth_revision: header.auth_revision,
         native_rules: false,
+        is_administrator: false,
     });
     Ok(Some(kv::Command {
         caller,

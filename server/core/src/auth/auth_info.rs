@@ -11,6 +11,8 @@ pub struct AuthInfo(AuthInfoKind);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum AuthInfoKind {
     Internal,
+    /// Like `Internal`, with a name for the history of keys.
+    Administrator(Arc<str>),
     Anonymous,
     User(UserInfo),
 }
@@ -33,6 +35,13 @@ impl AuthInfo {
     #[must_use]
     pub const fn internal() -> Self {
         Self(AuthInfoKind::Internal)
+    }
+
+    /// Holder of an administrator certificate. Has the rights of the [cluster itself](Self::internal), and is no user,
+    /// but its changes are recorded under this name.
+    #[must_use]
+    pub const fn administrator(name: Arc<str>) -> Self {
+        Self(AuthInfoKind::Administrator(name))
     }
 
     /// User authenticated at `auth_revision`. An empty name means anonymous.
@@ -72,7 +81,9 @@ impl AuthInfo {
     const fn as_user(&self) -> Option<&UserInfo> {
         match &self.0 {
             AuthInfoKind::User(user) => Some(user),
-            AuthInfoKind::Internal | AuthInfoKind::Anonymous => None,
+            AuthInfoKind::Internal | AuthInfoKind::Administrator(_) | AuthInfoKind::Anonymous => {
+                None
+            }
         }
     }
 
@@ -97,10 +108,13 @@ impl AuthInfo {
         matches!(self.as_user(), Some(user) if user.native_rules)
     }
 
-    /// Returns `true` for commands issued by the cluster itself.
+    /// Returns `true` for commands issued by the cluster itself, or by an administrator with its rights.
     #[must_use]
     pub const fn is_internal(&self) -> bool {
-        matches!(self.0, AuthInfoKind::Internal)
+        matches!(
+            self.0,
+            AuthInfoKind::Internal | AuthInfoKind::Administrator(_)
+        )
     }
 
     /// Returns `true` for a client without credentials.
@@ -114,11 +128,17 @@ impl AuthInfo {
     pub fn to_wire(&self) -> Option<kvorumpb::AuthInfo> {
         match &self.0 {
             AuthInfoKind::Internal => None,
+            AuthInfoKind::Administrator(name) => Some(kvorumpb::AuthInfo {
+                user: name.to_string(),
+                is_administrator: true,
+                ..Default::default()
+            }),
             AuthInfoKind::Anonymous => Some(kvorumpb::AuthInfo::default()),
             AuthInfoKind::User(user) => Some(kvorumpb::AuthInfo {
                 user: user.name.to_string(),
                 auth_revision: user.auth_revision,
                 native_rules: user.native_rules,
+                is_administrator: false,
             }),
         }
     }
@@ -126,12 +146,14 @@ impl AuthInfo {
     /// Converts from the form used in the log and between members.
     #[must_use]
     pub fn from_wire(wire: Option<&kvorumpb::AuthInfo>) -> Self {
-        wire.map_or_else(Self::internal, |wire| {
-            Self::new(
+        match wire {
+            None => Self::internal(),
+            Some(wire) if wire.is_administrator => Self::administrator(wire.user.as_str().into()),
+            Some(wire) => Self::new(
                 wire.user.as_str().into(),
                 wire.auth_revision,
                 wire.native_rules,
-            )
-        })
+            ),
+        }
     }
 }

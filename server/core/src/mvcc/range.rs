@@ -444,6 +444,8 @@ pub fn strip_value(kv: &mut Bytes) {
     }
 }
 
+/// Decodes pairs that the store has encoded.
+#[must_use]
 pub fn decode_pairs(pairs: Vec<Bytes>) -> Vec<KeyValue> {
     pairs
         .into_iter()

@@ -69,8 +69,6 @@ pub fn slots(result: &mut CommandResult) -> Vec<Slot<'_>> {
     slots
 }
 
-/// Decodes pairs that the store has encoded.
-#[must_use]
 /// Reads the values for one response. Call one method for each range, put and delete, in execution order.
 #[derive(Debug)]
 pub(super) struct ResponseReader {

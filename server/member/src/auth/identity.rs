@@ -96,17 +96,21 @@ fn identify(
         Ok(())
     };
     // Has all rights even if no such user exists, as it could issue a certificate for root.
-    let all_rights = |administrator| CallerIdentity {
-        auth_info: AuthInfo::internal(),
+    let all_rights = |auth_info, administrator| CallerIdentity {
+        auth_info,
         administrator: Some(administrator),
     };
 
     let auth_info = match credential {
         Credential::None => return Ok(CallerIdentity::ANONYMOUS),
-        Credential::Socket => return Ok(all_rights(Administrator::Local)),
+        Credential::Socket => return Ok(all_rights(AuthInfo::internal(), Administrator::Local)),
         Credential::AdministratorCertificate(user) => {
             check_not_revoked(user)?;
-            return Ok(all_rights(Administrator::Certificate(user.to_string())));
+            let auth_info = AuthInfo::administrator(Arc::clone(user));
+            return Ok(all_rights(
+                auth_info,
+                Administrator::Certificate(user.to_string()),
+            ));
         }
         // Not anonymous: while authentication is disabled, that would lift the restrictions of the certificate.
         Credential::BorrowedCertificate => return Err(Error::UserEmpty),
