@@ -9,6 +9,7 @@ use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Command, ExitStatus};
 use std::{fs, io, process};
 
+use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, getppid, kill_process, set_child_subreaper,
     set_parent_process_death_signal, wait, waitpid,
@@ -82,15 +83,51 @@ fn guard(parent: &OsStr, command: &[OsString]) -> io::Result<u8> {
     runtime.block_on(async {
         // The terminal and systemd send these to all processes, and the command decides whether it ends.
         let _ignored = Signals::listen()?;
+        for kind in [SignalKind::hangup(), SignalKind::quit()] {
+            // A handler lasts as long as the process. It would undo `nohup` for the command.
+            if !is_ignored(kind)? {
+                drop(signal(kind)?);
+            }
+        }
+
         let mut orphaned = signal(SignalKind::alarm())?;
         follow_parent(parent, Signal::ALARM)?;
 
-        let mut command = stage(EXEC, command);
+        let running = async {
+            let status = supervise(&mut stage(EXEC, command)).await?;
+            // A wrapper script dies of a signal at once, while the program that it has started may still be shutting down.
+            if status.signal().is_some() {
+                wait_for_descendants().await?;
+            }
+            Ok(exit_code(status))
+        };
         tokio::select! {
-            status = supervise(&mut command) => status.map(exit_code),
-            _ = orphaned.recv() => Ok(ERROR),
+            code = running => code,
+            _ = orphaned.recv() => {
+                kill_descendants();
+                Ok(ERROR)
+            }
         }
     })
+}
+
+fn is_ignored(kind: SignalKind) -> io::Result<bool> {
+    let status = fs::read_to_string("/proc/self/status")?;
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    Ok(mask.is_some_and(|mask| mask >> (kind.as_raw_value() - 1) & 1 == 1))
+}
+
+async fn wait_for_descendants() -> io::Result<()> {
+    let mut exited = signal(SignalKind::child())?;
+    loop {
+        match wait(WaitOptions::NOHANG) {
+            Ok(Some(_)) => {}
+            Ok(None) => drop(exited.recv().await),
+            Err(Errno::CHILD) => return Ok(()),
+            Err(error) => return Err(error.into()),
+        }
+    }
 }
 
 /// Returns the command line of this binary as the next stage.

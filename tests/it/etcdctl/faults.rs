@@ -73,8 +73,9 @@ fn lock_lasts_as_long_as_its_command() {
     let client = Client::kvorum(&[member.url()]);
 
     let done = dir.path().join("done");
+    // The command itself dies of a signal, and leaves its work running.
     let script = format!(
-        "echo started; until [ -e {} ]; do sleep 0.1; done; exit 3",
+        "(echo started; until [ -e {} ]; do sleep 0.1; done) & kill $$",
         done.display()
     );
     let mut holder = client.lock("job", "60", &script);
@@ -90,7 +91,7 @@ fn lock_lasts_as_long_as_its_command() {
     });
     std::fs::write(&done, "").expect("the test directory is writable");
 
-    assert_eq!(holder.wait_exit().code(), Some(3), "{}", holder.log());
+    assert_eq!(holder.wait_exit().code(), Some(143), "{}", holder.log());
     assert!(waiter.wait_exit().success(), "{}", waiter.log());
 }
 
