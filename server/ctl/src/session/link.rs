@@ -24,6 +24,8 @@ pub(crate) struct Link<'a> {
     user: Option<Credentials>,
     /// True once a member has responded.
     was_accepted: bool,
+    /// Delay before the next attempt to reconnect.
+    delay: Duration,
     pub(crate) client: Client,
 }
 
@@ -50,6 +52,7 @@ impl<'a> Link<'a> {
                                 endpoints,
                                 user,
                                 was_accepted: false,
+                                delay: RETRY_DELAY_MIN,
                                 client,
                             });
                         }
@@ -70,9 +73,11 @@ impl<'a> Link<'a> {
     /// # Errors
     /// Returns an error if the cluster rejects the credentials.
     pub(crate) async fn reconnect(&mut self) -> Result<(), Failure> {
-        let mut delay = RETRY_DELAY_MIN;
+        let mut has_warned = false;
         loop {
-            sleep(delay).await;
+            sleep(self.delay).await;
+            self.delay = RETRY_DELAY_MAX.min(2 * self.delay);
+
             let failure = match self.session.dial(&self.endpoints).await {
                 Ok((position, client)) => {
                     self.endpoints.rotate_left(position + 1);
@@ -90,10 +95,9 @@ impl<'a> Link<'a> {
                 return Err(failure);
             }
 
-            if delay == RETRY_DELAY_MIN {
+            if !std::mem::replace(&mut has_warned, true) {
                 eprintln!("Warning: {failure}; retrying");
             }
-            delay = RETRY_DELAY_MAX.min(2 * delay);
         }
     }
 
@@ -111,7 +115,10 @@ impl<'a> Link<'a> {
                 Err(failure) if failure.is_transient && self.was_accepted => {
                     self.reconnect().await?
                 }
-                result => return result,
+                result => {
+                    self.delay = RETRY_DELAY_MIN;
+                    return result;
+                }
             }
         }
     }
