@@ -23,6 +23,7 @@ fn packaged_config_lists_all_defaults() {
         "acme",
         "client-cert-auth",
         "data-dir",
+        "election-timeout",
         "listen-peer-urls",
     ];
     let examples = host_settings().filter(|option| option.default.is_none());
