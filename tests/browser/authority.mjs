@@ -48,7 +48,7 @@ await check("sets up root over TLS", async () => {
   await heading("Overview").waitFor();
   await page.locator('.link[data-state="live"]').waitFor();
   const cookie = (await page.context().cookies()).find(({ name }) => /kvorum(-session)?$/.test(name));
-  expect(cookie.name === "__Host-kvorum" && cookie.secure && cookie.httpOnly, JSON.stringify(cookie));
+  expect(cookie.name.startsWith("__Host-kvorum-") && cookie.secure && cookie.httpOnly, JSON.stringify(cookie));
 });
 
 await check("lists certificates", async () => {

@@ -93,7 +93,7 @@ fn session_response(
 ) -> Result<SessionReply, ApiError> {
     let cookie_error = || ApiError::new(ErrorCode::Internal, "failed to create session cookie");
     let signer = gate.signer().ok_or_else(cookie_error)?;
-    let cookie = gate.cookie.set(&signer.sign(&session)?);
+    let cookie = gate.cookie().set(&signer.sign(&session)?);
     let headers = set_cookie(Some(cookie.ok_or_else(cookie_error)?));
     Ok((headers, state(gate, &gate.signed_in(session), peer)))
 }
@@ -165,7 +165,7 @@ pub(crate) async fn sign_out(
         Login::Required => Caller::Anonymous,
     };
 
-    let mut headers = set_cookie(console.gate.cookie.clear());
+    let mut headers = set_cookie(console.gate.cookie().clear());
     headers.insert("clear-site-data", HeaderValue::from_static("\"cache\""));
     Ok((headers, state(&console.gate, &caller, &peer)))
 }

@@ -134,8 +134,9 @@ impl Thief {
 
         let content = BASE64URL_NOPAD.encode(session.to_string().as_bytes());
         let signature = hmac::sign(&key, format!("session\0{content}").as_bytes());
+        let tag = HEXLOWER.encode(&hmac::sign(&key, b"cookie name").as_ref()[..4]);
         format!(
-            "Cookie: kvorum-session={content}.{}",
+            "Cookie: kvorum-session-{tag}={content}.{}",
             BASE64URL_NOPAD.encode(signature.as_ref())
         )
     }

@@ -41,7 +41,7 @@ fn accepts_only_hosts_in_certificate() {
     assert_eq!(response.status, 200, "{}", response.body);
 
     let cookie = response.cookie().expect("a session").to_owned();
-    assert!(cookie.starts_with("__Host-kvorum="), "{cookie}");
+    assert!(cookie.starts_with("__Host-kvorum-"), "{cookie}");
     let set = response
         .head
         .lines()

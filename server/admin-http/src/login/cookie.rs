@@ -4,22 +4,25 @@ use axum::http::{HeaderMap, HeaderValue, header};
 
 /// Name and attributes of a cookie.
 pub(crate) struct Cookie {
-    pub(crate) name: &'static str,
+    pub(crate) name: String,
     attributes: &'static str,
 }
 
 impl Cookie {
     /// Describes the session cookie. Over TLS, the `__Host-` prefix binds it to this host. Browsers reject that prefix
     /// over plain HTTP, which is used for loopback and tests.
-    pub(crate) fn session(https: bool) -> Self {
+    ///
+    /// Browsers send a cookie to every port of its host. Two clusters behind SSH tunnels on `localhost` would therefore
+    /// overwrite each other's cookie, unless its name ends with a `cluster_tag` that differs between them.
+    pub(crate) fn session(https: bool, cluster_tag: &str) -> Self {
         if https {
             Self {
-                name: "__Host-kvorum",
+                name: format!("__Host-kvorum-{cluster_tag}"),
                 attributes: "Path=/; Secure; HttpOnly; SameSite=Strict",
             }
         } else {
             Self {
-                name: "kvorum-session",
+                name: format!("kvorum-session-{cluster_tag}"),
                 attributes: "Path=/; HttpOnly; SameSite=Strict",
             }
         }
@@ -64,18 +67,18 @@ mod tests {
             let value = HeaderValue::from_str(line).expect("a header");
             headers.append(header::COOKIE, value);
         }
-        Cookie::session(true).read(&headers).is_some()
+        Cookie::session(true, "0a").read(&headers).is_some()
     }
 
     #[test]
     fn rejects_duplicate_cookie() {
-        let id = format!("__Host-kvorum={}", "a1".repeat(32));
+        let id = format!("__Host-kvorum-0a={}", "a1".repeat(32));
         assert!(read(&[&id]));
         assert!(read(&[&format!("theme=dark; {id}; x=y")]));
         assert!(!read(&[&id, &id]));
         assert!(!read(&[&format!("{id}; {id}")]));
         assert!(!read(&[&id.replace('=', "-browser=")]));
-        assert!(!read(&[&format!("kvorum-session={}", "a1".repeat(32))]));
+        assert!(!read(&[&format!("kvorum-session-0a={}", "a1".repeat(32))]));
         assert!(!read(&[]));
     }
 }

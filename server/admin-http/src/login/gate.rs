@@ -97,7 +97,8 @@ impl Caller {
 pub(crate) struct Gate {
     pub(crate) login: Login,
     pub(crate) member: MemberHandle,
-    pub(crate) cookie: Cookie,
+    /// True if browsers connect with TLS.
+    https: bool,
     /// Sessions ended on this member, in case there is no quorum to replicate that.
     ended: Mutex<VecDeque<String>>,
     /// Added to the cluster time, so that tests can expire sessions and links.
@@ -110,7 +111,7 @@ impl Gate {
         Self {
             login,
             member,
-            cookie: Cookie::session(https),
+            https,
             ended: Mutex::default(),
             #[cfg(test)]
             clock_offset_ms: AtomicI64::default(),
@@ -139,8 +140,14 @@ impl Gate {
     }
 
     /// Returns the name of the session cookie, or `None` if login is disabled.
-    pub(crate) fn cookie_name(&self) -> Option<&'static str> {
-        (self.login == Login::Required).then_some(self.cookie.name)
+    pub(crate) fn cookie_name(&self) -> Option<String> {
+        (self.login == Login::Required).then(|| self.cookie().name)
+    }
+
+    /// Returns the session cookie. Until the first login has created the signing key, its name has a placeholder.
+    pub(crate) fn cookie(&self) -> Cookie {
+        let tag = self.signer().map(|signer| signer.cluster_tag());
+        Cookie::session(self.https, tag.as_deref().unwrap_or("TAG"))
     }
 
     /// Returns the login state of a request.
@@ -191,7 +198,7 @@ impl Gate {
 
     /// Returns the session in a request's cookie if the signature is valid. It may have expired or ended.
     pub(crate) fn session_of(&self, headers: &HeaderMap) -> Option<Session> {
-        self.signer()?.verify(self.cookie.read(headers)?)
+        self.signer()?.verify(self.cookie().read(headers)?)
     }
 
     /// Returns `true` if a session may be used on this connection now.
@@ -250,6 +257,6 @@ impl Gate {
             return None;
         };
         let renewed = user.session.renew(self.now_ms())?;
-        self.cookie.set(&self.signer()?.sign(&renewed).ok()?)
+        self.cookie().set(&self.signer()?.sign(&renewed).ok()?)
     }
 }

@@ -108,6 +108,12 @@ impl SessionSigner {
         HEXLOWER.encode(&hmac::sign(&self.0, &text).as_ref()[..ID_BYTES])
     }
 
+    /// Returns a short public text that differs between clusters. The cluster ID would not do: as in etcd, it is derived
+    /// from the configuration, which is often the same at every site.
+    pub(crate) fn cluster_tag(&self) -> String {
+        HEXLOWER.encode(&hmac::sign(&self.0, b"cookie name").as_ref()[..4])
+    }
+
     /// Returns the value of the cookie.
     pub(crate) fn sign(&self, session: &Session) -> Result<String, ApiError> {
         let content = serde_json::to_vec(session)

@@ -41,7 +41,7 @@ pub(super) fn router(console: Arc<ConsoleState>) -> Router {
 }
 
 async fn openapi_document(Call { console, .. }: Call, _: Empty) -> Result<Response, ApiError> {
-    Ok(openapi::document(&RULES, console.gate.cookie_name()).reply())
+    Ok(openapi::document(&RULES, console.gate.cookie_name().as_deref()).reply())
 }
 
 /// The access rule and the handler of every endpoint.

@@ -261,10 +261,30 @@ async fn path_variants_do_not_bypass_access_rules() {
     }
 }
 
+/// Browsers ignore the port, so two consoles behind SSH tunnels on `localhost` share their cookies.
+#[tokio::test]
+async fn identically_configured_clusters_use_different_cookies() {
+    let mut names = Vec::new();
+    for _ in 0..2 {
+        let console = TestConsole::with_ada().await;
+        let mut browser = console.browser();
+        browser.sign_in("ada", PASSWORD).await;
+        let cookie = browser.cookie.expect("a session");
+        names.push(cookie.split('=').next().map(str::to_owned));
+    }
+
+    assert_ne!(names[0], names[1]);
+}
+
 #[tokio::test]
 async fn prevents_session_fixation() {
     let console = TestConsole::with_ada().await;
-    let planted = format!("__Host-kvorum={}", "ab".repeat(32));
+    let mut attacker = console.browser();
+    attacker.sign_in("ada", PASSWORD).await;
+    let cookie = attacker.cookie.expect("a session");
+    let (name, _) = cookie.split_once('=').expect("a name and a value");
+
+    let planted = format!("{name}={}", "ab".repeat(32));
     let mut victim = console.browser();
     victim.cookie = Some(planted.clone());
     assert!(!victim.may_read().await);

@@ -171,7 +171,7 @@ async fn first_run_creates_root_and_signs_in() {
     assert_eq!(response.status, StatusCode::OK);
 
     let cookie = response.header("set-cookie");
-    assert!(cookie.starts_with("__Host-kvorum="), "{cookie}");
+    assert!(cookie.starts_with("__Host-kvorum-"), "{cookie}");
     assert!(
         cookie.ends_with("; Path=/; Secure; HttpOnly; SameSite=Strict"),
         "{cookie}"
