@@ -147,6 +147,16 @@ impl CheckName {
         }
     }
 
+    /// Returns `true` if the check's advice can be hidden permanently, because it concerns a choice of configuration.
+    /// Other advice reports an event, and hiding it would also hide the next such event.
+    #[must_use]
+    pub const fn is_dismissible(self) -> bool {
+        matches!(
+            self,
+            Self::NoBackups | Self::BackupDisk | Self::NoNotifications
+        )
+    }
+
     /// Returns `true` if only root may see the check, because it concerns keys, clients, certificates, backups or
     /// settings.
     #[must_use]

@@ -36,6 +36,13 @@ pub(crate) async fn dismiss(
         return Ok(forced_recovery::finish(&admin.member, Some(&actor)).await?);
     }
 
+    if request.is_dismissed && !request.name.is_dismissible() {
+        return Err(ApiError::unprocessable(format!(
+            "the check {} cannot be dismissed; it ends when its cause does",
+            request.name.as_str()
+        )));
+    }
+
     let mut names = admin.member.settings().view().list(DISMISSED_ADVICE);
     names.retain(|name| name != request.name.as_str());
     if request.is_dismissed {

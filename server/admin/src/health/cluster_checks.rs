@@ -79,6 +79,7 @@ impl ClusterChecks {
         for check in &mut checks {
             let mut dismissed = input.dismissed.iter();
             check.is_dismissed = check.known_severity() == Some(Advice)
+                && check.name.is_dismissible()
                 && dismissed.any(|name| name == check.name.as_str());
         }
 
