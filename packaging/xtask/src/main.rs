@@ -30,6 +30,8 @@ use workspace::{Workspace, exec, execute};
 enum Task {
     /// Build the console and the server, and start a member with its data in target/run
     Run(run::Options),
+    /// Build the console and the server, and start a temporary three-member cluster with sample data
+    Demo,
     /// Run the checks and tests
     Test(test::Options),
     /// Build the console and the server, without starting a member
@@ -79,6 +81,7 @@ fn perform(task: Task) -> Result<()> {
 
     match task {
         Task::Run(options) => run::run(&repo, &options),
+        Task::Demo => exec(Command::new(build::server(&repo)?).arg("demo")),
         Task::Test(options) => test::run(&repo, &options),
         Task::Build => build::server(&repo).map(|path| eprintln!("built {}", path.display())),
         Task::Dist(options) => dist::run(&repo, &options),
