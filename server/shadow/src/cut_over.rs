@@ -21,7 +21,8 @@ use crate::clusters::Clusters;
 use crate::replicator::{Replicator, current_revision};
 use crate::{RETRY_DELAY, compare};
 
-/// Timeout for replicating the final changes once writes to the source are blocked.
+/// Timeout for replicating the final changes once writes to the source are blocked. The help of `--cut-over` and the
+/// manual state this value.
 const FINAL_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 /// Grace period for an interrupted command to roll back.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(10);

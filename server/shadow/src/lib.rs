@@ -72,7 +72,8 @@ pub struct Shadow {
     /// Interval between full comparisons of the two clusters
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_duration)]
     compare_interval: Duration,
-    /// Once the target has caught up, block writes to the source and run COMMAND. Writes resume if anything fails
+    /// Experimental: once the target has caught up, block writes to the source and run COMMAND. Writes resume if
+    /// anything fails, or if copying the last changes takes more than 30s
     #[arg(long)]
     cut_over: bool,
     /// Command that switches the clients to the target cluster
