@@ -334,8 +334,13 @@ fn join_once(
         .iter()
         .max_by_key(|r| (r.members.len(), r.removed.len()));
     let Some(response) = response else {
+        // etcd speaks another protocol on its peer port, so it looks like a member that is down. The first half of the
+        // message is etcd's.
         return Err(invalid_config(
-            "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
+            "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs. \
+             Check that the other members are running and reachable. If they run etcd, this member cannot join them, \
+             because kvorum and etcd use different protocols between members: remove it with `etcdctl member remove`, \
+             and switch all members together (see Replace etcd in the manual)"
                 .into(),
         ));
     };

@@ -245,7 +245,8 @@ fn rejects_invalid_join() {
     for (response, expected) in [
         (
             None,
-            "could not retrieve cluster information from the given URLs",
+            "could not retrieve cluster information from the given URLs. Check that the other members are running and \
+             reachable. If they run etcd, this member cannot join them",
         ),
         (
             Some(response(|response| response.members.truncate(2))),
