@@ -35,21 +35,17 @@ const KUBERNETES: Key = (
     "Idle Kubernetes control plane (simulated): written per member, MB/min",
 );
 const FAILOVER: Key = (Edge, "Failover after `kill -9`: longest of 5, s");
-const FREEZE: Key = (Everyday, "Failover after a freeze: longest of 5, s");
 const ELECTIONS: Key = (Edge, "Disk stalls: elections (term changes)");
 
+/// The default setup comes first. The last row is the loss that is most likely to affect a deployment.
 #[rustfmt::skip]
 const README: Selection = &[
-    ("Writes per second, 256 clients", (OneMember, "put 256: per second")),
-    ("Latency of those writes (p99), ms", (OneMember, "put 256: p99, ms")),
-    ("Writes per second, 256 clients, three members", (ThreeMembers, "put 256: per second")),
-    ("Linearizable reads per second, 256 clients", (OneMember, "get 256: per second")),
-    ("Lease keep-alives per second, one client", (OneMember, "lease 1: per second")),
-    ("Memory, 256 writers on 100,000 keys, MiB", (OneMember, "put 256: RSS, MiB")),
-    ("Memory, one million keys, MiB", (Footprint, "RSS after load, MiB")),
-    ("Flash writes at 7 puts per second, GB per day", FLASH),
-    ("First read after `kill -9`, one million keys, s", (Footprint, "kill -9 to first read, s")),
-    ("Failover after a crash of the leader (longest of 5), s", FAILOVER),
+    ("Default setup: writes per second", (Everyday, "Default setup, 256 clients: puts/s")),
+    ("Default setup: write latency (p99), ms", (Everyday, "Default setup, 256 clients: put latency (p99), ms")),
+    ("Failover after the leader's process crashes (longest of 5), s", FAILOVER),
+    ("Disk writes at 7 puts per second, GB per day", FLASH),
+    ("Memory with one million keys, MiB", (Footprint, "RSS after load, MiB")),
+    ("Memory with 256 writers on 100,000 keys, MiB", (OneMember, "put 256: RSS, MiB")),
 ];
 
 #[rustfmt::skip]
@@ -175,10 +171,7 @@ fn select(runs: &Runs, selection: Selection) -> Result<Vec<(&'static str, &Value
 }
 
 fn summary(runs: &Runs) -> Result<String> {
-    let mut rows = select(runs, README)?;
-    if let Ok(value) = runs.value(FREEZE.0, FREEZE.1) {
-        rows.push(("The same after a freeze, as in a power loss, s", value));
-    }
+    let rows = select(runs, README)?;
 
     let values = runs.0.values().flat_map(|run| &run.values);
     let compared: Vec<_> = values.filter(|value| value.etcd.is_some()).collect();
