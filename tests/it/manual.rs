@@ -3,11 +3,13 @@
 //! All fenced `sh` blocks of a page run as one script, in a separate network namespace where the default ports are
 //! free. Blocks in other languages (`console`, `go`, `toml`) are not run.
 //!
-//! Two additions keep the test's mechanics out of what the reader sees:
+//! Three additions keep the test's mechanics out of what the reader sees:
 //!
 //! - A line `<!-- test: COMMAND -->` runs a hidden command, usually one of the functions in [`RUNNER`].
 //! - A block marked `sh server` holds one command that the reader leaves running in a terminal. It runs in the
 //!   background.
+//! - A block marked with a language and a file name, such as `go follow.go`, is a file that the reader saves. It is in
+//!   the working directory from the start.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -18,6 +20,8 @@ use std::process::{Command, ExitStatus, Stdio};
 use kvorum_tests::process::{TestDir, kvorum_bin, repo_path};
 use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
+
+use crate::client_libraries::{build_go, python_with};
 
 /// Pages without a command to run.
 const PAGES_WITHOUT_COMMANDS: [&str; 31] = [
@@ -68,6 +72,9 @@ const TIMEOUT_S: &str = "300";
 /// - `wait_ready [URL]` waits until the URL, by default the local member's `/readyz`, responds with success.
 /// - `start_member [FLAGS]` starts the member that a how-to guide assumes, and points `KVORUM_DATA_DIR` to it.
 /// - `stop_server` stops the page's first background job, and returns its exit status.
+/// - `wait_output TEXT` waits until a command of the page has printed this text.
+/// - `start_recipe` starts a member, and creates the application `shop` as `recipes/setup.md` does.
+/// - `slow_tier_only` ends the page, unless its Go and Python programs have been prepared.
 const RUNNER: &str = r#"
 exec 9>"$1"
 BASH_XTRACEFD=9 PS4='line $LINENO: '
@@ -76,6 +83,13 @@ retry() { for _ in {1..150}; do "$@" && return; sleep 0.2; done; "$@"; }
 wait_ready() { retry curl -fs "${1:-http://127.0.0.1:2381/readyz}"; }
 start_member() { export KVORUM_DATA_DIR=~/kvorum; kvorum "$@" & wait_ready; }
 stop_server() { kill %1 && wait %1; }
+wait_output() { retry grep -qF -- "$1" ~/../output; }
+start_recipe() {
+    start_member
+    kvorum app add shop --prefix /shop/ --out-dir .
+    export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379 ETCDCTL_CACERT=ca.crt ETCDCTL_CERT=shop.crt ETCDCTL_KEY=shop.key
+}
+slow_tier_only() { [[ -e ~/../slow-tier ]] || exit 0; }
 set -eEux -o pipefail
 trap 'echo "line $LINENO: $BASH_COMMAND" >&9' ERR
 . "$2"
@@ -142,10 +156,28 @@ fn script_of(page: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
+/// Returns the name and content of each block that is marked with a file name.
+fn files_of(page: &str) -> impl Iterator<Item = (&str, &str)> {
+    page.split("\n```").filter_map(|block| {
+        let (marker, content) = block.split_once('\n')?;
+        let (_language, name) = marker.split_once(' ')?;
+        name.contains('.').then_some((name, content))
+    })
+}
+
+/// Creates the working directory of a page in `dir`, with the files that the reader saves. Returns its path.
+fn save_files(dir: &Path, text: &str) -> PathBuf {
+    let home = dir.join("home");
+    fs::create_dir_all(&home).expect("the test directory is writable");
+    for (name, content) in files_of(text) {
+        fs::write(home.join(name), format!("{content}\n")).expect("the test directory is writable");
+    }
+    home
+}
+
 /// Runs a page's script in `dir`, where it leaves its output and command trace.
 fn run_script(dir: &Path, page: &str, script: &str, path: &OsStr) -> ExitStatus {
     let [home, bin] = ["home", "bin"].map(|name| dir.join(name));
-    fs::create_dir_all(&home).expect("the test directory is writable");
     fs::create_dir_all(&bin).expect("the test directory is writable");
     let kvorum = kvorum_bin().canonicalize().expect("kvorum is built");
     symlink(kvorum, bin.join("kvorum")).expect("the link is new");
@@ -189,6 +221,20 @@ fn host_can_run_pages() -> bool {
     works
 }
 
+/// Runs the commands of a page in `dir`, which [`save_files`] has prepared.
+fn assert_page_succeeds(dir: &Path, page: &str, text: &str, path: &OsStr) {
+    let status = run_script(dir, page, &script_of(text), path);
+    let read = |name: &str| fs::read(dir.join(name)).unwrap_or_default();
+    let commands = String::from_utf8_lossy(&read("commands")).into_owned();
+
+    assert!(
+        status.success(),
+        "{page} exited with {status} after the command at {}\nIts output:\n{}",
+        commands.lines().next_back().unwrap_or("line 0: none"),
+        String::from_utf8_lossy(&read("output")),
+    );
+}
+
 #[test]
 fn page_commands_succeed() {
     let Some(path) = reference::search_path().filter(|_| host_can_run_pages()) else {
@@ -196,22 +242,46 @@ fn page_commands_succeed() {
     };
 
     for (page, text) in pages() {
-        let script = script_of(&text);
-        if script.trim().is_empty() {
+        if script_of(&text).trim().is_empty() {
             continue;
         }
 
         let dir = TestDir::new("manual");
-        let status = run_script(dir.path(), &page, &script, &path);
-        let read = |name: &str| fs::read(dir.path().join(name)).unwrap_or_default();
-        let commands = String::from_utf8_lossy(&read("commands")).into_owned();
+        save_files(dir.path(), &text);
+        assert_page_succeeds(dir.path(), &page, &text, &path);
+    }
+}
 
-        assert!(
-            status.success(),
-            "{page} exited with {status} after the command at {}\nIts output:\n{}",
-            commands.lines().next_back().unwrap_or("line 0: none"),
-            String::from_utf8_lossy(&read("output")),
-        );
+/// Runs the recipes to their end. The pages have no network, so their Go programs are built beforehand.
+#[test]
+#[ignore = "slow tier"]
+fn recipe_programs_succeed() {
+    let Some(tools) = reference::search_path().filter(|_| host_can_run_pages()) else {
+        return;
+    };
+    let Some(python) = python_with("python") else {
+        return;
+    };
+    let python_dir = python.parent().expect("the interpreter is in a directory");
+    let path = format!("{}:{}", python_dir.display(), tools.display());
+
+    let mut recipes = pages();
+    recipes.retain(|(_, text)| text.contains("<!-- test: slow_tier_only"));
+    assert!(!recipes.is_empty(), "no page has a program");
+
+    for (page, text) in recipes {
+        let dir = TestDir::new("manual-recipe");
+        let home = save_files(dir.path(), &text);
+        for (name, _) in files_of(&text) {
+            if let Some(program) = name.strip_suffix(".go")
+                && build_go(&home.join(name), &home.join(program)).is_none()
+            {
+                return;
+            }
+        }
+
+        fs::write(dir.path().join("slow-tier"), "").expect("the test directory is writable");
+        assert_page_succeeds(dir.path(), &page, &text, OsStr::new(&path));
     }
 }
 

@@ -79,6 +79,7 @@ const CLIENT_TESTS: &[&str] = &[
     "cluster::graceful_stop::",
     "cluster::no_leader::",
     "etcdctl::",
+    "manual::recipe_",
     "workflows::examples::",
 ];
 
