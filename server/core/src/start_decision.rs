@@ -1,6 +1,6 @@
 //! What a member does with the files that it finds at a start.
 //!
-//! The decision is taken twice: on the names of the files, before any port is bound, and again on their content.
+//! The decision is made twice: before any port is bound, based on which files exist, and again based on their content.
 //!
 //! A cluster is created on request only, never because files are missing. Whatever remains of a member either lets it
 //! run, or is left as it is for the peers or an administrator to repair. A file that is merely old cannot be recognized
@@ -52,7 +52,7 @@ pub enum Certificates {
     Cluster,
 }
 
-/// Part of a host in a fleet, whose hosts all have the same list and secret.
+/// Role of a host in a fleet: a set of hosts that share one host list and one bootstrap secret.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fleet {
     /// The host has no such list.
@@ -74,7 +74,7 @@ pub struct StartEvidence {
     pub state: FileState,
     /// Condition of the log.
     pub log: FileState,
-    /// True if the log lacks synced entries, and this member knows no other.
+    /// True if the log lacks synced entries, and this member knows no other member to get them from.
     pub has_irrecoverable_entries: bool,
     /// Condition of the keys and certificates.
     pub certificates: Certificates,
@@ -84,9 +84,9 @@ pub struct StartEvidence {
     pub is_marked_unusable: bool,
     /// True if a restore has started to write the directory.
     pub is_restoring: bool,
-    /// Part of this host in a fleet.
+    /// Role of this host in a fleet.
     pub fleet: Fleet,
-    /// True if an empty directory is no request to create a cluster, as for the service.
+    /// True if an empty directory must not create a cluster, as when kvorum runs as a service.
     pub requires_existing: bool,
     /// True if the files or the settings name another member, and this one can connect to it.
     pub has_peers: bool,
@@ -118,17 +118,18 @@ pub enum StartDecision {
 pub enum Refusal {
     /// No one has requested a cluster.
     Uninitialized,
-    /// It would start as an empty member.
+    /// A restore was interrupted. Starting would create an empty member instead of the restored one.
     InterruptedRestore,
-    /// Its certificates are incomplete.
+    /// A join was interrupted, so the certificates are incomplete.
     InterruptedJoin,
-    /// Its files are stale.
+    /// The member was fenced because its files are stale.
     Fenced,
-    /// It would serve an empty cluster under the certificate of the real one.
+    /// The certificates exist, but the data does not. Starting would serve an empty cluster that clients trust as the
+    /// real one.
     OnlyCertificates,
     /// A file is corrupt or missing, and no peer has a copy.
     Corrupt,
-    /// It would reuse the revisions of lost writes.
+    /// The log has lost synced entries, and no peer has a copy. Starting would reuse the revisions of those writes.
     LostEntries,
 }
 
@@ -141,7 +142,8 @@ impl StartEvidence {
         }
 
         match self.decide_alone() {
-            // One rule replaces every other repair, and all advice.
+            // The other fleet hosts can admit this one again, so it needs neither a rebuild nor an administrator:
+            // whatever is wrong with its files, it rejoins.
             StartDecision::Rebuild | StartDecision::Refuse(_) if self.fleet == Fleet::Listed => {
                 StartDecision::Rejoin
             }

@@ -74,7 +74,9 @@ impl Member {
         let auth = machine.auth().clone();
         let run_id = run_id_of(random()?);
         let replica = replica_options(&options, opened.identity.member_id)?;
-        // A new cluster starts in term 1.
+        // A sole voter's files may be an old copy from before its cluster grew, so give the other members one election
+        // timeout to connect. A new cluster, which starts in term 1, and a member without a peer listener need not
+        // wait.
         let may_have_grown = peers.has_listener && start.hard_state.term > 1;
         let delay_ms = replica.election_timeout_ms * u64::from(may_have_grown);
         let mut replica = Replica::new(replica, start, machine)
@@ -221,7 +223,7 @@ fn published(restored: &RecoveredState) -> PublishedStatus {
         .compaction
         .store(interrupted.unwrap_or(0), Ordering::SeqCst);
 
-    // An interrupted compaction may have removed some changes.
+    // Even an interrupted compaction may have removed some changes, so treat the last scheduled one as complete.
     let compacted = restored_compact_revision(restored).unwrap_or(0);
     published.removed_to.store(compacted, Ordering::SeqCst);
     published

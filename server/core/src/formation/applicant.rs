@@ -40,17 +40,17 @@ pub enum WaitReason {
     TwoClusters(String, String),
     /// The first host's address leads to the second host.
     WrongHost(String, String),
-    /// This host has this other list.
+    /// The named host is configured with a different host list, which is the second field.
     DifferentList(String, String),
-    /// This host has this evidence that the site has had a cluster.
+    /// The named host has found evidence of an earlier cluster, which the second field describes.
     EarlierCluster(String, String),
-    /// This host has the files of a member that cannot run.
+    /// The named host has the files of a member that cannot run.
     OldFiles(String),
-    /// This host has such files itself, and only these hosts serve clients.
+    /// The local host has unusable files, and too few hosts serve one cluster for it to rejoin. Lists those that serve.
     NoMajority(Vec<String>),
     /// These hosts are empty, but have not seen all others yet.
     NoConsent(Vec<String>),
-    /// All hosts agree, and this one is about to create the cluster.
+    /// All hosts agree, and the named one is about to create the cluster.
     Creator(String),
 }
 
@@ -151,7 +151,9 @@ impl Applicant {
                 if !mutants::on(Mutant::ConsentKeptWhileJoining) {
                     self.withdraw();
                 }
-                // The request was not about the data of this cluster.
+                // With `start_empty`, an administrator has agreed to give up the data of an earlier cluster. If a
+                // member responds, a cluster exists now, and that permission does not extend to its data. Clear the
+                // flag, or losing this cluster too would silently create another empty one.
                 self.own.start_empty &= !states
                     .iter()
                     .any(|state| matches!(state, HostState::Member(_)));
@@ -215,7 +217,8 @@ impl Applicant {
                     state.hosts.clone(),
                 )));
             }
-            // Otherwise one empty host could respond for another that has data.
+            // With a wrong DNS record, an empty host could respond in place of one that has data. Check that the
+            // response is from the host that was queried.
             if state.name != name {
                 return Err(Step::Wait(WaitReason::WrongHost(name, state.name.clone())));
             }

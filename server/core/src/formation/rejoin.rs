@@ -1,8 +1,9 @@
 //! What a fleet host does with the files of a member that cannot run: stale, corrupt, fenced, or another site's.
 //!
-//! **Invariant: the files stay in place until a cluster with a better right has admitted the host, and are never deleted
-//! unless that cluster is certain to have their writes.** A host's own doubt or a wrong secret moves nothing, and neither does a
-//! single rival while another host may have a better cluster.
+//! **Invariant: the files stay in place until an authoritative cluster has admitted the host, and are never deleted
+//! unless that cluster is certain to have their writes.** A cluster is authoritative if a majority of the hosts serve
+//! it, if it is the member's own, or if it comes from a restore or a recovery and no other host has a cluster. A failed
+//! local check or a wrong bootstrap secret therefore never moves the files by itself.
 
 use bytes::Bytes;
 
@@ -58,12 +59,14 @@ impl OldMember {
         };
         let mut clusters = serving.clone().map(|(_, cluster)| cluster);
 
-        // Of two hosts, the other one is all that can agree.
+        // Require a majority of all hosts. This host cannot be part of it, so in a fleet of two, the other one is
+        // enough.
         let needed = others.len().min(others.len().div_ceil(2) + 1);
         let majority = clusters
             .clone()
             .find(|cluster| hosts_of(cluster).len() >= needed);
-        // The member's own cluster may have fewer voters than there are hosts.
+        // A cluster may have fewer voters than the fleet has hosts, and then serves without a majority of the hosts.
+        // Accept such a cluster if it is the member's own.
         let own =
             || clusters.find(|cluster| self.was_follower_of(cluster.cluster_id, &cluster.domain));
 

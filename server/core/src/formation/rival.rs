@@ -1,7 +1,8 @@
 //! What a member does when other fleet hosts run a second cluster with its CA, or a cluster that rejects it.
 //!
-//! Fleet hosts never create one, but an administrator can: by restoring on two hosts, or by a restore or a recovery
-//! whose old members return. Clients take both clusters for one, and the members never meet as Raft peers.
+//! Fleet hosts never create a second cluster, but an administrator can: by restoring on two hosts, or by a restore or a
+//! recovery whose old members return. Both clusters have the same CA, so clients cannot tell them apart. Their cluster
+//! IDs differ, so their members never meet as Raft peers.
 //!
 //! **Invariant: of two serving clusters that reach each other, exactly one stops.** Neither history is known to be the
 //! right one, so the larger cluster stays. A single stray host then cannot stop a site.
@@ -36,7 +37,7 @@ pub fn superior_rival(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
     serving.map(|member| member.cluster_id).find(is_superior)
 }
 
-/// Why the cluster that a majority of the fleet's hosts serves has no use for a member's files.
+/// Why a member's files are rejected by the cluster that a majority of the fleet's hosts serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MajorityRejection {
     /// The files are from another site, or from before this one started anew.
@@ -70,7 +71,7 @@ pub fn rejection_by_majority(
     if majority.domain != own.domain {
         Some(MajorityRejection::OtherCa)
     } else if majority.cluster_id != own.cluster_id {
-        // That is for `superior_rival` to decide.
+        // A different cluster with the same CA is a rival, and `superior_rival` decides which of the two stops.
         None
     } else if members_of(majority).any(|member| member.has_removed_sender) {
         Some(MajorityRejection::Removed)

@@ -47,7 +47,7 @@ pub(super) fn run(
     urls: &AdvertisedUrls,
 ) -> Result<Option<CertificateManager>, ProcessExit> {
     let options = open(settings, urls)?;
-    // Also with operator-provided certificates, so that no stale address remains.
+    // A later start may reuse the saved advertise address, so keep it current even if there is no cluster CA.
     save_address(settings);
     let opened = options.map(CertificateManager::open).transpose();
     opened.map_err(|error| {
@@ -166,7 +166,8 @@ fn check_no_leftovers(dir: &Path) -> Result<()> {
         secret_files::MEMBER_PEM,
     ];
     let name = match names.into_iter().find(|name| dir.join(name).exists()) {
-        // An interrupted first start leaves this file along with the others.
+        // The CA is pending until the cluster has replicated it. If that file exists, the others are only left over
+        // from an interrupted first start.
         None | Some(PENDING_CA) => return Ok(()),
         Some(JOINING_KEY) => {
             bail!(

@@ -1,4 +1,4 @@
-//! Decides on the names of the files whether a member can start, before a port is bound or a file is changed.
+//! Decides whether a member can start, based on which files exist, before a port is bound or a file is changed.
 
 use kvorum_core::start_decision::{Fleet, Refusal, StartDecision, StartEvidence};
 use kvorum_member::{ClusterState, self_replacement};
@@ -15,7 +15,7 @@ use crate::host::{process, systemd};
 
 /// How a start continues.
 pub(super) enum Next {
-    /// Open the files, and decide again on their content.
+    /// Open the files, and decide again based on their content.
     Open,
     /// Wait for the other fleet hosts, without data.
     Apply,
@@ -90,7 +90,7 @@ fn gather(settings: &Config, requires_existing: bool) -> Result<StartEvidence, D
         is_marked_unusable: found.is_marked_unusable || is_rejected,
         requires_existing: requires_existing && settings.cluster.initial.is_empty(),
         is_join_requested: settings.cluster.state == ClusterState::Existing,
-        // Only the content of the files shows that there are none.
+        // Whether this member has peers is not known until its files are opened, so assume that it does.
         has_peers: true,
         ..found
     })

@@ -1,4 +1,5 @@
-//! What ends a start or a run because of the data directory: a fleet host restarts to rejoin, and any other exits.
+//! Handles a member that cannot start or has stopped on its own. If its files are unusable, a fleet host restarts to
+//! rejoin its cluster, and any other host exits.
 
 use std::fmt::Display;
 

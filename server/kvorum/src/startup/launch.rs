@@ -68,7 +68,8 @@ fn launch(settings: &Config) -> Launch {
         launch.setting_flags = Some(words(settings.flags_for_new_data_dir(), &mut Vec::new()));
     }
 
-    // A service gets these variables from its unit again.
+    // A restarted service gets the `AWS_` variables from its unit, but a new shell may lack them. List them as omitted,
+    // so that the administrator sets them again.
     let has_s3_credentials = env::var_os("AWS_ACCESS_KEY_ID").is_some();
     if has_s3_credentials && matches!(launch.supervisor, Supervisor::Shell { .. }) {
         let names = variables().map(|(name, _)| name);
@@ -172,7 +173,8 @@ fn supervisor(data_dir: &str) -> Supervisor {
 
 /// Returns the systemd service named in the text of `/proc/self/cgroup`.
 fn service_in(cgroups: &str) -> Option<Supervisor> {
-    // A container sees its host's hierarchies too, so the one that its systemd manages may be either.
+    // systemd manages either the cgroup v2 hierarchy (`0::`) or the v1 hierarchy `name=systemd`. A container also sees
+    // the hierarchies of its host, so search both.
     let lines = cgroups.lines();
     let paths = lines.filter(|line| line.starts_with("0::") || line.contains(":name=systemd:"));
     let (parents, unit) = paths

@@ -3,7 +3,7 @@
 //! | Phase | Step |
 //! |---|---|
 //! | [`prepare`] | takes over etcd's data, with [`takeover_checks`], and restricts private keys |
-//! | [`decide`] | decides on the names of the files whether a member can start |
+//! | [`decide`] | decides whether a member can start, based on which files exist |
 //! | [`waiting`] | on a fleet host without a usable member: joins or creates the cluster, and restarts |
 //! | [`bind`] | binds all ports |
 //! | [`certificates`] | loads the member's keys, or creates the cluster CA |

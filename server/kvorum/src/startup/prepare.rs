@@ -41,7 +41,8 @@ fn prepare_as_etcd(settings: &Config, etcd: &EtcdSettings) -> Result<()> {
         |stopped| takeover_checks::check(stopped, settings),
     )?;
 
-    // After an upgrade or a rebuild, the flag would remove the members that were added since the recovery.
+    // The process restarts itself with the same flags for an upgrade or a rebuild. Applying `force-new-cluster` again
+    // would then remove the members that were added since the recovery.
     let should_force = etcd.force_new_cluster && !process::has_restarted();
     if should_force && settings.data_dir.join(IDENTITY).exists() {
         let forced = remove_other_members(&settings.data_dir);

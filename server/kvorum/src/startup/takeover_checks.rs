@@ -63,7 +63,8 @@ fn check_client_ca(settings: &Config) -> Result<()> {
     }
 }
 
-/// The peers are stopped or still run etcd, so this member stands in for them: they normally trust the same CA.
+/// Checks that peers would accept this member's certificate. They are stopped or still run etcd, but normally trust the
+/// same CA as this member, so it tests a TLS handshake with itself.
 fn check_peer_certificate(etcd: &StoppedEtcd, settings: &Config) -> Result<()> {
     let members = etcd.members();
     let Some(tls) = settings.peers.tls.as_ref().filter(|_| members.len() > 1) else {

@@ -1,4 +1,5 @@
-//! Evidence outside the data directory that this site has had a cluster. A new one would show its clients an empty store.
+//! Searches outside the data directory for evidence that this site has had a cluster. If it has, creating a new cluster
+//! would present an empty store to clients that expect their data.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -48,7 +49,8 @@ pub(super) async fn find(settings: &Config) -> Option<String> {
 }
 
 async fn backups(settings: &Config, target: String) -> Result<Option<BackupTarget>> {
-    // Without a usable key, any backup may be this site's. The running member reports such a key.
+    // The key identifies this site's backups. If it is missing or invalid, any backup in the target counts as evidence.
+    // An invalid key is reported later, by the running member.
     let key_file = settings.backup.key_file.as_ref();
     let key: Option<BackupKey> =
         key_file.and_then(|path| fs::read_to_string(path).ok()?.parse().ok());

@@ -29,7 +29,7 @@ use crate::host::{process, systemd};
 use crate::listeners::{self, AdvertisedUrls};
 use crate::reload::ReadSettings;
 
-/// The pause between rounds doubles from the first to the second while nothing changes.
+/// While the status does not change, the pause between rounds doubles from `PAUSE_MIN` up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -57,7 +57,8 @@ pub(super) fn run(
             };
         let formed = async {
             let formed = form(settings, read, unusable).await;
-            // Takes a signal that has arrived during the last step, which the restart would lose.
+            // A shutdown signal may have arrived during the last step, and the restart would lose it. Yield, so that
+            // `select!` checks for signals once more.
             tokio::task::yield_now().await;
             formed
         };
@@ -70,7 +71,7 @@ pub(super) fn run(
             formed = formed => formed.map_or_else(|exit| exit, |()| process::restart()),
         }
     });
-    // A thread may be stuck in a name lookup, or on a dead network share.
+    // A thread may be stuck in a name lookup or on a dead network share, so do not wait for the runtime's threads.
     runtime.shutdown_background();
     exit
 }
@@ -157,7 +158,8 @@ fn listen(
         return Err(ProcessExit::InvalidConfig);
     }
 
-    // All ports, so that a host that could not start does not take the place of a member.
+    // Only the peer port is served here, but bind all of them: a host with a port conflict must fail now, not after the
+    // cluster has added it as a member.
     let bound = listeners::bind(settings).map_err(|error| bind::report(settings, &error))?;
     let tls = PeerTls::default();
     tls.set_formation(settings.formation.clone());
@@ -177,7 +179,8 @@ fn listen(
 fn create(settings: &Config) -> Result<(), ProcessExit> {
     info!("all fleet hosts are empty; creating the cluster");
 
-    // An interrupted join may have left files. The key marks the domain as incomplete, so it goes last.
+    // An interrupted join may have left files. The joining key is what marks the trust domain file as incomplete, so
+    // remove it last, in case this process crashes in between.
     let pki = settings.data_dir.join(PKI);
     let remove = |name| match fs::remove_file(pki.join(name)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
