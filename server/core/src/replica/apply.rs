@@ -161,7 +161,8 @@ impl Replica {
                 id.session == self.pending_requests.session()
                     && self.pending_requests.complete(id.sequence).is_some()
             }
-            // Only a sole voter proposes its clients' commands without a proposal ID.
+            // Only a sole voter proposes its clients' commands without a proposal ID. A term has one leader, so the
+            // command is from this process if this process has proposed in that term.
             None => self.proposed_term == Some(term),
         };
         is_own && command.request_id != 0

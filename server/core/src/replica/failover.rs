@@ -15,7 +15,8 @@ use super::Replica;
 use crate::raft_log::LogPosition;
 use crate::types::{MemberId, Term};
 
-/// Ticks of silence after which a message that followed the refusal counts as sent before the crash.
+/// A message that the leader sent before its crash can arrive after the refused connection, and makes this member
+/// follow it again. The failover resumes after this many ticks without another message.
 const SILENT_TICKS: usize = 3;
 
 /// Order of candidates; the greatest is preferred. The log comes first, so that every other survivor can vote for it.
@@ -54,7 +55,8 @@ impl Replica {
     }
 
     pub(super) fn start_failover(&mut self, evidence: Evidence, now_ms: u64) {
-        // A refusal outlasts a late message of the leader, so silence does not replace it.
+        // A late message from the leader ends a failover that is based on silence, but not one that is based on a
+        // refused connection. Do not replace the stronger evidence with the weaker.
         if evidence == Evidence::Silence && self.current_failover(now_ms).is_some() {
             return;
         }

@@ -132,7 +132,8 @@ impl Replica {
         let kind = message.kind;
         let is = |other: MessageType| kind == other as i32;
 
-        // The commit index of a heartbeat relies on what this member has acknowledged before.
+        // A leader derives the commit index in a heartbeat from the entries that this member has acknowledged. The log
+        // may no longer have them, so ignore that index.
         if is(MessageType::MsgHeartbeat) {
             message.commit = 0;
         }
@@ -175,7 +176,8 @@ impl Replica {
             return;
         }
 
-        // A leader that was elected without this member proves that the missing entries were not committed.
+        // Synced entries are lost only if all other voters have reported logs that end before them. Otherwise either a
+        // peer had them, or a leader was elected without them, which proves that they were not committed.
         let best = self.loss.best_reported;
         let is_lost = best.is_some_and(|best| best.index < loss.synced_index) && loss.is_certain();
         out.loss_outcome = Some(if is_lost {
@@ -228,7 +230,8 @@ impl Replica {
             return None;
         }
 
-        // A peer that cannot name them may have lost the same membership change as this member.
+        // A peer that reports no voters may have lost the same membership change as this member. The voters are then
+        // unknown.
         let reports = self.loss.reports.values();
         if reports.clone().any(|peer| peer.possible_voters.is_empty()) {
             return None;

@@ -318,7 +318,8 @@ impl Replica {
         self.detect_pause(now_ms);
         let is_stalled = self.check_slow_disk(now_ms);
         self.check_progress(now_ms);
-        // It would elect itself.
+        // A sole voter elects itself on a Raft tick. Withhold the tick while the cluster may have members that this one
+        // does not know of, because its log has lost entries or its files may be an old copy.
         let is_held = self.node.is_sole_voter()
             && (self.may_lack_members() || now_ms < self.sole_election_ms);
         let is_electing = self.node.leadership().term > self.decided_term
@@ -327,7 +328,8 @@ impl Replica {
             self.node
                 .tick(!is_stalled && !self.stall.is_abstaining(now_ms));
         } else {
-            // The followers may have shorter timeouts.
+            // Raft's tick is skipped, usually to lengthen this member's timeouts. The followers may have shorter ones,
+            // so a leader still sends its heartbeats.
             self.node.send_heartbeats();
         }
 
@@ -525,7 +527,8 @@ impl Replica {
         let applied_term = self.applied_term;
         self.apply(store, observer, now_ms, out)?;
 
-        // A new leader drops read requests until it has committed its first entry.
+        // A new leader drops read requests until it has committed its first entry. A follower that applies an entry of
+        // a new term therefore resends its pending reads, instead of waiting for them to time out.
         if self.applied_term != applied_term && !self.leadership.is_leader {
             self.reads.restart();
         }

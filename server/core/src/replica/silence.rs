@@ -36,7 +36,8 @@ pub(super) struct Silence {
 impl Replica {
     /// Records a Raft message that this member has processed.
     pub(super) fn end_silence(&mut self, from: MemberId, now_ms: u64) {
-        // A deposed leader counts too: if it was only slow, its successor is given more time.
+        // The gaps between a leader's messages determine the silence threshold. Record the gap even if the leader has
+        // been replaced: it was only slow, and its successor should get more time.
         if let Some(silence) = self.silence.take_if(|silence| silence.leader == from) {
             self.timeouts
                 .record_gap(now_ms.saturating_sub(silence.heard_ms));
@@ -59,7 +60,8 @@ impl Replica {
 
     /// Checks the silence at a tick, which came `since_tick_ms` after the previous one.
     pub(super) fn tick_silence(&mut self, since_tick_ms: u64, now_ms: u64) {
-        // The minimum is at least four ticks, so a whole tick is missing.
+        // `silence_min_ms` is at least four ticks, so a gap of half of it means that this process has missed a tick. It
+        // could not receive messages during that pause, so measure the silence from now.
         if let Some(silence) = &mut self.silence
             && since_tick_ms > self.options.silence_min_ms / 2
         {

@@ -143,8 +143,8 @@ impl MemberHandle {
 
     /// Proposes a write that may take more memory than its own size, and completes its response.
     ///
-    /// The memory that the other members need cannot be reserved there. It is reserved here instead, which limits what
-    /// they receive from this member.
+    /// Every member needs that memory to apply the write, but cannot reject a committed entry. The proposing member
+    /// therefore reserves it in its own budget, which limits the load that it puts on the others.
     async fn write(
         &self,
         caller: &AuthInfo,
@@ -154,7 +154,9 @@ impl MemberHandle {
         let cost = write_cost::memory_bytes(&self.shared.store.read(), &op);
         let cost = self.read_result(cost);
         if !cost.is_ok_and(|bytes| bytes <= REPLY_FREE_BYTES) {
-            // A client without permission must neither learn the size of a range, nor make others wait.
+            // Permissions are normally checked when the write is applied. A large write may fail or wait for memory
+            // before that, so check now: an unauthorized client must neither learn the size of a range nor make others
+            // wait.
             self.authorize_early(caller, &op).await?;
         }
 
@@ -197,7 +199,7 @@ impl MemberHandle {
 
         if physical {
             let mut done = self.shared.compacted.subscribe();
-            // The sender lives as long as `shared`, so an error means that the member is stopping.
+            // Cannot fail, as `self.shared` keeps the sender alive.
             done.wait_for(|at| *at >= revision)
                 .await
                 .map_err(|_| Error::Stopped)?;
@@ -364,8 +366,9 @@ impl MemberHandle {
         // Check permissions first, so that clients without them cannot trigger the quota alarm.
         self.authorize_early(caller, op).await?;
 
-        // Boxed to keep these rarely taken paths out of every write's future. As for a full disk, the memory limit
-        // raises no alarm: it ends as soon as keys are deleted and compacted.
+        // Boxed to keep these rarely taken paths out of every write's future. If the index has reached its memory
+        // limit, the write is rejected without an alarm, as on a full disk: writes resume once keys are deleted and
+        // compacted.
         if !Box::pin(self.shrink_until(index_fits)).await? {
             return Err(Error::NoSpace);
         }

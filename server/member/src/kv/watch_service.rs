@@ -208,7 +208,8 @@ impl WatchService {
     pub(crate) fn tick_lag(&self) {
         let mut streams = self.streams.lock();
         streams.hub.tick_lag();
-        // The hub also cancels watchers on its own, as after a compaction.
+        // The hub also cancels watchers without a client request, for example after a compaction, so recount its
+        // memory.
         self.count_memory(&streams);
     }
 

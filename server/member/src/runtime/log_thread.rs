@@ -44,7 +44,8 @@ pub(crate) fn write_inline(shared: &MemberState, batch: &LogBatch) -> Result<boo
     };
 
     match append(shared, &mut writer, std::slice::from_ref(batch)) {
-        // Nothing was written. The log thread waits for space, as this thread must not block.
+        // The disk is full, and nothing was written. The replica thread must not block, so leave the batch to the log
+        // thread, which waits for space.
         Err(error) if error.is_out_of_space() => Ok(false),
         result => result.map(|()| true),
     }
@@ -80,7 +81,7 @@ fn process(shared: &MemberState, inputs: &mut Vec<LogInput>) -> Result<bool, Sto
                 shared.send_to_replica(ReplicaInput::LogReleased(released));
             }
             LogInput::Reset(index, term, hard_state) => {
-                // Earlier batches belong to the old log.
+                // The batches queued before the reset continue the old log, so write them first.
                 write_all(shared, &mut batches)?;
                 let mut writer = shared.log_writer.lock();
                 writer.log.reset(index.0, term.0, hard_state)?;
@@ -102,7 +103,7 @@ fn process(shared: &MemberState, inputs: &mut Vec<LogInput>) -> Result<bool, Sto
 
 fn write_all(shared: &MemberState, batches: &mut Vec<LogBatch>) -> Result<(), StorageError> {
     if let Some(last) = batches.last().map(|batch| batch.number) {
-        // The last number acknowledges all earlier batches.
+        // Only the last number is reported, and it acknowledges all lower ones, so the batches must be in order.
         assert!(
             batches.is_sorted_by_key(|batch| batch.number),
             "log batches are out of order"

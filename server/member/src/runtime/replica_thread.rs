@@ -220,7 +220,8 @@ impl ReplicaThread {
             ),
             PeerEvent::SnapshotSent { to, ok } => self.replica.report_snapshot(to, ok),
             PeerEvent::Duplicate => {
-                // This is not persisted: the original may be gone at the next start, as after a move to another host.
+                // Another process is connected with this member's ID. It may be gone at the next start, as after a move
+                // to another host, so stop without writing the fence to disk.
                 let reason = PeerRequestError::Duplicate.to_string();
                 self.shared.end(ExitReason::Fenced(reason));
             }
@@ -321,7 +322,8 @@ impl ReplicaThread {
             "applied index {applied} after {previous}, with {committed} committed"
         );
 
-        // The store thread flushes whole entries, starting with one that contains this compaction.
+        // The store thread starts a compaction after its next flush, and flushes only whole entries. Publish the
+        // compaction now that its entry is fully applied, so that this flush contains it.
         if let Some(at) = self.out.compacted.take() {
             published.compaction.store(at, Ordering::SeqCst);
         }
@@ -336,7 +338,8 @@ impl ReplicaThread {
 
         if std::mem::take(&mut self.out.view_changed) {
             self.dispatcher.publish_view(self.replica.state_machine());
-            // While entries are missing, the saved member list may be more recent than the state's.
+            // Lost log entries may include membership changes. The saved member list is then newer than that of the
+            // state machine, and must not be overwritten.
             if !self.replica.has_log_loss() {
                 peer_bridge::set_members(&self.shared);
             }
@@ -383,7 +386,8 @@ impl ReplicaThread {
     }
 
     fn fence(&self, reason: &str) {
-        // After a replacement, the cluster lists this host under an ID that these files do not have.
+        // The advice names the member to replace. If this ID was removed, the cluster may list this host under a new ID
+        // that these files do not have, so use the name.
         let member = if self.has_removal_notice {
             self.shared.options.name.clone()
         } else {
@@ -560,7 +564,7 @@ impl ReplicaThread {
             .skips_read_index
             .store(can_skip_read_index, Ordering::SeqCst);
 
-        // As in etcd, a member that is ready is listed with its name.
+        // As in etcd, a member is not ready until its name appears in the member list.
         let is_ready = replica.has_caught_up()
             && machine.cluster_version().is_some()
             && machine.members().awaited_founders().is_none()

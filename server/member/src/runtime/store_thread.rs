@@ -80,7 +80,7 @@ impl StoreThread {
             .state
             .set_full_disk_wait(free_space::full_disk_wait(&shared));
 
-        // Puts may arrive before the first tick.
+        // Puts are admitted based on the published free space, and may arrive before the first tick measures it.
         free_space::publish_space(&shared, &DiskSpace::measure(&shared));
         Self {
             scrub: ScrubScheduler::new(shared.options.scrub_interval),
@@ -151,7 +151,8 @@ impl StoreThread {
     }
 
     fn flush_interval(&self) -> Duration {
-        // A full log segment can be reused only after a flush. Otherwise the next one must be filled with zeros.
+        // Reusing a full log segment avoids filling a new file with zeros, but is possible only after a flush. So flush
+        // soon once the log has moved on to another segment.
         let has_rolled = self.shared.published.log_rolled.load(Ordering::Relaxed);
         if has_rolled || self.shared.store.read().bytes_since_flush() >= BUSY_BYTES {
             BUSY_FLUSH_INTERVAL
@@ -245,7 +246,8 @@ impl StoreThread {
         free_space::set_disk_full(&self.shared, self.rejects_puts || self.log_full);
         self.scrub.tick(&self.shared)?;
 
-        // Removals need disk space.
+        // The state store is copy-on-write, so even removals need free space. Skip compaction and defragmentation while
+        // the disk is full.
         if self.full {
             self.defrag.cancel();
             return Ok(());
@@ -409,7 +411,8 @@ impl StoreThread {
         for part in revisions.chunks(REMOVALS_MAX) {
             freed.append(&mut self.shared.state.remove(part)?);
             if self.rejects_puts {
-                // A compaction must not use up the space that is left.
+                // redb reuses the pages of removed records only once the removal is durable. The disk is nearly full,
+                // so sync each batch before the next one needs more pages.
                 self.shared.state.sync_removals()?;
             }
         }
