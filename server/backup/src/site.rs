@@ -30,7 +30,8 @@ pub struct Site {
 }
 
 impl Site {
-    /// Lists a folder. An entry counts if `key` has signed it, or a handover that lists it.
+    /// Lists a folder. An entry is trusted if `key` has signed either the entry itself or a handover that lists it. A
+    /// handover is the file with which a new key accepts the files of the previous one.
     pub async fn open(
         folder: BackupTarget,
         key: &BackupKey,
@@ -78,7 +79,8 @@ impl Site {
         let mut listed = HashSet::new();
         for entry in handovers.copied().collect::<Vec<_>>() {
             let rows = match self.rows(entry).await {
-                // It must not make the later backups unusable.
+                // The backups after a handover are signed with the current key and do not depend on it. If it is
+                // altered or cannot be decrypted, skip it instead of failing.
                 Err(TargetError::Altered(_) | TargetError::Encryption { .. }) => {
                     self.rejected.push(entry.to_string());
                     continue;
@@ -157,7 +159,7 @@ impl Site {
             .iter()
             .filter(|other| other.id != id && other.shares_start_with(own))
         {
-            // What cannot be read may differ.
+            // A branch that cannot be read may have different data, so report it as a fork.
             if !self.repeats(other, own).await.unwrap_or(false) {
                 return Some(other.end());
             }

@@ -184,7 +184,8 @@ impl Archive {
                     .map_err(|error| error.to_string()),
                 None => return false,
             },
-            // A restore or a recovery has skipped these revisions.
+            // Compaction waits for these revisions, so they are missing because a restore or a recovery has skipped
+            // them. A retry cannot succeed, so report the problem.
             Err(error @ Error::Compacted) => Err(error.to_string()),
             Err(_) => return false,
         };
@@ -214,7 +215,8 @@ impl Archive {
             ..
         } = &mut *self.local.lock();
 
-        // The clock may have been set back.
+        // The times of the marks must not decrease. If the clock was set back, clamp the earlier marks to the current
+        // time.
         marks
             .iter_mut()
             .for_each(|old| old.unix_ms = old.unix_ms.min(mark.unix_ms));
@@ -242,7 +244,8 @@ impl Archive {
                 break;
             }
 
-            // A restore or a recovery skips revisions.
+            // Every revision normally has a record, but a restore or a recovery skips revisions. A timeline cannot
+            // continue across that gap, so report it like a compaction.
             let revisions = page
                 .records
                 .chunk_by(|a, b| a.revision.main == b.revision.main)

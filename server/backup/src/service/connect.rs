@@ -68,7 +68,8 @@ impl BackupTask {
         let started = Instant::now();
         let writer = match self.open_writer().await {
             Ok(writer) => writer,
-            // Both end within a second.
+            // Both errors are transient: this task is about to be replaced, or the cluster key is about to arrive.
+            // Retry on the next tick without reporting a failure.
             Err(error @ (BackupError::KeyChanged | BackupError::NoClusterKey)) => {
                 return debug!(%error, "backups are waiting");
             }
@@ -117,7 +118,8 @@ impl BackupTask {
     }
 
     async fn open_writer(&mut self) -> Result<Writer, BackupError> {
-        // A member that has just caught up still has the task of its earlier settings.
+        // A member that has just caught up may have applied a new recovery key that this task does not use yet. It must
+        // not write with the old one.
         if !self.has_current_key()? {
             return Err(BackupError::KeyChanged);
         }
@@ -139,7 +141,8 @@ impl BackupTask {
             MemberKeys::load(&saved, keys.cluster_key.clone()).map(|last| last.backup_key);
         let previous_key = last_key.as_ref().filter(|last| **last != self.key);
 
-        // The old recovery key opens the current cluster key, and with it all files that are encrypted to that key.
+        // The old recovery key can decrypt the current cluster key, and through it all files encrypted to that key.
+        // When the recovery key changes, replace the cluster key too, so that the old one cannot read new backups.
         if previous_key.is_some() && keys.cluster_key.is_some() && !self.has_own_generation {
             self.handle.ca().replace_cluster_key().await?;
             self.has_own_generation = true;
@@ -171,7 +174,8 @@ impl BackupTask {
 
     async fn open_folder(&mut self) -> Result<BackupTarget, BackupError> {
         let name = site_name(&self.handle).ok_or(BackupError::UnknownFolder)?;
-        // A folder that this process has written to is never recreated: its disk may be unmounted.
+        // If a folder that this process has written to is missing, its disk may be unmounted. Do not recreate it, or
+        // backups would go to the file system under the mount point.
         let is_known = self.own_head.is_some();
         let data_dir = self.service.host().data_dir().to_owned();
         let (folder, is_on_data_disk) = open_target(self.config.target_config(), move |target| {

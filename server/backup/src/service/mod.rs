@@ -152,7 +152,8 @@ impl BackupTask {
         let is_responsible = self.is_responsible();
         if is_responsible != self.was_responsible {
             self.was_responsible = is_responsible;
-            // Another member may have added files in the meantime.
+            // Another member may write to the target while this one is not responsible, so the timeline must be
+            // reopened.
             self.timeline = None;
             self.target_backoff = Backoff::new();
             self.archive.set_responsible(is_responsible);
@@ -180,7 +181,7 @@ impl BackupTask {
     }
 
     async fn back_up(&mut self) {
-        // A request is served now or fails now, regardless of earlier failures.
+        // An administrator who requests a snapshot expects a prompt result, so skip the backoff from earlier failures.
         let is_requested = self.snapshot.is_none() && self.status.take_snapshot_request();
         if is_requested {
             self.target_backoff = Backoff::new();
@@ -251,7 +252,8 @@ impl BackupTask {
         if let Some(timeline) = self.timeline.take() {
             self.own_head = timeline.writer.head;
         }
-        // The next writer starts a new timeline, and says so.
+        // The missing changes were compacted, which is not a failure of the target and needs no backoff. The next
+        // `connect` starts a new timeline and logs a warning.
         if matches!(error, BackupError::Member(Error::Compacted)) {
             return;
         }
@@ -274,7 +276,8 @@ impl BackupTask {
 
     /// Appends the changes up to the current revision, and the state if it has changed.
     async fn write_changes(&mut self) -> Result<(), BackupError> {
-        // The state holds the cluster key and the new backup key, which a replaced recovery key must not open.
+        // This task encrypts for the recovery key that it was started with. If that key has been replaced, the state
+        // contains secrets that it must not decrypt (the cluster key and the new backup key), so do not save the state.
         let may_save_state = self.has_current_key() == Ok(true);
         let Some(OpenTimeline {
             writer,

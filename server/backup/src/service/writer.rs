@@ -45,7 +45,8 @@ pub(super) trait History {
         while earlier.revision < current.revision {
             let records = match self.records(earlier.revision + 1).await {
                 Err(Error::Compacted) => return Ok(false),
-                // A snapshot from the leader has just replaced the store.
+                // These revisions existed a moment ago, so a snapshot from the leader has just replaced the store.
+                // Fail, so that the caller retries.
                 Ok(records) if records.is_empty() => return Err(Error::Timeout),
                 records => records?,
             };
@@ -121,7 +122,8 @@ impl Writer {
             return Ok(writer);
         }
 
-        // Only the longest branch has the ID of its files.
+        // Two writers can fork a chain. The longest branch keeps the timeline ID that is in the file names, and the
+        // catalog derives new IDs for the others. Comparing the two IDs therefore finds the longest branch.
         let timelines = writer.site.catalog.timelines();
         let own = timelines
             .iter()
@@ -142,8 +144,9 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Starts `new_timeline` instead if the opened one has a revocation or a lockout that `ca` lacks. They change no key,
-    /// so a reverted member can have missed them at the same position, and its next state would hide them from a restore.
+    /// Starts `new_timeline` instead if the opened one has a revocation or a lockout that `ca` lacks. Neither creates a
+    /// revision, so a member with a reverted disk can have missed them and still be at the timeline's position. A
+    /// restore uses the last state of a timeline, so that member's next state would hide them.
     pub(super) async fn leave_unless_covered_by(
         &mut self,
         ca: &CaState,
@@ -159,7 +162,8 @@ impl Writer {
         };
 
         let is_covered = match self.site.rows(state).await {
-            // A lockout also replaces the key that reads the state.
+            // A lockout also replaces the key that decrypts the state, so an unreadable state may mean a missed
+            // lockout.
             Err(TargetError::Altered(_) | TargetError::Encryption { .. }) => false,
             rows => {
                 let merged = merge_timelines(&[ca.clone(), SiteState::decode(&rows?).ca], 0);
@@ -319,7 +323,8 @@ impl Writer {
 
         folder.put(file, content.clone()).await?;
         if folder.get(file).await? != content {
-            // The next writer would continue after it.
+            // The file is corrupt, but its name is valid. Delete it, or the next writer would continue the chain after
+            // it.
             folder.delete(&[file]).await?;
             return Err(BackupError::ContentMismatch(folder.location(file)));
         }
