@@ -334,6 +334,11 @@ impl BackupTask {
 
     /// Appends the entry of an uploaded snapshot, and deletes the files that are past retention.
     async fn write_snapshot(&mut self) -> Result<(), BackupError> {
+        // A snapshot is saved with the state, which a replaced recovery key must not decrypt; see `write_changes`.
+        if self.has_current_key() == Ok(false) {
+            return Ok(());
+        }
+
         let (Some(timeline), Some(snapshot)) = (&mut self.timeline, self.uploaded) else {
             return Ok(());
         };
