@@ -17,7 +17,8 @@ pub(super) const PAGE: &str = "index.html";
 
 // A file may refer to those before it, in these two lists.
 const BINDINGS: [&str; 2] = ["kvorum_bg.wasm", "kvorum.js"];
-const ASSETS: [&str; 6] = [
+const ASSETS: [&str; 7] = [
+    "inter.woff2",
     "tokens.css",
     "console.css",
     "theme.js",
@@ -53,7 +54,7 @@ pub(super) fn assemble(
         .chain(ASSETS.map(|name| (assets, name)))
     {
         let mut bytes = read(&dir.join(name))?;
-        if !name.ends_with(".wasm") {
+        if !name.ends_with(".wasm") && !name.ends_with(".woff2") {
             bytes = replace_references(&bytes, &renamed);
         }
 

@@ -41,6 +41,9 @@ pub(super) fn stage(repo: &Workspace, architecture: &Architecture, to: &Path) ->
         libraries.push((title.to_owned(), files));
     }
 
+    let font_license = repo.path().join("assets/inter-LICENSE.txt");
+    libraries.push(("Inter typeface (OFL-1.1)".to_owned(), vec![font_license]));
+
     for package in linked_crates(repo, architecture)? {
         let title = title(&package);
         let manifest = Path::new(field(&package, "manifest_path"));

@@ -41,7 +41,7 @@ pub(super) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
         ]
         .concat(),
     )];
-    for name in ["theme.js", "search.js", "icon.svg"] {
+    for name in ["theme.js", "search.js", "icon.svg", "inter.woff2"] {
         files.push((name.to_owned(), fs::read(assets.join(name))?));
     }
 

@@ -142,6 +142,7 @@ fn content_type(name: &str) -> &'static str {
         "tsv" => "text/tab-separated-values; charset=utf-8",
         "wasm" => "application/wasm",
         "svg" => "image/svg+xml",
+        "woff2" => "font/woff2",
         "png" => "image/png",
         _ => "application/octet-stream",
     }
