@@ -50,8 +50,8 @@ fn serves_sample_data_and_cleans_up() {
     assert!(output.contains("/config/log-level\ninfo"), "{output}");
 
     until(|| {
-        let keys = text(&run_cli(&members[2], &["get", "--prefix", "/s"]));
-        if keys.contains("/services/search") && keys.contains("/stats/api/requests") {
+        let keys = text(&run_cli(&members[2], &["get", "--prefix", "/services/"]));
+        if keys.contains("/services/till/till-4") && keys.contains("/services/gateway/") {
             Ok(())
         } else {
             Err(keys)

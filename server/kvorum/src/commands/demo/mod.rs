@@ -1,15 +1,21 @@
-//! `kvorum demo`: a temporary three-member cluster on loopback, with sample data and light traffic.
+//! `kvorum demo`: a temporary three-member cluster on loopback, used by the applications of a supermarket.
 //!
-//! [`cluster`] runs the members as child processes, and [`traffic`] is their client.
+//! [`cluster`] runs the members as child processes. [`site`] describes the applications, and [`traffic`] runs them as
+//! real clients, so all metrics in the console are measured.
 
 mod cluster;
+mod sample_data;
+mod site;
 mod traffic;
 
 use std::ffi::OsString;
+use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use kvorum_admin_api::CreateSetupLinkRequest;
+use kvorum_admin_api::health::{CheckName, DismissAdviceRequest};
+use kvorum_admin_api::{ChangeMemberRequest, CreateSetupLinkRequest, MemberRole, endpoints};
 use kvorum_pki::shell_quote;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -18,7 +24,11 @@ use crate::commands::admin::setup_link;
 use crate::commands::client::AdminClient;
 use crate::welcome;
 use cluster::Cluster;
+use site::Service;
 use traffic::Application;
+
+/// Time after which the leadership is transferred once, so that the console has a leader change to show.
+const TRANSFER_AFTER: Duration = Duration::from_secs(25);
 
 const AFTER_HELP: &str = "\
 The members listen on free ports of 127.0.0.1 and keep their data in a new directory under $TMPDIR
@@ -69,20 +79,24 @@ async fn run_until_signal() -> Result<()> {
 /// Starts the cluster and generates traffic. Returns only on an error.
 async fn serve(cluster: &mut Cluster) -> Result<()> {
     print("Starting three members on 127.0.0.1...\n");
-    let [first, second, third] = cluster.start().await?;
-    traffic::load_sample_data(&first)
-        .await
-        .context("failed to write the sample data")?;
+    let data_dirs = cluster.start().await?;
+    let [first, ..] = &data_dirs;
 
-    cluster::set_up_backups(&first)
+    let mut applications = Vec::new();
+    for (service, data_dir) in Service::ALL.into_iter().zip(data_dirs.iter().cycle()) {
+        let application = Application::create(data_dir, service)?;
+        let written = application.write_initial_data().await;
+        written.context("failed to write the sample data")?;
+        applications.push(application);
+    }
+
+    cluster::set_up_backups(first)
         .await
         .context("failed to set up backups")?;
-    let api = Application::create(&first, "api")?;
-    let checkout = Application::create(&second, "checkout")?;
-    let search = Application::create(&third, "search")?;
+    dismiss_advice(first)?;
 
     let link = setup_link(
-        &AdminClient::local(&first),
+        &AdminClient::local(first),
         &CreateSetupLinkRequest::default(),
     )?
     .url
@@ -107,10 +121,47 @@ The demo is running. Press Ctrl-C to stop it and delete its data.
 "
     ));
 
+    let simulations = applications.into_iter().map(Application::simulate);
+    let traffic = futures_util::future::join_all(simulations);
+    let exited = async {
+        tokio::time::sleep(TRANSFER_AFTER).await;
+        // The user may have stopped a member by now, which is a leader change of their own or prevents this one.
+        let _ = transfer_leadership(first);
+        cluster.all_exited().await
+    };
+
     tokio::select! {
-        never = api.simulate() => match never {},
-        never = checkout.simulate() => match never {},
-        never = search.simulate() => match never {},
-        error = cluster.all_exited() => Err(error),
+            _ = traffic => unreachable!("a simulation never ends"),
+            error = exited => Err(error),
     }
+}
+
+/// Dismisses the advice that applies to a real site only: to back up to another disk, and to send notifications.
+fn dismiss_advice(data_dir: &Path) -> Result<()> {
+    for name in [CheckName::BackupDisk, CheckName::NoNotifications] {
+        let request = DismissAdviceRequest {
+            name,
+            is_dismissed: true,
+        };
+        AdminClient::local(data_dir).call(endpoints::DismissAdvice, &request)?;
+    }
+    Ok(())
+}
+
+/// Makes one of the followers the leader.
+fn transfer_leadership(data_dir: &Path) -> Result<()> {
+    let admin = AdminClient::local(data_dir);
+    let mut members = admin
+        .get(endpoints::GetStatus)?
+        .overview
+        .members
+        .into_iter();
+    let follower = members.find(|member| member.role == MemberRole::Follower);
+
+    let member_id = follower.context("there is no follower")?.id;
+    admin.call(
+        endpoints::TransferLeadership,
+        &ChangeMemberRequest { member_id },
+    )?;
+    Ok(())
 }

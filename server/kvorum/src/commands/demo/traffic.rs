@@ -1,89 +1,53 @@
-//! Sample data, and simulated services that read, write, watch and hold leases.
+//! Runs a [`Service`] as a real client: with its own certificate, leases, watches and requests.
 
 use std::convert::Infallible;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use kvorum_admin_api::endpoints;
 use kvorum_ctl::{Client, EndpointOptions};
+use kvorum_proto::etcdserverpb::request_op::Request;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest, WatchCreateRequest,
-    WatchRequest,
+    DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest,
+    RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
 };
 use tokio_stream::StreamExt as _;
 
+use super::sample_data::Entry;
+use super::site::{Action, Service};
 use crate::commands::client::{AdminClient, find_endpoints};
 
-const SAMPLE_DATA: [(&str, &str); 9] = [
-    ("/config/api/rate-limit", "500"),
-    ("/config/checkout/currency", "EUR"),
-    (
-        "/config/database",
-        r#"{"host":"db.example.com","port":5432,"pool_size":20}"#,
-    ),
-    ("/config/log-level", "info"),
-    ("/config/search/index", "shards: 4\nreplicas: 2"),
-    ("/features/dark-mode", r#"{"enabled":true}"#),
-    (
-        "/features/new-checkout",
-        r#"{"enabled":true,"rollout_percent":25}"#,
-    ),
-    (
-        "/routes/api.example.com",
-        r#"{"service":"api","timeout":"5s"}"#,
-    ),
-    (
-        "/routes/shop.example.com",
-        r#"{"service":"checkout","timeout":"30s"}"#,
-    ),
-];
-
-const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 const LEASE_TTL_S: i64 = 30;
-/// Number of writes between two keep-alives.
-const WRITES_PER_KEEP_ALIVE: u64 = 10;
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) async fn load_sample_data(data_dir: &Path) -> Result<()> {
-    let client = connect(&EndpointOptions {
-        data_dir: Some(data_dir.to_owned()),
-        ..EndpointOptions::default()
-    })
-    .await?;
-    for (key, value) in SAMPLE_DATA {
-        put(&client, key, value, 0).await?;
-    }
-    Ok(())
-}
-
-/// Simulated service with credentials of its own.
+/// Service with credentials of its own.
 pub(super) struct Application {
-    name: &'static str,
+    service: Service,
     options: EndpointOptions,
 }
 
 impl Application {
-    /// Creates an application that connects to the member in `data_dir`. Its files are written beside that directory.
-    pub(super) fn create(data_dir: &Path, name: &'static str) -> Result<Self> {
+    /// Creates an application that prefers the member in `data_dir`. Its files are written beside that directory.
+    pub(super) fn create(data_dir: &Path, service: Service) -> Result<Self> {
+        let name = service.name();
         let admin = AdminClient::local(data_dir);
-        let request =
-            serde_json::from_value(serde_json::json!({"name": name, "keys": {"prefix": "/"}}))?;
+        let request = serde_json::json!({"name": name, "keys": {"prefix": service.prefixes()}});
+        let request = serde_json::from_value(request)?;
         let credentials = admin.call(endpoints::CreateApplication, &request)?;
         for file in credentials.files {
             std::fs::write(data_dir.with_file_name(file.name), file.content.0)?;
         }
 
-        let members = admin
-            .get(endpoints::GetStatus)?
-            .overview
-            .members
-            .into_iter();
+        // It fails over to the other members, as a real client would.
+        let mut members = admin.get(endpoints::GetStatus)?.overview.members;
+        members.sort_by_key(|member| !member.is_self);
         let options = EndpointOptions {
             endpoints: members
-                .filter(|member| member.is_self)
+                .into_iter()
                 .flat_map(|member| member.client_urls)
                 .collect(),
             data_dir: None,
@@ -91,97 +55,144 @@ impl Application {
             cert: Some(data_dir.with_file_name(format!("{name}.crt"))),
             key: Some(data_dir.with_file_name(format!("{name}.key"))),
         };
-        Ok(Self { name, options })
+        Ok(Self { service, options })
     }
 
-    pub(super) async fn simulate(&self) -> Infallible {
+    /// Writes the keys with which the store starts.
+    pub(super) async fn write_initial_data(&self) -> Result<()> {
+        let client = self.connect().await?;
+        for entries in self.service.initial_data() {
+            let operation = |entry| RequestOp {
+                request: Some(Request::RequestPut(put(entry, 0))),
+            };
+            let transaction = TxnRequest {
+                success: entries.into_iter().map(operation).collect(),
+                ..TxnRequest::default()
+            };
+            client.kv().txn(transaction).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends requests until the task is dropped.
+    pub(super) async fn simulate(self) -> Infallible {
+        let started = Instant::now();
+        let mut step = 0;
         loop {
             // Errors are expected while the user experiments with the cluster, so reconnect silently.
-            if let Ok(client) = connect(&self.options).await {
+            if let Ok(client) = self.connect().await {
                 let _ = tokio::try_join!(
-                    work(&client, self.name),
-                    watch(&client, "/config"),
-                    watch(&client, "/stats")
+                    self.stay_registered(&client),
+                    self.watch(&client),
+                    self.work(&client, started, &mut step),
                 );
             }
             tokio::time::sleep(RECONNECT_DELAY).await;
         }
     }
-}
 
-/// Returns a client that has completed one request.
-async fn connect(options: &EndpointOptions) -> Result<Client> {
-    let endpoints = find_endpoints(options)?;
+    /// Returns a client that has completed one request.
+    async fn connect(&self) -> Result<Client> {
+        let endpoints = find_endpoints(&self.options)?;
 
-    let client = kvorum_ctl::call(&endpoints, async |client: Client| {
-        let response = client.kv().range(range("/config")).await;
-        response.map(|response| response.map(|_| client))
-    });
-    Ok(client.await?)
-}
+        let client = kvorum_ctl::call(&endpoints, async |client: Client| {
+            let response = client.kv().range(get("/config/log-level".to_owned())).await;
+            response.map(|response| response.map(|_| client))
+        });
+        Ok(client.await?)
+    }
 
-/// Registers the service under a lease, then reads its configuration and updates a counter.
-async fn work(client: &Client, service: &str) -> Result<()> {
-    let request = LeaseGrantRequest {
-        ttl: LEASE_TTL_S,
-        id: 0,
-    };
-    let id = client.lease().lease_grant(request).await?.into_inner().id;
-    let address = format!(r#"{{"address":"{service}.example.com:8080"}}"#);
-    put(client, &format!("/services/{service}"), &address, id).await?;
-    // As with etcd's client libraries, the oldest such key holds the lock, and the others wait.
-    put(client, &format!("/locks/schema-migration/{id:x}"), "", id).await?;
+    /// Registers each instance under a lease of its own, and keeps the leases alive.
+    async fn stay_registered(&self, client: &Client) -> Result<()> {
+        let name = self.service.name();
+        let mut leases = Vec::new();
+        for instance in 1..=self.service.instances() {
+            let request = LeaseGrantRequest {
+                ttl: LEASE_TTL_S,
+                id: 0,
+            };
+            let id = client.lease().lease_grant(request).await?.into_inner().id;
+            leases.push(id);
 
-    let counter = format!("/stats/{service}/requests");
-    let mut count = 0_u64;
-    loop {
-        count += 1;
-        client.kv().range(range("/config")).await?;
-        put(client, &counter, &count.to_string(), 0).await?;
+            let key = format!("/services/{name}/{name}-{instance}");
+            let address = format!(r#"{{"address":"{name}-{instance}.example.com:8080"}}"#);
+            client.kv().put(put((key, address), id)).await?;
 
-        if count.is_multiple_of(WRITES_PER_KEEP_ALIVE) {
-            let requests = tokio_stream::once(LeaseKeepAliveRequest { id });
-            let response = client.lease().lease_keep_alive(requests).await?;
-            let renewed = response.into_inner().message().await?;
-            anyhow::ensure!(renewed.is_some_and(|lease| lease.ttl > 0), "lease expired");
+            // As with etcd's client libraries, the oldest such key holds the lock, and the others wait.
+            if self.service == Service::Shop {
+                let key = format!("/locks/daily-closing/{id:x}");
+                client.kv().put(put((key, String::new()), id)).await?;
+            }
         }
-        tokio::time::sleep(REQUEST_INTERVAL).await;
+
+        loop {
+            tokio::time::sleep(KEEP_ALIVE_INTERVAL).await;
+            for &id in &leases {
+                let requests = tokio_stream::once(LeaseKeepAliveRequest { id });
+                let response = client.lease().lease_keep_alive(requests).await?;
+                let renewed = response.into_inner().message().await?;
+                ensure!(renewed.is_some_and(|lease| lease.ttl > 0), "lease expired");
+            }
+        }
+    }
+
+    /// Opens the service's watches on one stream, and discards the events.
+    async fn watch(&self, client: &Client) -> Result<()> {
+        let create = |name: String| {
+            // In ASCII, `0` follows `/`.
+            let end = name.strip_suffix('/').map(|folder| format!("{folder}0"));
+            let request = WatchCreateRequest {
+                key: Bytes::from(name),
+                range_end: Bytes::from(end.unwrap_or_default()),
+                ..WatchCreateRequest::default()
+            };
+            WatchRequest {
+                request_union: Some(RequestUnion::CreateRequest(request)),
+            }
+        };
+        let requests: Vec<_> = self.service.watched().into_iter().map(create).collect();
+
+        let requests = tokio_stream::iter(requests).chain(tokio_stream::pending());
+        let mut responses = client.watch().watch(requests).await?.into_inner();
+        while responses.message().await?.is_some() {}
+        Ok(())
+    }
+
+    /// Performs the service's steps, starting after `step`.
+    async fn work(&self, client: &Client, started: Instant, step: &mut u64) -> Result<()> {
+        loop {
+            tokio::time::sleep(self.service.pause(started.elapsed())).await;
+            *step += 1;
+
+            for action in self.service.actions(*step) {
+                match action {
+                    Action::Get(key) => drop(client.kv().range(get(key)).await?),
+                    Action::Put(entry) => drop(client.kv().put(put(entry, 0)).await?),
+                    Action::Delete(key) => {
+                        let request = DeleteRangeRequest {
+                            key: Bytes::from(key),
+                            ..DeleteRangeRequest::default()
+                        };
+                        client.kv().delete_range(request).await?;
+                    }
+                }
+            }
+        }
     }
 }
 
-/// Watches the keys under `folder` and discards the events.
-async fn watch(client: &Client, folder: &str) -> Result<()> {
-    let RangeRequest { key, range_end, .. } = range(folder);
-    let request = WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest {
-            key,
-            range_end,
-            ..WatchCreateRequest::default()
-        })),
-    };
-
-    let requests = tokio_stream::once(request).chain(tokio_stream::pending());
-    let mut responses = client.watch().watch(requests).await?.into_inner();
-    while responses.message().await?.is_some() {}
-    Ok(())
+fn get(key: String) -> RangeRequest {
+    RangeRequest {
+        key: Bytes::from(key),
+        ..RangeRequest::default()
+    }
 }
 
-async fn put(client: &Client, key: &str, value: &str, lease: i64) -> Result<()> {
-    let request = PutRequest {
-        key: Bytes::from(key.to_owned()),
-        value: Bytes::from(value.to_owned()),
+fn put((key, value): Entry, lease: i64) -> PutRequest {
+    PutRequest {
+        key: Bytes::from(key),
+        value: Bytes::from(value),
         lease,
         ..PutRequest::default()
-    };
-    client.kv().put(request).await?;
-    Ok(())
-}
-
-/// Selects the keys under `folder`. In ASCII, `0` follows `/`.
-fn range(folder: &str) -> RangeRequest {
-    RangeRequest {
-        key: Bytes::from(format!("{folder}/")),
-        range_end: Bytes::from(format!("{folder}0")),
-        ..RangeRequest::default()
     }
 }
