@@ -127,10 +127,11 @@ pub(crate) fn value_href(key: &[u8], revision: Option<i64>, reveal: bool) -> Str
     endpoints::DownloadValue.url(&value_query(key, revision, reveal))
 }
 
-/// Returns the retained versions of a key.
-pub(crate) async fn history(key: &[u8]) -> Result<KeyHistory, ApiError> {
+/// Returns the latest `limit` changes of a key.
+pub(crate) async fn history(key: &[u8], limit: i64) -> Result<KeyHistory, ApiError> {
     let query = KeyQuery {
         key64: Some(base64::encode_url(key)),
+        limit: Some(limit),
         ..KeyQuery::default()
     };
     call(endpoints::GetKeyHistory, &query).await
@@ -368,9 +369,8 @@ async fn refresh_hidden(live: RwSignal<LiveState>) {
         && SUBSCRIBED.get()
         && document().hidden()
     {
-        let sample = overview.now;
         live.update(|live| {
-            live.apply(OverviewEvent::Update { overview, sample }, now_ms());
+            live.apply(OverviewEvent::Full { overview }, now_ms());
             live.reset_stale_deadline(true, now_ms());
         });
     }

@@ -18,7 +18,7 @@ use crate::pages::{
     SnapshotPage, StoragePage, UndeletePage, UpgradePage, UsersPage, WatchesPage,
 };
 use crate::settings::Settings;
-use crate::shell::{CommandPalette, Nav, OtherConsoles, PageTabs, ShortcutDialog, TopBar};
+use crate::shell::{CommandPalette, Nav, OtherConsoles, ShortcutDialog, TopBar};
 use crate::shortcuts::{self, EscapeTarget};
 use crate::{api, page_list};
 
@@ -110,7 +110,6 @@ fn Shell() -> impl IntoView {
             <Nav/>
             <TopBar help palette/>
             <main id="main" tabindex="-1">
-                <PageTabs/>
                 <OtherConsoles/>
                 {page}
             </main>

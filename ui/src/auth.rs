@@ -1,6 +1,6 @@
 //! Authentication state, which determines whether the app or the login page is shown.
 
-use kvorum_admin_api::{ByteString, ErrorCode, SessionState, endpoints};
+use kvorum_admin_api::{ByteString, ErrorCode, KeyRange, SessionState, endpoints};
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -169,6 +169,31 @@ impl AuthContext {
         })
     }
 
+    /// Returns `true` if the user can write a key. Without a login, the server rejects all modifications.
+    pub(crate) fn can_write(self, key: &[u8]) -> bool {
+        self.is_writable(&|range| {
+            let start = range.key.bytes();
+            match range.range_end.as_ref().map(ByteString::bytes) {
+                None => key == start,
+                Some(end) => (start == [0] || *key >= *start) && (end == [0] || *key < *end),
+            }
+        })
+    }
+
+    /// Returns `true` if there are keys that the user can write.
+    pub(crate) fn can_write_any(self) -> bool {
+        self.is_writable(&|_| true)
+    }
+
+    fn is_writable(self, is_match: &dyn Fn(&KeyRange) -> bool) -> bool {
+        self.status.with_untracked(|status| match status {
+            AuthStatus::Known(SessionState::SignedIn {
+                is_root, writable, ..
+            }) => *is_root || writable.iter().any(is_match),
+            _ => false,
+        })
+    }
+
     /// Checks read permission for a prefix or key locally. This avoids a request that would be denied, which the
     /// browser would log as an error.
     pub(crate) fn check_read(self, prefix: &[u8]) -> Result<(), ApiError> {
@@ -238,6 +263,7 @@ mod tests {
     #[test]
     fn authorization_follows_session_state() {
         let signed_in = SessionState::SignedIn {
+            writable: Vec::new(),
             user: "ada".into(),
             is_root: true,
             readable: Vec::new(),

@@ -2,6 +2,7 @@
 //!
 //! Start reading at `tables` and `dialogs`, on which most administration pages are built.
 
+mod author;
 mod breadcrumbs;
 mod charts;
 mod code_block;
@@ -12,16 +13,22 @@ mod filter_box;
 mod form;
 mod icon;
 mod link_tabs;
+mod menu;
 mod page_header;
 mod placeholders;
 mod polled_view;
 mod relative_time;
 mod tables;
+mod tile;
 mod timestamp;
 mod usage_bar;
 
+pub(crate) use author::author_badge;
 pub(crate) use breadcrumbs::Breadcrumbs;
-pub(crate) use charts::{Chart, HeatmapChart, HistoryCharts, MemberTabs, RangeNotice, SpanTabs};
+pub(crate) use charts::{
+    Chart, HeatmapChart, HistoryCharts, LeaderTerms, LeadershipBar, MemberTabs, RangeNotice,
+    SpanTabs, TimeAxis, ZoomNotice,
+};
 pub(crate) use code_block::{CodeBlock, with_code};
 pub(crate) use copy_button::CopyButton;
 pub(crate) use dialogs::{
@@ -32,11 +39,13 @@ pub(crate) use diff::Diff;
 pub(crate) use filter_box::FilterBox;
 pub(crate) use form::{Field, FormError, SubmitButton, sentence};
 pub(crate) use icon::{Icon, IconName, Logo};
-pub(crate) use link_tabs::{LinkTab, LinkTabs, QueryTabs, ViewTabs, fixed_options};
+pub(crate) use link_tabs::{LinkTab, LinkTabs, QueryTabs, fixed_options};
+pub(crate) use menu::Menu;
 pub(crate) use page_header::{PageHeader, PrimaryLink};
 pub(crate) use placeholders::{CommandLine, EmptyView, ErrorView, Skeleton};
 pub(crate) use polled_view::{MissingMembers, PolledView};
 pub(crate) use relative_time::RelativeTime;
 pub(crate) use tables::{Cell, DataTable, DataTables, TableRow, TablesFuture, table_card};
+pub(crate) use tile::{Stat, Tile, sparkline};
 pub(crate) use timestamp::Timestamp;
 pub(crate) use usage_bar::UsageBar;

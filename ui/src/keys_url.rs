@@ -34,6 +34,8 @@ pub(crate) struct KeysUrl {
     pub(crate) bulk_actions: bool,
     /// Selected key.
     pub(crate) key: Option<Vec<u8>>,
+    /// Whether the panel shows the key's history instead of its value.
+    pub(crate) history: bool,
     /// Display format of the value, or `None` to detect it.
     pub(crate) format: Option<ValueFormat>,
     /// Revision of the displayed version of the selected key, if not the latest.
@@ -67,6 +69,7 @@ impl KeysUrl {
             in_values: get("in").as_deref() == Some("values"),
             bulk_actions: get("whole").is_some(),
             key: bytes_param("key"),
+            history: get("tab").as_deref() == Some("history"),
             format: get("as").and_then(|name| ValueFormat::named(&name)),
             at: revision("at"),
             compared: revision("with"),
@@ -100,6 +103,7 @@ impl KeysUrl {
         let flags = [
             ("in=values", self.in_values),
             ("whole=1", self.bulk_actions),
+            ("tab=history", self.history),
             ("edit=1", self.edit),
         ];
         push_bytes_param("key", self.key.as_deref().unwrap_or_default(), &mut query);
@@ -138,6 +142,7 @@ impl KeysUrl {
     pub(crate) fn closed(&self) -> Self {
         Self {
             key: None,
+            history: false,
             format: None,
             at: None,
             compared: None,
@@ -183,13 +188,12 @@ impl KeysUrl {
         }
     }
 
-    /// Returns the next page, at the revision of this one.
-    pub(crate) fn next_page(&self, cursor: &str, lines: u64, revision: i64) -> Self {
+    /// Returns the next page.
+    pub(crate) fn next_page(&self, cursor: &str, lines: u64) -> Self {
         Self {
             cursor: Some(cursor.to_owned()),
             after: 0,
             skipped: self.position().map_or(0, |position| position + lines),
-            revision: Some(revision),
             ..self.clone()
         }
     }
@@ -230,7 +234,7 @@ impl KeysUrl {
                 cursor: Some(cursor.clone()),
                 after: position % step,
                 skipped: position,
-                revision: Some(outline.revision),
+
                 ..self.clone()
             },
             _ => self.first_page(),
@@ -247,7 +251,7 @@ impl KeysUrl {
         }
     }
 
-    /// Returns this listing at the latest revision. Resets to the first page, because a cursor is tied to its revision.
+    /// Returns the first page of this listing at the latest revision.
     pub(crate) fn latest(&self) -> Self {
         Self {
             revision: None,
@@ -350,6 +354,7 @@ mod tests {
             in_values: true,
             bulk_actions: true,
             key: Some(b"app/\xff\x00".to_vec()),
+            history: true,
             format: Some(ValueFormat::Hex),
             at: Some(5),
             compared: Some(4),
@@ -375,9 +380,9 @@ mod tests {
     }
 
     #[test]
-    fn next_page_pins_revision() {
-        let next = KeysUrl::default().next_page("abc", 100, 42);
-        assert_eq!((next.revision, next.skipped), (Some(42), 100));
+    fn next_page_stays_live() {
+        let next = KeysUrl::default().next_page("abc", 100);
+        assert_eq!((next.revision, next.skipped), (None, 100));
         assert_eq!(next.latest(), KeysUrl::default());
     }
 
@@ -396,14 +401,14 @@ mod tests {
         };
         let page = listing.jump_to_row(230, &outline);
         assert_eq!((page.cursor.as_deref(), page.after), (Some("c"), 30));
-        assert_eq!((page.position(), page.revision), (Some(230), Some(9)));
-        assert_eq!(page.next_page("d", 100, 9).position(), Some(330));
+        assert_eq!((page.position(), page.revision), (Some(230), None));
+        assert_eq!(page.next_page("d", 100).position(), Some(330));
         assert_eq!(page.jump_to_row(0, &outline).cursor, None);
 
         let cursor = |listing: &KeysUrl, key: &[u8]| {
             let page = listing.jump_to_key(key);
             assert_eq!(page.position(), None);
-            assert_eq!(page.next_page("d", 100, 9).position(), None);
+            assert_eq!(page.next_page("d", 100).position(), None);
             page.cursor.and_then(|cursor| base64::decode(&cursor))
         };
         for key in [&b"app/web/x"[..], b"web/x"] {

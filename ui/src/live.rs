@@ -1,12 +1,8 @@
 //! Live cluster state from the event stream, and the stream's connection status.
 
-use std::collections::VecDeque;
-
 use kvorum_admin_api::health::{self, HealthSummary, Severity};
-use kvorum_admin_api::{MemberStatus, MetricsSample, Overview, OverviewEvent, format};
+use kvorum_admin_api::{MemberStatus, Overview, OverviewEvent, format};
 
-/// Number of retained samples. Matches the server.
-const SAMPLES_KEPT: usize = 600;
 /// Age at which data is considered stale.
 const STALE_AFTER_MS: u64 = 3500;
 /// Stale threshold for a hidden tab, which polls once a minute. Browsers can delay timers by another minute.
@@ -33,8 +29,7 @@ pub(crate) enum ConnectionStatus {
 pub(crate) struct LiveState {
     /// Latest overview, or `None` before the first event.
     pub(crate) overview: Option<Overview>,
-    /// Samples, oldest first.
-    pub(crate) samples: VecDeque<MetricsSample>,
+
     /// Whether the event stream is open.
     pub(crate) connected: bool,
     /// Time of the last event, by the browser's clock.
@@ -48,7 +43,12 @@ pub(crate) struct LiveState {
 impl LiveState {
     /// Applies an event. Returns `false` if only metrics changed and the re-render can wait for a later event.
     pub(crate) fn apply(&mut self, event: OverviewEvent, now_ms: u64) -> bool {
-        let is_due = !matches!(event, OverviewEvent::Sample { .. })
+        // A new revision is rendered immediately, because the Keys page follows it.
+        let revision = self
+            .overview
+            .as_ref()
+            .map(|overview| overview.now.store.revision);
+        let is_due = !matches!(&event, OverviewEvent::Sample { sample } if Some(sample.store.revision) == revision)
             || now_ms.abs_diff(self.last_render_ms) >= METRICS_RENDER_INTERVAL_MS;
         if is_due {
             self.last_render_ms = now_ms;
@@ -58,19 +58,11 @@ impl LiveState {
         self.last_event_ms = now_ms;
         self.stale_at_ms = now_ms + STALE_AFTER_MS;
         match event {
-            OverviewEvent::Full { overview, samples } => {
-                self.overview = Some(overview);
-                self.samples = samples.into();
-            }
-            OverviewEvent::Update { overview, sample } => {
-                self.overview = Some(overview);
-                self.push(sample);
-            }
+            OverviewEvent::Full { overview } => self.overview = Some(overview),
             OverviewEvent::Sample { sample } => {
                 if let Some(overview) = &mut self.overview {
                     overview.now = sample;
                 }
-                self.push(sample);
             }
         }
 
@@ -89,13 +81,6 @@ impl LiveState {
             STALE_AFTER_MS
         };
         self.stale_at_ms = now_ms + timeout_ms;
-    }
-
-    fn push(&mut self, sample: MetricsSample) {
-        self.samples.push_back(sample);
-        while self.samples.len() > SAMPLES_KEPT {
-            self.samples.pop_front();
-        }
     }
 
     /// Returns the connection status. `now_ms` is the browser's clock.
@@ -165,6 +150,8 @@ fn list_other_hosts(overview: &Overview) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use kvorum_admin_api::MetricsSample;
+
     use super::*;
 
     fn sample(unix_ms: u64) -> MetricsSample {
@@ -177,16 +164,15 @@ mod tests {
     fn state() -> OverviewEvent {
         OverviewEvent::Full {
             overview: Overview::default(),
-            samples: vec![sample(1)],
         }
     }
 
     #[test]
-    fn sample_updates_overview_and_history() {
+    fn sample_updates_overview() {
         let mut live = LiveState::default();
         live.apply(state(), 0);
         live.apply(OverviewEvent::Sample { sample: sample(2) }, 0);
-        assert_eq!(live.samples.len(), 2);
+
         assert_eq!(live.overview.expect("state was applied").now.unix_ms, 2);
     }
 
@@ -205,30 +191,6 @@ mod tests {
             live.apply(state(), 6100),
             "state changes render immediately"
         );
-    }
-
-    #[test]
-    fn full_event_replaces_samples() {
-        let mut live = LiveState::default();
-        live.apply(state(), 0);
-        live.apply(state(), 0);
-        assert_eq!(live.samples.len(), 1);
-    }
-
-    #[test]
-    fn sample_history_is_bounded() {
-        let mut live = LiveState::default();
-        for second in 0..2000 {
-            live.apply(
-                OverviewEvent::Sample {
-                    sample: sample(second),
-                },
-                0,
-            );
-        }
-
-        assert_eq!(live.samples.len(), SAMPLES_KEPT);
-        assert_eq!(live.samples[0].unix_ms, 2000 - SAMPLES_KEPT as u64);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Live state as a context for all pages.
 
+use kvorum_admin_api::Overview;
 use kvorum_admin_api::health::HealthSummary;
 use leptos::prelude::*;
 
@@ -16,6 +17,17 @@ pub(crate) struct LiveContext {
 }
 
 impl LiveContext {
+    /// Derives a value from the latest overview. It is the default until the first one arrives.
+    pub(crate) fn select<T>(self, pick: impl Fn(&Overview) -> T + Send + Sync + 'static) -> Memo<T>
+    where
+        T: Default + PartialEq + Send + Sync + 'static,
+    {
+        Memo::new(move |_| {
+            self.live
+                .with(|live| live.overview.as_ref().map(&pick).unwrap_or_default())
+        })
+    }
+
     pub(crate) fn connection_status(self) -> ConnectionStatus {
         let now_ms = self.clock_ms.get();
         self.live.with(|live| live.connection_status(now_ms))

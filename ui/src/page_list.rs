@@ -47,6 +47,9 @@ pub(crate) static PAGES: &[PageInfo] = &[
     page("/keys/undelete", "Undelete", Tab),
     page("/watches", "Watches", Menu("Watches", IconName::Eye, "w")),
     page("/leases", "Leases and locks", Menu("Leases and locks", IconName::Hourglass, "l")),
+    page("/members", "Members", Menu("Members", IconName::Members, "m")),
+    root("/upgrade", "Upgrade", Tab),
+    root("/recovery", "Recovery", Tab),
     page("/metrics", "Metrics", Menu("Metrics", IconName::Chart, "r")),
     page("/metrics/latency", "Commit latency", Tab),
     page("/clients", "Clients", Tab),
@@ -54,9 +57,6 @@ pub(crate) static PAGES: &[PageInfo] = &[
     root("/logs", "Logs", Tab),
     page("/storage", "Storage", Menu("Storage", IconName::Disk, "s")),
     page("/storage/disks", "Disk metrics", Tab),
-    page("/members", "Members", Menu("Members", IconName::Members, "m")),
-    root("/upgrade", "Upgrade", Tab),
-    root("/recovery", "Recovery", Tab),
     root("/backups", "Backups", Menu("Backups", IconName::Archive, "b")),
     root("/backups/snapshots", "Snapshot file", Tab),
     root("/applications", "Applications", Menu("Access", IconName::Shield, "a")),
@@ -66,6 +66,51 @@ pub(crate) static PAGES: &[PageInfo] = &[
     root("/notifications", "Notifications", Tab),
     page("/account", "Account", Unlisted),
 ];
+
+/// Headings in the menu, each with the path of the entry that follows it.
+pub(crate) const SECTIONS: [(&str, &str); 3] = [
+    ("/keys", "Data"),
+    ("/members", "Cluster"),
+    ("/backups", "Administration"),
+];
+
+/// URL and label of each tab of the pages that have several, or whose name would repeat the heading.
+const VIEWS: &[(&str, &str)] = &[
+    ("/keys", "Browse"),
+    ("/watches", "Watched keys"),
+    ("/watches?tail=", "Live tail"),
+    ("/leases", "Leases"),
+    ("/leases?view=locks", "Locks"),
+    ("/members", "Status"),
+    ("/metrics", "Requests and resources"),
+    ("/events", "Timeline"),
+    ("/events?kind=leader", "Leader changes"),
+    ("/storage", "Usage"),
+    ("/backups", "Continuous"),
+    ("/users", "Users"),
+    ("/users?view=roles", "Roles"),
+    ("/users?view=access", "Check access"),
+    ("/settings", "Cluster"),
+    ("/settings?tab=members", "Per member"),
+];
+
+impl PageInfo {
+    /// Returns the URL and label of each tab that leads to this page.
+    pub(crate) fn tabs(&self) -> Vec<(&'static str, &'static str)> {
+        let is_own = |(href, _): &(&str, &str)| href.split('?').next() == Some(self.path);
+        let views: Vec<_> = VIEWS.iter().copied().filter(is_own).collect();
+        if views.is_empty() {
+            vec![(self.path, self.name)]
+        } else {
+            views
+        }
+    }
+
+    /// Returns `true` if the page's heading or one of its tabs already says `title`.
+    pub(crate) fn is_titled(&self, title: &str) -> bool {
+        self.name == title || self.tabs().iter().any(|(_, label)| *label == title)
+    }
+}
 
 pub(crate) fn find(path: &str) -> Option<&'static PageInfo> {
     PAGES.iter().find(|page| page.path == path)

@@ -110,7 +110,7 @@ pub(crate) fn listen(help: RwSignal<bool>, palette: RwSignal<bool>, dismiss: Esc
     on_cleanup(move || handle.remove());
 }
 
-/// Focuses the prefix field, if the page has one.
+/// Focuses the search field, if the page has one.
 pub(crate) fn focus_search() -> bool {
     let found = document().get_element_by_id(SEARCH_ID);
     let Some(input) = found.and_then(|found| found.dyn_into::<HtmlInputElement>().ok()) else {
@@ -120,9 +120,9 @@ pub(crate) fn focus_search() -> bool {
     input.focus().is_ok()
 }
 
-/// Returns `true` while a dialog is open, which then handles the keyboard.
+/// Returns `true` while a dialog or a menu is open, which then handles the keyboard.
 fn is_dialog_open() -> bool {
-    let open = document().query_selector("dialog[open]");
+    let open = document().query_selector("dialog[open], :popover-open");
     open.is_ok_and(|found| found.is_some())
 }
 

@@ -35,7 +35,7 @@ use crate::{
     HistoryResponse, IssueCertificateRequest, IssuedCertificate, KeyChangeResponse, KeyDetail,
     KeyHistory, KeyListing, KeyOutline, KeySearchPage, LeaderChange, LeaseRef, LeaseReport,
     LockReport, LogPage, LoginRequest, MemberProcess, MemberReport, Overview, OverviewEvent,
-    PrefixDeletion, PutKeyRequest, RevisionTime, RevocationList, RevocationTarget,
+    PrefixDeletion, PutKeyRequest, RecentChange, RevisionTime, RevocationList, RevocationTarget,
     RevokeJoinTokenRequest, RevokeRequest, RotateCaRequest, SessionState, SettingReport, SetupLink,
     SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest, SlowRequest, SnapshotSummary,
     StatusReport, StopBulkChangeRequest, StorageUsage, TailMessage, TrafficReport, UserChange,
@@ -243,6 +243,8 @@ endpoints! {
     RestorePrefix: Post "/keys/restore" (BulkChangeRequest) -> Option<BulkChange>;
     /// Compares a file of keys with the store, or imports it
     ImportKeys: Upload "/keys/import" (ImportQuery) -> Option<BulkChange>, timeout_s(IMPORT_TIMEOUT_S);
+    /// Keys that were changed last, newest first
+    ListRecentChanges: Get "/keys/recent" (Empty) -> Vec<RecentChange>;
     /// One key with its value, or null if it does not exist
     GetKey: Get "/key" (ValueQuery) -> Option<KeyDetail>;
     /// Writes a key unless it was modified since it was read

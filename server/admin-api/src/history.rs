@@ -1,8 +1,10 @@
 //! Metrics history, leader changes, slow requests and disk usage.
 
 pub mod events;
+mod series;
 mod traffic;
 
+pub use series::Series;
 pub use traffic::{TrafficEntry, TrafficRates, TrafficReport};
 
 use serde::{Deserialize, Serialize};
@@ -36,57 +38,89 @@ pub struct UnreachableMember {
     pub last_unix_s: Option<u64>,
 }
 
-/// Metrics of one member for one interval.
+/// Metrics of one member for one interval. Values that are zero, empty or were not requested are omitted from JSON.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HistoryPoint {
     /// End of the interval, in Unix seconds.
     pub unix_s: u64,
     /// Seconds that the values were averaged over. Exceeds the step where only coarser points are retained.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub resolution_s: u32,
     /// True if the member was the leader at the end of the interval.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub is_leader: bool,
     /// Puts applied per second, including those in transactions. Every member applies all of them.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub puts_per_s: f64,
     /// Successful reads of the store per second.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub gets_per_s: f64,
     /// Watchers on this member.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub watchers: u32,
-    /// Store revision at the end of the interval; 0 if the member may have been behind.
-    pub revision: i64,
+    /// Watch events sent to this member's clients per second.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub watch_events_per_s: f64,
+    /// Number of keys at the end of the interval.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keys: u32,
     /// Write latency from arrival to response, excluding the network.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub commit: Option<LatencyQuantiles>,
     /// Breakdown of `commit` by stage.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub stages: CommitStages<Option<LatencyQuantiles>>,
     /// Histogram of `commit`, with counts accurate to 5 %. Bucket i holds writes up to 2^i × 64 µs, and the last one
     /// holds all slower writes. Empty if there were no writes.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub commit_counts: Vec<u32>,
     /// WAL fsync latency, with one sample per log write.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub sync: Option<LatencyQuantiles>,
+    /// WAL fsyncs per second.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub syncs_per_s: f64,
     /// Disk write throughput of the process, in bytes per second.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub written_bytes_per_s: f64,
     /// Logical size of the database, in bytes.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub db_size: u64,
     /// Part of `db_size` that is in use, in bytes.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub db_size_in_use: u64,
     /// Free space of the file system with the data directory, in bytes.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub disk_free_bytes: u64,
     /// Resident memory of the process, in bytes.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub memory_bytes: u64,
     /// Successful client requests per second.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub requests: RequestRates,
     /// Failed client requests per second.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub errors_per_s: f64,
     /// Most frequent status codes of the failed requests, most frequent first.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub errors: Vec<ErrorRate>,
     /// Latency of successful reads from arrival to response, excluding the network.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub read: Option<LatencyQuantiles>,
     /// CPU usage of the process, in percent of one core.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub cpu_percent: f64,
     /// Network throughput.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub network: NetworkRates,
     /// Round-trip times to the connected peers, slowest first.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub round_trips: Vec<RoundTrip>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// Successful requests per second by type, over gRPC and the JSON gateway.

@@ -64,14 +64,14 @@ pub use event::OverviewEvent;
 pub use history::{
     ClientOrigin, CommitStages, DiskReport, ErrorRate, HistoryPoint, HistoryResponse,
     LatencyQuantiles, LeaderChange, LeaderChangeCause, NetworkRates, PrefixUsage, RequestRates,
-    RoundTrip, STATUS_CODE_NAMES, SlowRequest, StorageUsage, TrafficEntry, TrafficRates,
+    RoundTrip, STATUS_CODE_NAMES, Series, SlowRequest, StorageUsage, TrafficEntry, TrafficRates,
     TrafficReport, UnreachableMember, events,
 };
 pub use keys::mask::{KUBERNETES_PREFIX, KeyMask};
 pub use keys::{
     ChangeAuthor, ChangeKind, CommonPrefix, DeleteKeyRequest, KeyChangeResponse, KeyDetail,
     KeyHistory, KeyListing, KeyOutline, KeySearchPage, KeySummary, KeyVersion, PutKeyRequest,
-    RevisionTime,
+    RecentChange, RevisionTime,
 };
 pub use leases::{
     GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, LeaseSummary, LockEntry, LockReport,

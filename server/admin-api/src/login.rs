@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ByteString;
+use crate::{ByteString, KeyRange};
 
 /// Secret text, such as a password or the code of a setup link. Not shown in debug output.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +65,8 @@ pub enum SessionState {
         has_password: bool,
         /// Prefixes and keys that the user may read; an empty prefix means all keys. Empty for the root role.
         readable: Vec<ByteString>,
+        /// Ranges that the user may write. Empty for the root role.
+        writable: Vec<KeyRange>,
         /// Absolute expiry time of the session, in Unix milliseconds.
         expires_unix_ms: i64,
     },

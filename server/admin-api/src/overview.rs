@@ -29,8 +29,10 @@ pub struct Overview {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberIdentity {
-    /// Configured name of the cluster.
+    /// Configured name of the cluster, or one that is derived from its ID.
     pub cluster_name: String,
+    /// True if the configuration lists the hosts of a fleet, so that an empty host replaces its member by itself.
+    pub is_in_fleet: bool,
     /// Cluster ID, 16 hexadecimal digits.
     pub cluster_id: String,
     /// Member ID, 16 hexadecimal digits.

@@ -148,6 +148,9 @@ pub struct HistoryQuery {
     /// Omits earlier points, which the client already has. In Unix seconds.
     #[serde(default)]
     pub since_unix_s: u64,
+    /// Groups of values to send, separated by commas: `requests`, `commit`, `commit-details`, `read`, `disk`, `space`,
+    /// `watches`, `process` and `network`. The default is all of them.
+    pub series: Option<String>,
 }
 
 /// Parameters of [`ListEvents`](crate::endpoints::ListEvents).
@@ -376,9 +379,9 @@ pub struct KeyQuery {
     /// `key` as base64.
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub key64: Option<String>,
-    /// Revision to read at; 0 for the latest.
-    #[cfg_attr(feature = "openapi", param(minimum = 0))]
-    pub revision: Option<i64>,
+    /// Maximum number of changes. The default is 500.
+    #[cfg_attr(feature = "openapi", param(minimum = 1, maximum = 500))]
+    pub limit: Option<i64>,
 }
 
 /// Parameters of [`GetStorageUsage`](crate::endpoints::GetStorageUsage).

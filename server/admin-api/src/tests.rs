@@ -66,12 +66,8 @@ fn overview_event_round_trips() {
     };
 
     for event in [
-        OverviewEvent::Full {
-            overview: overview.clone(),
-            samples: vec![sample],
-        },
+        OverviewEvent::Full { overview },
         OverviewEvent::Sample { sample },
-        OverviewEvent::Update { overview, sample },
     ] {
         let text = serde_json::to_string(&event).expect("plain types serialize");
         assert_eq!(

@@ -12,9 +12,9 @@ pub struct WatchReport {
     pub total: u64,
     /// Number of watches whose client is lagging.
     pub lagging: u64,
-    /// Clients that have watches or have opened some within the last minute, those furthest behind first.
+    /// Up to 100 clients that have watches or have opened some within the last minute, those furthest behind first.
     pub clients: Vec<WatchClient>,
-    /// The watches that are furthest behind. The rest are only counted.
+    /// Up to 300 groups of watches: the lagging ones, then the largest. The rest are only counted in `total`.
     pub watches: Vec<WatchSummary>,
 }
 
@@ -38,32 +38,40 @@ pub struct WatchClient {
     pub opened_last_minute: u64,
 }
 
-/// Watch of a client.
+/// Watches of one client on the same range, or on single keys of the same folder.
+///
+/// `id`, `port`, `start_revision` and `age_ms` describe the watch that is furthest behind, or else the oldest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WatchSummary {
     /// ID on its member, for canceling it. Never reused.
     pub id: String,
-    /// Position of its client in `WatchReport::clients`.
-    pub client: usize,
+    /// The client. If a range has many, those of one user are combined, and the address is that of one of them.
+    pub client: ClientOrigin,
+    /// Number of client addresses.
+    pub addresses: u64,
     /// Port of the client's connection; 0 if it is unknown.
     pub port: u16,
-    /// The key, or the start of the range.
+    /// The key, the start of the range, or the folder of the single keys.
     pub key: ByteString,
-    /// End of the range, exclusive; `None` for a single key. One zero byte stands for all keys from `key` on.
+    /// End of the range, exclusive; `None` for single keys. One zero byte stands for all keys from `key` on.
     pub range_end: Option<ByteString>,
     /// True if `key` or `range_end` was truncated.
     pub is_range_truncated: bool,
+    /// Number of different keys if `key` is the folder of single keys; otherwise 0.
+    pub single_keys: u64,
+    /// Number of watches.
+    pub watches: u64,
+    /// Number of watches whose client has unread events older than half a second.
+    pub lagging: u64,
     /// First revision that the watch receives.
     pub start_revision: i64,
-    /// Lag in revisions, including those without an event for this watch.
+    /// Largest lag in revisions, including those without an event for the watch.
     pub behind_revisions: u64,
     /// Size of the responses queued for the client, in bytes.
     pub buffered_bytes: u64,
-    /// True if the client has unread events older than half a second.
-    pub is_lagging: bool,
-    /// Number of events for this watch so far.
-    pub events: u64,
+    /// Number of changes to the watched keys so far. A change that several watches receive counts once.
+    pub changes: u64,
     /// Time since the watch was opened, in milliseconds.
     pub age_ms: u64,
 }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, HeaderValue, header};
 use kvorum_admin::{Actor, Admin, setup_links};
 use kvorum_admin_api::{
-    ByteString, ChangePasswordRequest, CreateSetupLinkRequest, Empty, ErrorCode, LoginRequest,
-    SessionState, SetupLink, SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
+    ByteString, ChangePasswordRequest, CreateSetupLinkRequest, Empty, ErrorCode, KeyRange,
+    LoginRequest, SessionState, SetupLink, SetupLinkCheckRequest, SetupLinkCheckResponse,
+    SetupRequest,
 };
 use kvorum_core::auth::AuthStore;
 use kvorum_member::ConnectionInfo;
@@ -53,6 +54,11 @@ fn state(gate: &Gate, caller: &Caller, peer: &ConnectionInfo) -> SessionState {
                 } else {
                     readable_prefixes(&users, known)
                 },
+                writable: if user.is_root {
+                    Vec::new()
+                } else {
+                    writable_ranges(&users, known)
+                },
                 expires_unix_ms: user.session.expires_unix_ms(),
             }
         }
@@ -83,6 +89,21 @@ fn readable_prefixes(users: &AuthStore, user: Option<&User>) -> Vec<ByteString> 
         }
     });
     prefixes.collect()
+}
+
+/// Returns the ranges that a user may write.
+fn writable_ranges(users: &AuthStore, user: Option<&User>) -> Vec<KeyRange> {
+    let roles = user.into_iter().flat_map(|user| &user.roles);
+    let permissions = roles.filter_map(|role| users.permissions(role).ok());
+    let writable = permissions
+        .flatten()
+        .filter(|permission| permission.perm_type() != Type::Read);
+    let range = |permission: Permission| KeyRange {
+        key: ByteString::new(&permission.key),
+        range_end: (!permission.range_end.is_empty())
+            .then(|| ByteString::new(&permission.range_end)),
+    };
+    writable.map(range).collect()
 }
 
 /// Returns the response that sets the cookie and describes the session.

@@ -554,11 +554,11 @@ async fn stream_sends_full_state_then_samples() {
     let (first, state) = next_event(&mut body, &mut rest)
         .await
         .expect("the stream is open");
-    let OverviewEvent::Full { overview, samples } = state else {
+    let OverviewEvent::Full { overview } = state else {
         panic!("{state:?}")
     };
 
-    assert_eq!((overview.now.store.keys, samples.len()), (6, 1));
+    assert_eq!(overview.now.store.keys, 6);
     let (second, next) = next_event(&mut body, &mut rest)
         .await
         .expect("the stream is open");
@@ -581,7 +581,7 @@ async fn status_change_sends_overview_with_visible_checks() {
         for events in 0.. {
             assert!(events < 30, "no update with visibility {is_visible}");
             let (_, event) = next_event(&mut body, &mut rest).await.expect("an event");
-            if let OverviewEvent::Update { overview, .. } = event
+            if let OverviewEvent::Full { overview } = event
                 && overview
                     .checks
                     .iter()
@@ -612,11 +612,7 @@ async fn lagging_subscriber_receives_full_state() {
     let (_, event) = next_event(&mut body, &mut rest)
         .await
         .expect("the stream is open");
-    let OverviewEvent::Full { samples, .. } = event else {
-        panic!("{event:?}")
-    };
-
-    assert!(samples.len() >= 60);
+    assert!(matches!(event, OverviewEvent::Full { .. }), "{event:?}");
 }
 
 #[tokio::test]

@@ -32,12 +32,13 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Creates the control plane. `cluster_name` is displayed unless a cluster setting overrides it.
+    /// Creates the control plane. `cluster_name` is displayed unless a cluster setting overrides it. Without
+    /// either, the name is derived from the cluster ID.
     ///
     /// The caller spawns the background tasks: [`crate::queries::serve`], [`crate::health::monitor`] and
     /// [`crate::notifications::run`].
     #[must_use]
-    pub fn new(member: MemberHandle, process: ProcessInfo, cluster_name: String) -> Self {
+    pub fn new(member: MemberHandle, process: ProcessInfo, cluster_name: Option<String>) -> Self {
         let overview =
             OverviewReader::new(member.clone(), cluster_name, process.health.subscribe());
         Self {

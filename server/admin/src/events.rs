@@ -1,10 +1,13 @@
 //! The timeline of events. It is not stored: it merges the leader changes, the alerts and the audit log.
 
+mod attempts;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_admin_api::events::{ClusterEvent, EventKind};
-use kvorum_admin_api::notifications::{AlertChange, Notification};
+use kvorum_admin_api::health::{CheckSeverity, Severity};
+use kvorum_admin_api::notifications::{AlertChange, AlertEvent, Notification};
 use kvorum_admin_api::{
     AuditEvent, ByteString, LeaderChange, LeaderChangeCause, MemberReport, PrefixDeletion, explain,
 };
@@ -113,6 +116,7 @@ pub fn leader_event(change: &LeaderChange) -> ClusterEvent {
         id: format!("term-{}", change.term),
         unix_ms: change.unix_ms,
         kind: EventKind::Leader,
+        severity: Some(explain::leader_change_severity(&change.cause)),
         title: "leader changed".to_owned(),
         detail: explain::explain_leader_change(change),
         ..ClusterEvent::default()
@@ -125,15 +129,23 @@ fn audit_event(event: AuditEvent, deletion: Option<PrefixDeletion>) -> ClusterEv
     } else {
         event.user_label()
     };
+    let operation = AuditOperation::from_name(&event.operation);
+    let has_failed = event.result != "ok";
+    let title = match operation {
+        Some(operation) if has_failed => format!("failed to {}", attempts::attempt(operation)),
+        _ => event.operation.clone(),
+    };
+
     ClusterEvent {
         id: format!("audit-{}", event.number),
         unix_ms: event.unix_ms.unsigned_abs(),
-        kind: AuditOperation::from_name(&event.operation).map_or(EventKind::Audit, kind_of),
+        kind: operation.map_or(EventKind::Audit, kind_of),
+        severity: has_failed.then_some(Severity::Warning),
         user: user.to_owned(),
-        title: event.operation,
+        title,
         detail: event.detail,
         source: event.source,
-        error: Some(event.result).filter(|result| result != "ok"),
+        error: has_failed.then_some(event.result),
         deletion,
     }
 }
@@ -142,7 +154,6 @@ const fn kind_of(operation: AuditOperation) -> EventKind {
     use AuditOperation as Op;
 
     match operation {
-        Op::LeadershipTransferred => EventKind::Leader,
         Op::AlarmRaised | Op::AlarmCleared => EventKind::Alert,
         Op::MemberAdded
         | Op::MemberJoined
@@ -185,6 +196,12 @@ fn alert_events(notification: &Notification) -> Vec<ClusterEvent> {
         id: format!("alert-{}-{index}", notification.id),
         unix_ms: notification.unix_ms,
         kind: EventKind::Alert,
+        severity: match (change.event, change.severity) {
+            (AlertEvent::Resolved, _) => Some(Severity::Good),
+            (_, CheckSeverity::Critical) => Some(Severity::Critical),
+            (_, CheckSeverity::Warning) => Some(Severity::Warning),
+            (_, CheckSeverity::Advice | CheckSeverity::Unknown) => None,
+        },
         title: format!("{}: {}", change.label(), change.headline()),
         detail: format!("{}{states}", change.detail).trim().to_owned(),
         error: (!errors.is_empty()).then(|| errors.join("; ")),

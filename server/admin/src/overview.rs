@@ -17,7 +17,7 @@ use crate::time::unix_ms;
 
 pub(crate) struct OverviewReader {
     handle: MemberHandle,
-    cluster_name: String,
+    cluster_name: Option<String>,
     started_unix_ms: u64,
     started: Instant,
     checks: watch::Receiver<Vec<HealthCheck>>,
@@ -26,7 +26,7 @@ pub(crate) struct OverviewReader {
 impl OverviewReader {
     pub(crate) fn new(
         handle: MemberHandle,
-        cluster_name: String,
+        cluster_name: Option<String>,
         checks: watch::Receiver<Vec<HealthCheck>>,
     ) -> Self {
         Self {
@@ -45,7 +45,9 @@ impl OverviewReader {
                 .handle
                 .settings()
                 .get(CLUSTER_NAME)
-                .unwrap_or_else(|| self.cluster_name.clone()),
+                .or_else(|| self.cluster_name.clone())
+                .unwrap_or_else(|| format!("cluster-{:.4}", identity.cluster_id.to_string())),
+            is_in_fleet: self.handle.ca().is_in_fleet(),
             cluster_id: identity.cluster_id.to_string(),
             member_id: identity.member_id.to_string(),
             member_name: identity.name.clone(),

@@ -56,7 +56,7 @@ impl ConsoleServer {
         let names = names.unwrap_or_default();
         let url = program.login_url.clone();
 
-        let admin = Admin::new(handle.clone(), program, settings.cluster.token.clone());
+        let admin = Admin::new(handle.clone(), program, settings.cluster.chosen_token());
         tokio::spawn(queries::serve(admin.queries.clone()));
         tokio::spawn(health::monitor(admin.clone()));
         tokio::spawn(kvorum_admin::applications::reconcile_declared(

@@ -62,6 +62,7 @@ pub use inspect::notices::{NoticeKind, Notices};
 pub use inspect::prefix_listing;
 pub use inspect::revision_times::RevisionAtTime;
 pub use inspect::slow_requests::{CompletedRequest, SLOW_REQUEST};
+pub use inspect::stamps::LatestChange;
 pub use inspect::traffic::{TrafficRecorder, TrafficSample};
 pub use inspect::watch_list::{ClientWatch, WatchClient, WatchList, WatchRef, WatchRefError};
 pub use kv::auto_compaction;

@@ -86,8 +86,8 @@ async fn lists_slow_watcher_first_and_cancels_it() {
     assert_eq!(clients[1]["lagging"], 0, "{clients}");
     assert_eq!(clients[1]["opened_last_minute"], 1, "{clients}");
     assert_eq!(
-        (&slow["client"], &slow["is_lagging"]),
-        (&json!(0), &json!(true))
+        (&slow["client"]["address"], &slow["lagging"]),
+        (&json!("127.0.0.3"), &json!(1))
     );
     assert_eq!(slow["key"]["text"], "app/");
 

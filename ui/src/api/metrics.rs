@@ -1,20 +1,23 @@
 //! Requests for recorded metrics: history, leader changes, slow requests and disk usage.
 
 use kvorum_admin_api::queries::{HistoryQuery, PrefixQuery};
-use kvorum_admin_api::{HistoryResponse, StorageUsage, base64, endpoints};
+use kvorum_admin_api::{HistoryResponse, Series, StorageUsage, base64, endpoints};
 
 use super::{ApiError, call};
 
-/// Returns all members' metrics for the `span_s` seconds before `end_unix_s` or now, omitting points before
+/// Returns all members' `series` for the `span_s` seconds before `end_unix_s` or now, omitting points before
 /// `since_unix_s`.
 pub(crate) async fn metrics_history(
+    series: &[Series],
     span_s: u64,
     end_unix_s: Option<u64>,
     since_unix_s: u64,
 ) -> Result<HistoryResponse, ApiError> {
+    let names: Vec<_> = series.iter().map(|series| series.as_str()).collect();
     call(
         endpoints::GetMetricsHistory,
         &HistoryQuery {
+            series: Some(names.join(",")),
             end_unix_s,
             span_s,
             since_unix_s,

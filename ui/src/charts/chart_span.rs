@@ -8,7 +8,9 @@ pub(crate) const PRESET: &str = "span";
 pub(crate) const FROM: &str = "from";
 pub(crate) const TO: &str = "to";
 /// Pages that show recorded history.
-const PAGES: [&str; 7] = [
+const PAGES: [&str; 9] = [
+    "/watches",
+    "/events?kind=leader",
     "/events",
     "/logs",
     "/clients",
@@ -22,7 +24,7 @@ const PAGES: [&str; 7] = [
 pub(crate) const SPAN_MIN_S: u64 = 10;
 pub(crate) const SPAN_MAX_S: u64 = 14 * 86_400;
 
-/// Name in the URL, label and seconds of each range that ends now. The first is the default.
+/// Name in the URL, label and seconds of each range that ends now.
 pub(crate) const PRESETS: [(&str, &str, u64); 5] = [
     ("10m", "10 min", 600),
     ("1h", "1 h", 3600),
@@ -42,7 +44,7 @@ pub(crate) struct ChartSpan {
 impl Default for ChartSpan {
     fn default() -> Self {
         Self {
-            seconds: PRESETS[0].2,
+            seconds: 3600,
             end_unix_s: None,
         }
     }
@@ -87,15 +89,6 @@ impl ChartSpan {
             to.saturating_sub(self.seconds)
         ))
     }
-
-    /// Returns the polling interval for new points.
-    pub(crate) const fn refresh_ms(self) -> u32 {
-        match self.seconds {
-            ..=600 => 10_000,
-            601..=3600 => 30_000,
-            _ => 60_000,
-        }
-    }
 }
 
 /// Returns the URL of `page`, carrying over the range from the query string `search` if that page has charts.
@@ -103,7 +96,8 @@ pub(crate) fn keep_span(page: &str, search: &str) -> String {
     let range = parameters(search)
         .filter(|(name, _)| PAGES.contains(&page) && [PRESET, FROM, TO].contains(name));
     let range: Vec<_> = range.map(|(name, value)| (name, Some(value))).collect();
-    replace_parameters(page, "", &range)
+    let (path, query) = page.split_once('?').unwrap_or((page, ""));
+    replace_parameters(path, query, &range)
 }
 
 /// Builds a URL from `path` and the query string `search` with `changes` applied. A `None` value removes the parameter.
@@ -171,7 +165,7 @@ mod tests {
         assert_eq!(parse("span=1h&from=100&to=160"), (60, Some(160)));
         assert_eq!(parse("from=100&to=101"), (SPAN_MIN_S, Some(101)));
         assert_eq!(parse("span=1h&from=160&to=100"), (3600, None));
-        assert_eq!(parse("span=5&from=1&to=99999999999999999"), (600, None));
+        assert_eq!(parse("span=5&from=1&to=99999999999999999"), (3600, None));
         assert_eq!(
             keep_span("/metrics", "from=1&x=y&to=2"),
             "/metrics?from=1&to=2"

@@ -11,6 +11,9 @@ pub(crate) const SHADES: usize = 5;
 const COLUMNS: usize = 60;
 /// Minimum number of rows, so that a single bucket does not fill the whole chart.
 const ROWS_MIN: usize = 6;
+/// Maximum number of intervals between the labels of the latency axis.
+const LABELS_MAX: usize = 6;
+
 /// Gap between cells, in SVG units.
 const GAP: f64 = 0.8;
 
@@ -80,16 +83,20 @@ impl Heatmap {
         (first.min(self.buckets.saturating_sub(rows)), rows)
     }
 
-    /// Returns one SVG path per shade, from lightest to darkest.
-    pub(crate) fn paths(&self) -> [String; SHADES] {
-        let mut paths = [const { String::new() }; SHADES];
-        let max_count = self
-            .columns
+    /// Returns the number of writes in the darkest cell.
+    pub(crate) fn max_count(&self) -> u64 {
+        self.columns
             .iter()
             .flatten()
             .max()
             .copied()
-            .unwrap_or_default();
+            .unwrap_or_default()
+    }
+
+    /// Returns one SVG path per shade, from lightest to darkest.
+    pub(crate) fn paths(&self) -> [String; SHADES] {
+        let mut paths = [const { String::new() }; SHADES];
+        let max_count = self.max_count();
 
         let (first, rows) = self.rows();
         let width = WIDTH / self.columns.len() as f64;
@@ -116,7 +123,12 @@ impl Heatmap {
             let fraction = 1.0 - above as f64 / rows as f64;
             (fraction, format_bound(first + above))
         };
-        vec![label(rows), label(rows / 2)]
+        let mut labels: Vec<_> = (0..=rows)
+            .step_by(rows.div_ceil(LABELS_MAX))
+            .map(label)
+            .collect();
+        labels.reverse();
+        labels
     }
 
     /// Summarizes the column at a horizontal position, or the whole heatmap if `None`.
@@ -208,9 +220,12 @@ mod tests {
         assert_eq!(paths[SHADES - 1], "M0.0 125.0h9.2v24.2h-9.2z");
         assert_eq!(paths[1], "M590.0 75.0h9.2v24.2h-9.2z");
 
+        let labels: Vec<_> = map.scale().into_iter().map(|(_, label)| label).collect();
         assert_eq!(
-            map.scale(),
-            [(0.0, "4.1 ms".into()), (0.5, "0.51 ms".into())]
+            labels,
+            [
+                "4.1 ms", "2 ms", "1 ms", "0.51 ms", "0.26 ms", "0.13 ms", "64 µs"
+            ]
         );
     }
 

@@ -19,7 +19,7 @@ type Report = MemberReport<Vec<HistoryPoint>>;
 type Value<'a> = &'a dyn Fn(&HistoryPoint) -> Option<f64>;
 
 /// One series in a chart.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Line {
     pub(crate) name: String,
     /// `a` to `g`.
@@ -28,6 +28,22 @@ pub(crate) struct Line {
 }
 
 impl Line {
+    /// Returns the values, oldest first, without the gaps.
+    pub(crate) fn values(&self) -> impl DoubleEndedIterator<Item = f64> {
+        self.points.iter().filter_map(|(_, value)| *value)
+    }
+
+    /// Returns the newest value.
+    pub(crate) fn latest(&self) -> Option<f64> {
+        self.values().next_back()
+    }
+
+    /// Returns the mean of the values.
+    pub(crate) fn mean(&self) -> Option<f64> {
+        let count = self.values().count();
+        (count > 0).then(|| self.values().sum::<f64>() / count as f64)
+    }
+
     fn exceeds(&self, threshold: f64) -> bool {
         self.points
             .iter()
@@ -89,6 +105,21 @@ impl<'a> Members<'a> {
 
     /// Returns one line with the sum of the members' values.
     pub(crate) fn sum(self, name: &str, tone: &'static str, value: Value<'_>) -> Line {
+        self.combine(name, tone, value, |sum, value| sum + value)
+    }
+
+    /// Returns one line with the highest of the members' values.
+    pub(crate) fn max(self, name: &str, tone: &'static str, value: Value<'_>) -> Line {
+        self.combine(name, tone, value, f64::max)
+    }
+
+    fn combine(
+        self,
+        name: &str,
+        tone: &'static str,
+        value: Value<'_>,
+        add: fn(f64, f64) -> f64,
+    ) -> Line {
         // Omit the latest points until every online member has reported them.
         let latest = self
             .reports()
@@ -99,7 +130,8 @@ impl<'a> Members<'a> {
         let mut sums: BTreeMap<u64, f64> = BTreeMap::new();
         for point in self.reports().flatten() {
             if let Some(value) = value(point).filter(|_| point.unix_s <= complete_unix_s) {
-                *sums.entry(point.unix_s).or_insert(0.0) += value;
+                let sum = sums.entry(point.unix_s).or_insert(0.0);
+                *sum = add(*sum, value);
             }
         }
 

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use kvorum_admin_api::format;
+use kvorum_admin_api::health::Severity;
 
 /// Width of the SVG view box. CSS scales it to the available space.
 pub(crate) const WIDTH: f64 = 600.0;
@@ -107,15 +108,20 @@ pub(crate) struct Mark {
     pub(crate) x: f64,
     /// Tooltip, with one line per event if several events share the marker.
     pub(crate) title: String,
+    /// Severity of the worst of these events.
+    pub(crate) severity: Severity,
 }
 
-/// Returns markers for the events within the time range. `events` are timestamps with descriptions, newest first.
-pub(crate) fn marks(events: impl IntoIterator<Item = (u64, String)>, time: TimeRange) -> Vec<Mark> {
+/// Returns markers for the events within the time range. `events` are times, severities and titles, newest first.
+pub(crate) fn marks(
+    events: impl IntoIterator<Item = (u64, Severity, String)>,
+    time: TimeRange,
+) -> Vec<Mark> {
     /// Events closer than this share a marker.
     const MERGE_DISTANCE: f64 = 3.0;
 
     let mut marks: Vec<Mark> = Vec::new();
-    for (time_ms, title) in events {
+    for (time_ms, severity, title) in events {
         let fraction = time.fraction(time_ms);
         if !(0.0..=1.0).contains(&fraction) {
             continue;
@@ -123,9 +129,10 @@ pub(crate) fn marks(events: impl IntoIterator<Item = (u64, String)>, time: TimeR
         let x = fraction * WIDTH;
         match marks.last_mut() {
             Some(last) if (last.x - x).abs() < MERGE_DISTANCE => {
-                last.title += &format!("\n{title}")
+                last.title += &format!("\n{title}");
+                last.severity = last.severity.max(severity);
             }
-            _ => marks.push(Mark { x, title }),
+            _ => marks.push(Mark { x, title, severity }),
         }
     }
 
@@ -332,7 +339,10 @@ mod tests {
     #[test]
     fn merges_nearby_markers_and_omits_hidden_ones() {
         let events = [(9000, "c"), (5010, "b"), (5000, "a"), (50_000, "later")];
-        let marks = marks(events.map(|(at, title)| (at, title.to_owned())), TIME);
+        let marks = marks(
+            events.map(|(at, title)| (at, Severity::Good, title.to_owned())),
+            TIME,
+        );
         let marks: Vec<_> = marks
             .iter()
             .map(|mark| (mark.x.round(), &*mark.title))

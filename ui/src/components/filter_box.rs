@@ -5,6 +5,7 @@ use leptos_router::NavigateOptions;
 use leptos_router::hooks::{use_location, use_navigate};
 
 use crate::charts::chart_span::replace_parameters;
+use crate::components::{Icon, IconName};
 use crate::query::use_query;
 
 /// Text filter input. Updates `filter` on every keystroke, and the query parameter `parameter` on Enter or blur.
@@ -38,12 +39,12 @@ pub(crate) fn FilterBox(
 
     view! {
         <div class="prefix">
-            <label for="find">"Filter"</label>
+            <label for="find"><Icon shape=IconName::Search/><span class="sr-only">"Filter"</span></label>
             <input
                 id="find"
                 type="text"
                 prop:value=filter
-                placeholder=hint
+                placeholder=format!("Filter by {hint}")
                 autocomplete="off"
                 spellcheck="false"
                 on:input=move |event| filter.set(event_target_value(&event))

@@ -28,6 +28,8 @@ pub(crate) enum IconName {
     Archive,
     Chart,
     Menu,
+    More,
+    Search,
 }
 
 impl IconName {
@@ -75,6 +77,10 @@ impl IconName {
             Self::Archive => "M3 4h14v3.5H3ZM4.3 7.5V16h11.4V7.5M8.2 10.6h3.6",
             Self::Chart => "M3.5 3.5v13h13M7.2 13.5v-3M10.8 13.5v-8M14.4 13.5V8.5",
             Self::Menu => "M3.5 5.5h13M3.5 10h13M3.5 14.5h13",
+            Self::More => {
+                "M4.4 10a.6.6 0 1 0 1.2 0 .6.6 0 0 0-1.2 0M9.4 10a.6.6 0 1 0 1.2 0 .6.6 0 0 0-1.2 0M14.4 10a.6.6 0 1 0 1.2 0 .6.6 0 0 0-1.2 0"
+            }
+            Self::Search => "M9 14A5 5 0 1 0 9 4a5 5 0 0 0 0 10M12.7 12.7 16.5 16.5",
             Self::Back => "M11.5 5l-5 5 5 5",
         }
     }

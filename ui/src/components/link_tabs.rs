@@ -1,4 +1,4 @@
-//! Tabs implemented as links, so that the selection is stored in the URL.
+//! Switches between the options of a view. They are links, so that the selection is stored in the URL.
 
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
@@ -70,16 +70,4 @@ pub(crate) fn QueryTabs(
         options.get().into_iter().map(link).collect()
     });
     view! { <LinkTabs label choices/> }.into_any()
-}
-
-/// Tabs for the views of a page, given as labels and URLs. `selected` is the URL of the current view.
-#[component]
-pub(crate) fn ViewTabs(
-    views: &'static [(&'static str, &'static str)],
-    selected: Memo<&'static str>,
-) -> impl IntoView {
-    let link = move |&(label, href): &(&'static str, &'static str)| {
-        view! { <a href=href data-noscroll="" aria-current=move || (selected.get() == href).then_some("true")>{label}</a> }
-    };
-    view! { <div class="view-tabs" role="group" aria-label="View">{views.iter().map(link).collect_view()}</div> }.into_any()
 }

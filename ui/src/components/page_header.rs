@@ -1,24 +1,58 @@
-//! Page heading with its primary action.
+//! Page heading with its tabs and its primary action.
 
 use leptos::prelude::*;
+use leptos_router::hooks::use_location;
 
 use crate::auth::use_auth;
+use crate::charts::chart_span::{keep_span, replace_parameters};
+use crate::page_list::{self, PageInfo, Place};
+use crate::query::use_query;
 
-/// Page title with one line of help. `children`, such as tabs and a primary button, are placed on the right.
+/// Heading of a page: the name of its menu entry, one line of help, and the tabs of that entry.
+///
+/// `children`, such as a range picker or a primary button, are placed on the right.
 #[component]
 pub(crate) fn PageHeader(
-    #[prop(into)] title: String,
-    help: &'static str,
+    #[prop(optional)] help: &'static str,
+    /// URL of the current tab, for a page that has several.
+    #[prop(optional)]
+    view: Option<Memo<&'static str>>,
     #[prop(optional)] children: Option<Children>,
 ) -> impl IntoView {
+    let location = use_location();
+    let path = location.pathname.get_untracked();
+    let path = path.trim_end_matches('/');
+    let (group, page) = (page_list::group(path), page_list::find(path));
+
+    let name = page.map_or("", |page| page.name);
+    let heading = match group.first().map(|first| first.place) {
+        Some(Place::Menu(label, ..)) => label,
+        _ => name,
+    };
+
+    let is_root = use_auth().is_root().get_untracked();
+    let query = use_query();
+    let tab = |(url, label): (&'static str, &'static str)| {
+        let href = move || match query.with(|query| query.get("prefix")) {
+            Some(prefix) if url == "/keys/undelete" => {
+                replace_parameters(url, "", &[("prefix", Some(&prefix))])
+            }
+            _ => keep_span(url, &location.search.get()),
+        };
+        let is_current =
+            move || view.map(|view| view.get()).or(page.map(|page| page.path)) == Some(url);
+        view! { <a href=href data-noscroll="" aria-current=move || is_current().then_some("page")>{label}</a> }
+    };
+    let permitted = group.iter().filter(|page| is_root || !page.requires_root);
+    let tabs: Vec<_> = permitted.flat_map(PageInfo::tabs).map(tab).collect();
+
     view! {
         <header class="head page-header">
-            <div>
-                <h1 tabindex="-1">{title}</h1>
-                <p class="muted">{help}</p>
-            </div>
+            <h1 tabindex="-1">{heading}{(heading != name).then(|| view! { <span class="sr-only">": "{name}</span> })}</h1>
+            <p class="muted">{help}</p>
             {children.map(|children| children())}
         </header>
+        {(tabs.len() > 1).then(|| view! { <nav class="tabs" aria-label="Tabs">{tabs}</nav> })}
     }
     .into_any()
 }

@@ -63,18 +63,22 @@ fn title(code: Option<ErrorCode>) -> &'static str {
     }
 }
 
-/// Empty state with a description and an optional command to get started.
+/// Empty state with a description and, to get started, an optional action and command.
 #[component]
 pub(crate) fn EmptyView(
     title: &'static str,
     #[prop(into)] text: String,
     #[prop(optional, into)] command: String,
+    /// Label and URL of a button.
+    #[prop(optional_no_strip)]
+    action: Option<(&'static str, String)>,
 ) -> impl IntoView {
     let command = (!command.is_empty()).then(|| view! { <CommandLine text=command/> });
     view! {
         <div class="notice">
             <h2>{title}</h2>
             <p>{text}</p>
+            {action.map(|(label, href)| view! { <p><a class="button primary" href=href>{label}</a></p> })}
             {command}
         </div>
     }

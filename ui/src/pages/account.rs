@@ -50,7 +50,7 @@ pub(crate) fn AccountPage() -> impl IntoView {
 
     view! {
         <div class="page security">
-            <PageHeader title="Account" help="A session ends after 30 minutes of inactivity, or after 12 hours.">
+            <PageHeader help="A session ends after 30 minutes of inactivity, or after 12 hours.">
                 {move || has_password.get().then(|| view! { <PrimaryLink label="Change password" href="/account?password=1"/> })}
             </PageHeader>
             {body}

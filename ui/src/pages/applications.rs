@@ -46,10 +46,7 @@ pub(crate) fn ApplicationsPage() -> impl IntoView {
 
     view! {
         <div class="page">
-            <PageHeader
-                title="Applications"
-                help="Give each application its own credentials and key prefix."
-            >
+            <PageHeader help="Give each application its own credentials and key prefix.">
                 <button class="primary" disabled=move || state.with(Option::is_none) on:click=open>
                     "New application"
                 </button>

@@ -72,7 +72,7 @@ pub(crate) fn BackupsPage() -> impl IntoView {
 
     view! {
         <div class="page backups">
-            <PageHeader title="Backups" help="Snapshots and a continuous log of changes, from which any point in time can be restored.">
+            <PageHeader help="Snapshots and a continuous log of changes, from which any point in time can be restored.">
                 {actions}
             </PageHeader>
             <FormError failure/>
@@ -89,7 +89,7 @@ pub(crate) fn SnapshotPage() -> impl IntoView {
     let params = Memo::new(|_| String::new());
     view! {
         <div class="page">
-            <PageHeader title="Snapshot file" help="A single file in etcd's format, independent of the backups."/>
+            <PageHeader help="A single file in etcd's format, independent of the backups."/>
             <Snapshots/>
             <DataTables params fetch=restore_guide::fetch refresh_ms=TABLE_POLL_MS refresh=RwSignal::new(0) confirm/>
         </div>

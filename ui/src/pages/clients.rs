@@ -31,7 +31,7 @@ pub(crate) fn ClientsPage() -> impl IntoView {
     let search = use_location().search;
     view! {
         <div class="page clients">
-            <PageHeader title="Clients" help="The busiest clients and key prefixes of the whole cluster.">
+            <PageHeader help="The busiest clients and key prefixes of the whole cluster.">
                 <Show when=move || ChartSpan::parse(&search.get()).end_unix_s.is_none()>
                     <QueryTabs label="Time range" parameter="span_s" options=fixed_options(&SPANS)/>
                 </Show>

@@ -1,8 +1,11 @@
 //! Events page. For the range of a zoomed chart, it also shows the busiest clients and the logs.
 
+mod leaders;
+
 use kvorum_admin_api::Endpoint as _;
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::events::{ClusterEvent, EventKind};
+use kvorum_admin_api::health::Severity;
 use kvorum_admin_api::queries::AuditQuery;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
@@ -18,11 +21,14 @@ use crate::components::{
     TableRow, TablesFuture, fixed_options,
 };
 use crate::query::use_query;
+use leaders::LeadersView;
 
 const REFRESH_MS: u32 = 5000;
 const ROWS_MAX: usize = 200;
 /// Seconds before and after an event that its link to the charts shows.
 const CONTEXT_S: u64 = 120;
+/// Value of the parameter `kind` that includes the routine entries of the audit log.
+const ALL_KINDS: &str = "all";
 const RESULTS: [(&str, &str); 2] = [("", "All results"), ("true", "Failed")];
 
 const fn label(kind: EventKind) -> &'static str {
@@ -41,6 +47,21 @@ const fn label(kind: EventKind) -> &'static str {
 #[component]
 pub(crate) fn EventsPage() -> impl IntoView {
     let query = use_query();
+    let is_leaders = Memo::new(move |_| {
+        query.with(|query| query.get("kind")).as_deref() == Some(EventKind::Leader.as_str())
+    });
+    move || {
+        if is_leaders.get() {
+            view! { <LeadersView/> }.into_any()
+        } else {
+            view! { <Timeline/> }.into_any()
+        }
+    }
+}
+
+#[component]
+fn Timeline() -> impl IntoView {
+    let query = use_query();
     let search = use_location().search;
     let range = Memo::new(move |_| {
         ChartSpan::parse(&search.get())
@@ -55,16 +76,22 @@ pub(crate) fn EventsPage() -> impl IntoView {
     let params = Memo::new(move |_| {
         let (text, query) = (text.get(), query.get());
         let [kind, failed] = ["kind", "failed"].map(|name| query.get(name));
+        // Sign-ins and single edits would bury the rest, so they appear only when the user looks for something.
+        let is_unfiltered = kind.is_none() && failed.is_none() && text.is_empty();
         let filters = [
+            ("except", is_unfiltered.then_some(EventKind::Audit.as_str())),
             ("text", Some(&*text)),
-            ("kind", kind.as_deref()),
+            ("kind", kind.as_deref().filter(|kind| *kind != ALL_KINDS)),
             ("failed", failed.as_deref()),
         ];
         replace_parameters("", &range.get(), &filters).split_off(1)
     });
 
-    let mut kinds = vec![("", "All types")];
-    kinds.extend(EventKind::ALL.map(|kind| (kind.as_str(), label(kind))));
+    let mut kinds = vec![("", "Notable"), (ALL_KINDS, "All types")];
+    let others = EventKind::ALL
+        .into_iter()
+        .filter(|kind| *kind != EventKind::Leader);
+    kinds.extend(others.map(|kind| (kind.as_str(), label(kind))));
 
     let confirm = ConfirmContext::provide();
     let is_root = use_auth().is_root().get_untracked();
@@ -76,7 +103,7 @@ pub(crate) fn EventsPage() -> impl IntoView {
     };
     view! {
         <div class="page filters events">
-            <PageHeader title="Events" help="Leader changes, alerts, large deletions and the audit log of the whole cluster.">
+            <PageHeader help="Leader changes, alerts, large deletions and the audit log of the whole cluster.">
                 {is_root.then(|| view! { <a class="button" href=export download="" rel="external">"Export audit log"</a> })}
             </PageHeader>
             <RangeNotice/>
@@ -129,19 +156,21 @@ fn fetch(filter: String) -> TablesFuture {
     })
 }
 
+/// Returns the label and URL of a link to the charts around a time.
+fn charts_link(unix_ms: u64) -> (String, String) {
+    let unix_s = unix_ms / 1000;
+    let (from, to) = (unix_s.saturating_sub(CONTEXT_S), unix_s + CONTEXT_S);
+    ("Charts".to_owned(), format!("/metrics?from={from}&to={to}"))
+}
+
 fn row(event: ClusterEvent, sources: &UndeleteSources) -> TableRow {
-    let unix_s = event.unix_ms / 1000;
-    let charts = format!(
-        "/metrics?from={}&to={}",
-        unix_s.saturating_sub(CONTEXT_S),
-        unix_s + CONTEXT_S
-    );
-    let mut links = vec![("Charts".to_owned(), charts)];
+    let mut links = vec![charts_link(event.unix_ms)];
     links.extend(event.deletion.and_then(|deletion| sources.link(&deletion)));
 
-    let (level, detail) = match event.error {
-        Some(error) => ("warning", format!("Failed: {error}. {}", event.detail)),
-        None => ("neutral", event.detail),
+    let level = event.severity.map_or("neutral", Severity::word);
+    let detail = match event.error {
+        Some(error) => format!("Failed: {error}. {}", event.detail),
+        None => event.detail,
     };
     TableRow {
         id: event.id,

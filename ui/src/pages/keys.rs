@@ -13,6 +13,7 @@ mod panel;
 mod prefix_panel;
 mod requests;
 mod revision;
+mod rows;
 mod search;
 mod toolbar;
 mod undelete;
@@ -28,16 +29,20 @@ use leptos_router::hooks::use_navigate;
 use crate::api::{self, ApiError};
 use crate::async_value::{AsyncValue, use_async_value};
 use crate::auth::use_auth;
-use crate::components::{ConfirmContext, ConfirmDialog, EmptyView, ErrorView, Skeleton};
+use crate::components::{
+    ConfirmContext, ConfirmDialog, EmptyView, ErrorView, Menu, PageHeader, Skeleton,
+};
 use crate::keys_url::KeysUrl;
+use crate::live_context::use_live;
 use crate::query::use_query;
 use crate::shortcuts::{self, EscapeTarget};
+use crate::text::bytes;
 use editor::KeyEditor;
 use listing::Listing;
 use masking::MaskedPrefixesButton;
 use panel::KeyPanel;
 use prefix_panel::PrefixPanel;
-use revision::{PastBanner, RevisionBadge, ViewAsOfButton};
+use revision::{PastBanner, ViewAsOfButton};
 use search::SearchResults;
 use toolbar::Toolbar;
 pub(crate) use undelete::{UndeletePage, UndeleteSources};
@@ -47,8 +52,12 @@ pub(crate) use undelete::{UndeletePage, UndeleteSources};
 struct KeysContext {
     url: Memo<KeysUrl>,
     listing: RwSignal<AsyncValue<KeyListing>>,
-    /// Incremented to repeat the request.
+    /// Whether the displayed listing is that of a previous URL.
+    is_outdated: Memo<bool>,
+    /// Incremented to repeat all requests, such as after a write.
     refresh: RwSignal<u32>,
+    /// Incremented with `refresh`, and also whenever the store changes while the page is live.
+    live_refresh: RwSignal<u32>,
     /// Masked key that the user has revealed. It is not in the URL, so that opening a link reveals nothing.
     revealed: RwSignal<Option<Vec<u8>>>,
 }
@@ -68,15 +77,24 @@ pub(crate) fn KeysPage() -> impl IntoView {
     let refresh = RwSignal::new(0);
     let listed = Memo::new(move |_| url.with(KeysUrl::listing));
     let auth = use_auth();
-    let listing = use_async_value(listed, refresh, move |url| async move {
+    let live_refresh = RwSignal::new(0);
+    let answered = RwSignal::new(None);
+    let listing = use_async_value(listed, live_refresh, move |url| async move {
         auth.check_read(&url.prefix)?;
-        api::keys(&url).await
+        let page = api::keys(&url).await;
+        if listed.try_get_untracked().as_ref() == Some(&url) {
+            answered.set(Some(url));
+        }
+        page
     });
+    follow_store(url, listing, refresh, live_refresh);
     let revealed = RwSignal::new(None);
     provide_context(KeysContext {
         url,
         listing,
+        is_outdated: Memo::new(move |_| answered.get() != Some(listed.get())),
         refresh,
+        live_refresh,
         revealed,
     });
 
@@ -104,17 +122,28 @@ pub(crate) fn KeysPage() -> impl IntoView {
     };
 
     let confirm = ConfirmContext::provide();
+
+    let bulk_href = move || {
+        url.with(|url| {
+            KeysUrl {
+                bulk_actions: true,
+                ..url.closed()
+            }
+            .href()
+        })
+    };
+    let new_href = move || url.with(|url| url.closed().editing().href());
     view! {
         <div class="page keys" class:opened=move || opened.with(Option::is_some)>
-            <header class="head">
-                <h1 tabindex="-1">"Keys"</h1>
-                <RevisionBadge/>
-                <div class="head-buttons"><ViewAsOfButton/><MaskedPrefixesButton/></div>
-            </header>
+            <PageHeader>
+                <ViewAsOfButton/>
+                <Menu label="More actions"><a href=bulk_href>"Bulk actions"</a><MaskedPrefixesButton/></Menu>
+                {auth.can_write_any().then(|| view! { <a href=new_href class="button primary">"New key"</a> })}
+            </PageHeader>
             <PastBanner/>
+            <Toolbar/>
             <div class="columns">
                 <section class="browser" aria-label="Key browser">
-                    <Toolbar/>
                     {move || if searching.get() {
                         view! { <SearchResults/> }.into_any()
                     } else {
@@ -126,6 +155,34 @@ pub(crate) fn KeysPage() -> impl IntoView {
             <ConfirmDialog confirm refresh/>
         </div>
     }
+}
+
+/// Increments `live_refresh` after `refresh`, and after the store has changed unless a past revision is shown.
+///
+/// The store's revision arrives once a second, which limits the rate of requests. On a slow link, a change waits for
+/// the listing that is in flight, so requests do not pile up.
+fn follow_store(
+    url: Memo<KeysUrl>,
+    listing: RwSignal<AsyncValue<KeyListing>>,
+    refresh: RwSignal<u32>,
+    live_refresh: RwSignal<u32>,
+) {
+    let revision = use_live().select(|overview| overview.now.store.revision);
+    let is_live = Memo::new(move |_| url.with(|url| url.revision.is_none()));
+    let is_loading = Memo::new(move |_| listing.with(|listing| listing.loading));
+
+    // The effect's value is the revision and the count of `refresh` that have been handled.
+    Effect::new(move |handled: Option<(i64, u32)>| {
+        let now = (revision.get(), refresh.get());
+        let can_follow = !is_loading.get() && is_live.get();
+        let handled = handled.unwrap_or(now);
+
+        if now.1 == handled.1 && (now.0 == handled.0 || !can_follow) {
+            return handled;
+        }
+        live_refresh.update(|count| *count += 1);
+        now
+    });
 }
 
 /// Side panel next to the listing.
@@ -186,7 +243,7 @@ fn ReadablePrefixes() -> impl IntoView {
     let link = |key: ByteString| {
         let key = key.bytes();
         let href = url.under(&key).href();
-        view! { <li><a href=href><code>{crate::text::bytes::escaped(&key)}</code></a></li> }
+        view! { <li><a href=href><code>{bytes::escaped(&key)}</code></a></li> }
     };
 
     let readable = use_auth().readable();
@@ -239,8 +296,8 @@ impl ListingState {
         match (&fetched.value, &fetched.failure) {
             (Some(listed), _) if is_first_page && is_exhausted(listed) => Self::Empty,
             (Some(_), _) => Self::Loaded,
-            (None, _) if fetched.loading => Self::Loading,
-            (None, _) => Self::Failed,
+            (None, None) => Self::Loading,
+            (None, Some(_)) => Self::Failed,
         }
     }
 }
@@ -252,20 +309,28 @@ fn is_exhausted(page: &KeyListing) -> bool {
 #[component]
 fn NoKeys() -> impl IntoView {
     let context: KeysContext = expect_context();
-    let prefix = context.url.with_untracked(|url| url.prefix.clone());
-    let (title, text) = if prefix.is_empty() {
-        (
-            "No keys yet",
-            "Keys written by clients appear here.".to_owned(),
-        )
-    } else {
-        let prefix = crate::text::bytes::escaped(&prefix);
-        (
-            "No keys found",
-            format!("No keys with prefix {prefix} exist at this revision."),
-        )
-    };
-    view! { <EmptyView title text/> }
+    let auth = use_auth();
+
+    move || {
+        let url = context.url.get();
+        let (title, text, key) = match &url.prefix[..] {
+            [] => (
+                "No keys yet",
+                "Create the first one here, or on a member's host:".to_owned(),
+                b"/config/greeting".to_vec(),
+            ),
+            prefix => (
+                "No keys found",
+                format!("There are no keys with prefix {}.", bytes::escaped(prefix)),
+                [prefix, b"greeting"].concat(),
+            ),
+        };
+
+        let can_create = url.revision.is_none() && auth.can_write(&key);
+        let action = can_create.then(|| ("Create a key", url.closed().editing().href()));
+        let command = format!("kvorum put {} hello", bytes::shell_key(&key));
+        view! { <EmptyView title text action command/> }
+    }
 }
 
 /// Descends from the first screen while there is only one folder. Later, "All keys" still leads to the top.

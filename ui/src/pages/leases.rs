@@ -13,7 +13,7 @@ use crate::api::{self, ApiError};
 use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, Form, FormField, FormOutcome, FormValues,
-    PageHeader, PrimaryLink, ViewTabs,
+    PageHeader, PrimaryLink,
 };
 use crate::keys_url::escape;
 use crate::query::use_query;
@@ -24,7 +24,6 @@ const LEASES_REFRESH_MS: u32 = 2000;
 const LOCKS_REFRESH_MS: u32 = 5000;
 const HREF: &str = "/leases";
 const LOCKS_HREF: &str = "/leases?view=locks";
-const VIEWS: &[(&str, &str)] = &[("Leases", HREF), ("Locks", LOCKS_HREF)];
 
 /// Returns the page URL for a single lease, or for all leases if `id` is empty.
 fn lease_href(id: &str) -> String {
@@ -68,10 +67,9 @@ pub(crate) fn LeasesPage() -> impl IntoView {
 
     view! {
         <div class="page">
-            <PageHeader title="Leases and locks" help="Keys that expire unless their client renews them, and the locks built on them.">
+            <PageHeader view=selected help="Keys that expire unless their client renews them, and the locks built on them.">
                 <PrimaryLink label="Grant lease" href="/leases?add=1"/>
             </PageHeader>
-            <ViewTabs views=VIEWS selected/>
             {(!use_auth().can_read_all()).then(|| view! {
                 <p class="inline-notice"><span>"Leases and locks on keys that you may not read are hidden."</span></p>
             })}

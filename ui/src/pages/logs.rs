@@ -128,7 +128,7 @@ pub(crate) fn LogsPage() -> impl IntoView {
 
     view! {
         <div class="page filters">
-            <PageHeader title="Logs" help="Recent log lines of all members, merged by time.">
+            <PageHeader help="Recent log lines of all members, merged by time.">
                 <button on:click=pause>{move || if paused.get() { "Resume" } else { "Pause" }}</button>
                 <a class="button primary" href="data:," download="kvorum-log.txt" on:click=download>"Export"</a>
             </PageHeader>

@@ -7,13 +7,15 @@ mod lockout;
 mod replace;
 
 use kvorum_admin_api::quorum::Quorum;
-use kvorum_admin_api::{MemberStatus, endpoints};
+use kvorum_admin_api::{MemberStatus, endpoints, format};
 use leptos::prelude::*;
 
 use super::certificates::tokens;
 use crate::api;
 use crate::auth::use_auth;
-use crate::components::{ConfirmContext, ConfirmDialog, DataTables, Icon, IconName, Skeleton};
+use crate::components::{
+    ConfirmContext, ConfirmDialog, DataTables, Icon, IconName, PageHeader, Skeleton,
+};
 use crate::keys_url::escape;
 use crate::last_response::{self, use_polled_value};
 use crate::live::LiveState;
@@ -80,11 +82,9 @@ pub(crate) fn MembersPage() -> impl IntoView {
 
     view! {
         <div class="page">
-            <header class="head">
-                <h1 tabindex="-1">"Members"</h1>
-                <span class="spacer"></span>
+            <PageHeader help="The servers of this cluster.">
                 <a class="button primary" href=Guide::Add.href() data-noscroll="">"Add member"</a>
-            </header>
+            </PageHeader>
             <ReadOnlyNotice/>
             <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
                 {open_guide}
@@ -233,9 +233,27 @@ fn MemberList(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView 
                     <MemberCard id processes confirm/>
                 </For>
             </ul>
+            <ClusterFacts/>
         </div>
     }
     .into_any()
+}
+
+/// Identifiers and Raft counters, as the responding member sees them.
+#[component]
+fn ClusterFacts() -> impl IntoView {
+    let facts = use_live().select(|overview| {
+        let now = &overview.now;
+        vec![
+            ("Cluster ID", overview.identity.cluster_id.clone()),
+            ("Raft term", format::count(overview.raft.term)),
+            ("Committed index", format::count(now.commit_index)),
+            ("Revision", format::signed(now.store.revision)),
+            ("Leases", format::count(now.leases)),
+        ]
+    });
+    let fact = |(name, value): (&'static str, String)| view! { <div><dt>{name}</dt><dd>{value}</dd></div> };
+    view! { <dl class="card strip cluster-facts">{move || facts.get().into_iter().map(fact).collect_view()}</dl> }
 }
 
 /// Looks up a member by ID.

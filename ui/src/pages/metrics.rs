@@ -1,8 +1,9 @@
 //! Metrics page: requests, errors, latency and resource usage of all members or of one.
 
+mod latency_summary;
 mod slow_requests;
 
-use kvorum_admin_api::HistoryPoint;
+use kvorum_admin_api::{HistoryPoint, Series};
 use leptos::prelude::*;
 
 use crate::auth::use_auth;
@@ -10,7 +11,20 @@ use crate::charts::history::HistoryContext;
 use crate::charts::lines::{Line, Members};
 use crate::charts::plot::Unit;
 use crate::components::{Chart, HeatmapChart, HistoryCharts, MemberTabs, PageHeader, SpanTabs};
+use latency_summary::LatencySummary;
 use slow_requests::SlowRequests;
+
+/// Commit latency from which a write is slow, in milliseconds. Members record such requests, as etcd logs them.
+pub(super) const COMMIT_THRESHOLD_MS: f64 = 100.0;
+
+const METRICS_SERIES: &[Series] = &[
+    Series::Requests,
+    Series::Commit,
+    Series::Read,
+    Series::Watches,
+    Series::Process,
+    Series::Network,
+];
 
 /// Source of a chart's lines.
 #[derive(Clone, Copy)]
@@ -53,12 +67,6 @@ const SECTIONS: [(&str, &[ChartSpec]); 4] = {
 };
 
 #[rustfmt::skip]
-const COMMITS: [ChartSpec; 2] = [
-    ("Commit latency (p50)", "By the member that served the write", Unit::Millis, Source::Each(|point| Some(point.commit?.p50_ms))),
-    ("Commit latency (p99)", "By the member that served the write", Unit::Millis, Source::Each(|point| Some(point.commit?.p99_ms))),
-];
-
-#[rustfmt::skip]
 const STAGES: [ChartSpec; 4] = [
     ("Queue", "Until the leader appends to its log", Unit::Millis, Source::Each(|point| Some(point.stages.waiting?.p99_ms))),
     ("WAL fsync", "Until durable on this member", Unit::Millis, Source::Each(|point| Some(point.stages.log_sync?.p99_ms))),
@@ -80,7 +88,7 @@ pub(super) fn charts(history: HistoryContext, width: &'static str, specs: &[Char
 
 #[component]
 pub(crate) fn MetricsPage() -> impl IntoView {
-    let history = HistoryContext::provide();
+    let history = HistoryContext::provide(METRICS_SERIES);
     let section = move |(heading, specs): (&'static str, &'static [ChartSpec])| {
         let width = if specs.len() == 3 { "third" } else { "half" };
         view! { <h2 class="full">{heading}</h2>{charts(history, width, specs)} }
@@ -88,7 +96,7 @@ pub(crate) fn MetricsPage() -> impl IntoView {
 
     view! {
         <div class="page metrics">
-            <PageHeader title="Metrics" help="Requests, errors and resource usage over time."><SpanTabs/></PageHeader>
+            <PageHeader help="Requests, errors and resource usage over time."><SpanTabs/></PageHeader>
             <MemberTabs/>
             <HistoryCharts label="Metrics">{SECTIONS.into_iter().map(section).collect_view()}</HistoryCharts>
         </div>
@@ -98,13 +106,17 @@ pub(crate) fn MetricsPage() -> impl IntoView {
 
 #[component]
 pub(crate) fn LatencyPage() -> impl IntoView {
-    let history = HistoryContext::provide();
+    let history = HistoryContext::provide(&[Series::Commit, Series::CommitDetails]);
+    let p99 = history.by_member(|point| Some(point.commit?.p99_ms));
+    let median = history.by_member(|point| Some(point.commit?.p50_ms));
     view! {
         <div class="page latency">
-            <PageHeader title="Commit latency" help="How long writes take, and where the time goes."><SpanTabs/></PageHeader>
+            <PageHeader help="How long writes take, and where the time goes."><SpanTabs/></PageHeader>
             <MemberTabs/>
             <HistoryCharts label="Commit latency">
-                {charts(history, "half", &COMMITS)}
+                <div class="full"><LatencySummary/></div>
+                <div class="half"><Chart title="Commit latency (p99)" lines=p99 unit=Unit::Millis threshold=Some(COMMIT_THRESHOLD_MS)/></div>
+                <div class="half"><Chart title="Commit latency (p50)" lines=median unit=Unit::Millis/></div>
                 <div class="full"><HeatmapChart/></div>
                 <h2 class="full">"Latency breakdown (p99)"</h2>
                 {charts(history, "quarter", &STAGES)}

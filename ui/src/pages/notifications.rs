@@ -24,7 +24,7 @@ pub(crate) fn NotificationsPage() -> impl IntoView {
 
     view! {
         <div class="page notifications">
-            <PageHeader title="Notifications" help="Channels are notified when a health check starts failing and when it resolves.">
+            <PageHeader help="Channels are notified when a health check starts failing and when it resolves.">
                 <a class="button" href="/events?kind=alert">"View alerts"</a>
                 <PrimaryLink label="Add channel" href="/notifications?add=1"/>
             </PageHeader>

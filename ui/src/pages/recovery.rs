@@ -52,7 +52,7 @@ pub(crate) fn RecoveryPage() -> impl IntoView {
 
     view! {
         <div class="page recovery">
-            <PageHeader title="Recovery" help="What to do when the cluster has lost its quorum.">{download}</PageHeader>
+            <PageHeader help="What to do when the cluster has lost its quorum.">{download}</PageHeader>
             <PolledView status refresh lines=6>{summary}{options}</PolledView>
         </div>
     }

@@ -11,13 +11,12 @@ use leptos::task::spawn_local;
 use crate::api;
 use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, FilterBox, PageHeader, PrimaryLink, QueryTabs,
-    ViewTabs, fixed_options,
+    fixed_options,
 };
 use crate::query::use_query;
 
 const CLUSTER_HREF: &str = "/settings";
 const MEMBERS_HREF: &str = "/settings?tab=members";
-const VIEWS: &[(&str, &str)] = &[("Cluster", CLUSTER_HREF), ("Per member", MEMBERS_HREF)];
 /// Polling interval for settings, which rarely change.
 const REFRESH_MS: u32 = 15_000;
 
@@ -44,10 +43,9 @@ pub(crate) fn SettingsPage() -> impl IntoView {
     };
     view! {
         <div class="page settings">
-            <PageHeader title="Settings" help="Cluster settings apply to all members without a restart. A member's own flag or file takes precedence.">
+            <PageHeader view=selected help="Cluster settings apply to all members without a restart. A member's own flag or file takes precedence.">
                 <PrimaryLink label="Edit settings" href="/settings?edit=1"/>
             </PageHeader>
-            <ViewTabs views=VIEWS selected/>
             {body}
             <ConfirmDialog confirm refresh/>
         </div>

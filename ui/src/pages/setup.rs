@@ -64,7 +64,8 @@ pub(crate) fn SetupPage() -> impl IntoView {
         let _ = link.try_set(state);
     });
 
-    move || match link.get() {
+    move || {
+        match link.get() {
         SetupLinkState::Checking => {
             view! { <SignedOutLayout title="Setup"><Skeleton lines=3/></SignedOutLayout> }
                 .into_any()
@@ -79,13 +80,14 @@ pub(crate) fn SetupPage() -> impl IntoView {
         }
         .into_any(),
         SetupLinkState::Valid(link) if link.first_run => view! {
-            <SignedOutLayout title="Create root user"><SetupForm code link/></SignedOutLayout>
+            <SignedOutLayout title="Create the administrator"><SetupForm code link/></SignedOutLayout>
         }
         .into_any(),
         SetupLinkState::Valid(link) => view! {
             <SignedOutLayout title="Set password"><SetupForm code link/></SignedOutLayout>
         }
         .into_any(),
+    }
     }
 }
 
@@ -130,7 +132,7 @@ fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl In
     };
 
     let lead = if link.first_run {
-        "Choose a password for the root user, which has full access in the console and with etcdctl."
+        "The administrator is named root, and has full access in the console and with etcdctl."
     } else {
         "Setting a new password signs the user out of all sessions."
     };
@@ -140,7 +142,7 @@ fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl In
             <Field id="user" label="User" value=user autocomplete="username" readonly=true/>
             <NewPassword password confirmation focus=true/>
             {link.first_run.then(|| view! {
-                <Field id="cluster-name" label="Cluster name" value=cluster_name autocomplete="off" optional=true hint="Identifies this cluster in alerts, such as berlin-prod."/>
+                <Field id="cluster-name" label="Cluster name" value=cluster_name autocomplete="off" optional=true hint="Shown in the console and in alerts, such as store-17."/>
             })}
             <FormError failure/>
             <SubmitButton label="Save and sign in" busy/>

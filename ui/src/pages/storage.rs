@@ -1,10 +1,11 @@
 //! Storage pages: what uses the space and how to free it, and each member's disk.
 
+mod disk_tiles;
 mod members;
 mod prefixes;
 mod tables;
 
-use kvorum_admin_api::{StoreStatus, format};
+use kvorum_admin_api::{Series, StoreStatus, format};
 use leptos::prelude::*;
 
 use super::metrics::{ChartSpec, Source, charts};
@@ -12,19 +13,22 @@ use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
 use crate::charts::plot::Unit;
 use crate::components::{
-    ConfirmContext, ConfirmDialog, DataTables, EmptyView, HistoryCharts, PageHeader, PrimaryLink,
-    SpanTabs, UsageBar,
+    ConfirmContext, ConfirmDialog, DataTables, EmptyView, HistoryCharts, MemberTabs, PageHeader,
+    PrimaryLink, SpanTabs, UsageBar,
 };
 use crate::live_context::use_live;
-use members::{MemberDisks, ratio};
+use disk_tiles::DiskTiles;
+use members::{Disks, MemberDisks, ratio};
 use prefixes::Prefixes;
 
 const REFRESH_MS: u32 = 5000;
 const COMPACT_HREF: &str = "/storage?compact=1";
 
 #[rustfmt::skip]
-const DISK_CHARTS: [ChartSpec; 4] = [
+const DISK_CHARTS: [ChartSpec; 6] = [
     ("WAL fsync latency (p99)", "Every write waits for an fsync", Unit::Millis, Source::Each(|point| Some(point.sync?.p99_ms))),
+    ("WAL fsync latency (p50)", "The usual cost of a write", Unit::Millis, Source::Each(|point| Some(point.sync?.p50_ms))),
+    ("Fsyncs per second", "Concurrent writes share one", Unit::Rate, Source::Each(|point| Some(point.syncs_per_s))),
     ("Disk write throughput", "Bytes written by the server process", Unit::BytesPerSecond, Source::Each(|point| Some(point.written_bytes_per_s))),
     ("Database size", "Writes are rejected at the quota", Unit::Bytes, Source::Each(|point| Some(point.db_size as f64))),
     ("Free space", "File system of the data directory", Unit::Bytes, Source::Each(|point| Some(point.disk_free_bytes as f64))),
@@ -63,7 +67,7 @@ pub(crate) fn StoragePage() -> impl IntoView {
 
     view! {
         <div class="page storage">
-            <PageHeader title="Storage" help="What uses the quota. Old versions and deleted keys count until they are compacted.">
+            <PageHeader help="What uses the quota. Old versions and deleted keys count until they are compacted.">
                 {is_root.then(|| view! { <PrimaryLink label="Compact history" href=COMPACT_HREF/> })}
             </PageHeader>
             {move || store.get().map(quota)}
@@ -108,12 +112,17 @@ fn quota(store: StoreStatus) -> AnyView {
 
 #[component]
 pub(crate) fn DiskPage() -> impl IntoView {
-    let history = HistoryContext::provide();
+    let history = HistoryContext::provide(&[Series::Disk, Series::Space]);
+    let disks = Disks::poll();
     view! {
         <div class="page">
-            <PageHeader title="Disk metrics" help="Space, latency and throughput of each member's disk."><SpanTabs/></PageHeader>
-            <MemberDisks/>
-            <HistoryCharts label="Disk metrics">{charts(history, "half", &DISK_CHARTS)}</HistoryCharts>
+            <PageHeader help="Space, latency and throughput of each member's disk."><SpanTabs/></PageHeader>
+            <MemberTabs/>
+            <HistoryCharts label="Disk metrics">
+                <div class="full"><DiskTiles disks/></div>
+                {charts(history, "third", &DISK_CHARTS)}
+            </HistoryCharts>
+            <MemberDisks disks/>
         </div>
     }
     .into_any()

@@ -70,7 +70,7 @@ pub(crate) fn UpgradePage() -> impl IntoView {
 
     view! {
         <div class="page">
-            <PageHeader title="Upgrade" help="Install the new package on every host, then restart the members here, one at a time.">
+            <PageHeader help="Install the new package on every host, then restart the members here, one at a time.">
                 {upgrade_button(cluster, progress, confirm)}
             </PageHeader>
             {progress_card(progress)}

@@ -12,20 +12,13 @@ use leptos::prelude::*;
 
 use crate::api;
 use crate::async_value::use_async_value;
-use crate::components::{
-    ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink, ViewTabs,
-};
+use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink};
 use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
 use access::AccessCard;
 use url::{ACCESS_HREF, ROLES_HREF, USERS_HREF, UsersView};
 
 const REFRESH_MS: u32 = 10_000;
-const VIEWS: &[(&str, &str)] = &[
-    ("Users", USERS_HREF),
-    ("Roles", ROLES_HREF),
-    ("Check access", ACCESS_HREF),
-];
 
 #[component]
 pub(crate) fn UsersPage() -> impl IntoView {
@@ -84,10 +77,9 @@ pub(crate) fn UsersPage() -> impl IntoView {
 
     view! {
         <div class="page">
-            <PageHeader title="Users" help="Who can sign in, and which keys their roles allow them to read and write.">
+            <PageHeader view=selected help="Who can sign in, and which keys their roles allow them to read and write.">
                 {primary}
             </PageHeader>
-            <ViewTabs views=VIEWS selected/>
             // Keyed by view, so that one view's elements are not reused for the next.
             <For each=move || [view.get()] key=UsersView::clone let:view>{body(view)}</For>
             <ConfirmDialog confirm refresh/>

@@ -1,8 +1,9 @@
-//! Watches page: active watches by client with their lag, and a live tail of a key or prefix.
+//! Watches page: what is watched, by whom, and who is behind, and a live tail of a key or prefix.
 
-mod clients;
 mod cluster;
-mod panel;
+mod groups;
+mod list;
+mod table;
 mod tail;
 mod tail_lines;
 mod tail_stream;
@@ -12,10 +13,10 @@ use kvorum_admin_api::ByteString;
 use leptos::prelude::*;
 
 use crate::auth::use_auth;
-use crate::components::{LinkTab, LinkTabs};
+use crate::components::PageHeader;
 use crate::query::use_query;
 
-use clients::Clients;
+use list::WatchList;
 use tail::LiveTail;
 use url::{TailRange, WatchesUrl};
 
@@ -38,38 +39,16 @@ pub(crate) fn WatchesPage() -> impl IntoView {
     });
 
     let is_tail = Memo::new(move |_| url.with(|url| url.tail.is_some()));
-    let opened = move || url.with(|url| url.client.is_some() && url.tail.is_none());
+    let tail = move || {
+        view! {
+            <PageHeader view=Memo::new(|_| "/watches?tail=") help="Changes to a key or prefix, as they happen."/>
+            <LiveTail url/>
+        }
+    };
     view! {
-        <div class="page watches" class:opened=opened>
-            <header class="head">
-                <h1 tabindex="-1">"Watches"</h1>
-                <span class="spacer"></span>
-                {can_read_all.then(|| view! { <LinkTabs label="View" choices=choices(is_tail)/> })}
-            </header>
-            {move || if is_tail.get() {
-                view! { <LiveTail url/> }.into_any()
-            } else {
-                view! { <Clients url/> }.into_any()
-            }}
+        <div class="page watches">
+            {move || if is_tail.get() { tail().into_any() } else { view! { <WatchList/> }.into_any() }}
         </div>
     }
     .into_any()
-}
-
-fn choices(is_tail: Memo<bool>) -> Memo<Vec<LinkTab>> {
-    Memo::new(move |_| {
-        let tail = WatchesUrl::default().follow(TailRange::default());
-        vec![
-            LinkTab {
-                label: "Clients",
-                href: WatchesUrl::default().href(),
-                selected: !is_tail.get(),
-            },
-            LinkTab {
-                label: "Live tail",
-                href: tail.href(),
-                selected: is_tail.get(),
-            },
-        ]
-    })
 }

@@ -61,6 +61,11 @@ type Action = (&'static str, &'static str, &'static str);
 const ACTIONS: &[Action] = &[
     ("Create key", "/keys?edit=1", "new add put"),
     ("Open live tail", "/watches?tail=", "watch follow changes"),
+    (
+        "Leader changes",
+        "/events?kind=leader",
+        "election failover timeline",
+    ),
     ("Grant lease", "/leases?add=1", "new add create ttl"),
     (
         "Release lock",
@@ -132,7 +137,7 @@ const ROOT_ACTIONS: &[Action] = &[
 ];
 
 /// Returns the label and URL of each match for the input. Matches by name come before matches by synonym, and the last
-/// entry treats the input as a key prefix.
+/// two entries search for the input in key names, and treat it as a key prefix.
 pub(super) fn find(text: &str, is_root: bool) -> Vec<(String, String)> {
     let text = text.trim();
     let lower = text.to_ascii_lowercase();
@@ -157,6 +162,8 @@ pub(super) fn find(text: &str, is_root: bool) -> Vec<(String, String)> {
     matches.append(&mut by_synonym);
     matches.truncate(MATCHES_MAX);
     if !text.is_empty() {
+        let search = KeysUrl::default().search(text, false);
+        matches.push((format!("Search keys for {text}"), search.href()));
         let keys = KeysUrl::default().under(text.as_bytes());
         matches.push((format!("Keys with prefix {text}"), keys.href()));
     }
@@ -199,9 +206,17 @@ mod tests {
     fn matches_pages_actions_and_prefixes() {
         assert_eq!(
             names("MEMB", true),
-            ["Members", "Add member", "Keys with prefix MEMB"]
+            [
+                "Members",
+                "Add member",
+                "Search keys for MEMB",
+                "Keys with prefix MEMB"
+            ]
         );
-        assert_eq!(names("users", false), ["Keys with prefix users"]);
+        assert_eq!(
+            names("users", false),
+            ["Search keys for users", "Keys with prefix users"]
+        );
         assert_eq!(names("", true).len(), MATCHES_MAX);
     }
 

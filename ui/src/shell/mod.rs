@@ -9,7 +9,7 @@ mod signed_out_layout;
 mod top_bar;
 
 pub(crate) use command_palette::CommandPalette;
-pub(crate) use nav::{Nav, PageTabs};
+pub(crate) use nav::Nav;
 pub(crate) use other_consoles::OtherConsoles;
 pub(crate) use shortcut_dialog::ShortcutDialog;
 pub(crate) use signed_out_layout::SignedOutLayout;

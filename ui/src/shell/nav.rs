@@ -1,15 +1,14 @@
-//! Sidebar navigation, and the tabs of a menu entry.
+//! Sidebar navigation.
 
 use leptos::prelude::*;
 use leptos_router::components::A;
 use leptos_router::hooks::use_location;
 
 use crate::auth::use_auth;
-use crate::charts::chart_span::{keep_span, replace_parameters};
+use crate::charts::chart_span::keep_span;
 use crate::components::{Icon, IconName, Logo};
 use crate::live_context::use_live;
 use crate::page_list::{self, PageInfo};
-use crate::query::use_query;
 
 #[component]
 pub(crate) fn Nav() -> impl IntoView {
@@ -94,8 +93,13 @@ fn menu_link(page: &'static PageInfo, label: &'static str, shape: IconName, key:
             .contains(page)
             .then_some("page")
     };
+    let section = page_list::SECTIONS
+        .iter()
+        .find(|(path, _)| *path == page.path);
+
     view! {
         <li>
+            {section.map(|(_, heading)| view! { <p class="nav-section">{*heading}</p> })}
             <a href=href class="nav-page" aria-current=current title=format!("{label} (g {key})")>
                 <Icon shape/>
                 <span>{label}</span>
@@ -103,31 +107,4 @@ fn menu_link(page: &'static PageInfo, label: &'static str, shape: IconName, key:
         </li>
     }
     .into_any()
-}
-
-/// Links to the pages of the current menu entry, if it has several.
-#[component]
-pub(crate) fn PageTabs() -> impl IntoView {
-    let location = use_location();
-    let query = use_query();
-    let is_root = use_auth().is_root();
-    let link = move |page: &'static PageInfo| {
-        let href = move || match query.get().get("prefix") {
-            Some(prefix) if page.path == "/keys/undelete" => {
-                replace_parameters(page.path, "", &[("prefix", Some(&prefix))])
-            }
-            _ => keep_span(page.path, &location.search.get()),
-        };
-        let current = move || (location.pathname.get() == page.path).then_some("page");
-        view! { <a href=href aria-current=current>{page.name}</a> }
-    };
-
-    move || {
-        let pages = page_list::group(&location.pathname.get()).iter();
-        let links: Vec<_> = pages
-            .filter(|page| !page.requires_root || is_root.get())
-            .map(link)
-            .collect();
-        (links.len() > 1).then(|| view! { <nav class="page-tabs" aria-label="Tabs">{links}</nav> })
-    }
 }

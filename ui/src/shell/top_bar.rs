@@ -1,11 +1,11 @@
-//! Top bar of every page: cluster name, health, connection status, theme.
+//! Top bar of every page: cluster name, health, search and the account menu.
 
 use kvorum_admin_api::format;
 use leptos::prelude::*;
 
 use crate::auth::use_auth;
 use crate::charts::time_axis;
-use crate::components::{Icon, IconName};
+use crate::components::{Icon, IconName, Menu};
 use crate::live::ConnectionStatus;
 use crate::live_context::{LiveContext, use_live};
 use crate::settings::{Theme, settings};
@@ -13,64 +13,48 @@ use crate::{api, time_zone};
 
 #[component]
 pub(crate) fn TopBar(help: RwSignal<bool>, palette: RwSignal<bool>) -> impl IntoView {
-    let context = use_live();
-    let cluster = move || {
-        let named = |live: &crate::live::LiveState| {
-            let name = live
-                .overview
-                .as_ref()
-                .map(|overview| overview.identity.cluster_name.clone());
-            name.filter(|name| !name.is_empty())
-        };
-        context
-            .live
-            .with(named)
-            .unwrap_or_else(|| "kvorum".to_owned())
-    };
+    let cluster = use_live().select(|overview| overview.identity.cluster_name.clone());
 
     view! {
         <header class="top">
-            <p class="cluster"><span class="muted">"Cluster"</span> <strong>{cluster}</strong></p>
+            <strong class="cluster">{cluster}</strong>
             <Health/>
-            <span class="spacer"></span>
-            <button on:click=move |_| palette.set(true)>"Go to…" <kbd>"Ctrl K"</kbd></button>
             <Connection/>
-            <TimeZoneSwitch/>
-            <ThemeSwitch/>
-            <Account/>
-            <button
-                class="ghost square"
-                aria-label="Keyboard shortcuts"
-                title="Keyboard shortcuts (?)"
-                on:click=move |_| help.set(true)
-            >
-                "?"
+            <span class="spacer"></span>
+            <button class="search" aria-label="Search keys, pages and actions" on:click=move |_| palette.set(true)>
+                <Icon shape=IconName::Search/>
+                <span>"Search keys, pages and actions"</span>
+                <kbd>"Ctrl K"</kbd>
             </button>
+            <AccountMenu help/>
         </header>
     }
 }
 
-/// Signed-in user and sign-out button. Empty if login is disabled.
+/// Menu with the user's preferences and, unless login is disabled, their account.
 #[component]
-fn Account() -> impl IntoView {
+fn AccountMenu(help: RwSignal<bool>) -> impl IntoView {
     let auth = use_auth();
-    let current_user = auth.current_user();
-    move || {
-        current_user.get().map(|name| {
-            view! {
-                <p class="account">
-                    <a href="/account" title="Account">{name}</a>
-                    <button
-                        class="ghost square"
-                        aria-label="Sign out"
-                        title="Sign out"
-                        on:click=move |_| auth.sign_out()
-                    >
-                        <Icon shape=IconName::Leave/>
-                    </button>
-                </p>
-            }
-        })
+    let user = auth.current_user();
+    let initial = move || match user.get().and_then(|name| name.chars().next()) {
+        Some(initial) => initial.to_string().into_any(),
+        None => view! { <Icon shape=IconName::Sliders/> }.into_any(),
+    };
+    let account = move || {
+        user.get().map(|name| view! { <a class="account" href="/account"><b>{name}</b><span class="muted">"Account"</span></a> })
+    };
+    let sign_out = move || {
+        user.get().map(|_| view! { <button on:click=move |_| auth.sign_out()>"Sign out"<Icon shape=IconName::Leave/></button> })
+    };
+
+    view! {
+        <Menu label="Account menu" face=view! { <span class="avatar">{initial}</span> }.into_any()>
+            {account}
+            <div>"Theme"<ThemeSwitch/></div>
+            <div>"Time zone"<TimeZoneSwitch/></div>
+            <button on:click=move |_| help.set(true)>"Keyboard shortcuts"<kbd aria-hidden="true">"?"</kbd></button>
+            {sign_out}
+        </Menu>
     }
 }
 
@@ -96,7 +80,7 @@ fn Health() -> impl IntoView {
     }
 }
 
-/// Connection status, with the data's age if it is stale.
+/// Connection status, with the data's age if it is stale. While the data is live, only screen readers announce it.
 #[component]
 fn Connection() -> impl IntoView {
     let context = use_live();
@@ -113,7 +97,7 @@ fn Connection() -> impl IntoView {
         ConnectionStatus::Stale | ConnectionStatus::Reconnecting => "lost",
     };
     view! {
-        <p class="link" data-state=state>
+        <p class="link" class:sr-only=move || state() == "live" data-state=state>
             <i class="pulse"></i>
             {label}
             {move || age(context)}

@@ -157,13 +157,7 @@ mod tests {
         };
 
         let mut live = LiveState::default();
-        live.apply(
-            OverviewEvent::Full {
-                overview,
-                samples: Vec::new(),
-            },
-            100_000,
-        );
+        live.apply(OverviewEvent::Full { overview }, 100_000);
         live
     }
 

@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 use similar::algorithms::{Capture, Replace, myers};
 
-use crate::text::{bytes, value_format};
+use crate::text::bytes;
+use crate::text::value_format::{self, ValueFormat};
 
 /// Bytes per line of hexadecimal digits.
 const HEX_LINE_BYTES: usize = 16;
@@ -164,13 +165,40 @@ fn parse_digits(text: &str) -> Result<Vec<u8>, InvalidHex> {
     Ok(value)
 }
 
+/// Returns two values as the viewer shows them, for a diff: as indented JSON, as text, or as hex if either is binary.
+pub(crate) fn comparable(before: &[u8], after: &[u8]) -> (String, String) {
+    let indented = |value: &[u8]| {
+        let is_json = value.is_empty() || ValueFormat::best(value, false) == ValueFormat::Json;
+        let pieces = value_format::format_json(bytes::readable(value).filter(|_| is_json)?);
+        Some(pieces.into_iter().map(|(_, text)| text).collect::<String>())
+    };
+
+    // Values that differ only in whitespace are compared as they are stored.
+    if let Some(texts) = indented(before)
+        .zip(indented(after))
+        .filter(|(before, after)| before != after)
+    {
+        return texts;
+    }
+
+    let is_binary = [before, after].map(Notation::of).contains(&Notation::Hex);
+    let notation = if is_binary {
+        Notation::Hex
+    } else {
+        Notation::Text
+    };
+    (notation.write(before), notation.write(after))
+}
+
 /// Returns a warning if an edit turns valid JSON into invalid JSON.
 pub(crate) fn json_warning(before: &[u8], after: &[u8]) -> Option<String> {
-    use serde::de::IgnoredAny;
-
-    serde_json::from_slice::<IgnoredAny>(before).ok()?;
-    let error = serde_json::from_slice::<IgnoredAny>(after).err()?;
+    let error = json_error(after).filter(|_| value_format::is_json(before))?;
     Some(format!("The value is no longer valid JSON: {error}."))
+}
+
+/// Returns why a value is not valid JSON, with the line and column.
+pub(crate) fn json_error(value: &[u8]) -> Option<serde_json::Error> {
+    serde_json::from_slice::<serde::de::IgnoredAny>(value).err()
 }
 
 /// Returns the etcdctl command that writes a value. `lease` is empty, or an option with its leading space.
@@ -189,6 +217,17 @@ pub(crate) fn put_command(key: &[u8], value: &[u8], lease: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn compares_json_line_by_line() {
+        let (before, after) = comparable(br#"{"a":1}"#, br#"{"a":2}"#);
+        assert_eq!(
+            (&*before, &*after),
+            ("{\n  \"a\": 1\n}", "{\n  \"a\": 2\n}")
+        );
+        assert_eq!(comparable(b"[1]", b"[ 1 ]"), ("[1]".into(), "[ 1 ]".into()));
+        assert_eq!(comparable(b"[1]", b"[1"), ("[1]".into(), "[1".into()));
+    }
 
     #[test]
     fn values_round_trip() {

@@ -11,19 +11,53 @@ const PREDICTABLE_S: u64 = 365 * 86_400;
 /// Describes a leader change, its cause, and how long the cluster had no leader.
 #[must_use]
 pub fn explain_leader_change(change: &LeaderChange) -> String {
+    let pause = match change.leaderless_ms {
+        None | Some(0) => String::new(),
+        Some(ms) => format!(" No leader for {}.", format::short_duration(ms)),
+    };
+    format!(
+        "{}: {}.{pause}",
+        describe_succession(change),
+        describe_cause(change)
+    )
+}
+
+/// Returns how much attention a leader change deserves: none if it was planned, and most if the leader crashed.
+#[must_use]
+pub const fn leader_change_severity(cause: &LeaderChangeCause) -> Severity {
+    use LeaderChangeCause as Cause;
+
+    match cause {
+        Cause::Started | Cause::Stopped | Cause::Arbiter | Cause::Requested { .. } => {
+            Severity::Good
+        }
+        Cause::Unknown | Cause::Recovered | Cause::Unresponsive { .. } | Cause::SlowDisk => {
+            Severity::Warning
+        }
+        Cause::Crashed | Cause::Corrupt => Severity::Critical,
+    }
+}
+
+/// Returns a phrase such as "b took over from a".
+#[must_use]
+pub fn describe_succession(change: &LeaderChange) -> String {
     let leader = &change.leader;
     let previous = &change.previous;
-    let event = match previous.as_str() {
+    match previous.as_str() {
         "" => format!("{leader} became the leader"),
         _ if previous == leader => format!("{leader} was reelected"),
         _ => format!("{leader} took over from {previous}"),
-    };
+    }
+}
 
-    let previous = match previous.as_str() {
+/// Returns a phrase such as "a crashed or refused connections".
+#[must_use]
+pub fn describe_cause(change: &LeaderChange) -> String {
+    let previous = match change.previous.as_str() {
         "" => "the previous leader",
         name => name,
     };
-    let reason = match &change.cause {
+    match &change.cause {
         LeaderChangeCause::Unknown => "cause unknown".to_owned(),
         LeaderChangeCause::Started => "initial election".to_owned(),
         LeaderChangeCause::Recovered => "forced recovery".to_owned(),
@@ -50,13 +84,7 @@ pub fn explain_leader_change(change: &LeaderChange) -> String {
             "transfer requested by a client".to_owned()
         }
         LeaderChangeCause::Requested { by } => format!("transfer requested by {by}"),
-    };
-
-    let pause = match change.leaderless_ms {
-        None | Some(0) => String::new(),
-        Some(ms) => format!(" No leader for {}.", format::short_duration(ms)),
-    };
-    format!("{event}: {reason}.{pause}")
+    }
 }
 
 /// Forecasts when a member's quota or disk will be full at the current growth rate, whichever comes first.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::PrefixDeletion;
+use crate::health::Severity;
 
 /// Category of an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +68,9 @@ pub struct ClusterEvent {
     pub unix_ms: u64,
     /// Category.
     pub kind: EventKind,
-    /// What happened, in a few words, such as `member removed`.
+    /// State of the cluster that the event indicates, such as `good` for a resolved alert; `None` for routine events.
+    pub severity: Option<Severity>,
+    /// What happened, in a few words, such as `member removed`, or `failed to remove member`.
     pub title: String,
     /// Further details.
     pub detail: String,

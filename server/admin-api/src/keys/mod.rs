@@ -59,6 +59,26 @@ pub struct KeySummary {
     pub version: i64,
     /// ID of the attached lease, 16 hexadecimal digits; empty if there is none.
     pub lease: String,
+    /// Time of the last change in Unix milliseconds; `None` if it is unknown. A history has it in the version instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unix_ms: Option<u64>,
+    /// Who made the last change; `None` if it was imported. A history has it in the version instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<ChangeAuthor>,
+}
+
+/// Latest change of a key, in the response of `ListRecentChanges`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RecentChange {
+    /// The key, cut off after 512 bytes. Of a transaction, only one key is listed.
+    pub key: ByteString,
+    /// True if the key was deleted.
+    pub is_deletion: bool,
+    /// Time of the change in Unix milliseconds; `None` if it is unknown.
+    pub unix_ms: Option<u64>,
+    /// Who made the change.
+    pub author: ChangeAuthor,
 }
 
 /// Single key at one revision.
@@ -245,6 +265,10 @@ impl std::fmt::Display for ChangeAuthor {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(
+    target_pointer_width = "64",
+    expect(clippy::large_enum_variant, reason = "nearly all changes are puts")
+)]
 pub enum ChangeKind {
     /// Put.
     Put {

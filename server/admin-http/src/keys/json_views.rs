@@ -1,12 +1,14 @@
 //! Converts store results to API types. Masked values are withheld, and large ones truncated.
 
-use kvorum_admin::keys::store::{KeyAt, KeyRevisions, PREVIEW_BYTES};
+use kvorum_admin::keys::error::StoreError;
+use kvorum_admin::keys::store::{KeyAt, KeyRevisions, KeyStore, PREVIEW_BYTES};
 use kvorum_admin::text::truncate_utf8;
 use kvorum_admin_api::{
     ByteString, ChangeAuthor, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask,
-    KeyOutline, KeySearchPage, KeySummary, KeyVersion, base64,
+    KeyOutline, KeySearchPage, KeySummary, KeyVersion, RecentChange, base64,
 };
 use kvorum_core::mvcc::listing_outline::ListingOutline;
+use kvorum_member::LatestChange;
 use kvorum_member::key_search::KeySearchResult;
 use kvorum_member::prefix_listing::{self, KeyListingEntry};
 use kvorum_proto::kvorumpb::{ChangeStamp, change_stamp::Cause};
@@ -18,6 +20,8 @@ use crate::keys::value_text;
 const VALUE_BYTES: usize = 256 * 1024;
 /// Value size limit in a key's history, in bytes. Enough to compare two versions.
 const HISTORY_BYTES: usize = 1024;
+/// Key size limit in the list of recent changes, in bytes.
+const RECENT_KEY_BYTES: usize = 512;
 
 pub(crate) fn listing(
     prefix: &[u8],
@@ -87,8 +91,7 @@ pub(crate) fn history(key: &[u8], revisions: &KeyRevisions, mask: &KeyMask) -> K
         let stamp = version.stamp.as_ref();
         KeyVersion {
             revision: version.revision.main,
-            unix_ms: stamp
-                .and_then(|stamp| u64::try_from(stamp.unix_ms).ok().filter(|time| *time > 0)),
+            unix_ms: stamp.and_then(unix_ms),
             author: stamp.map_or(ChangeAuthor::NotRecorded, author),
             change: version
                 .kv
@@ -103,6 +106,34 @@ pub(crate) fn history(key: &[u8], revisions: &KeyRevisions, mask: &KeyMask) -> K
         current_revision: revisions.current_revision,
         is_truncated: revisions.is_truncated,
     }
+}
+
+/// Adds the time and the user of their last change to keys that the user has read.
+pub(crate) async fn add_stamps(
+    store: &KeyStore,
+    keys: &mut [KeySummary],
+) -> Result<(), StoreError> {
+    let revisions = keys.iter().map(|key| key.mod_revision).collect();
+    for (key, stamp) in keys.iter_mut().zip(store.stamps(revisions).await?) {
+        key.unix_ms = stamp.as_ref().and_then(unix_ms);
+        key.author = stamp.as_ref().map(author);
+    }
+
+    Ok(())
+}
+
+pub(crate) fn recent_change(change: &LatestChange) -> RecentChange {
+    let stamp = change.stamp.as_ref();
+    RecentChange {
+        key: ByteString::new(truncate_utf8(&change.key, RECENT_KEY_BYTES)),
+        is_deletion: change.is_deletion,
+        unix_ms: stamp.and_then(unix_ms),
+        author: stamp.map_or(ChangeAuthor::NotRecorded, author),
+    }
+}
+
+fn unix_ms(stamp: &ChangeStamp) -> Option<u64> {
+    u64::try_from(stamp.unix_ms).ok().filter(|time| *time > 0)
 }
 
 fn author(stamp: &ChangeStamp) -> ChangeAuthor {
@@ -187,5 +218,7 @@ fn row(
         } else {
             format!("{:016x}", kv.lease)
         },
+        unix_ms: None,
+        author: None,
     }
 }

@@ -1,11 +1,13 @@
 //! Routes that read keys.
 
+use std::slice;
+
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use kvorum_admin::keys::store::blocking;
 use kvorum_admin::text::quote;
 use kvorum_admin_api::queries::{KeyQuery, KeysQuery, ValueQuery};
-use kvorum_admin_api::{ErrorCode, KeyDetail, KeyHistory, KeyListing};
+use kvorum_admin_api::{Empty, ErrorCode, KeyDetail, KeyHistory, KeyListing, RecentChange};
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::mvccpb::KeyValue;
@@ -18,8 +20,8 @@ use crate::login::Caller;
 use crate::state::ConsoleState;
 use crate::web::query::Validate as _;
 
-/// Maximum number of changes in the history of a key.
-const HISTORY_LIMIT: usize = 500;
+/// Number of keys in the list of recent changes.
+const RECENT_CHANGES: usize = 8;
 
 pub(crate) async fn keys(
     Call {
@@ -32,7 +34,8 @@ pub(crate) async fn keys(
         .store
         .list(caller.auth_info(), request.clone())
         .await?;
-    let listing = json_views::listing(&request.prefix, page, &key_mask(&console.member));
+    let mut listing = json_views::listing(&request.prefix, page, &key_mask(&console.member));
+    json_views::add_stamps(&console.store, &mut listing.keys).await?;
     Ok(listing)
 }
 
@@ -56,7 +59,11 @@ pub(crate) async fn key(
         record_reveal(&console, &caller, &peer, kv).await?;
     }
 
-    let view = blocking(move || Ok(json_views::view(at, &mask, is_revealed))).await?;
+    let mut view = blocking(move || Ok(json_views::view(at, &mask, is_revealed))).await?;
+    if let Some(view) = &mut view {
+        json_views::add_stamps(&console.store, slice::from_mut(&mut view.summary)).await?;
+    }
+
     Ok(view)
 }
 
@@ -109,16 +116,31 @@ pub(crate) async fn value(
     Ok((headers, kv.value).into_response())
 }
 
+pub(crate) async fn recent(
+    Call {
+        console, caller, ..
+    }: Call,
+    _: Empty,
+) -> Result<Vec<RecentChange>, ApiError> {
+    let store = &console.store;
+    let changes = store.latest_changes(caller.auth_info(), RECENT_CHANGES);
+    Ok(changes
+        .await?
+        .iter()
+        .map(json_views::recent_change)
+        .collect())
+}
+
 pub(crate) async fn history(
     Call {
         console, caller, ..
     }: Call,
     query: KeyQuery,
 ) -> Result<KeyHistory, ApiError> {
-    let (key, _) = query.validate()?;
+    let (key, limit) = query.validate()?;
     let revisions = console
         .store
-        .history(caller.auth_info(), key.clone(), HISTORY_LIMIT)
+        .history(caller.auth_info(), key.clone(), limit)
         .await?;
 
     let mask = key_mask(&console.member);

@@ -34,7 +34,9 @@ pub(crate) async fn search(
     }
 
     let page = store.search(auth_info, request).await?;
-    Ok(json_views::matches(page, total, &mask))
+    let mut page = json_views::matches(page, total, &mask);
+    json_views::add_stamps(store, &mut page.matches).await?;
+    Ok(page)
 }
 
 pub(crate) async fn outline(

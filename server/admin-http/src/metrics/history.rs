@@ -4,8 +4,8 @@ use kvorum_admin::queries::MemberQuery;
 use kvorum_admin::time::unix_ms;
 use kvorum_admin_api::queries::{HistoryQuery, PrefixQuery};
 use kvorum_admin_api::{
-    DiskReport, Empty, ErrorCode, HistoryPoint, HistoryResponse, MemberReport, SlowRequest,
-    StorageUsage, base64,
+    DiskReport, Empty, ErrorCode, HistoryPoint, HistoryResponse, MemberReport, MemberResponse,
+    Series, SlowRequest, StorageUsage, base64,
 };
 
 use crate::call::Call;
@@ -24,7 +24,9 @@ pub(crate) async fn history(
         end_unix_s,
         span_s,
         since_unix_s,
+        series,
     } = query;
+    let omitted = series.as_deref().map(omitted_series).transpose()?;
     if !(1..=SPAN_MAX_S).contains(&span_s) {
         return Err(ApiError::invalid(format!(
             "invalid span_s {span_s}: must be from 1 to {SPAN_MAX_S}"
@@ -57,7 +59,29 @@ pub(crate) async fn history(
 
     let copies = peer_copies::fetch(&console.admin.queries, &response, span_s, since_unix_s).await;
     peer_copies::merge(&mut response, copies);
+
+    for member in &mut response.members {
+        if let MemberResponse::Report(points) = &mut member.response {
+            for series in omitted.iter().flatten() {
+                points.iter_mut().for_each(|point| series.clear(point));
+            }
+        }
+    }
     Ok(response)
+}
+
+/// Returns the groups of values that a comma-separated list does not name.
+fn omitted_series(list: &str) -> Result<Vec<Series>, ApiError> {
+    let names = Series::ALL.map(Series::as_str);
+    if let Some(unknown) = list.split(',').find(|name| !names.contains(name)) {
+        return Err(ApiError::invalid(format!(
+            "invalid series {unknown:?}: must be one of {}",
+            names.join(", ")
+        )));
+    }
+
+    let is_omitted = |series: &Series| !list.split(',').any(|name| name == series.as_str());
+    Ok(Series::ALL.into_iter().filter(is_omitted).collect())
 }
 
 pub(crate) async fn disk(

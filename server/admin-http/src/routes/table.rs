@@ -153,6 +153,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_query(ListDeletions, SignedIn, deletions::deletions),
     with_body(RestorePrefix, User, bulk::restore),
     with_query(ImportKeys, User, import::import),
+    with_query(ListRecentChanges, SignedIn, reads::recent),
     with_query(GetKey, SignedIn, reads::key),
     with_body(PutKey, User, changes::put).accepting(changes::body_bytes_max),
     with_body(DeleteKey, User, changes::delete).accepting(changes::body_bytes_max),

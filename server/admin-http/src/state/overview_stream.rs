@@ -1,6 +1,5 @@
-//! Live metrics: one sampler for all browser tabs, a ring buffer of recent samples, and a bounded stream per tab.
+//! Live metrics: one sampler for all browser tabs, and a bounded stream per tab.
 
-use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -8,12 +7,10 @@ use std::time::Duration;
 use axum::response::sse;
 use futures_util::stream::{self, Stream, StreamExt};
 use kvorum_admin::Admin;
-use kvorum_admin_api::{MetricsSample, Overview, OverviewEvent};
+use kvorum_admin_api::{Overview, OverviewEvent};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, watch};
 use tokio::time::MissedTickBehavior;
 
-/// Number of stored samples, ten minutes at one per second.
-const SAMPLES_KEPT: usize = 600;
 /// Number of messages a slow tab may lag behind before it is sent the full state again.
 const BACKLOG: usize = 16;
 /// Maximum number of connected tabs.
@@ -22,7 +19,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Browser reconnect delay. If several members share an address, the browser may then reach another one.
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 
-/// Stored samples and the connected tabs.
+/// Latest state and the connected tabs.
 pub(crate) struct OverviewStream {
     latest: Mutex<Latest>,
     updates: broadcast::Sender<Message>,
@@ -35,7 +32,6 @@ struct Latest {
     /// Number of the latest message, also its event ID.
     id: u64,
     overview: Overview,
-    samples: VecDeque<MetricsSample>,
 }
 
 /// Serialized event, shared by all tabs.
@@ -97,23 +93,18 @@ impl OverviewStream {
         stopped(self.stopping.clone())
     }
 
-    /// Adds a sample and sends it to all tabs.
+    /// Stores the state and sends it to all tabs.
     fn publish(&self, overview: Overview) {
         let sample = overview.now;
         let event = {
             let mut latest = self.latest();
             latest.id += 1;
-            latest.samples.push_back(sample);
-            if latest.samples.len() > SAMPLES_KEPT {
-                latest.samples.pop_front();
-            }
 
             let changed = !same_status(&latest.overview, &overview);
             latest.overview = overview;
             let event = if changed {
-                OverviewEvent::Update {
+                OverviewEvent::Full {
                     overview: latest.overview.clone(),
-                    sample,
                 }
             } else {
                 OverviewEvent::Sample { sample }
@@ -129,7 +120,6 @@ impl OverviewStream {
         let latest = self.latest();
         let event = OverviewEvent::Full {
             overview: latest.overview.clone(),
-            samples: latest.samples.iter().copied().collect(),
         };
         message(latest.id, event)
     }
@@ -216,7 +206,7 @@ fn message(id: u64, mut event: OverviewEvent) -> Message {
 
     let text = serialize(&event);
     let restricted_text = match &mut event {
-        OverviewEvent::Full { overview, .. } | OverviewEvent::Update { overview, .. } => {
+        OverviewEvent::Full { overview } => {
             overview.checks.retain(|check| !check.name.requires_root());
             serialize(&event)
         }

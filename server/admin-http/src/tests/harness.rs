@@ -111,7 +111,7 @@ impl TestMember {
         let started = tokio::task::spawn_blocking(move || Member::start(options, peers)).await;
         let member = started.expect("no panic").expect("the member starts");
         let handle = member.spawn_handle().expect("a handle");
-        let admin = Admin::new(handle.clone(), process_info(), "shop".into());
+        let admin = Admin::new(handle.clone(), process_info(), Some("shop".into()));
         let query_server = tokio::spawn(queries::serve(admin.queries.clone()));
 
         Self {

@@ -19,6 +19,60 @@ use super::{console, fetch, send};
 const CANCEL: &str = "/admin/v1/watches/cancel";
 
 #[tokio::test]
+async fn groups_identical_watches_and_single_keys() {
+    let console = TestConsole::with_ada().await;
+    let open = |host: u8, key: String, range_end: &'static str| {
+        let client = ClientOrigin {
+            address: Some([10, 0, 0, host].into()),
+            ..ClientOrigin::default()
+        };
+        let create = RequestUnion::CreateRequest(WatchCreateRequest {
+            key: key.into(),
+            range_end: range_end.into(),
+            ..Default::default()
+        });
+        let request = WatchRequest {
+            request_union: Some(create),
+        };
+        let mut watch = console.member.handle.watch(client, usize::MAX);
+        watch.request(&AuthInfo::anonymous(), request);
+        watch
+    };
+
+    let mut streams = vec![
+        open(1, "config".into(), ""),
+        open(2, "orders/".into(), "orders0"),
+    ];
+    streams.extend((0..200).map(|_| open(1, "orders/".into(), "orders0")));
+    streams.extend((0..50).map(|device| open(device, format!("devices/{device}"), "")));
+
+    let mut browser = console.browser();
+    browser.sign_in("ada", super::harness::PASSWORD).await;
+    let reports: Vec<MemberReport<WatchReport>> = browser.get("/admin/v1/watches").await.json();
+    let groups = &reports[0].report().expect("the member responds").watches;
+    let groups: Vec<_> = groups
+        .iter()
+        .map(|group| {
+            (
+                group.key.bytes(),
+                group.watches,
+                group.single_keys,
+                group.addresses,
+            )
+        })
+        .collect();
+    assert_eq!(
+        groups,
+        [
+            (b"orders/".to_vec(), 200, 0, 1),
+            (b"devices/".to_vec(), 50, 50, 50),
+            (b"config".to_vec(), 1, 0, 1),
+            (b"orders/".to_vec(), 1, 0, 1),
+        ]
+    );
+}
+
+#[tokio::test]
 async fn lists_and_cancels_watches() {
     let cluster = DegradedCluster::start().await;
     let [a, b] = [cluster.a.id(), cluster.b_id].map(|id| id.to_string());

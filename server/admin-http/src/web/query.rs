@@ -18,6 +18,8 @@ use crate::error::ApiError;
 /// Maximum number of entries per page.
 pub(crate) const LIMIT_MAX: usize = 1000;
 const LIMIT_DEFAULT: usize = 100;
+/// Maximum number of changes in the history of a key.
+const CHANGES_MAX: usize = 500;
 /// Maximum number of matches per search page.
 const MATCHES_MAX: usize = 100;
 /// Maximum length of a search text, in characters.
@@ -65,12 +67,12 @@ impl Validate for KeysQuery {
 }
 
 impl Validate for KeyQuery {
-    type Valid = (Vec<u8>, i64);
+    /// The key, and the maximum number of changes.
+    type Valid = (Vec<u8>, usize);
 
     fn validate(self) -> Result<Self::Valid, ApiError> {
-        let key = text_or_base64("key", self.key, self.key64)?;
-        let key = key.ok_or_else(|| ApiError::unprocessable("key is missing"))?;
-        Ok((not_empty(key)?, revision(self.revision)?))
+        let limit = number("limit", self.limit, CHANGES_MAX, 1..=CHANGES_MAX)?;
+        Ok((required_key(self.key, self.key64)?, limit))
     }
 }
 
@@ -79,13 +81,8 @@ impl Validate for ValueQuery {
     type Valid = (Vec<u8>, i64, bool);
 
     fn validate(self) -> Result<Self::Valid, ApiError> {
-        let query = KeyQuery {
-            key: self.key,
-            key64: self.key64,
-            revision: self.revision,
-        };
-        let (key, revision) = query.validate()?;
-        Ok((key, revision, self.reveal))
+        let key = required_key(self.key, self.key64)?;
+        Ok((key, revision(self.revision)?, self.reveal))
     }
 }
 
@@ -165,6 +162,12 @@ impl Validate for ImportQuery {
             .transpose()?;
         Ok((seen, prefix(self.prefix, self.prefix64)?))
     }
+}
+
+fn required_key(text: Option<String>, encoded: Option<String>) -> Result<Vec<u8>, ApiError> {
+    let key = text_or_base64("key", text, encoded)?;
+    let key = key.ok_or_else(|| ApiError::unprocessable("key is missing"))?;
+    Ok(not_empty(key)?)
 }
 
 /// Returns the prefix; empty if it is missing.

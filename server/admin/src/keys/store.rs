@@ -19,6 +19,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::compare::TargetUnion;
 use kvorum_proto::etcdserverpb::request_op::Request;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
+use kvorum_proto::kvorumpb::ChangeStamp;
 use kvorum_proto::mvccpb::{Event, KeyValue};
 use prost::Message as _;
 
@@ -259,6 +260,26 @@ impl KeyStore {
             })
         })
         .await
+    }
+
+    /// Returns the time and user of each revision. Pass only revisions of keys that the user has read.
+    pub async fn stamps(
+        &self,
+        revisions: Vec<i64>,
+    ) -> Result<Vec<Option<ChangeStamp>>, StoreError> {
+        let inspector = self.member.inspector();
+        blocking(move || Ok(inspector.stamps(&revisions)?)).await
+    }
+
+    /// Returns the keys that were changed last, newest first. Requires read access to all keys.
+    pub async fn latest_changes(
+        &self,
+        auth_info: AuthInfo,
+        limit: usize,
+    ) -> Result<Vec<kvorum_member::LatestChange>, StoreError> {
+        self.check_read_all(auth_info)?;
+        let inspector = self.member.inspector();
+        blocking(move || Ok(inspector.latest_changes(limit)?)).await
     }
 
     /// Returns the revision that the store had at a time, in Unix milliseconds.

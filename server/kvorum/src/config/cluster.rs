@@ -22,6 +22,13 @@ pub(crate) struct ClusterSettings {
 }
 
 impl ClusterSettings {
+    /// Returns the token as a name for the cluster, unless it is etcd's default, which all clusters would share.
+    pub(crate) fn chosen_token(&self) -> Option<String> {
+        (self.token != "etcd-cluster").then(|| self.token.clone())
+    }
+}
+
+impl ClusterSettings {
     /// Returns `true` if the listed members create a new cluster.
     pub(super) fn is_initial_cluster(&self) -> bool {
         self.state == ClusterState::New

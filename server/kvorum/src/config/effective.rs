@@ -136,7 +136,7 @@ impl Config {
         let clients = self.listen.clients.iter().copied();
         let value = match name {
             catalog::NAME => self.name.clone(),
-            catalog::CLUSTER_NAME => self.cluster.token.clone(),
+            catalog::CLUSTER_NAME => self.cluster.chosen_token()?,
             catalog::LISTEN_CLIENT_URLS => list(clients.flat_map(ClientAddress::urls)),
             catalog::ADVERTISE_CLIENT_URLS => list(&self.advertise_client_urls),
             catalog::LISTEN_PEER_URLS => list(&self.listen.peers),

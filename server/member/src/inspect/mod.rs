@@ -20,5 +20,6 @@ pub(crate) mod prefix_usage;
 pub(crate) mod recent_renewals;
 pub(crate) mod revision_times;
 pub(crate) mod slow_requests;
+pub(crate) mod stamps;
 pub(crate) mod traffic;
 pub(crate) mod watch_list;

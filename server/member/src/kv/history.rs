@@ -64,9 +64,14 @@ impl StoreHistory<'_> {
         Ok(records.scan(from, to, 1)?.pop())
     }
 
+    /// Returns one change of a main revision, or `None` if none is left. All its changes have the same stamp.
+    pub(crate) fn any_change(&self, main: i64) -> Result<Option<Record>, BackendError> {
+        self.any_record(Revision::first_of(main), Revision::last_of(main))
+    }
+
     /// Returns the time of a main revision in Unix milliseconds, or `None` if it has none or no change of it is left.
     pub(crate) fn time_of(&self, main: i64) -> Result<Option<i64>, BackendError> {
-        let record = self.any_record(Revision::first_of(main), Revision::last_of(main))?;
+        let record = self.any_change(main)?;
         let stamp = record.and_then(|record| stamp::decode(&record.stamp));
         Ok(stamp.map(|stamp| stamp.unix_ms).filter(|time| *time > 0))
     }

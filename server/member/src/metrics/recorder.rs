@@ -33,7 +33,7 @@ const ELECTIONS: usize = 512;
 const SLOTS: usize = FIRST_ELECTION + ELECTIONS;
 
 const FILE: &str = "metrics-history";
-const MAGIC: [u8; 8] = *b"KVHIST\0\x02";
+const MAGIC: [u8; 8] = *b"KVHIST\0\x03";
 
 /// Recorded metrics and elections.
 #[derive(Debug)]

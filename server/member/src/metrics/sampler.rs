@@ -15,15 +15,10 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(128);
 /// Interval between writes to the file on a member that is applying writes.
 const BUSY_INTERVAL: Duration = Duration::from_secs(8);
 
-/// Time after which a follower of a new leader counts as up to date.
-const CATCH_UP_TIME: Duration = Duration::from_secs(10);
-
 /// Samples the metrics every second until the member stops. Runs on its own thread, because the other threads may be
 /// blocked on the disk just when the metrics matter most.
 pub(crate) fn run(shared: &Arc<MemberState>) {
     let mut counters = Counters::read(shared);
-    let mut last_leader = 0;
-    let mut leader_since = Instant::now();
 
     while !shared.is_stopping() {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -41,17 +36,7 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
         let second = sample(shared, before, counters);
 
         let leader = shared.published.leader.load(Ordering::Relaxed);
-        if leader != last_leader {
-            last_leader = leader;
-            leader_since = Instant::now();
-        }
-
-        let mut gauges = gauges(shared, leader);
-        // After a leader change the member may still be catching up, which would give its revisions wrong timestamps.
-        if leader == 0 || !gauges.is_leader && leader_since.elapsed() < CATCH_UP_TIME {
-            gauges.revision = 0;
-        }
-
+        let gauges = gauges(shared, leader);
         shared.recorder.lock().push(end, &second, &gauges);
         exchange_with_peers(shared, end);
     }
@@ -63,6 +48,7 @@ struct Counters {
     written_bytes: u64,
     puts: u64,
     gets: u64,
+    watch_events: u64,
     cpu_us: u64,
     /// Bytes received and sent.
     peer_bytes: [u64; 2],
@@ -74,6 +60,7 @@ impl Counters {
             written_bytes: written_bytes(),
             puts: shared.metrics.ops.puts.get(),
             gets: shared.metrics.reads.load(Ordering::Relaxed),
+            watch_events: shared.metrics.events.get(),
             cpu_us: cpu_time_us(),
             peer_bytes: shared.peers.transferred_bytes(),
         }
@@ -96,6 +83,7 @@ fn sample(shared: &MemberState, before: Counters, now: Counters) -> SecondTotals
         written_bytes: now.written_bytes.saturating_sub(before.written_bytes),
         puts: now.puts.saturating_sub(before.puts),
         gets: now.gets.saturating_sub(before.gets),
+        watch_events: now.watch_events.saturating_sub(before.watch_events),
         cpu_us: now.cpu_us.saturating_sub(before.cpu_us),
         peer_bytes: [
             received.saturating_sub(received_before),
@@ -149,14 +137,14 @@ fn gauges(shared: &MemberState, leader: u64) -> Gauges {
     drop(channels);
 
     let store = shared.store.read();
-    let revision = store.current();
+    let keys = store.key_count();
     let size = *store.size();
     drop(store);
 
     Gauges {
         is_leader: leader == shared.identity.member_id.0,
         watchers: u32::try_from(watchers).unwrap_or(u32::MAX),
-        revision,
+        keys: u32::try_from(keys).unwrap_or(u32::MAX),
         db_size: u64::try_from(size.total()).unwrap_or_default(),
         db_size_in_use: u64::try_from(size.in_use()).unwrap_or_default(),
         disk_free_bytes: DataDir::free_bytes(&shared.options.data_dir).unwrap_or_default(),

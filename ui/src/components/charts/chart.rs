@@ -6,22 +6,28 @@ use leptos::prelude::*;
 use wasm_bindgen::JsCast;
 use web_sys::Element;
 
+use crate::charts::history::HistoryContext;
 use crate::charts::lines::Line;
 use crate::charts::plot::{self, HEIGHT, Mark, PlotRange, TimeRange, Unit, WIDTH};
-use crate::charts::time_axis::TimeTick;
+use crate::charts::time_axis::{self, TimeTick};
+use crate::time_zone::offset_ms;
 
 /// Shortest drag that zooms, as a fraction of the width.
 const DRAG_MIN: f64 = 0.01;
+
+/// Distance from the cursor within which the tooltip describes an event, in SVG units.
+const MARK_REACH: f64 = 9.0;
 
 /// State shared by all charts on a page, provided as a context.
 #[derive(Clone, Copy)]
 pub(crate) struct ChartGroup {
     pub(crate) time: Memo<TimeRange>,
-    /// Labels of the time axis.
-    pub(crate) ticks: Memo<Vec<TimeTick>>,
+
     pub(crate) marks: Memo<Vec<Mark>>,
     /// Position of the cursor as a fraction of the width.
     pub(crate) cursor: RwSignal<Option<f64>>,
+    /// Title of the chart under the pointer. Without one, the keyboard moves the cursor, and all charts have a tooltip.
+    pub(crate) pointed: RwSignal<Option<&'static str>>,
     /// Formatted time under the cursor.
     pub(crate) cursor_label: Memo<Option<String>>,
     /// Position at which the current drag started, as a fraction of the width.
@@ -76,9 +82,12 @@ impl ChartGroup {
 #[component]
 pub(crate) fn Chart(
     title: &'static str,
-    note: &'static str,
+    #[prop(optional)] note: &'static str,
     lines: Signal<Vec<Line>>,
     unit: Unit,
+    /// Value above which the lines deserve attention.
+    #[prop(optional_no_strip)]
+    threshold: Option<f64>,
 ) -> impl IntoView {
     let group: ChartGroup = expect_context();
     let tops = Memo::new(move |_| {
@@ -94,11 +103,14 @@ pub(crate) fn Chart(
     let is_full_scale = RwSignal::new(false);
     let range = Memo::new(move |_| {
         let (peak, lower_top) = tops.get();
+        let top = lower_top
+            .filter(|_| !is_full_scale.get())
+            .unwrap_or(unit.top(peak));
+        // A threshold that is far above the values would flatten the lines, so only the legend names it.
+        let near_threshold = threshold.filter(|threshold| *threshold <= top * 5.0);
         PlotRange {
             time: group.time.get(),
-            top: lower_top
-                .filter(|_| !is_full_scale.get())
-                .unwrap_or(unit.top(peak)),
+            top: top.max(near_threshold.unwrap_or(0.0)),
         }
     });
     let summary =
@@ -115,6 +127,23 @@ pub(crate) fn Chart(
             .with(|lines| series(lines, range.get(), hovered))
             .into_any()
     };
+    let limit = move || {
+        let y = HEIGHT * (1.0 - threshold? / range.get().top);
+        (y >= 0.0).then(|| format!("M0 {y:.1}H{WIDTH}"))
+    };
+    let limit_legend = threshold.map(|threshold| {
+let text = format!("threshold {}", format::plain(&unit.show(threshold)));
+view! { <span class="legend"><i class="threshold"></i>{text}{move || limit().is_none().then_some(" ↑")}</span> }
+});
+
+    let values = move || {
+        let value = |line: &Line| {
+            let value = plot::value_at(&line.points, group.selected_ms());
+            let value = value.map_or_else(|| "–".to_owned(), |value| unit.show(value));
+            view! { <p class="legend"><i data-tone=line.tone></i>{line.name.clone()}<b>{value}</b></p> }
+        };
+        lines.with(|lines| lines.iter().map(value).collect_view())
+    };
     let toggle = move || {
         let (peak, lower_top) = tops.get();
         let label = move || {
@@ -124,12 +153,19 @@ pub(crate) fn Chart(
                 format!("▲ Show peak of {}", unit.show(peak))
             }
         };
-        lower_top.map(|_| view! { <button class="ghost outlier-toggle" on:click=move |_| is_full_scale.update(|is| *is = !*is)>{label}</button> })
+        lower_top.map(|_| view! { <button class="ghost outlier-toggle" on:pointerdown=|event| event.stop_propagation() on:click=move |_| is_full_scale.update(|is| *is = !*is)>{label}</button> })
     };
     let legend =
-        view! { <div class="legends"><Legend lines unit hovered/>{toggle}</div> }.into_any();
-    let overlay = (move || lines.with(|lines| outlier_marks(lines, range.get(), unit))).into_any();
-    view! { <ChartFrame title note summary scale legend overlay>{series}</ChartFrame> }.into_any()
+        view! { <div class="legends"><Legend lines hovered/>{limit_legend}</div> }.into_any();
+    let outliers = move || lines.with(|lines| outlier_marks(lines, range.get(), unit));
+    let overlay = view! { {outliers}{toggle} }.into_any();
+    view! {
+        <ChartFrame title note summary scale legend overlay tooltip=values>
+            {series}
+            <path class="threshold" d=limit/>
+        </ChartFrame>
+    }
+    .into_any()
 }
 
 /// Chart frame with title, legend, axes, event markers and cursor. `children` are SVG elements. `scale` holds
@@ -141,6 +177,9 @@ pub(crate) fn ChartFrame(
     summary: Signal<String>,
     scale: Signal<Vec<(f64, String)>>,
     legend: AnyView,
+    /// Values at the cursor.
+    #[prop(into)]
+    tooltip: ViewFn,
     /// HTML elements on top of the plot.
     #[prop(optional)]
     overlay: Option<AnyView>,
@@ -150,15 +189,29 @@ pub(crate) fn ChartFrame(
     let cursor = group.cursor;
     let rule = |y: f64| view! { <path class="rule" d=format!("M0 {y}H{WIDTH}")/> };
     let mark = |mark: Mark| {
-        let line = format!("M{:.1} 0V{HEIGHT}", mark.x);
-        // A wide, invisible line enlarges the hover target.
-        view! {
-            <g class="event-mark">
-                <title>{mark.title}</title>
-                <path class="event-mark-area" d=line.clone()/>
-                <path class="event-mark-line" d=line/>
-            </g>
-        }
+        let left = format!("{:.2}%", mark.x / WIDTH * 100.0);
+        view! { <span class="event-mark" data-level=mark.severity.word() style:left=left><i class="dot"></i></span> }
+    };
+
+    let pointer_top = RwSignal::new(0.0);
+    let point = move |event: PointerEvent| {
+        cursor.set(pointer_fraction(&event));
+        group.pointed.set(Some(title));
+        let bounds = plot_element(&event).map(|plot| plot.get_bounding_client_rect());
+        pointer_top.set(bounds.map_or(0.0, |bounds| f64::from(event.client_y()) - bounds.top()));
+    };
+    let leave = move |_| {
+        cursor.set(None);
+        group.pointed.set(None);
+        pointer_top.set(0.0);
+    };
+    let has_tooltip = Memo::new(move |_| {
+        cursor.get().is_some() && group.pointed.get().is_none_or(|pointed| pointed == title)
+    });
+    let tooltip = move || {
+        has_tooltip
+            .get()
+            .then(|| view! { <Tooltip top=pointer_top values=tooltip.run()/> })
     };
 
     let under_cursor = move || {
@@ -187,8 +240,8 @@ pub(crate) fn ChartFrame(
         <figure class="card chart">
             <figcaption>
                 <h2>{title}</h2>
-                <p class="muted small">{note}</p>
                 {legend}
+                {(!note.is_empty()).then(|| view! { <p class="muted small">{note}</p> })}
             </figcaption>
             <div
                 class="plot"
@@ -196,45 +249,64 @@ pub(crate) fn ChartFrame(
                 on:pointerdown=move |event| group.start_drag(&event)
                 on:pointerup=move |_| group.finish_drag()
                 on:pointercancel=move |_| group.drag_start.set(None)
-                on:pointermove=move |event| cursor.set(pointer_fraction(&event))
-                on:pointerleave=move |_| cursor.set(None)
+                on:pointermove=point
+                on:pointerleave=leave
             >
                 <svg viewBox=format!("0 0 {WIDTH} {HEIGHT}") preserveAspectRatio="none" role="img" aria-label=summary>
                     {[0.5, HEIGHT / 2.0, HEIGHT - 0.5].map(rule).into_iter().collect_view()}
                     {children()}
-                    {move || group.marks.get().into_iter().map(mark).collect_view()}
                     <path class="selection" d=selection/>
                     <path class="cursor" d=under_cursor/>
                 </svg>
                 {overlay}
+                {move || group.marks.get().into_iter().map(mark).collect_view()}
                 {move || scale.get().into_iter().map(label).collect_view()}
                 <TimeAxis/>
+                {tooltip}
             </div>
         </figure>
     }
     .into_any()
 }
 
-/// Time axis labels and the time under the cursor.
+/// Time, values and events at the cursor. `top` is the pointer's distance from the top of the plot, in pixels.
 #[component]
-fn TimeAxis() -> impl IntoView {
+fn Tooltip(top: RwSignal<f64>, values: AnyView) -> impl IntoView {
     let group: ChartGroup = expect_context();
-    let tick = |tick: TimeTick| {
-        view! { <span style:left=format!("{:.2}%", tick.fraction * 100.0)>{tick.label}</span> }
-    };
-    let cursor_label = move || {
-        let fraction = group.cursor.get()?;
-        // Clamp the position so that the label stays inside the card.
-        let left = format!("{:.2}%", fraction.clamp(0.12, 0.88) * 100.0);
-        Some(view! { <b style:left=left>{group.cursor_label.get()}</b> })
+    let fraction = move || group.cursor.get().unwrap_or_default();
+    let events = move || {
+        let marks = group.marks.get().into_iter();
+        let near = marks.filter(|mark| (mark.x - fraction() * WIDTH).abs() < MARK_REACH);
+        near.map(|mark| view! { <p class="tooltip-event" data-level=mark.severity.word()>{mark.title}</p> }).collect_view()
     };
 
     view! {
-        <div class="times" aria-hidden="true">
-            {move || group.ticks.get().into_iter().map(tick).collect_view()}
-            {cursor_label}
+        <div
+            class="tooltip"
+            class:flipped=move || fraction().gt(&0.5)
+            style:left=move || format!("{:.2}%", fraction() * 100.0)
+            style:top=move || format!("{}px", top.get())
+        >
+            <p class="muted">{group.cursor_label}</p>
+            {values}
+            {events}
         </div>
     }
+}
+
+/// Labels of the displayed time range, for the bottom edge of the parent element.
+#[component]
+pub(crate) fn TimeAxis() -> impl IntoView {
+    let time = expect_context::<HistoryContext>().time;
+    let tick = |tick: TimeTick| {
+        view! { <span style:left=format!("{:.2}%", tick.fraction * 100.0)>{tick.label}</span> }
+    };
+    let ticks = move || {
+        let time = time.get();
+        let ticks = time_axis::ticks(time, time_axis::tick_s(time.span_ms), offset_ms);
+        ticks.into_iter().map(tick).collect_view()
+    };
+    view! { <div class="times" aria-hidden="true">{ticks}</div> }
 }
 
 /// Returns a text alternative for screen readers.
@@ -256,7 +328,11 @@ fn series(
     hovered: RwSignal<Option<usize>>,
 ) -> impl IntoView + use<> {
     // With more than two lines, the filled areas would obscure each other.
-    let has_areas = lines.len() <= 2;
+    let has_areas = lines
+        .iter()
+        .filter(|line| line.values().any(|value| value > 0.0))
+        .count()
+        <= 2;
     let paths = |(index, line): (usize, &Line)| {
         let is_dimmed = move || hovered.get().is_some_and(|hovered| hovered != index);
         let area = has_areas.then(|| plot::area(&line.points, range));
@@ -282,18 +358,14 @@ fn outlier_marks(lines: &[Line], range: PlotRange, unit: Unit) -> impl IntoView 
     marks
 }
 
-/// Name of each line with its value at the cursor, or its latest value.
+/// Name of each line. Pointing at one dims the others.
 #[component]
-fn Legend(lines: Signal<Vec<Line>>, unit: Unit, hovered: RwSignal<Option<usize>>) -> impl IntoView {
-    let group: ChartGroup = expect_context();
+fn Legend(lines: Signal<Vec<Line>>, hovered: RwSignal<Option<usize>>) -> impl IntoView {
     let entry = move |(index, line): (usize, &Line)| {
-        let value = plot::value_at(&line.points, group.selected_ms());
-        let value = value.map_or_else(|| "–".to_owned(), |value| unit.show(value));
         view! {
             <span class="legend" on:pointerenter=move |_| hovered.set(Some(index)) on:pointerleave=move |_| hovered.set(None)>
-                <svg viewBox="0 0 18 4" aria-hidden="true"><path class="stroke" data-tone=line.tone d="M1 2H17"/></svg>
+                <i data-tone=line.tone></i>
                 {line.name.clone()}
-                <b>{value}</b>
             </span>
         }
     };

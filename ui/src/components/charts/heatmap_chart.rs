@@ -1,9 +1,10 @@
 //! Commit latency heatmap for one member or for all members.
 
+use kvorum_admin_api::format;
 use leptos::prelude::*;
 
 use super::chart::{ChartFrame, ChartGroup};
-use crate::charts::heatmap::Heatmap;
+use crate::charts::heatmap::{Heatmap, SHADES};
 use crate::charts::history::HistoryContext;
 use crate::charts::lines::Members;
 
@@ -24,7 +25,7 @@ pub(crate) fn HeatmapChart() -> impl IntoView {
             })
     });
 
-    let text = move || map.with(|map| map.describe(group.cursor.get()));
+    let text = move || view! { <p>{move || map.with(|map| map.describe(group.cursor.get()))}</p> };
     let summary = Signal::derive(move || {
         format!(
             "Commit latency distribution. {}",
@@ -42,14 +43,19 @@ pub(crate) fn HeatmapChart() -> impl IntoView {
 
     let legend = view! {
         <div class="legends">
-            <span class="legend heat-text">{text}</span>
+            <span class="legend heat-scale">
+                "1"
+                {(0..SHADES).map(|shade| view! { <i class="heat" data-shade=shade.to_string()></i> }).collect_view()}
+                {move || format::plural(map.with(Heatmap::max_count), "write", "writes")}
+            </span>
         </div>
     };
 
     view! {
         <ChartFrame
             title="Commit latency distribution"
-            note="Color intensity shows the number of writes"
+            note="Writes by time (across) and latency (up, on a logarithmic scale)"
+            tooltip=text
             summary
             scale
             legend=legend.into_any()

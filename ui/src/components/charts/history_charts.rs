@@ -1,12 +1,14 @@
 //! Container for metrics charts: zoom controls, shared cursor, and notices about unreachable members.
 
 use kvorum_admin_api::endpoints;
+use kvorum_admin_api::events::{ClusterEvent, EventKind};
+use kvorum_admin_api::health::Severity;
 use leptos::prelude::*;
 
 use super::chart::ChartGroup;
-use super::range_controls::ZoomBar;
+use super::range_controls::ZoomNotice;
 use crate::api;
-use crate::charts::history::{HistoryContext, SpanHistory, member_name};
+use crate::charts::history::{HistoryContext, member_name};
 use crate::charts::{plot, time_axis};
 use crate::components::{PolledView, Timestamp};
 use crate::last_response::{self, use_polled_value};
@@ -15,14 +17,20 @@ use crate::time_zone::offset_ms;
 /// Seconds before and after a member's last point that "Zoom to last minute" shows.
 const LAST_MINUTE_S: (u64, u64) = (60, 10);
 /// Number of the newest events that are marked.
-const MARKS_MAX: usize = 200;
+const MARKS_MAX: usize = 100;
 
 /// Number of cursor positions for keyboard navigation.
 const CURSOR_STEPS: f64 = 120.0;
 
 /// Grid of metrics charts. It is dimmed while a new span is loading or the data is stale.
 #[component]
-pub(crate) fn HistoryCharts(label: &'static str, children: ChildrenFn) -> impl IntoView {
+pub(crate) fn HistoryCharts(
+    label: &'static str,
+    /// Whether the page itself says which members are unreachable.
+    #[prop(optional)]
+    is_quiet: bool,
+    children: ChildrenFn,
+) -> impl IntoView {
     let history: HistoryContext = expect_context();
     let group = provide_group(history);
     let status = last_response::status(history.state);
@@ -37,14 +45,11 @@ pub(crate) fn HistoryCharts(label: &'static str, children: ChildrenFn) -> impl I
 
     view! {
         <PolledView status refresh=history.refresh lines=9>
-            <UnreachableMembers/>
-            <ZoomBar group/>
+            {(!is_quiet).then(|| view! { <UnreachableMembers/> })}
+            <ZoomNotice/>
             <section class="grid" class:outdated=is_outdated class:stale=is_stale aria-label=label>
                 {children()}
             </section>
-            <Show when=move || group.marks.with(|marks| !marks.is_empty())>
-                <p class="muted small">"Vertical lines mark events, such as leader changes. Hover over a line for details."</p>
-            </Show>
             <CursorInput group/>
         </PolledView>
     }
@@ -90,17 +95,7 @@ fn UnreachableMembers() -> impl IntoView {
 
 /// Provides the state shared by all charts.
 fn provide_group(history: HistoryContext) -> ChartGroup {
-    let time = Memo::new(move |_| {
-        let time = history
-            .latest
-            .with(|latest| latest.as_deref().map(SpanHistory::time));
-        time.unwrap_or_default()
-    });
-
-    let ticks = Memo::new(move |_| {
-        let time = time.get();
-        time_axis::ticks(time, time_axis::tick_s(time.span_ms), offset_ms)
-    });
+    let time = history.time;
 
     let format_time =
         move |unix_ms| time_axis::format_cursor_time(unix_ms, time.get().span_ms, offset_ms);
@@ -114,21 +109,15 @@ fn provide_group(history: HistoryContext) -> ChartGroup {
     let list = last_response::response(use_polled_value(query, history.refresh, fetch));
     let marks = Memo::new(move |_| {
         let list = list.get();
-        let events = list.iter().flat_map(|list| &list.events).map(|event| {
-            let time = format_time(event.unix_ms);
-            (
-                event.unix_ms,
-                format!("{time} {}: {}", event.title, event.detail),
-            )
-        });
+        let events = list.iter().flat_map(|list| &list.events).filter_map(mark);
         plot::marks(events, time.get())
     });
 
     let cursor = RwSignal::new(None);
     let group = ChartGroup {
         time,
-        ticks,
         marks,
+        pointed: RwSignal::new(None),
         cursor,
         drag_start: RwSignal::new(None),
         zoom: history.zoom,
@@ -140,6 +129,16 @@ fn provide_group(history: HistoryContext) -> ChartGroup {
     };
     provide_context(group);
     group
+}
+
+/// Returns the time, severity and text of a leader change or an alert. Other events are not marked.
+fn mark(event: &ClusterEvent) -> Option<(u64, Severity, String)> {
+    let text = match event.kind {
+        EventKind::Leader => &event.detail,
+        EventKind::Alert => &event.title,
+        _ => return None,
+    };
+    Some((event.unix_ms, event.severity?, text.clone()))
 }
 
 /// Slider that moves the chart cursor by keyboard. Visible only while focused.

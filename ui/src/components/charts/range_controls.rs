@@ -1,11 +1,9 @@
 //! Controls for the time range and the member that the charts show.
 
-use kvorum_admin_api::format;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
-use super::chart::ChartGroup;
 use crate::api;
 use crate::charts::chart_span::{
     ChartSpan, FROM, PRESET, PRESETS, SPAN_MAX_S, SPAN_MIN_S, TO, keep_span, replace_parameters,
@@ -46,9 +44,9 @@ pub(crate) fn SpanTabs() -> impl IntoView {
     let open = RwSignal::new(false);
 
     view! {
-        <div class="range-picker">
+        <div class="range-picker" title="Drag across a chart to zoom">
             <LinkTabs label="Time range" choices/>
-            <button class:active=move || span.get().end_unix_s.is_some() on:click=move |_| open.set(true)>"Custom range"</button>
+            <button class:active=move || span.get().end_unix_s.is_some() aria-label="Custom range" on:click=move |_| open.set(true)>"Custom"</button>
             <Dialog open title="Custom time range".to_owned()><RangeForm open/></Dialog>
         </div>
     }
@@ -129,73 +127,20 @@ fn check_range(from: u64, to: u64, now: u64) -> Result<(u64, u64), &'static str>
     }
 }
 
-/// Returns the range that is `factor` times as long, with its center moved by `shift` lengths. It ends no later than
-/// `now`. All times are Unix seconds.
-fn moved(time: TimeRange, factor: f64, shift: f64, now: u64) -> (u64, u64) {
-    let span = time.span_ms as f64 / 1000.0;
-    let center = time.end_ms as f64 / 1000.0 + span * (shift - 0.5);
-    let span = ((span * factor) as u64).clamp(SPAN_MIN_S, SPAN_MAX_S);
-    let end = (center as u64 + span / 2).min(now.max(time.end_ms / 1000));
-    (end.saturating_sub(span), end)
-}
-
-/// Describes the displayed range, and offers buttons as an alternative to dragging.
+/// States the range that the charts are zoomed to, and leads back to the preset. Empty unless they are zoomed.
 #[component]
-pub(super) fn ZoomBar(group: ChartGroup) -> impl IntoView {
+pub(crate) fn ZoomNotice() -> impl IntoView {
     let history: HistoryContext = expect_context();
-    let range = move || time_axis::format_range(group.time.get(), offset_ms);
-    let resolution = move || {
-        let latest = history.latest.get()?;
-        let points = latest
-            .response
-            .members
-            .iter()
-            .filter_map(|member| member.report())
-            .flatten();
-        let step_s = latest.response.step_s;
-        let coarsest_s = points
-            .map(|point| point.resolution_s)
-            .fold(step_s, u32::max);
-        let text = |seconds: u32| format::duration(u64::from(seconds) * 1000);
-        let older = (coarsest_s > step_s).then(|| format!(" (older data: {})", text(coarsest_s)));
-        Some(format!(
-            " · Resolution {}{}",
-            text(step_s),
-            older.unwrap_or_default()
-        ))
-    };
-
-    let button = move |label: &'static str, factor: f64, shift: f64| {
-        let zoom = move |_| {
-            group.zoom.run(Some(moved(
-                group.time.get_untracked(),
-                factor,
-                shift,
-                api::now_ms() / 1000,
-            )))
-        };
-        view! { <button class="ghost" on:click=zoom>{label}</button> }
-    };
-    let is_live = move || history.span.get().end_unix_s.is_none();
     let search = use_location().search;
-    let explain = move || {
-        let href = keep_span("/events", &search.get());
-        (!is_live())
-            .then(|| view! { <a class="button primary" href=href>"Events, clients and logs"</a> })
-    };
 
     view! {
-        <div class="zoom-bar">
-            <p class="muted small"><b>{range}</b>{resolution}" · Drag across a chart to zoom"</p>
-            <div role="group" aria-label="Zoom">
-                {button("Earlier", 1.0, -0.5)}
-                {button("Later", 1.0, 0.5)}
-                {button("Zoom in", 0.5, 0.0)}
-                {button("Zoom out", 2.0, 0.0)}
-                <button class="ghost" class:active=move || !is_live() aria-disabled=move || is_live().to_string() on:click=move |_| group.zoom.run(None)>"Reset zoom"</button>
-                {explain}
-            </div>
-        </div>
+        <Show when=move || history.span.get().end_unix_s.is_some()>
+            <p class="zoom-bar">
+                <span>"Zoomed to "<b>{move || time_axis::format_range(history.time.get(), offset_ms)}</b></span>
+                <a class="button" href=move || keep_span("/events", &search.get())>"Events, clients and logs"</a>
+                <button on:click=move |_| history.zoom.run(None)>"Reset zoom"</button>
+            </p>
+        </Show>
     }
     .into_any()
 }
@@ -262,17 +207,6 @@ pub(crate) fn RangeNotice() -> impl IntoView {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn zooms_around_the_center_but_not_into_the_future() {
-        let time = TimeRange {
-            end_ms: 1_000_000,
-            span_ms: 100_000,
-        };
-        assert_eq!(moved(time, 0.5, 0.0, 2000), (925, 975));
-        assert_eq!(moved(time, 1.0, -0.5, 2000), (850, 950));
-        assert_eq!(moved(time, 2.0, 0.0, 1010), (810, 1010));
-    }
 
     #[test]
     fn rejects_invalid_ranges() {

@@ -46,7 +46,7 @@ pub(crate) struct Confirmation {
     /// Text that the user must type to confirm, and a hint about it.
     pub(crate) challenge: Option<(String, String)>,
     /// Whether the confirm button is red.
-    is_destructive: bool,
+    pub(crate) is_destructive: bool,
     body: Body,
 }
 
@@ -71,6 +71,11 @@ impl Confirmation {
             is_destructive: true,
             body: Body::Buttons(Arc::new(move || Box::pin(run()))),
         }
+    }
+
+    /// Creates a dialog that only shows a view and a "Done" button.
+    pub(crate) fn notice(title: String, view: ViewFn) -> Self {
+        Self::with_body(title, Body::Result(view))
     }
 
     fn with_body(title: String, body: Body) -> Self {
@@ -131,7 +136,7 @@ impl ConfirmContext {
 
     /// Opens the dialog with a view and a "Done" button.
     pub(crate) fn show_result(self, title: String, view: ViewFn) {
-        self.show(Confirmation::with_body(title, Body::Result(view)));
+        self.show(Confirmation::notice(title, view));
     }
 
     fn show(self, contents: Confirmation) {

@@ -7,14 +7,16 @@ use std::future::Future;
 use std::pin::Pin;
 
 use leptos::prelude::*;
+use leptos_router::hooks::use_location;
 
 use self::row_order::{Sort, visible_ids};
 use crate::api::ApiError;
 use crate::auth::use_auth;
 use crate::components::{
-    CommandLine, ConfirmContext, Confirmation, CopyButton, PolledView, Timestamp, sentence,
+    CommandLine, ConfirmContext, Confirmation, CopyButton, Menu, PolledView, Timestamp, sentence,
 };
 use crate::last_response::{self, use_polled_value};
+use crate::page_list;
 use crate::polling::poll_while_mounted;
 
 /// Content of a cell.
@@ -53,7 +55,7 @@ pub(crate) struct TableRow {
     /// Unique within the table and stable across refreshes.
     pub(crate) id: String,
     pub(crate) cells: Vec<Cell>,
-    /// Button label and dialog for each action. A `Form` is converted with `into`.
+    /// Button label and dialog for each action. A `Form` is converted with `into`. Destructive ones go into a menu.
     pub(crate) actions: Vec<(&'static str, Confirmation)>,
 }
 
@@ -183,9 +185,12 @@ pub(crate) fn table_card(
         .into_any()
     };
 
+    let page = page_list::find(&use_location().pathname.get_untracked());
+    let is_repeated = move || page.is_some_and(|page| page.is_titled(&title.get()));
+
     view! {
         <section class="card table-card">
-            <header><h2>{title}</h2>{filter_input}</header>
+            <header><h2 class:sr-only=is_repeated>{title}</h2>{filter_input}</header>
             {move || notes.get().into_iter().map(note).collect_view()}
             {body}
         </section>
@@ -254,11 +259,11 @@ fn row(table: Signal<Option<DataTable>>, id: String, confirm: ConfirmContext) ->
         let actions = row.map(|row| row.actions).unwrap_or_default();
         actions
             .into_iter()
-            .map(|(label, _)| label)
+            .map(|(label, dialog)| (label, dialog.is_destructive))
             .collect::<Vec<_>>()
     });
 
-    let button = move |(index, label): (usize, &'static str)| {
+    let button = move |(index, (label, is_destructive)): (usize, (&'static str, bool))| {
         let on_click = move |_| {
             let confirmation = untrack(find).and_then(|row| row.actions.into_iter().nth(index));
             if let Some((_, confirmation)) = confirmation {
@@ -266,16 +271,18 @@ fn row(table: Signal<Option<DataTable>>, id: String, confirm: ConfirmContext) ->
             }
         };
         let aria_label = id.with_value(|id| format!("{label}: {id}"));
-        view! { <button aria-label=aria_label on:click=on_click>{label}</button> }
+        view! { <button class:destructive=is_destructive aria-label=aria_label on:click=on_click>{label}</button> }
     };
 
     let buttons = move || {
-        labels
-            .get()
-            .into_iter()
-            .enumerate()
-            .map(button)
-            .collect_view()
+        let actions = labels.get().into_iter().enumerate();
+        let (destructive, safe): (Vec<_>, Vec<_>) =
+            actions.partition(|(_, (_, is_destructive))| *is_destructive);
+        let menu = (!destructive.is_empty()).then(|| {
+            let label = id.with_value(|id| format!("More actions: {id}"));
+            view! { <Menu label>{destructive.into_iter().map(button).collect_view()}</Menu> }
+        });
+        view! { {safe.into_iter().map(button).collect_view()}{menu} }
     };
 
     let columns = move || table.with(|table| table.as_ref().map_or(&[][..], |table| table.columns));
@@ -293,7 +300,7 @@ fn row(table: Signal<Option<DataTable>>, id: String, confirm: ConfirmContext) ->
     view! {
         <tr>
             {cells}
-            <td class="number">{buttons}</td>
+            <td class="number row-actions">{buttons}</td>
         </tr>
     }
     .into_any()
@@ -312,7 +319,7 @@ fn cell(cell: Cell, column: &'static str) -> AnyView {
         Cell::Code(text) => view! { <td class="wrap" data-column=column><code>{text}</code></td> }.into_any(),
         Cell::Warning(text, note) => self::cell(Cell::Badge("warning", text, note), column),
         Cell::Badge(level, text, note) => view! {
-            <td data-column=column>
+            <td class="state" data-column=column>
                 <b class="badge" data-level=level>{text}</b>" "<span class="muted small">{note}</span>
             </td>
         }

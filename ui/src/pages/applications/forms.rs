@@ -6,9 +6,11 @@ use kvorum_admin_api::applications::{
 };
 use kvorum_admin_api::{UserChange, endpoints};
 
+use leptos::prelude::*;
+
 use super::credentials;
 use crate::api;
-use crate::components::{Confirmation, Form, FormField, FormOutcome, FormValues};
+use crate::components::{CodeBlock, Confirmation, Form, FormField, FormOutcome, FormValues};
 use crate::text::bytes::shell_word;
 
 /// Certificate lifetimes in days. The first is the default.
@@ -107,6 +109,27 @@ pub(super) fn change_access(application: &Application) -> Form {
         let access = if values.get("access") == "read" { "--read-only" } else { "--read-write" };
         format!("{command} {} {access}", scope_flags(&scope(values)))
     })
+}
+
+/// Shows the line to change for an application that the configuration file declares at `source`.
+pub(super) fn show_declaration(application: &Application, source: &str) -> Confirmation {
+    let line = match KeyScope::of(&application.permissions).prefixes() {
+        Some(prefixes) => format!(
+            "prefix = {}",
+            serde_json::to_string(prefixes).unwrap_or_default()
+        ),
+        None => "all-keys = true".to_owned(),
+    };
+    let text = format!("[applications.{}]\n{line}", application.name);
+    let help = format!(
+        "This application is declared in {source}. Change this line in the file on every host:"
+    );
+
+    let view = move || view! { <p>{help.clone()}</p><CodeBlock text=text.clone() subject="configuration"/> };
+    Confirmation::notice(
+        format!("Change access of {}", application.name),
+        view.into(),
+    )
 }
 
 pub(super) fn create(state: &ApplicationsResponse) -> Form {

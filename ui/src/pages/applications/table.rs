@@ -1,7 +1,7 @@
 //! Table of applications.
 
 use kvorum_admin_api::applications::{Application, Denial};
-use kvorum_admin_api::{GrantedAccess, endpoints};
+use kvorum_admin_api::{GrantedAccess, endpoints, format};
 
 use super::forms;
 use crate::api;
@@ -17,7 +17,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
         let mut tables = vec![DataTable {
             title: "Applications".to_owned(),
             notes: Vec::new(),
-            columns: &["Name", "Keys", "Access", "Credentials"],
+            columns: &["Name", "Keys", "Access", "Credentials", "Denied"],
             rows: response.applications.iter().map(|application| row(application, now_ms)).collect(),
             empty: "No applications yet. Each one gets a user, a role, credentials to download and example code."
                 .to_owned(),
@@ -68,6 +68,10 @@ fn row(application: &Application, now_ms: i64) -> TableRow {
         actions.push(("Reissue", forms::reissue(application).into()));
     }
     let name = if let Some(source) = &application.declared_in {
+        actions.push((
+            "Change access",
+            forms::show_declaration(application, source),
+        ));
         Cell::Text(application.name.clone(), format!("declared in {source}"))
     } else {
         actions.push(("Change access", forms::change_access(application).into()));
@@ -82,9 +86,22 @@ fn row(application: &Application, now_ms: i64) -> TableRow {
             Cell::Code(keys.join(", ")),
             Cell::text(access.join(", ")),
             credentials(application, now_ms),
+            denials(application),
         ],
         actions,
     }
+}
+
+/// Counts the requests that were denied in the last day, and describes the last one.
+fn denials(application: &Application) -> Cell {
+    let Some(last) = application.denials.first() else {
+        return Cell::text("");
+    };
+    let count = application.denials.iter().map(|denial| denial.count).sum();
+    Cell::Warning(
+        format!("{} denied", format::count(count)),
+        format!("{} {}", last.operation, last.describe_missing()),
+    )
 }
 
 fn credentials(application: &Application, now_ms: i64) -> Cell {

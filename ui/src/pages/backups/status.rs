@@ -10,7 +10,9 @@ use leptos::prelude::*;
 
 use super::{Overview, SETUP, recovery_key, select, setup};
 use crate::api;
-use crate::components::{Cell, ConfirmContext, DataTable, TableRow, TablesFuture, sentence};
+use crate::components::{
+    Cell, ConfirmContext, DataTable, Stat, TableRow, TablesFuture, Tile, sentence,
+};
 use crate::live_context::use_live;
 use crate::time_zone::day_and_time;
 use crate::undelete_url::{Point, UndeleteUrl};
@@ -106,7 +108,7 @@ fn tile_texts(overview: &BackupOverview, now_ms: u64) -> [(&'static str, String,
 pub(super) fn tiles(overview: Overview) -> AnyView {
     let clock_ms = use_live().clock_ms;
     let tile = |(name, value, note): (&'static str, String, String)| {
-        view! { <div class="tile"><dt>{name}</dt><dd class="stat">{value}</dd><dd class="muted small">{note}</dd></div> }
+        view! { <Tile name stat=Signal::stored(Stat::new(value, note))/> }
     };
     let tiles = move || {
         clock_ms.track();
@@ -120,7 +122,7 @@ pub(super) fn tiles(overview: Overview) -> AnyView {
     let notice = |problem: String| view! { <p class="inline-notice" role="status"><span>{sentence(&problem)}</span></p> };
     view! {
         {move || problem.get().map(notice)}
-        <dl class="card tiles">{tiles}</dl>
+        <div class="tiles">{tiles}</div>
     }
     .into_any()
 }

@@ -1,7 +1,7 @@
 //! Key editor. It shows a diff before saving, and both sides of a write conflict.
 
 use kvorum_admin_api::{ByteString, ErrorCode, PutKeyRequest, endpoints, format};
-use leptos::ev::SubmitEvent;
+use leptos::ev::{KeyboardEvent, SubmitEvent};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
@@ -19,7 +19,7 @@ use crate::api::{self, ApiError};
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
-    CommandLine, ErrorView, Field, FormError, Icon, IconName, Skeleton, SubmitButton,
+    CommandLine, ErrorView, Field, FormError, Icon, IconName, Skeleton, SubmitButton, sentence,
 };
 use crate::keys_url::KeysUrl;
 use crate::text::bytes::{self, is_kubernetes_key};
@@ -133,7 +133,9 @@ fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
     });
     Effect::new(move |before: Option<()>| {
         state.step.track();
-        if before.is_some() {
+        // Saving disables the form, which drops the focus, so a failure restores it.
+        state.failure.track();
+        if before.is_some() || !state.is_new() {
             // The new step is not in the DOM until the next frame.
             request_animation_frame(focus_step);
         }
@@ -198,10 +200,9 @@ impl EditorState {
 
     /// Renders a warning if Kubernetes owns the key.
     fn kubernetes_warning(self) -> AnyView {
-        let is_object = self.start.with_value(|start| start.yaml.is_some());
         let is_owned = Memo::new(move |_| {
             self.new_key.track();
-            is_object || is_kubernetes_key(&self.key())
+            self.is_kubernetes()
         });
 
         let text = "This key is managed by Kubernetes. A write here skips validation and admission control, and an \
@@ -212,6 +213,26 @@ impl EditorState {
                 .then(|| view! { <p class="callout">{text}</p> })
         })
         .into_any()
+    }
+
+    /// Returns what is wrong with the text: invalid hex digits, or JSON that has become invalid.
+    fn syntax_error(self) -> Option<String> {
+        match self.value() {
+            Err(error) => Some(sentence(&error.to_string())),
+            // A new value has no format to keep, so its first character has to suggest one.
+            Ok(value) if self.is_new() && value.starts_with(b"{") => {
+                value_text::json_error(&value).map(|error| format!("Not valid JSON: {error}."))
+            }
+            Ok(value) => self.start.with_value(|start| {
+                value_text::json_warning(&start.value, &value)
+                    .filter(|_| start.value.starts_with(b"{") || start.value.starts_with(b"["))
+            }),
+        }
+    }
+
+    /// Returns `true` if Kubernetes owns the key.
+    fn is_kubernetes(self) -> bool {
+        self.start.with_value(|start| start.yaml.is_some()) || is_kubernetes_key(&self.key())
     }
 
     fn is_new(self) -> bool {
@@ -342,16 +363,26 @@ fn notation_hint(state: EditorState) -> AnyView {
 /// Edit step: the value, and the name of a new key.
 #[component]
 fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
-    let submit = move |event: SubmitEvent| {
-        event.prevent_default();
+    let error = Memo::new(move |_| state.syntax_error());
+    let proceed = move |skips_review: bool| {
         state.failure.set(None);
         match untrack(|| state.value()) {
             Err(error) => state.set_error(ErrorCode::InvalidArgument, error.to_string()),
             // A new key has nothing to diff against.
-            Ok(value) if state.expected_revision() == 0 && state.is_new() => save.run(value),
+            Ok(value) if skips_review || state.expected_revision() == 0 && state.is_new() => {
+                save.run(value)
+            }
             Ok(value) => state.step.set(EditorStep::Review(value)),
         }
     };
+    let submit = move |event: SubmitEvent| {
+        event.prevent_default();
+        proceed(false);
+    };
+    // A value that may break its readers is still reviewed.
+    let on_key = on_ctrl_enter(move || {
+        proceed(error.with_untracked(Option::is_none) && !state.is_kubernetes())
+    });
 
     let name = state.is_new().then(|| {
         view! { <Field id="new-key" label="Key" value=state.new_key autocomplete="off" focus=true/> }
@@ -384,7 +415,7 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
     };
 
     view! {
-        <form class="edit" on:submit=submit>
+        <form class="edit" on:submit=submit on:keydown=on_key>
             <fieldset class="form" disabled=state.busy>
                 {draft_notice}
                 {name}
@@ -393,17 +424,29 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
                 <div class="field">
                     <label for="new-value">"Value"</label>
                     <CodeEditor id="new-value" text=state.text/>
+                    <p class="syntax-error small" role="status">{error}</p>
                     {notation_hint(state)}
                 </div>
                 <LeaseField choice=state.lease current=current_lease/>
                 <FormError failure=state.failure/>
                 <div class="form-buttons">
+                    <span class="muted small shortcut"><kbd>"Ctrl"</kbd><kbd>"Enter"</kbd>"saves"</span>
                     <Discard state/>
                     <SubmitButton label busy=state.busy/>
                 </div>
                 {command}
             </fieldset>
         </form>
+    }
+}
+
+/// Returns a key handler that calls `action` on Ctrl+Enter, or Command+Enter on a Mac.
+fn on_ctrl_enter(action: impl Fn() + 'static) -> impl Fn(KeyboardEvent) {
+    move |event| {
+        if event.key() == "Enter" && (event.ctrl_key() || event.meta_key()) && !event.repeat() {
+            event.prevent_default();
+            action();
+        }
     }
 }
 
@@ -440,12 +483,14 @@ fn Review(state: EditorState, save: Callback<Vec<u8>>, value: Vec<u8>) -> impl I
         .map(|note| view! { <p class="callout">{note}</p> });
     let after = state.edited(value.clone());
 
+    let value = StoredValue::new(value);
+    let on_key = on_ctrl_enter(move || save.run(value.get_value()));
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        save.run(value.clone());
+        save.run(value.get_value());
     };
     view! {
-        <form class="edit" on:submit=submit>
+        <form class="edit" on:submit=submit on:keydown=on_key>
             <fieldset class="form" disabled=state.busy>
                 <h3 tabindex="-1" data-first="">"Your change"</h3>
                 <ValueDiff before=base after label="Your change"/>

@@ -1,127 +1,232 @@
-//! Key history: all retained versions, including deletions, newest first.
+//! Key history: when and by whom the key was changed, newest first. One change is expanded into its diff.
 
-use kvorum_admin_api::{ChangeKind, KeyHistory, KeyVersion};
+use kvorum_admin_api::{ChangeKind, KeyHistory, KeySummary, KeyVersion, format};
 use leptos::prelude::*;
 
 use super::KeysContext;
 use super::listing::preview;
+use super::version_diff::DiffBody;
 use crate::api;
-use crate::async_value::{AsyncValue, use_async_value};
+use crate::async_value::use_async_value;
 use crate::auth::use_auth;
-use crate::components::{ErrorView, Skeleton, Timestamp};
+use crate::components::{ErrorView, Skeleton, Timestamp, author_badge};
 use crate::keys_url::KeysUrl;
-use kvorum_admin_api::format;
+use crate::text::bytes;
+use crate::text::value_format::{self, TokenKind};
 
+/// Number of changes that are listed at first, and the most that the server sends.
+const LIMITS: [i64; 2] = [50, 500];
+
+/// `changed` increases when the key has changed.
 #[component]
-pub(super) fn HistorySection(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoView {
-    let context: KeysContext = expect_context();
-    let key = Memo::new(move |_| params.with(|(key, _)| key.clone()));
+pub(super) fn HistorySection(
+    params: Memo<(Vec<u8>, Option<i64>)>,
+    changed: RwSignal<u32>,
+) -> impl IntoView {
     let auth = use_auth();
-    let history = use_async_value(key, context.refresh, move |key| async move {
+    let limit = RwSignal::new(LIMITS[0]);
+    let request = Memo::new(move |_| (params.with(|(key, _)| key.clone()), limit.get()));
+    let state = use_async_value(request, changed, move |(key, limit)| async move {
         auth.check_read(&key)?;
-        api::history(&key).await
+        api::history(&key, limit).await
     });
+    let history = Memo::new(move |_| state.with(|state| state.value.clone().unwrap_or_default()));
+
+    // The newest change starts expanded, and stays so when another one arrives, so that it can be read.
+    let expanded = RwSignal::new(None);
+    let key = Memo::new(move |_| history.with(|history| history.key.bytes()));
+    Effect::new(move || {
+        key.with(|_| ());
+        expanded
+            .set(history.with_untracked(|history| {
+                history.versions.first().map(|version| version.revision)
+            }));
+    });
+
+    let versions = move || {
+        let history = history.get();
+        let older = history
+            .versions
+            .iter()
+            .skip(1)
+            .cloned()
+            .map(Some)
+            .chain([None]);
+        history
+            .versions
+            .iter()
+            .cloned()
+            .zip(older)
+            .collect::<Vec<_>>()
+    };
+    let footer = move || {
+        state.with(|state| match (&state.value, &state.failure) {
+            (Some(history), _) if history.versions.is_empty() => view! { <p class="muted">"No history is retained for this key."</p> }.into_any(),
+            (Some(history), _) if !history.is_truncated => compaction_note(history).into_any(),
+            (Some(_), _) if limit.get() < LIMITS[1] => view! { <button on:click=move |_| limit.set(LIMITS[1])>"Show older changes"</button> }.into_any(),
+            (Some(_), _) => view! { <p class="muted small">"The latest "{LIMITS[1]}" changes are shown."</p> }.into_any(),
+            (None, Some(failure)) => view! { <ErrorView failure=failure.clone() refresh=changed latest=String::new()/> }.into_any(),
+            (None, None) => view! { <Skeleton lines=3/> }.into_any(),
+        })
+    };
+
     view! {
         <section class="history" aria-label="History">
-            <header><h3>"History"</h3><span class="muted small">{move || history.with(count)}</span></header>
-            {move || body(history, context)}
+            <ol>
+                <For each=versions key=move |(version, _)| (key.get_untracked(), version.revision) let:pair>
+                    <Change version=pair.0 previous=pair.1 history expanded/>
+                </For>
+            </ol>
+            <footer>{footer}</footer>
         </section>
     }
 }
 
-fn count(history: &AsyncValue<KeyHistory>) -> Option<String> {
-    let history = history.value.as_ref()?;
-    let changes = format::plural(history.versions.len() as u64, "change", "changes");
-    Some(if history.is_truncated {
-        format!("latest {changes}")
-    } else {
-        changes
-    })
-}
+#[component]
+fn Change(
+    version: KeyVersion,
+    previous: Option<KeyVersion>,
+    history: Memo<KeyHistory>,
+    expanded: RwSignal<Option<i64>>,
+) -> impl IntoView {
+    let revision = version.revision;
+    let is_expanded = Memo::new(move |_| expanded.get() == Some(revision));
+    let toggle = move |_| expanded.set((!is_expanded.get_untracked()).then_some(revision));
 
-fn body(history: RwSignal<AsyncValue<KeyHistory>>, context: KeysContext) -> AnyView {
-    history.with(|history| match (&history.value, &history.failure) {
-        (Some(history), _) if history.versions.is_empty() => {
-            view! { <p class="empty-text">"No history is retained for this key."</p> }.into_any()
-        }
-        (Some(history), _) => {
-            let entries = history
-                .versions
-                .iter()
-                .map(|version| entry(context.url, version, history.compact_revision))
-                .collect_view();
-            view! { <ol class="timeline">{entries}</ol> {compaction_note(history)} }.into_any()
-        }
-        (None, Some(failure)) => {
-            view! { <ErrorView failure=failure.clone() refresh=context.refresh latest=String::new()/> }
-                .into_any()
-        }
-        (None, None) => view! { <Skeleton lines=3/> }.into_any(),
-    })
-}
-
-fn entry(url: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl IntoView + use<> {
-    // The oldest retained version is readable only at or after the compact revision.
-    let revision = version.revision.max(compacted);
-    let mod_revision = version.revision;
-    let href = move || {
-        url.with(|url| {
-            KeysUrl {
-                at: Some(revision),
-                ..url.clone()
-            }
-            .href()
-        })
+    let (kind, text) = match put(&version) {
+        Some(row) if row.version == 1 => ("put", "created".to_owned()),
+        Some(row) => (
+            "put",
+            previous
+                .as_ref()
+                .and_then(put)
+                .and_then(|before| changed_fields(before, row))
+                .unwrap_or_else(|| preview(row)),
+        ),
+        None => ("delete", "deleted".to_owned()),
     };
+    let (is_put, replaced) = (
+        kind == "put",
+        previous
+            .filter(|previous| put(previous).is_some())
+            .map(|previous| previous.revision),
+    );
 
-    let current = move || url.with(|url| url.at == Some(revision)).then_some("true");
-    let compare = move || {
-        url.with(|url| {
-            KeysUrl {
-                compared: Some(revision),
-                ..url.clone()
-            }
-            .href()
-        })
-    };
-
-    let compared = move || {
-        url.with(|url| url.compared == Some(revision))
-            .then_some("true")
-    };
-    let (kind, action, text) = match &version.change {
-        ChangeKind::Put { summary: row } => {
-            let action = if row.version == 1 {
-                "created".to_owned()
-            } else {
-                format!("version {}", row.version)
-            };
-            ("put", action, preview(row))
-        }
-        ChangeKind::Delete => ("delete", "deleted".to_owned(), String::new()),
-    };
-
-    let title = text.clone();
     view! {
         <li data-kind=kind>
-            <a href=href prop:replace=true data-noscroll="" class="row" aria-current=current>
-                <b>{format::signed(mod_revision)}</b>
-                <span class="event-type" title=format!("Changed by {}", version.author)>{action}</span>
-                <span class="preview" title=title>{text}</span>
-                {version.unix_ms.map(|unix_ms| view! { <Timestamp unix_ms=unix_ms/> })}
-            </a>
-            <a
-                href=compare
-                prop:replace=true
-                data-noscroll=""
-                class="compare"
-                aria-current=compared
-                aria-label=format!("Compare with revision {mod_revision}")
-            >
-                "Compare"
-            </a>
+            <button class="row" aria-expanded=move || is_expanded.get().to_string() on:click=toggle>
+                {version.unix_ms.map(|unix_ms| view! { <Timestamp unix_ms/> })}
+                {author_badge(&version.author)}
+                <span class="preview">{text}</span>
+                <span class="muted">"rev "{format::signed(revision)}</span>
+            </button>
+            <Show when=move || is_expanded.get()><Details revision is_put replaced history/></Show>
         </li>
     }
+}
+
+/// The diff of a change, and what can be done with it. `replaced` is the revision of the value before it.
+#[component]
+fn Details(
+    revision: i64,
+    is_put: bool,
+    replaced: Option<i64>,
+    history: Memo<KeyHistory>,
+) -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let (key, compacted) =
+        history.with_untracked(|history| (history.key.bytes(), history.compact_revision));
+    let can_write = use_auth().can_write(&key);
+    let is_newest = Memo::new(move |_| {
+        history.with(|history| {
+            history
+                .versions
+                .first()
+                .is_some_and(|newest| newest.revision == revision)
+        })
+    });
+
+    let params = Memo::new(move |_| ((key.clone(), Some(revision)), context.is_revealed()));
+    let diff = if revision > compacted {
+        view! { <DiffBody params revision=revision - 1/> }.into_any()
+    } else {
+        view! { <p class="empty-text">"The version before this one has been compacted."</p> }
+            .into_any()
+    };
+
+    // The oldest retained version is readable only at or after the compact revision.
+    let readable = move |revision: i64| Some(revision.max(compacted));
+    let link = move |label: &'static str, at: Option<i64>, compared: Option<i64>, edit: bool| {
+        let href = move || {
+            context.url.with(|url| {
+                KeysUrl {
+                    history: false,
+                    at,
+                    compared,
+                    edit,
+                    ..url.clone()
+                }
+                .href()
+            })
+        };
+        view! { <a class="button" href=href data-noscroll="">{label}</a> }
+    };
+    let actions = move || {
+        let mut links = Vec::new();
+        if is_newest.get() {
+            links.extend(
+                replaced
+                    .filter(|_| can_write)
+                    .map(|replaced| link("Revert this change", readable(replaced), None, true)),
+            );
+        } else if is_put {
+            links.push(link("View", readable(revision), None, false));
+            links.push(link("Compare with latest", None, readable(revision), false));
+            links.extend(
+                can_write.then(|| link("Restore this version", readable(revision), None, true)),
+            );
+        }
+        links
+    };
+
+    view! { <div class="change">{diff}<div class="actions">{actions}</div></div> }
+}
+
+fn put(version: &KeyVersion) -> Option<&KeySummary> {
+    match &version.change {
+        ChangeKind::Put { summary } => Some(summary),
+        ChangeKind::Delete => None,
+    }
+}
+
+/// Names the fields that differ between two JSON values, if the previews hold both in full.
+fn changed_fields(before: &KeySummary, after: &KeySummary) -> Option<String> {
+    let fields = |row: &KeySummary| {
+        let text = String::from_utf8(row.preview.bytes())
+            .ok()
+            .filter(|text| value_format::is_json(text.as_bytes()))?;
+
+        // Each name with the scalars that follow it.
+        let mut fields: Vec<(String, String)> = Vec::new();
+        for (kind, token) in value_format::format_json(&text) {
+            match (kind, fields.last_mut()) {
+                (TokenKind::Key, _) => fields.push((token, String::new())),
+                (TokenKind::Punctuation, _) | (_, None) => {}
+                (_, Some((_, scalars))) => *scalars += &token,
+            }
+        }
+        Some(fields)
+    };
+    let (before, after) = fields(before).zip(fields(after))?;
+
+    let mut names = Vec::new();
+    for field in after.iter().chain(&before) {
+        let name = field.0.trim_matches('"');
+        if before.contains(field) != after.contains(field) && !names.contains(&name) {
+            names.push(name);
+        }
+    }
+    (!names.is_empty()).then(|| bytes::escaped(names.join(", ").as_bytes()))
 }
 
 /// Returns a note if compaction may have removed older versions.
@@ -135,4 +240,24 @@ fn compaction_note(history: &KeyHistory) -> Option<impl IntoView + use<>> {
         let revision = format::signed(history.compact_revision);
         view! { <p class="muted small">"History before revision "{revision}" has been compacted."</p> }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_admin_api::ByteString;
+
+    use super::*;
+
+    #[test]
+    fn names_changed_added_and_removed_fields() {
+        let row = |value: &str| KeySummary {
+            preview: ByteString::new(value.as_bytes()),
+            ..KeySummary::default()
+        };
+        let before = row(r#"{"a":1,"b":{"c":2},"d":3}"#);
+
+        let fields = changed_fields(&before, &row(r#"{"a":1,"b":{"c":5},"e":4}"#));
+        assert_eq!(fields.as_deref(), Some("c, e, d"));
+        assert_eq!(changed_fields(&before, &row(r#"{"a":1,"b"#)), None);
+    }
 }

@@ -24,7 +24,7 @@ pub(super) fn JumpControls(listing: Memo<KeyListing>) -> impl IntoView {
         <Show when=move || has_pages.get()>
             <div class="jumps">
                 <KeyField/>
-                <RowSlider listing/>
+                <RowSlider/>
             </div>
         </Show>
     }
@@ -60,14 +60,14 @@ fn KeyField() -> impl IntoView {
     }
 }
 
-/// Slider that moves the listing to any row.
+/// Slider that moves the listing to any row. Its outline reads every name, so it does not follow the store live.
 #[component]
-fn RowSlider(listing: Memo<KeyListing>) -> impl IntoView {
+fn RowSlider() -> impl IntoView {
     let context: KeysContext = expect_context();
     let params = Memo::new(move |_| KeysUrl {
         prefix: context.url.with(|url| url.prefix.clone()),
         flat: context.url.with(|url| url.flat),
-        revision: Some(listing.with(|listing| listing.revision)),
+        revision: context.url.with(|url| url.revision),
         ..KeysUrl::default()
     });
 

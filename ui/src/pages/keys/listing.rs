@@ -1,12 +1,12 @@
 //! One page of the key listing: folders, keys and pagination.
 
 use kvorum_admin_api::format;
-use kvorum_admin_api::{CommonPrefix, KeyListing, KeySummary};
+use kvorum_admin_api::{KeyListing, KeySummary};
 use leptos::prelude::*;
 
 use super::KeysContext;
 use super::jump_controls::JumpControls;
-use crate::components::{Icon, IconName};
+use super::rows::KeyTable;
 use crate::keys_url::KeysUrl;
 use crate::text::bytes;
 
@@ -18,47 +18,19 @@ pub(super) fn Listing() -> impl IntoView {
             .listing
             .with(|listing| listing.value.clone().unwrap_or_default())
     });
-    let loading = move || context.listing.with(|listing| listing.loading);
-
-    let rows = move || {
-        listing.with(|listing| {
-            let url = context.url.get();
-            let parent = parent_of(&url, &listing.prefix.bytes());
-            let folders = listing.folders.iter();
-            let keys = listing.keys.iter();
-            folders
-                .map(|folder| folder_row(&url, folder))
-                .chain(keys.map(|row| key_row(context.url, &parent, row)))
-                .collect_view()
-        })
-    };
+    let is_outdated = context.is_outdated;
+    let folders = Memo::new(move |_| listing.with(|listing| listing.folders.clone()));
+    let keys = Memo::new(move |_| listing.with(|listing| listing.keys.clone()));
+    let parent = Memo::new(move |_| {
+        listing.with(|listing| parent_of(&context.url.get(), &listing.prefix.bytes()))
+    });
 
     view! {
-        <div class="card listing" class:stale=loading aria-busy=move || loading().to_string()>
-            <KeyTable>{rows}</KeyTable>
+        <div class="card listing" class:stale=is_outdated aria-busy=move || is_outdated.get().to_string()>
+            <KeyTable folders keys parent/>
             <Footer listing/>
         </div>
     }
-}
-
-/// Key table whose rows are `children`.
-#[component]
-pub(super) fn KeyTable(children: Children) -> impl IntoView {
-    view! {
-        <table>
-            <thead>
-                <tr>
-                    <th scope="col">"Key"</th>
-                    <th scope="col" class="wide-only">"Value"</th>
-                    <th scope="col" class="number wide-only">"Size"</th>
-                    <th scope="col" class="number">"Version"</th>
-                    <th scope="col" class="number">"Revision"</th>
-                </tr>
-            </thead>
-            <tbody>{children()}</tbody>
-        </table>
-    }
-    .into_any()
 }
 
 /// Returns the folder prefix to strip from each row. The flat view shows full keys.
@@ -70,54 +42,6 @@ fn parent_of(url: &KeysUrl, prefix: &[u8]) -> Vec<u8> {
         Some(end) if !url.flat => prefix[..=end].to_vec(),
         _ => Vec::new(),
     }
-}
-
-fn folder_row(url: &KeysUrl, folder: &CommonPrefix) -> AnyView {
-    let prefix = folder.prefix.bytes();
-    let parent = parent_of(url, &url.prefix);
-    let name = bytes::escaped(bytes::last_segment(&prefix, &parent));
-    let count = format::plural(folder.count, "key", "keys");
-
-    view! {
-        <tr class="folder">
-            <th scope="row">
-                <a href=url.under(&prefix).href() class="row" title=bytes::escaped(&prefix)>
-                    <Icon shape=IconName::Folder/>
-                    <span class="key">{name}</span>
-                </a>
-            </th>
-            <td class="folder-count" colspan="4">{count}</td>
-        </tr>
-    }
-    .into_any()
-}
-
-/// Renders a key's row, with `parent` stripped from its name.
-pub(super) fn key_row(url: Memo<KeysUrl>, parent: &[u8], row: &KeySummary) -> AnyView {
-    let key = row.key.bytes();
-    let name = bytes::escaped(bytes::last_segment(&key, parent));
-    let full_key = bytes::escaped(&key);
-    let linked = key.clone();
-    let compared = key;
-    let href = move || url.with(|url| url.open(&linked).href());
-    let current = move || {
-        url.with(|url| url.key.as_deref() == Some(&compared))
-            .then_some("true")
-    };
-    view! {
-        <tr aria-current=current>
-            <th scope="row">
-                <a href=href class="row" title=full_key>
-                    <span class="key">{name}</span>
-                </a>
-            </th>
-            <td class="wide-only preview">{preview(row)}</td>
-            <td class="number wide-only">{format::bytes(row.value_bytes)}</td>
-            <td class="number">{format::signed(row.version)}</td>
-            <td class="number">{format::signed(row.mod_revision)}</td>
-        </tr>
-    }
-    .into_any()
 }
 
 /// Formats the start of a value, or its decoded form, on one line.
@@ -173,21 +97,30 @@ fn Footer(listing: Memo<KeyListing>) -> impl IntoView {
         later.then(|| view! { <a href=href class="button">"First page"</a> })
     };
 
-    let next = move || {
-        let (cursor, revision) =
-            listing.with(|listing| (listing.next_cursor.clone(), listing.revision));
-        let href = |cursor: String| {
+    let next_href = Memo::new(move |_| {
+        let cursor = listing.with(|listing| listing.next_cursor.clone())?;
+        Some(
             context
                 .url
-                .with(|url| url.next_page(&cursor, lines(), revision).href())
-        };
-        cursor.map(|cursor| view! { <a href=href(cursor) class="button">"Next page"</a> })
+                .with(|url| url.next_page(&cursor, lines()).href()),
+        )
+    });
+    let next = move || {
+        next_href
+            .get()
+            .map(|href| view! { <a href=href class="button">"Next page"</a> })
     };
+
+    let is_live = move || context.url.with(|url| url.revision.is_none());
+    let revision = move || format::signed(listing.with(|listing| listing.revision));
 
     view! {
         <footer>
             <span class="muted">{count}</span>
             <span class="spacer"></span>
+            <span class="pin" data-level=move || is_live().then_some("good")>
+                <i class="dot"></i>{move || if is_live() { "Live at revision " } else { "Revision " }}{revision}
+            </span>
             {first}
             {next}
             <JumpControls listing/>

@@ -14,7 +14,8 @@ use crate::api;
 use crate::async_value::{AsyncValue, use_async_value};
 use crate::auth::use_auth;
 use crate::components::{
-    ConfirmContext, Confirmation, CopyButton, ErrorView, Icon, IconName, Skeleton,
+    ConfirmContext, Confirmation, CopyButton, ErrorView, Icon, IconName, Menu, RelativeTime,
+    Skeleton, author_badge,
 };
 use crate::keys_url::KeysUrl;
 use crate::live_context::use_live;
@@ -22,6 +23,9 @@ use crate::text::bytes::{self, is_kubernetes_key};
 
 /// The fetched key, or `None` if it does not exist.
 type FetchedKey = AsyncValue<Option<KeyDetail>>;
+
+/// A key, and the revision of its last change if one is retained.
+type LatestChange = (Vec<u8>, Option<i64>);
 
 #[component]
 pub(super) fn KeyPanel() -> impl IntoView {
@@ -32,9 +36,10 @@ pub(super) fn KeyPanel() -> impl IntoView {
     });
     let auth = use_auth();
     let request = Memo::new(move |_| (params.get(), context.is_revealed()));
+    let changed = use_key_changes(params);
     let view = use_async_value(
         request,
-        context.refresh,
+        changed,
         move |((key, revision), reveal)| async move {
             auth.check_read(&key)?;
             api::key(&key, revision, reveal).await
@@ -42,6 +47,34 @@ pub(super) fn KeyPanel() -> impl IntoView {
     );
     let name = Memo::new(move |_| params.with(|(key, _)| bytes::escaped(key)));
     let close = move || url.with(|url| url.closed().href());
+
+    let is_history = Memo::new(move |_| url.with(|url| url.history));
+    let tab = move |label: &'static str, history: bool| {
+        let href = move || {
+            url.with(|url| {
+                KeysUrl {
+                    history,
+                    compared: None,
+                    ..url.clone()
+                }
+                .href()
+            })
+        };
+        let current = move || (is_history.get() == history).then_some("true");
+        view! { <a href=href prop:replace=true data-noscroll="" aria-current=current>{label}</a> }
+    };
+    // Memoized, so that a request in flight does not redraw the value.
+    let shown = Memo::new(move |_| FetchedKey {
+        loading: false,
+        ..view.get()
+    });
+    let value = move || {
+        view! {
+            <OldVersion view/>
+            {move || body(shown, context)}
+            <VersionDiff params=request/>
+        }
+    };
 
     view! {
         <article class="card panel" aria-labelledby="key-name">
@@ -57,20 +90,51 @@ pub(super) fn KeyPanel() -> impl IntoView {
                     <Icon shape=IconName::Close/>
                 </a>
             </header>
-            <OldVersion view/>
-            {move || body(view, context)}
-            <VersionDiff params=request/>
-            <HistorySection params/>
+            <nav class="tabs" aria-label="Key">{tab("Value", false)}{tab("History", true)}</nav>
+            {move || if is_history.get() { view! { <HistorySection params changed/> }.into_any() } else { value().into_any() }}
         </article>
     }
 }
 
-/// Edit and Delete buttons, shown to signed-in users for the latest version only.
+/// Returns a counter that increases when the selected key changes, or the page is refreshed.
+///
+/// A value may be large, and each read of a revealed one is audited, so only the key's last revision is polled.
+fn use_key_changes(params: Memo<(Vec<u8>, Option<i64>)>) -> RwSignal<u32> {
+    let context: KeysContext = expect_context();
+    let auth = use_auth();
+    let key = Memo::new(move |_| params.with(|(key, _)| key.clone()));
+    let latest = use_async_value(key, context.live_refresh, move |key| async move {
+        auth.check_read(&key)?;
+        let history = api::history(&key, 1).await?;
+        Ok((
+            key,
+            history.versions.first().map(|version| version.revision),
+        ))
+    });
+    let latest = Memo::new(move |_| latest.with(|latest| latest.value.clone()));
+
+    let changed = RwSignal::new(0);
+    Effect::new(move |before: Option<(Option<LatestChange>, u32)>| {
+        let now = (latest.get(), context.refresh.get());
+        let is_due = before.is_some_and(|(last, refreshes)| {
+            let has_changed =
+                matches!((&last, &now.0), (Some((a, old)), Some((b, new))) if a == b && old != new);
+            refreshes != now.1 || has_changed && !untrack(|| context.is_revealed())
+        });
+        if is_due {
+            changed.update(|count| *count += 1);
+        }
+        now
+    });
+    changed
+}
+
+/// Edit and Delete buttons, shown for the latest version to users who may write the key.
 #[component]
 fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
     let context: KeysContext = expect_context();
     let confirm: ConfirmContext = expect_context();
-    let current_user = use_auth().current_user();
+    let auth = use_auth();
     let latest = Memo::new(move |_| {
         let is_old = context.url.with(|url| url.key_revision().is_some());
         let row = view.with(|view| {
@@ -79,7 +143,7 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
                 .as_ref()
                 .map(|view| view.summary.clone())
         });
-        row.filter(|_| !is_old && current_user.get().is_some())
+        row.filter(|row| !is_old && auth.can_write(&row.key.bytes()))
     });
 
     let has_full_value = Memo::new(move |_| view.with(has_full_value));
@@ -100,8 +164,10 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
     view! {
         <Show when=move || latest.with(Option::is_some)>
             {edit}
-            <UploadButton latest/>
-            <button on:click=delete>"Delete"</button>
+            <Menu label="More actions for this key">
+                <UploadButton latest/>
+                <button class="destructive" on:click=delete>"Delete"</button>
+            </Menu>
         </Show>
     }
 }
@@ -136,7 +202,7 @@ fn confirm_delete(row: &KeySummary, undo: &str) -> Confirmation {
 }
 
 /// Renders the panel body for the current request state.
-fn body(view: RwSignal<FetchedKey>, context: KeysContext) -> AnyView {
+fn body(view: Memo<FetchedKey>, context: KeysContext) -> AnyView {
     let latest = || context.url.with(|url| url.latest_version().href());
     view.with(|view| match (&view.value, &view.failure) {
         (Some(Some(view)), _) if view.summary.is_masked => {
@@ -165,7 +231,7 @@ fn body(view: RwSignal<FetchedKey>, context: KeysContext) -> AnyView {
 fn OldVersion(view: RwSignal<FetchedKey>) -> impl IntoView {
     let context: KeysContext = expect_context();
     let at = Memo::new(move |_| context.url.with(|url| url.at));
-    let current_user = use_auth().current_user();
+    let auth = use_auth();
     let latest = move || {
         context.url.with(|url| {
             KeysUrl {
@@ -188,11 +254,11 @@ fn OldVersion(view: RwSignal<FetchedKey>) -> impl IntoView {
 
     let restore = move || {
         let href = move || context.url.with(|url| url.editing().href());
-        let has_value = view.with(has_full_value);
-        current_user
-            .get()
-            .filter(|_| has_value)
-            .map(|_| view! { <a href=href class="button">"Restore…"</a> })
+        let can_write = context
+            .url
+            .with(|url| url.key.as_deref().is_some_and(|key| auth.can_write(key)));
+        (can_write && view.with(has_full_value))
+            .then(|| view! { <a href=href class="button">"Restore…"</a> })
     };
 
     move || {
@@ -220,6 +286,9 @@ fn Metadata(view: KeyDetail) -> impl IntoView {
         |name: &'static str, value: String| view! { <div><dt>{name}</dt><dd>{value}</dd></div> };
 
     view! {
+        <p class="changed muted">
+            "Changed "{row.unix_ms.map(|unix_ms| view! { <RelativeTime unix_ms=unix_ms.cast_signed()/> })}" by "{row.author.as_ref().map(author_badge)}
+        </p>
         <dl class="strip">
             {fact("Version", format::signed(row.version))}
             {fact("Create revision", format::signed(row.create_revision))}

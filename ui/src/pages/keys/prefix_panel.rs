@@ -93,7 +93,7 @@ fn title(prefix: &[u8]) -> String {
 #[component]
 fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
     let confirm: ConfirmContext = expect_context();
-    let current_user = use_auth().current_user();
+    let can_write = use_auth().can_write(&prefix);
     let href = requests::export_href(&prefix, outline.revision);
     let warning = outline.has_kubernetes.then(|| {
         view! {
@@ -126,8 +126,8 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
                     <a href=format!("{href}&format=yaml") class="button" download="" rel="external">"Export YAML"</a>
                     <a href=href class="button" download="" rel="external">"Export JSON Lines"</a>
                 })}
-                <Show when=move || current_user.with(Option::is_some)>
-                    {(!is_empty).then(|| view! { <button on:click=delete>"Delete all"</button> })}
+                <Show when=move || can_write>
+                    {(!is_empty).then(|| view! { <button class="destructive" on:click=delete>"Delete all"</button> })}
                     <label class="file">
                         <span>"Import from file"</span>
                         <input type="file" on:change=compare/>

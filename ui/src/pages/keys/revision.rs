@@ -1,4 +1,4 @@
-//! The listing's revision: a badge, the "View as of" dialog, and the banner of a past revision.
+//! The listing's revision: the "View as of" dialog, and the banner of a past revision.
 
 use kvorum_admin_api::format;
 use leptos::prelude::*;
@@ -22,40 +22,6 @@ fn use_revision_range() -> Memo<Option<(i64, i64)>> {
             Some((store.compact_revision.max(1), store.revision))
         })
     })
-}
-
-#[component]
-pub(super) fn RevisionBadge() -> impl IntoView {
-    let context: KeysContext = expect_context();
-    let range = use_revision_range();
-    let latest = move || range.get().map(|(_, latest)| latest);
-    let pinned = Memo::new(move |_| context.url.with(|url| url.revision));
-    let read_at = Memo::new(move |_| {
-        let listed = context
-            .listing
-            .with(|listing| listing.value.as_ref().map(|page| page.revision));
-        listed.or(pinned.get()).or(latest())
-    });
-
-    let newer = Memo::new(move |_| {
-        latest()
-            .zip(read_at.get())
-            .map_or(0, |(new, old)| new - old)
-    });
-    let has_newer = Memo::new(move |_| newer.get() > 0);
-    let refresh = move |_| context.refresh.update(|count| *count += 1);
-    let can_refresh = move || has_newer.get() && pinned.get().is_none();
-
-    view! {
-        <p class="pin" role="status">
-            <span>
-                {move || if pinned.get().is_some() { "Pinned to revision " } else { "Revision " }}
-                <b>{move || read_at.get().map(format::signed)}</b>
-            </span>
-            {move || has_newer.get().then(|| view! { <span class="muted">{format::signed(newer.get())}" newer"</span> })}
-            {move || can_refresh().then(|| view! { <button on:click=refresh>"Refresh"</button> })}
-        </p>
-    }
 }
 
 /// Button that opens the dialog for choosing a revision or a time.
@@ -98,13 +64,14 @@ fn fields(range: Option<(i64, i64)>) -> Vec<FormField> {
     let now = time_zone::moment(api::now_ms().cast_signed());
 
     vec![
-        FormField::select("by", "Go back to", &[("time", "A time"), ("revision", "A revision")]),
+        FormField::select(
+            "by",
+            "Go back to",
+            &[("time", "A time"), ("revision", "A revision")],
+        ),
         FormField::text("time", "Time")
             .value(&now)
-            .hint(
-                "In the selected time zone. Rounded down to 1 s within the last 10 minutes, to 10 s within 6 \
-                 hours, and to 1 minute within 2 weeks.",
-            )
+            .hint("In the selected time zone.")
             .shown_if("by", &["time"]),
         FormField::input("revision", "Revision", "number")
             .hint(&available)
@@ -129,12 +96,8 @@ pub(super) fn PastBanner() -> impl IntoView {
     let range = use_revision_range();
     // The revision, and the oldest readable one if it has been compacted.
     let state = Memo::new(move |_| {
-        let (revision, is_paging) = context.url.with(|url| (url.revision, url.cursor.is_some()));
-        let (revision, (oldest, latest)) = revision.zip(range.get())?;
-
-        // Paging pins the revision too, which needs no banner until there is a newer one.
-        let is_past = revision < latest || (revision == latest && !is_paging);
-        is_past.then_some((revision, (revision < oldest).then_some(oldest)))
+        let (revision, (oldest, latest)) = context.url.with(|url| url.revision).zip(range.get())?;
+        (revision <= latest).then_some((revision, (revision < oldest).then_some(oldest)))
     });
 
     let href = move |revision| {
@@ -170,7 +133,7 @@ pub(super) fn PastBanner() -> impl IntoView {
     }
 }
 
-/// Approximate time of a revision. Empty if it is unknown.
+/// Time of a revision. Empty if it is unknown.
 #[component]
 fn WriteTime(revision: i64) -> impl IntoView {
     let found = use_async_value(

@@ -1,68 +1,86 @@
 //! Substring search in keys and, optionally, values. The server limits the time spent per request, so the page keeps
 //! requesting until it has enough matches.
 
+use std::time::Duration;
+
 use kvorum_admin_api::{KeySearchPage, KeySummary, format};
 use leptos::ev::SubmitEvent;
-use leptos::html::Input;
+
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use super::listing::{KeyTable, key_row};
+use super::rows::KeyTable;
 use super::{KeysContext, requests};
 use crate::api::ApiError;
 use crate::auth::{AuthContext, use_auth};
 use crate::components::ErrorView;
 use crate::keys_url::KeysUrl;
+use crate::shortcuts::SEARCH_ID;
+
+/// Time without a keystroke after which the names are searched.
+const TYPING_PAUSE: Duration = Duration::from_millis(200);
 
 /// Number of new matches after which a search pauses.
 const MATCHES_SHOWN: usize = 100;
 
+/// Searches the names under the prefix while the user types, and also the values on Enter, which reads all of them.
 #[component]
 pub(super) fn SearchBox() -> impl IntoView {
-    let context: KeysContext = expect_context();
-    let text = NodeRef::<Input>::new();
-    let in_values = NodeRef::<Input>::new();
+    let url = expect_context::<KeysContext>().url;
     let navigate = StoredValue::new_local(use_navigate());
-    let search = move || {
-        let (Some(text), Some(in_values)) = (text.get_untracked(), in_values.get_untracked())
-        else {
-            return;
-        };
-        let to = context
-            .url
-            .with_untracked(|url| url.search(&text.value(), in_values.checked()));
-        navigate.with_value(|navigate| navigate(&to.href(), NavigateOptions::default()));
-    };
+    let text = RwSignal::new(String::new());
 
+    // The URL lags behind the typing, so only a search that did not come from this input may replace its text.
+    let sent = StoredValue::new(String::new());
+    let find = Memo::new(move |_| url.with(|url| url.find.clone().unwrap_or_default()));
+    Effect::new(move || {
+        if find.get() != sent.get_value() {
+            sent.set_value(find.get());
+            text.set(find.get());
+        }
+    });
+
+    let search = move |in_values: bool| {
+        let typed = text.get_untracked();
+        let options = NavigateOptions {
+            replace: !sent.with_value(String::is_empty),
+            scroll: false,
+            ..NavigateOptions::default()
+        };
+        let to = url.with_untracked(|url| url.search(&typed, in_values && !typed.is_empty()));
+        sent.set_value(typed);
+        navigate.with_value(|navigate| navigate(&to.href(), options));
+    };
+    let on_input = move |event| {
+        let typed = event_target_value(&event);
+        text.set(typed.clone());
+        let search_if_paused = move || {
+            if text.try_get_untracked().as_ref() == Some(&typed) && sent.get_value() != typed {
+                search(false);
+            }
+        };
+        set_timeout(search_if_paused, TYPING_PAUSE);
+    };
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        search();
+        search(true);
     };
-    let is_searching = move || context.url.with(|url| url.find.is_some());
 
     view! {
-        <form class="prefix" role="search" aria-label="Search keys" on:submit=submit>
-            <label for="find">"Search"</label>
+        <form role="search" aria-label="Keys" on:submit=submit>
             <input
-                id="find"
-                node_ref=text
+                id=SEARCH_ID
                 type="search"
-                prop:value=move || context.url.with(|url| url.find.clone().unwrap_or_default())
-                placeholder="key substring"
+                aria-label="Search names and values"
+                placeholder="Search names; Enter also searches values"
                 autocomplete="off"
                 spellcheck="false"
+                prop:value=text
+                on:input=on_input
             />
-            <label class="choice">
-                <input
-                    node_ref=in_values
-                    type="checkbox"
-                    prop:checked=move || context.url.with(|url| url.in_values)
-                    on:change=move |_| if is_searching() { search() }
-                />
-                "Search values"
-            </label>
+            <kbd aria-hidden="true">"/"</kbd>
         </form>
     }
     .into_any()
@@ -197,12 +215,13 @@ pub(super) fn SearchResults() -> impl IntoView {
         search.resume();
     });
 
-    let rows = move || {
-        state.with(|state| {
-            let rows = state.matches.iter();
-            rows.map(|row| key_row(context.url, &[], row))
-                .collect_view()
-        })
+    let keys = Memo::new(move |_| state.with(|state| state.matches.clone()));
+    let scope = move || {
+        if search.params.with(|url| url.in_values) {
+            "Names and values"
+        } else {
+            "Names only; press Enter to search values"
+        }
     };
 
     let failure = Memo::new(move |_| state.with(|state| state.failure.clone()));
@@ -217,7 +236,7 @@ pub(super) fn SearchResults() -> impl IntoView {
 
     view! {
         <div class="card listing">
-            <KeyTable>{rows}</KeyTable>
+            <KeyTable keys folders=Memo::new(|_| Vec::new()) parent=Memo::new(|_| Vec::new())/>
             {failed}
             <footer>
                 <progress
@@ -231,6 +250,7 @@ pub(super) fn SearchResults() -> impl IntoView {
                     {move || state.with(|state| state.is_running.then(|| state.describe()))}
                 </span>
                 <span class="spacer"></span>
+                <span class="muted">{scope}</span>
                 {move || button(search)}
                 <a href=close class="button">"Close search"</a>
             </footer>

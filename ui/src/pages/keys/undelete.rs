@@ -155,7 +155,7 @@ pub(crate) fn UndeletePage() -> impl IntoView {
 
     view! {
         <div class="page backups">
-            <PageHeader title="Undelete" help="Choose a deletion, or a time at which the keys existed. They come from the history or the backups."/>
+            <PageHeader help="Choose a deletion, or a time at which the keys existed. They come from the history or the backups."/>
             {point_form(url)}
             {content}
             <ConfirmDialog confirm refresh/>

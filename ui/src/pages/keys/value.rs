@@ -64,7 +64,7 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
     view! {
         <section class="value" aria-label="Value">
             <header>
-                <h3>"Value"</h3>
+                <h3 class="sr-only">"Value"</h3>
                 {copy}
                 <span class="spacer"></span>
                 {hide}

@@ -10,7 +10,7 @@ use crate::async_value::use_async_value;
 use crate::components::{Diff, ErrorView, Skeleton};
 use crate::keys_url::KeysUrl;
 use crate::text::bytes::{self, is_kubernetes_key};
-use crate::text::value_text::Notation;
+use crate::text::value_text;
 
 /// Key and revision of the displayed version, and whether the user has revealed it.
 type ValueRequest = ((Vec<u8>, Option<i64>), bool);
@@ -98,8 +98,9 @@ pub(super) fn VersionDiff(params: Memo<ValueRequest>) -> impl IntoView {
     }
 }
 
+/// Diff from the version at `revision` to the requested one.
 #[component]
-fn DiffBody(params: Memo<ValueRequest>, revision: i64) -> impl IntoView {
+pub(super) fn DiffBody(params: Memo<ValueRequest>, revision: i64) -> impl IntoView {
     let context: KeysContext = expect_context();
     let values = use_async_value(
         params,
@@ -137,7 +138,7 @@ fn DiffBody(params: Memo<ValueRequest>, revision: i64) -> impl IntoView {
     }
 }
 
-/// Diffs two values in their decoded form, as text, or as hex if either is binary.
+/// Diffs two values as the viewer shows them.
 #[component]
 pub(super) fn ValueDiff(before: Version, after: Version, label: &'static str) -> impl IntoView {
     let decoded = |side: &Version| {
@@ -149,15 +150,7 @@ pub(super) fn ValueDiff(before: Version, after: Version, label: &'static str) ->
     let decoded = decoded(&before).zip(decoded(&after));
     let (before, after) = decoded
         .filter(|(before, after)| before != after)
-        .unwrap_or_else(|| {
-            let notations = [Notation::of(&before.value), Notation::of(&after.value)];
-            let notation = if notations.contains(&Notation::Hex) {
-                Notation::Hex
-            } else {
-                Notation::Text
-            };
-            (notation.write(&before.value), notation.write(&after.value))
-        });
+        .unwrap_or_else(|| value_text::comparable(&before.value, &after.value));
 
     view! { <Diff before after label/> }
 }

@@ -10,9 +10,12 @@ use super::Guide;
 use super::find_member;
 use crate::api;
 use crate::auth::use_auth;
-use crate::components::{ConfirmContext, Confirmation};
+use crate::components::{ConfirmContext, Confirmation, Menu};
 use crate::live_context::use_live;
 use crate::text::bytes::shell_word;
+
+const FLEET_WARNING: &str =
+    "To swap a host of this fleet, do not remove its member: an empty host replaces it by itself.";
 
 /// Returns the actions that apply to a member with this role.
 const fn available_actions(role: MemberRole, is_arbiter: bool) -> &'static [MemberAction] {
@@ -85,6 +88,7 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
 
         view! {
             <button
+                class:destructive=action == MemberAction::Remove
                 aria-label=move || name().map(|name| format!("{}: {name}", label(action)))
                 disabled=move || !can_modify.get() || is_blocked.get()
                 on:click=on_click
@@ -114,17 +118,21 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
         (is_other.get() && can_modify.get()).then(|| {
             let href = Guide::LockOut(id.get_value()).href();
             let label = name().map(|name| format!("Lock out: {name}"));
-            view! { <a class="button" href=href data-noscroll="" aria-label=label title="For a stolen or breached host">"Lock out"</a> }
+            view! { <a class="destructive" href=href data-noscroll="" aria-label=label title="For a stolen or breached host">"Lock out"</a> }
         })
     };
 
     view! {
         <div class="actions">
-            <For each=move || actions.get().iter().copied() key=|action| *action let:action>
+            <For each=move || actions.get().iter().copied().filter(|action| *action != MemberAction::Remove) key=|action| *action let:action>
                 {button(action)}
             </For>
             {replace}
-            {lock_out}
+            <span class="spacer"></span>
+            <Menu label=Signal::derive(move || format!("More actions: {}", name().unwrap_or_default()))>
+                {button(MemberAction::Remove)}
+                {lock_out}
+            </Menu>
         </div>
         {move || {
             let reasons = blockers.get().into_iter();
@@ -169,6 +177,11 @@ pub(super) fn confirm_action(
                  directory and add it as a new member. Its disk keeps the key of the cluster CA: if the host was \
                  stolen, choose Lock out instead."
             );
+            let text = if overview.identity.is_in_fleet {
+                format!("{text} {FLEET_WARNING}")
+            } else {
+                text
+            };
             let command = format!("kvorum member remove {id}");
             (format!("Remove {name}?"), text, command)
         }

@@ -1,4 +1,5 @@
-//! Guide for replacing a failed member: remove it, then add a new one.
+//! Guide for replacing a failed member. In a fleet, an empty host does that by itself; elsewhere, the member is removed
+//! and a new one is added.
 
 use kvorum_admin_api::MemberAction;
 use kvorum_admin_api::members::describe_replacement;
@@ -14,6 +15,11 @@ use crate::live_context::use_live;
 #[component]
 pub(super) fn ReplaceSteps(id: String, confirm: ConfirmContext) -> impl IntoView {
     let context = use_live();
+    let is_in_fleet = context.select(|overview| overview.identity.is_in_fleet);
+    if is_in_fleet.get_untracked() {
+        return view! { <FleetSteps id/> }.into_any();
+    }
+
     let member_id = id.clone();
     let is_member = Memo::new(move |_| {
         context
@@ -43,6 +49,29 @@ pub(super) fn ReplaceSteps(id: String, confirm: ConfirmContext) -> impl IntoView
         }}
     }
     .into_any()
+}
+
+/// Steps for a host of a fleet, none of which is done in the console.
+#[component]
+fn FleetSteps(id: String) -> impl IntoView {
+    let context = use_live();
+    let name = context
+        .live
+        .with_untracked(|live| find_member(live, &id).map(|member| member.name.clone()));
+    let is_replaced = move || context.live.with(|live| find_member(live, &id).is_none());
+
+    view! {
+        <p>
+            "This cluster is a fleet, so the replacement is automatic. "<b>"Do not remove the member:"</b>
+            " a removed name does not rejoin by itself."
+        </p>
+        <ol class="guide-steps">
+            <li>"Install kvorum on an empty host, with the same configuration file and bootstrap secret as the others."</li>
+            <li>"Give it the host name and address of "<b>{name.unwrap_or_else(|| "the lost host".to_owned())}</b>", and start it."</li>
+            <li>"It takes the place of the lost member as long as a majority is online."</li>
+        </ol>
+        <Show when=is_replaced><p class="form-success" role="status">"The old member has left the cluster."</p></Show>
+    }
 }
 
 /// First step: explains the effect on the quorum and removes the member.

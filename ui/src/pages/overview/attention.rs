@@ -1,23 +1,29 @@
-//! "Needs attention": the failing health checks, each with its remedy.
+//! The failing health checks: a banner for the most urgent one, and a dialog that lists each with its remedy.
 
 use kvorum_admin_api::health::{
     CheckName, CheckRemedy, CheckSeverity, HealthCheck, needing_attention,
 };
-use kvorum_admin_api::{Overview, format, space};
+use kvorum_admin_api::{MemberStatus, Overview, format, space};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use crate::api::{self, ApiError};
 use crate::auth::use_auth;
 use crate::components::{
-    ConfirmContext, ConfirmDialog, Confirmation, FormError, Icon, IconName, RelativeTime,
+    ConfirmContext, ConfirmDialog, Confirmation, Dialog, FormError, Icon, IconName, RelativeTime,
+    with_code,
 };
 use crate::live_context::use_live;
 use crate::page_list;
 
-/// State that the items share.
+/// What to do about an unreachable member of a fleet. Removing it would disable its automatic replacement.
+const FLEET_ADVICE: &str =
+    " If the host is lost, boot an empty one with the same name and configuration.";
+
+/// State that the banner, the dialog and its items share.
 #[derive(Clone, Copy)]
-struct Attention {
+pub(super) struct Attention {
+    is_open: RwSignal<bool>,
     checks: Memo<Vec<HealthCheck>>,
     confirm: ConfirmContext,
     failure: RwSignal<Option<ApiError>>,
@@ -25,6 +31,16 @@ struct Attention {
 }
 
 impl Attention {
+    pub(super) fn new() -> Self {
+        Self {
+            is_open: RwSignal::new(false),
+            checks: use_live().select(shown_checks),
+            confirm: ConfirmContext::provide(),
+            failure: RwSignal::new(None),
+            is_root: use_auth().is_root(),
+        }
+    }
+
     /// Returns the names and subjects of the listed checks that are dismissed, or are not.
     fn keys(self, is_dismissed: bool) -> Memo<Vec<(CheckName, String)>> {
         Memo::new(move |_| {
@@ -67,20 +83,97 @@ fn shown_checks(overview: &Overview) -> Vec<HealthCheck> {
         });
     }
 
+    for check in &mut checks {
+        let is_lost = |member: &MemberStatus| {
+            member.name == check.subject && member.unreachable_since_unix_ms.is_some()
+        };
+        if check.name == CheckName::MemberDown
+            && overview.identity.is_in_fleet
+            && overview.members.iter().any(is_lost)
+        {
+            check.detail += FLEET_ADVICE;
+        }
+    }
     checks
 }
 
+/// Returns the warnings and critical checks, most urgent first.
+pub(super) fn alerts(checks: &[HealthCheck]) -> impl Iterator<Item = &HealthCheck> {
+    needing_attention(checks)
+        .filter(|check| !check.is_dismissed && check.severity != CheckSeverity::Advice)
+}
+
+fn title(check: &HealthCheck) -> String {
+    match check.subject.as_str() {
+        "" => check.title.clone(),
+        subject => format!("{} · {subject}", check.title),
+    }
+}
+
+/// One line for the most urgent alert, however many there are.
 #[component]
-pub(super) fn NeedsAttention() -> impl IntoView {
-    let live = use_live().live;
-    let state = Attention {
-        checks: Memo::new(move |_| {
-            live.with(|live| live.overview.as_ref().map(shown_checks).unwrap_or_default())
-        }),
-        confirm: ConfirmContext::provide(),
-        failure: RwSignal::new(None),
-        is_root: use_auth().is_root(),
+pub(super) fn AlertBanner(state: Attention) -> impl IntoView {
+    let first = Memo::new(move |_| state.checks.with(|checks| alerts(checks).next().cloned()));
+    let count = Memo::new(move |_| state.checks.with(|checks| alerts(checks).count()));
+    let remedy = Memo::new(move |_| first.get().and_then(|check| check.remedy));
+
+    let level = move || {
+        first
+            .get()
+            .and_then(|check| check.known_severity())
+            .map(CheckSeverity::as_str)
     };
+    let label = move || match count.get() {
+        0 | 1 => "Details".to_owned(),
+        count => format!("All {count} alerts"),
+    };
+
+    view! {
+        <Show when=move || count.get() != 0>
+            <section class="alert-banner" data-level=level aria-label="Most urgent alert">
+                <i class="dot"></i>
+                <p>
+                    <strong>{move || first.get().map(|check| title(&check))}</strong>
+                    {move || first.get().map(|check| with_code(&check.detail))}
+                </p>
+                {move || remedy.get().and_then(|remedy| remedy_view(state, remedy))}
+                <button on:click=move |_| state.is_open.set(true)>{label}</button>
+            </section>
+        </Show>
+    }
+}
+
+/// Link with the number of suggestions, which opens the dialog.
+#[component]
+pub(super) fn Suggestions(state: Attention) -> impl IntoView {
+    let (active, dismissed) = (state.keys(false), state.keys(true));
+    let label = Memo::new(move |_| {
+        let alerts = state.checks.with(|checks| alerts(checks).count());
+        match active.with(Vec::len).saturating_sub(alerts) as u64 {
+            0 => None,
+            advice => Some(format::plural(advice, "suggestion", "suggestions")),
+        }
+    });
+    let can_restore = move || state.is_root.get() && !dismissed.with(Vec::is_empty);
+
+    let open = move |_| state.is_open.set(true);
+    move || {
+        match label.get() {
+        Some(label) => view! { <button class="text-button" on:click=open>{label}</button> }.into_any(),
+        None if can_restore() => view! {
+            <button class="ghost square" aria-label="Dismissed advice" title="Dismissed advice" on:click=open>
+                <Icon shape=IconName::About/>
+            </button>
+        }
+        .into_any(),
+        None => ().into_any(),
+    }
+    }
+}
+
+/// Lists all failing checks, and the advice that was dismissed.
+#[component]
+pub(super) fn AttentionDialog(state: Attention) -> impl IntoView {
     let active = state.keys(false);
     let dismissed = state.keys(true);
 
@@ -98,19 +191,19 @@ pub(super) fn NeedsAttention() -> impl IntoView {
     };
 
     view! {
-        <Show when=move || active.with(|keys| !keys.is_empty())>
-            <section class="card attention" aria-labelledby="attention-title">
-                <h2 id="attention-title">"Needs attention"</h2>
+        <Dialog open=state.is_open title="Needs attention".to_owned() wide=true>
+            <section class="attention">
                 <ul role="list">
                     <For each=move || active.get() key=Clone::clone let:key>
                         <Item state name=key.0 subject=key.1/>
                     </For>
                 </ul>
+                {move || active.with(Vec::is_empty).then(|| view! { <p class="attention-note muted">"Nothing needs attention."</p> })}
                 <UnknownNote checks=state.checks/>
+                {dismissed_line}
+                <FormError failure=state.failure/>
             </section>
-        </Show>
-        {dismissed_line}
-        <FormError failure=state.failure/>
+        </Dialog>
         <ConfirmDialog confirm=state.confirm refresh=RwSignal::new(0)/>
     }
 }
@@ -119,12 +212,7 @@ pub(super) fn NeedsAttention() -> impl IntoView {
 fn Item(state: Attention, name: CheckName, subject: String) -> impl IntoView {
     let check = Memo::new(move |_| state.find(name, &subject));
     let severity = Memo::new(move |_| check.with(|check| check.severity));
-    let title = move || {
-        check.with(|check| match check.subject.as_str() {
-            "" => check.title.clone(),
-            subject => format!("{} · {subject}", check.title),
-        })
-    };
+    let title = move || check.with(title);
     let icon = move || match severity.get() {
         CheckSeverity::Advice | CheckSeverity::Unknown => IconName::About,
         CheckSeverity::Warning | CheckSeverity::Critical => IconName::Alert,
@@ -155,7 +243,7 @@ fn Item(state: Attention, name: CheckName, subject: String) -> impl IntoView {
                         {move || severity.get().as_str()}
                     </span>
                 </p>
-                <p>{move || check.with(|check| detail_view(&check.detail))}</p>
+                <p>{move || check.with(|check| with_code(&check.detail))}</p>
                 <p class="small muted">
                     {move || (severity.get() != CheckSeverity::Advice).then(time)}
                     <a href=format!("/manual/health-checks#{}", name.as_str()) rel="external">"About this check"</a>
@@ -163,24 +251,12 @@ fn Item(state: Attention, name: CheckName, subject: String) -> impl IntoView {
             </div>
             <div class="attention-actions">
                 {move || remedy.get().and_then(|remedy| remedy_view(state, remedy))}
-                <Show when=move || state.is_root.get() && (severity.get() == CheckSeverity::Advice || name == CheckName::ForcedRecovery)>
+                <Show when=move || state.is_root.get() && (name.is_dismissible() || name == CheckName::ForcedRecovery)>
                     <button class="ghost" on:click=move |_| state.set_dismissed(name, true)>"Dismiss"</button>
                 </Show>
             </div>
         </li>
     }
-}
-
-/// Shows the parts of a text that are in backticks as code.
-fn detail_view(detail: &str) -> Vec<AnyView> {
-    let part = |(index, text): (usize, &str)| {
-        let text = text.to_owned();
-        match index % 2 {
-            0 => text.into_any(),
-            _ => view! { <code>{text}</code> }.into_any(),
-        }
-    };
-    detail.split('`').enumerate().map(part).collect()
 }
 
 /// The checks that passed before they became unknown, and the age of that result.
@@ -196,45 +272,21 @@ fn UnknownNote(checks: Memo<Vec<HealthCheck>>) -> impl IntoView {
                 .filter(|check| !matches!(check.name, CheckName::NoLeader | CheckName::MemberDown));
             let passed = passed.filter(|check| check.evaluated_unix_ms.is_some());
             Some((
-                name_checks(passed.clone()),
+                format::plural(passed.clone().count() as u64, "other check", "other checks"),
                 passed.filter_map(|check| check.evaluated_unix_ms).min()?,
             ))
         })
     });
 
     move || {
-        unknown.get().map(|(names, unix_ms)| {
+        unknown.get().map(|(count, unix_ms)| {
             view! {
                 <p class="attention-note small muted">
-                    "Cannot be evaluated: "{names}". Last known: passing, "<RelativeTime unix_ms=unix_ms.cast_signed()/>"."
+                    {count}" cannot be evaluated now. Last known: passing, "<RelativeTime unix_ms=unix_ms.cast_signed()/>"."
                 </p>
             }
         })
     }
-}
-
-/// Lists each name once, followed by the members that it concerns.
-fn name_checks<'a>(checks: impl Iterator<Item = &'a HealthCheck>) -> String {
-    let (mut names, mut subjects) = (Vec::new(), Vec::new());
-    for check in checks {
-        for (list, text) in [
-            (&mut names, check.name.as_str()),
-            (&mut subjects, check.subject.as_str()),
-        ] {
-            if !text.is_empty() && !list.contains(&text) {
-                list.push(text);
-            }
-        }
-    }
-
-    if subjects.is_empty() {
-        return names.join(", ");
-    }
-    format!(
-        "{} (no data from {})",
-        names.join(", "),
-        subjects.join(", ")
-    )
 }
 
 /// Returns the link or button of a remedy; `None` if the user lacks the role for it.

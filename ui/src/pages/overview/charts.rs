@@ -1,7 +1,10 @@
-//! Charts for requests, errors and latency.
+//! Bottom row of the page: the charts of commit latency and requests, and what happened last.
 
+use kvorum_admin_api::HistoryPoint;
 use leptos::prelude::*;
 
+use super::activity::Activity;
+use super::next_steps::NextSteps;
 use crate::charts::history::HistoryContext;
 use crate::charts::plot::Unit;
 use crate::components::{Chart, HistoryCharts};
@@ -9,20 +12,31 @@ use crate::components::{Chart, HistoryCharts};
 #[component]
 pub(super) fn Charts() -> impl IntoView {
     let history: HistoryContext = expect_context();
-    let requests = history.lines(|members| members.requests_by_type());
-    let errors = history.lines(|members| members.errors_by_code());
-    let reads = history.by_member(|point| Some(point.read?.p99_ms));
-    let writes = history.by_member(|point| Some(point.commit?.p99_ms));
-    let chart = |width: &'static str, title, note, lines, unit| {
-        view! { <div class=width><Chart title note lines unit/></div> }.into_any()
-    };
+    let latency = history.lines(|members| {
+        vec![
+            members.max("p99", "a", &|point| Some(point.commit?.p99_ms)),
+            members.max("median", "c", &|point| Some(point.commit?.p50_ms)),
+        ]
+    });
+    let requests = history.lines(|members| {
+        vec![
+            members.sum("reads", "a", &|point| Some(point.requests.range)),
+            members.sum("writes", "c", &|point| Some(writes_per_s(point))),
+            members.sum("errors", "e", &|point| Some(point.errors_per_s)),
+        ]
+    });
 
     view! {
-        <HistoryCharts label="Metrics">
-            {chart("half", "Throughput", "Successful requests per second, cluster-wide", requests, Unit::Rate)}
-            {chart("half", "Errors", "Failed requests per second, cluster-wide", errors, Unit::Rate)}
-            {chart("half", "Read latency (p99)", "Per member", reads, Unit::Millis)}
-            {chart("half", "Commit latency (p99)", "Per member", writes, Unit::Millis)}
+        <HistoryCharts label="Activity" is_quiet=true>
+            <div class="third"><Chart title="Commit latency" lines=latency unit=Unit::Millis/></div>
+            <div class="third"><Chart title="Requests per second" lines=requests unit=Unit::Rate/></div>
+            <div class="third card feeds"><div><NextSteps/><Activity/></div></div>
         </HistoryCharts>
     }
+}
+
+/// Returns the rate of puts, deletions and transactions.
+fn writes_per_s(point: &HistoryPoint) -> f64 {
+    let requests = point.requests;
+    requests.put + requests.delete + requests.txn
 }

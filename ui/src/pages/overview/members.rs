@@ -1,97 +1,127 @@
-//! Cluster card: health summary and the status of each member.
+//! Table of the members: their role, when each led or was down, and their disks.
 
-use kvorum_admin_api::health::{HealthSummary, Severity};
+use kvorum_admin_api::{HistoryPoint, format};
 use leptos::prelude::*;
 
-use crate::components::{Icon, IconName, Timestamp};
+use crate::charts::history::HistoryContext;
+use crate::components::{LeadershipBar, Menu};
+use crate::keys_url::escape;
 use crate::live_context::use_live;
-use crate::text::member_summary::{MemberSummary, summarize};
+use crate::text::member_summary::{MemberState, summarize};
 
 #[component]
-pub(super) fn ClusterCard() -> impl IntoView {
-    let context = use_live();
-    // A failing check is described under "Needs attention".
-    let summary = Memo::new(move |_| {
-        let now_ms = context.clock_ms.get();
-        let is_outdated = context.live.with(|live| live.is_outdated(now_ms));
-        let summary = context.summary.get();
-        summary.filter(|summary| is_outdated || summary.severity == Severity::Good)
+pub(super) fn MemberTable() -> impl IntoView {
+    let ids = use_live().select(|overview| {
+        overview
+            .members
+            .iter()
+            .map(|member| member.id.clone())
+            .collect::<Vec<_>>()
     });
-    let level = move || {
-        summary.with(|summary| {
-            summary
-                .as_ref()
-                .map_or("good", |summary| summary.severity.word())
-        })
-    };
-    let ids = Memo::new(move |_| {
-        context.live.with(|live| {
-            let members = live.overview.iter().flat_map(|overview| &overview.members);
-            members.map(|member| member.id.clone()).collect::<Vec<_>>()
-        })
-    });
+    let time = expect_context::<HistoryContext>().time;
 
     view! {
-        <section class="card cluster-card" data-level=level aria-label="Cluster">
-            {move || summary.get().map(summary_view)}
-            // Safari drops the list semantics of an unstyled list unless it has an explicit role.
-            <ul class="members" role="list">
-                <For each=move || ids.get() key=Clone::clone let:id><Member id/></For>
-            </ul>
+        <section class="card listing members" aria-label="Members">
+            <table>
+                <thead>
+                    <tr>
+                        <th scope="col">"Member"</th>
+                        <th scope="col">"Role"</th>
+                        <th scope="col" class="leadership">"Leadership over "{move || format::duration(time.get().span_ms)}</th>
+                        <th scope="col" class="number wide-only" title="Committed log entries that it has yet to apply">"Behind"</th>
+                        <th scope="col" class="number wide-only">"Fsync p99"</th>
+                        <th scope="col" class="number wide-only">"Disk free"</th>
+                        <th scope="col" class="number wide-only">"Watchers"</th>
+                        <th scope="col" class="wide-only"><span class="sr-only">"Actions"</span></th>
+                    </tr>
+                </thead>
+                <tbody>
+                    <For each=move || ids.get() key=Clone::clone let:id><Member id/></For>
+                </tbody>
+            </table>
         </section>
-    }
-}
-
-/// One-sentence health summary.
-fn summary_view(summary: HealthSummary) -> impl IntoView {
-    let shape = match summary.severity {
-        Severity::Good => IconName::Done,
-        Severity::Warning | Severity::Critical => IconName::Alert,
-    };
-    view! {
-        <p class="health-summary">
-            <Icon shape/>
-            <strong>{summary.title}</strong>
-            <span>{summary.reason}</span>
-        </p>
     }
 }
 
 #[component]
 fn Member(id: String) -> impl IntoView {
     let context = use_live();
+    let history: HistoryContext = expect_context();
+    let id = StoredValue::new(id);
+
     let summary = Memo::new(move |_| {
         context
             .live
-            .with(|live| summarize(live, &id, context.clock_ms.get()))
+            .with(|live| summarize(live, &id.get_value(), context.clock_ms.get()))
     });
-    let text = move |pick: fn(&MemberSummary) -> String| {
-        move || summary.with(|summary| summary.as_ref().map(pick))
-    };
-    let state =
-        move || summary.with(|summary| summary.as_ref().map(|summary| summary.state.as_str()));
-    let since = move || {
+    let state = Memo::new(move |_| {
         summary
-            .with(|summary| summary.as_ref().and_then(|summary| summary.since_unix_ms))
-            .map(since)
+            .get()
+            .map_or(MemberState::Unknown, |summary| summary.state)
+    });
+    let name = Memo::new(move |_| {
+        summary
+            .get()
+            .map(|summary| summary.name)
+            .unwrap_or_default()
+    });
+    // The lag, which follows the comma, has a column of its own.
+    let role = move || {
+        summary
+            .get()
+            .and_then(|summary| summary.status.split(", ").next().map(str::to_owned))
     };
-    let is_self =
-        move || summary.with(|summary| summary.as_ref().is_some_and(|summary| summary.is_self));
+    let level = move || match state.get() {
+        MemberState::Leader => "good",
+        MemberState::Unreachable => "critical",
+        _ => "neutral",
+    };
+
+    let is_online = move || {
+        matches!(
+            state.get(),
+            MemberState::Leader | MemberState::Follower | MemberState::Learner
+        )
+    };
+    let cell = move |text: Memo<Option<String>>| {
+        view! { <td class="number wide-only">{move || text.get().filter(|_| is_online()).unwrap_or_else(|| "–".to_owned())}</td> }
+    };
+    let behind = context.select(move |overview| {
+        let mut members = overview.members.iter();
+        members
+            .find(|member| member.id == id.get_value())?
+            .entries_behind
+            .map(format::count)
+    });
+    let latest = move |value: fn(&HistoryPoint) -> Option<String>| {
+        Memo::new(move |_| {
+            let latest = history.latest.get()?;
+            let mut members = latest.response.members.iter();
+            let points = members
+                .find(|member| member.member_id == id.get_value())?
+                .report()?;
+            points.iter().rev().find_map(value)
+        })
+    };
 
     view! {
-        <li data-state=state>
-            <i class="member-mark"></i>
-            <p class="member-name">
-                <a href="/members"><strong>{text(|summary| summary.name.clone())}</strong></a>
-                <Show when=is_self><span class="badge">"this member"</span></Show>
-            </p>
-            <p class="member-status">{text(|summary| summary.status.clone())}</p>
-            <p class="member-note">{since}{text(|summary| summary.address.clone())}</p>
-        </li>
+        <tr data-state=move || state.get().as_str()>
+            <th scope="row"><span class="member-name"><i class="member-mark"></i><strong>{name}</strong></span></th>
+            <td><span class="badge member-status" data-level=level>{role}</span></td>
+            <td class="leadership"><LeadershipBar member_id=id.get_value()/></td>
+            {cell(behind)}
+            {cell(latest(|point| Some(format::millis(point.sync?.p99_ms))))}
+            {cell(latest(|point| Some(format::bytes(point.disk_free_bytes))))}
+            {cell(latest(|point| Some(format::count(point.watchers.into()))))}
+            <td class="row-actions wide-only">
+                <Menu label=Signal::derive(move || format!("More actions: {}", name.get()))>
+                    <a href="/members">"Manage"</a>
+                    <a href=move || format!("/metrics?member={}", escape(&name.get()))>"Show metrics"</a>
+                    <Show when=move || state.get() == MemberState::Unreachable>
+                        <a href=format!("/members?replace={}", id.get_value())>"Replace"</a>
+                    </Show>
+                </Menu>
+            </td>
+        </tr>
     }
-}
-
-/// Time since which a member has been unreachable.
-fn since(unix_ms: u64) -> impl IntoView {
-    view! { "since "<Timestamp unix_ms/>" · " }
 }

@@ -82,8 +82,8 @@ fn card(progress: SetupProgress) -> Option<AnyView> {
         }
     };
     let card = view! {
-        <section class="card next-steps">
-            <h2>"Next steps"</h2>
+        <section class="feed next-steps">
+            <header><h2>"Next steps"</h2></header>
             <ol class="steps">{steps.into_iter().map(step).collect_view()}</ol>
         </section>
     };

@@ -1,140 +1,215 @@
-//! Cluster-wide stat tiles at the top of the page, with their recent trend.
+//! The five tiles: keys, watches, leader, commit latency and disk. Each links to its page.
 
-use kvorum_admin_api::{MetricsSample, RequestRates, format};
+use kvorum_admin_api::health::{CheckRemedy, Severity};
+use kvorum_admin_api::{LeaderChange, Overview, explain, format};
 use leptos::prelude::*;
+use leptos_router::hooks::use_location;
 
+use crate::charts::chart_span::keep_span;
+use crate::charts::history::HistoryContext;
+use crate::charts::leadership;
+use crate::charts::lines::Line;
+use crate::charts::plot::{TimeRange, Unit};
+use crate::components::{LeaderTerms, Stat, Tile, sparkline};
+use crate::last_response;
+use crate::leader_changes::LeaderChanges;
 use crate::live_context::use_live;
+use crate::pages::metrics::COMMIT_THRESHOLD_MS;
+
+/// Time for which the cause of an unplanned leader change is pointed out.
+const RECENT_CHANGE_MS: u64 = 3_600_000;
 
 #[component]
 pub(super) fn Tiles() -> impl IntoView {
-    let live = use_live().live;
-    let samples =
-        Memo::new(move |_| live.with(|live| live.samples.iter().copied().collect::<Vec<_>>()));
-    let tile = move |name: &'static str,
-                     value: fn(&MetricsSample) -> String,
-                     note: fn(&[MetricsSample]) -> String| {
-        let value = move || samples.with(|samples| samples.last().map(value));
-        let note = move || samples.with(|samples| note(samples));
-        view! {
-            <div class="tile">
-                <dt>{name}</dt>
-                <dd class="stat" style=("--length", move || value().unwrap_or_default().len().to_string())>{value}</dd>
-                <dd class="muted small">{note}</dd>
-            </div>
-        }
+    let history: HistoryContext = expect_context();
+    let context = use_live();
+    let search = use_location().search;
+    let link = move |page: &'static str| Signal::derive(move || keep_span(page, &search.get()));
+    let trend = move |line: Signal<Line>| {
+        move || line.with(|line| sparkline(&line.points, history.time.get()))
     };
+
+    let keys = history.line(|members| members.max("", "", &|point| Some(point.keys.into())));
+    let keys_stat = context.select(move |overview| {
+        let writes = format::rate(overview.now.puts_per_s);
+        let growth = keys.with(|keys| describe_growth(keys, history.time.get()));
+        Stat::new(
+            format::count(overview.now.store.keys),
+            format!("{growth} · {writes} writes/s"),
+        )
+    });
+
+    let watchers =
+        history.line(|members| members.sum("", "", &|point| Some(point.watchers.into())));
+    let events =
+        history.line(|members| members.sum("", "", &|point| Some(point.watch_events_per_s)));
+    let watches_stat = context.select(move |overview| watches(overview, events.with(Line::latest)));
+
+    let changes = last_response::response(expect_context::<LeaderChanges>().state);
+    let leader_stat = context.select(move |overview| {
+        let changes = changes.get().unwrap_or_default();
+        leader(overview, &changes, history.time.get())
+    });
+
+    let commit = history.line(|members| members.max("", "", &|point| Some(point.commit?.p99_ms)));
+    let median = history.line(|members| members.max("", "", &|point| Some(point.commit?.p50_ms)));
+    let commit_stat = Signal::derive(move || {
+        let p99 = commit.with(Line::latest);
+        let note = median.with(Line::latest).map_or_else(
+            || "no writes in this range".to_owned(),
+            |ms| format!("median {}", format::millis(ms)),
+        );
+        Stat::measured(p99, Unit::Millis, "p99", note).warn_if(p99 > Some(COMMIT_THRESHOLD_MS))
+    });
+
+    let fsync = history.line(|members| members.max("", "", &|point| Some(point.sync?.p99_ms)));
+    let disk_stat = context.select(move |overview| {
+        Stat::measured(
+            fsync.with(Line::latest),
+            Unit::Millis,
+            "fsync p99",
+            describe_space(overview),
+        )
+    });
 
     view! {
-        <dl class="card tiles">
-            {tile("Revision", |sample| format::signed(sample.store.revision), |samples| compaction(samples.last()))}
-            {tile(
-                "Keys",
-                |sample| format::count(sample.store.keys),
-                |samples| trend(samples, |sample| sample.store.keys),
-            )}
-            {tile("Requests per second", |sample| format::rate(sample.cluster.requests.total()), request_types)}
-            {tile("Errors per second", |sample| format::rate(sample.cluster.errors_per_s), top_error)}
-            {tile("Watchers", |sample| format::count(sample.cluster.watchers), members)}
-            {tile("Leases", |sample| format::count(sample.leases), |samples| trend(samples, |sample| sample.leases))}
-        </dl>
+        <nav class="tiles" aria-label="Summary">
+            <Tile name="Keys" stat=keys_stat href=link("/keys")>{trend(keys)}</Tile>
+            <Tile name="Watches" stat=watches_stat href=link("/watches")>{trend(watchers)}</Tile>
+            <Tile name="Leader" stat=leader_stat href=link("/events?kind=leader")><LeaderTerms/></Tile>
+            <Tile name="Commit latency" stat=commit_stat href=link("/metrics/latency")>{trend(commit)}</Tile>
+            <Tile name="Disk" stat=disk_stat href=link("/storage/disks")>{trend(fsync)}</Tile>
+        </nav>
     }
 }
 
-fn compaction(sample: Option<&MetricsSample>) -> String {
-    match sample.map_or(-1, |sample| sample.store.compact_revision) {
-        revision if revision > 0 => format!("compacted to {}", format::signed(revision)),
-        _ => "never compacted".to_owned(),
+/// Formats a duration in its largest unit.
+fn round_duration(ms: u64) -> String {
+    let text = format::duration(ms);
+    text.split(' ').take(2).collect::<Vec<_>>().join(" ")
+}
+
+fn describe_growth(keys: &Line, time: TimeRange) -> String {
+    let growth = keys
+        .latest()
+        .zip(keys.values().next())
+        .map_or(0, |(last, first)| (last - first) as i64);
+    let span = round_duration(time.span_ms);
+    match growth {
+        0 => "no growth".to_owned(),
+        1.. => format!("+{} in {span}", format::signed(growth)),
+        _ => format!("{} in {span}", format::signed(growth)),
     }
 }
 
-fn trend(samples: &[MetricsSample], metric: fn(&MetricsSample) -> u64) -> String {
-    // A starting member replays its log, which is not a change of the cluster.
-    let first = samples.iter().find(|sample| !sample.is_starting);
-    let (Some(first), Some(last)) = (first, samples.last()) else {
-        return String::new();
-    };
-
-    let trend = metric(last) as i64 - metric(first) as i64;
-    let minutes = (last.unix_ms.saturating_sub(first.unix_ms) / 60_000).max(1);
-    match trend {
-        0 => "no change".to_owned(),
-        trend if trend > 0 => format!("+{} in {minutes} min", format::signed(trend)),
-        trend => format!("{} in {minutes} min", format::signed(trend)),
-    }
-}
-
-/// Names the two most frequent request types.
-fn request_types(samples: &[MetricsSample]) -> String {
-    let requests = samples.last().map(|sample| sample.cluster.requests);
-    let mut rates = requests.unwrap_or_default().to_array();
-    let mut names = Vec::new();
-    for _ in 0..2 {
-        let types = rates.iter_mut().zip(RequestRates::NAMES);
-        let highest = types.max_by(|a, b| a.0.total_cmp(b.0));
-        if let Some((rate, name)) = highest.filter(|(rate, _)| **rate > 0.0) {
-            names.push(format!("{} {name}", format::rate(std::mem::take(rate))));
-        }
-    }
-
-    if names.is_empty() {
-        members(samples)
+fn watches(overview: &Overview, events_per_s: Option<f64>) -> Stat {
+    let mut remedies = overview
+        .checks
+        .iter()
+        .filter_map(|check| check.remedy.as_ref());
+    let is_stuck = remedies.any(|remedy| matches!(remedy, CheckRemedy::CancelWatch(_)));
+    let note = if is_stuck {
+        "a watcher is stuck".to_owned()
     } else {
-        names.join(" · ")
+        format!(
+            "{} events/s delivered",
+            format::rate(events_per_s.unwrap_or(0.0))
+        )
+    };
+    Stat::new(format::count(overview.now.cluster.watchers), note).warn_if(is_stuck)
+}
+
+/// Names the leader, with its time in office and either a recent failure or the number of changes.
+fn leader(overview: &Overview, changes: &[LeaderChange], time: TimeRange) -> Stat {
+    let raft = &overview.raft;
+    if raft.leader_id.is_empty() {
+        return Stat {
+            severity: Some(Severity::Critical),
+            ..Stat::new("None", "writes are blocked")
+        };
     }
+
+    let Some(latest) = changes.first().filter(|latest| latest.term == raft.term) else {
+        return Stat::new(&raft.leader_name, "");
+    };
+    let in_office_ms = overview.now.unix_ms.saturating_sub(latest.unix_ms);
+    let is_failure = explain::leader_change_severity(&latest.cause) != Severity::Good
+        && in_office_ms < RECENT_CHANGE_MS;
+
+    let history = if is_failure && !latest.previous.is_empty() {
+        format!(
+            "{}: {}",
+            latest.previous,
+            leadership::kind(&latest.cause).to_ascii_lowercase()
+        )
+    } else {
+        let is_counted = |change: &&LeaderChange| {
+            change.unix_ms >= time.start_ms() && !change.previous.is_empty()
+        };
+        let count = format::plural(
+            changes.iter().filter(is_counted).count() as u64,
+            "change",
+            "changes",
+        );
+        format!("{count} in {}", round_duration(time.span_ms))
+    };
+    Stat::new(
+        &raft.leader_name,
+        format!("for {} · {history}", round_duration(in_office_ms)),
+    )
+    .warn_if(is_failure)
 }
 
-fn top_error(samples: &[MetricsSample]) -> String {
-    let error = samples.last().and_then(|sample| sample.cluster.top_error);
-    error.map_or_else(|| members(samples), |error| error.name().to_owned())
-}
-
-/// Says how many members the cluster-wide values include.
-fn members(samples: &[MetricsSample]) -> String {
-    let members = samples.last().map_or(0, |sample| sample.cluster.members);
-    format!("on {}", format::plural(members.into(), "member", "members"))
+fn describe_space(overview: &Overview) -> String {
+    let store = overview.now.store;
+    match store.quota_bytes.cast_signed() {
+        0 | i64::MAX => format!("{} stored", format::bytes(store.db_size)),
+        _ => format!(
+            "{} of {} used",
+            format::bytes(store.db_size),
+            format::bytes(store.quota_bytes)
+        ),
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use kvorum_admin_api::StoreStatus;
+    use kvorum_admin_api::LeaderChangeCause;
 
     use super::*;
 
-    fn sample(unix_ms: u64, keys: u64) -> MetricsSample {
-        MetricsSample {
-            unix_ms,
-            store: StoreStatus {
-                keys,
-                ..StoreStatus::default()
-            },
-            ..MetricsSample::default()
-        }
-    }
+    const HOUR: TimeRange = TimeRange {
+        end_ms: 7_200_000,
+        span_ms: 3_600_000,
+    };
 
     #[test]
-    fn names_most_frequent_request_types() {
-        let mut sample = sample(0, 0);
-        sample.cluster.members = 3;
-        assert_eq!(request_types(&[sample]), "on 3 members");
-        sample.cluster.requests = RequestRates::from_array([7.0, 1.0, 45.0, 0.0, 0.0, 0.0, 0.0]);
-        assert_eq!(request_types(&[sample]), "45 delete · 7 range");
-    }
-
-    #[test]
-    fn describes_recent_trend() {
-        let keys: fn(&MetricsSample) -> u64 = |sample| sample.store.keys;
-        assert_eq!(
-            trend(&[sample(0, 5), sample(300_000, 1205)], keys),
-            "+1,200 in 5 min"
-        );
-        assert_eq!(trend(&[sample(0, 5), sample(1000, 2)], keys), "−3 in 1 min");
-        assert_eq!(trend(&[sample(0, 5)], keys), "no change");
-        assert_eq!(trend(&[], keys), "");
-
-        let starting = MetricsSample {
-            is_starting: true,
-            ..sample(0, 0)
+    fn points_out_only_a_recent_failure_of_the_leader() {
+        let note = |unix_ms, cause| {
+            let mut overview = Overview::default();
+            overview.raft.leader_id = "2".into();
+            overview.now.unix_ms = HOUR.end_ms;
+            let change = LeaderChange {
+                unix_ms,
+                cause,
+                previous: "kv1".into(),
+                ..LeaderChange::default()
+            };
+            let stat = leader(&overview, &[change], HOUR);
+            (stat.note, stat.severity.is_some())
         };
-        assert_eq!(trend(&[starting, sample(1000, 6098)], keys), "no change");
+
+        assert_eq!(
+            note(6_950_000, LeaderChangeCause::Crashed),
+            ("for 4 min · kv1: crash".into(), true)
+        );
+        assert_eq!(
+            note(6_950_000, LeaderChangeCause::Stopped),
+            ("for 4 min · 1 change in 1 h".into(), false)
+        );
+        assert_eq!(
+            note(0, LeaderChangeCause::Crashed),
+            ("for 2 h · 0 changes in 1 h".into(), false)
+        );
     }
 }

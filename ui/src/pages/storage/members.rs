@@ -6,18 +6,33 @@ use leptos::prelude::*;
 use crate::api;
 use crate::charts::history::{member_name, missing};
 use crate::components::{MissingMembers, PolledView, UsageBar};
-use crate::last_response::{self, use_polled_value};
+use crate::last_response::{self, PolledValue, use_polled_value};
 use crate::polling::poll_while_mounted;
 
 const REFRESH_MS: u32 = 10_000;
 
+/// The members' reports about their disks.
+#[derive(Clone, Copy)]
+pub(super) struct Disks {
+    pub(super) state: PolledValue<Vec<MemberReport<DiskReport>>>,
+    refresh: RwSignal<u32>,
+}
+
+impl Disks {
+    /// Polls while the current component is mounted.
+    pub(super) fn poll() -> Self {
+        let refresh = RwSignal::new(0);
+        poll_while_mounted(refresh, REFRESH_MS);
+        let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
+            api::get(endpoints::ListDisks)
+        });
+        Self { state, refresh }
+    }
+}
+
 #[component]
-pub(super) fn MemberDisks() -> impl IntoView {
-    let refresh = RwSignal::new(0);
-    poll_while_mounted(refresh, REFRESH_MS);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
-        api::get(endpoints::ListDisks)
-    });
+pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
+    let Disks { state, refresh } = disks;
     let status = last_response::status(state);
     let response = last_response::response(state);
     let missing_members = Memo::new(move |_| {

@@ -1,327 +1,213 @@
-//! Cluster-wide watches, merged from the members' reports and grouped by client.
+//! Cluster-wide watches, merged from the members' reports. Rates are derived from successive reports.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use kvorum_admin_api::{
-    ByteString, MemberReport, MemberResponse, WatchClient, WatchReport, WatchSummary, format,
-};
+use kvorum_admin_api::{ByteString, ClientOrigin, MemberReport, WatchReport, WatchSummary, format};
 
+use crate::charts::history::{member_name, missing};
 use crate::text::bytes;
 
 /// Number of watches opened per minute at which a client is flagged. Normal clients open this many only at startup.
 const HIGH_CHURN_PER_MINUTE: u64 = 30;
-/// Minimum interval between two samples for computing a rate.
+
+/// Minimum interval between two reports for computing a rate.
 const RATE_MS_MIN: u64 = 500;
+
+/// Number of polls that a sparkline shows.
+pub(super) const TREND_LEN: usize = 30;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ClusterWatches {
+    /// Time of the reports, by the browser's clock.
+    polled_ms: u64,
     pub(super) total: u64,
-    pub(super) lagging: u64,
-    /// Lagging clients first, then those with high watch churn.
-    pub(super) clients: Vec<ClientWatches>,
+    /// Number of lagging watches at each poll, oldest first.
+    pub(super) lagging: Vec<f64>,
+    pub(super) lines: Vec<WatchLine>,
+    /// Watches opened in the last minute, for the clients that may be stuck in a loop.
+    pub(super) churn: BTreeMap<ClientOrigin, u64>,
     /// Name of each member that did not respond, with the reason.
     pub(super) missing: Vec<(String, String)>,
 }
 
-/// One client's watches across all members.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct ClientWatches {
-    pub(super) totals: WatchClient,
-    /// Lagging watches first. Each member reports only its most lagging watches.
-    pub(super) watches: Vec<WatchLine>,
-}
-
-/// Watch and the member that serves it.
+/// Like watches of one client, and the member that serves them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct WatchLine {
+    /// Identifies the line across polls.
+    pub(super) id: String,
     pub(super) member_id: String,
     pub(super) member_name: String,
+    /// What is watched, for a person to read.
+    pub(super) range: String,
     pub(super) watch: WatchSummary,
-    /// Rate since the previous poll, or `None` if the watch is new.
-    pub(super) events_per_s: Option<f64>,
+    /// Changes per second at each poll but the first, oldest first.
+    pub(super) rates: Vec<f64>,
 }
 
 impl ClusterWatches {
-    /// Merges the members' reports. `before` is the previous result, which is used to compute rates.
-    pub(super) fn merge(reports: &[MemberReport<WatchReport>], before: Option<&Self>) -> Self {
-        let clients = before.iter().flat_map(|before| &before.clients);
-        let mut known: Vec<&WatchLine> = clients.flat_map(|client| &client.watches).collect();
-        known.sort_by(|a, b| a.id().cmp(&b.id()));
+    /// Merges the reports that were requested at `polled_ms`, and continues the rates of the previous result.
+    pub(super) fn merge(
+        reports: &[MemberReport<WatchReport>],
+        polled_ms: u64,
+        before: &Self,
+    ) -> Self {
+        let elapsed_ms = polled_ms.saturating_sub(before.polled_ms);
+        let known: BTreeMap<&str, &WatchLine> =
+            before.lines.iter().map(|line| (&*line.id, line)).collect();
+        let mut all = Self {
+            polled_ms,
+            missing: missing(reports),
+            ..Self::default()
+        };
 
-        let mut all = Self::default();
-        for member in reports {
-            let report = match &member.response {
-                MemberResponse::Report(report) => report,
-                MemberResponse::Missing(reason) => {
-                    let name = if member.member_name.is_empty() {
-                        &member.member_id
-                    } else {
-                        &member.member_name
-                    };
-                    all.missing.push((name.clone(), reason.clone()));
-                    continue;
-                }
-            };
+        let mut lagging = 0;
+        for (member, report) in reports
+            .iter()
+            .filter_map(|member| Some((member, member.report()?)))
+        {
             all.total += report.total;
-            all.lagging += report.lagging;
-
-            let first = all.clients.len();
-            let clients = report.clients.iter().cloned();
-            all.clients.extend(clients.map(|totals| ClientWatches {
-                totals,
-                watches: Vec::new(),
-            }));
+            lagging += report.lagging;
+            for client in &report.clients {
+                *all.churn.entry(client.client.clone()).or_default() += client.opened_last_minute;
+            }
 
             for watch in &report.watches {
-                let mut line = WatchLine {
-                    member_id: member.member_id.clone(),
-                    member_name: member.member_name.clone(),
-                    watch: watch.clone(),
-                    events_per_s: None,
-                };
-                let found = known.binary_search_by(|known_line| known_line.id().cmp(&line.id()));
-                let before = found.ok().and_then(|index| known.get(index));
-                line.events_per_s = before.and_then(|before| line.rate(before));
-                if let Some(client) = all.clients.get_mut(first + watch.client) {
-                    client.watches.push(line);
+                let mut line = WatchLine::new(member, watch);
+                if let Some(previous) = known.get(&*line.id) {
+                    line.rates.clone_from(&previous.rates);
+                    if elapsed_ms >= RATE_MS_MIN {
+                        let changes = watch.changes.saturating_sub(previous.watch.changes);
+                        push(&mut line.rates, changes as f64 * 1000.0 / elapsed_ms as f64);
+                    }
                 }
+                all.lines.push(line);
             }
         }
 
-        all.join_clients();
+        all.churn
+            .retain(|_, opened| *opened >= HIGH_CHURN_PER_MINUTE);
+        all.lagging.clone_from(&before.lagging);
+        push(&mut all.lagging, lagging as f64);
         all
-    }
-
-    /// Merges the entries of clients that have watches on several members, then sorts clients and watches.
-    fn join_clients(&mut self) {
-        self.clients
-            .sort_by(|a, b| a.totals.client.cmp(&b.totals.client));
-        self.clients.dedup_by(|next, previous| {
-            let is_same = next.totals.client == previous.totals.client;
-            if is_same {
-                previous.add(next);
-            }
-            is_same
-        });
-
-        // The sort is stable, so ties stay in name order and rows do not move between polls.
-        self.clients.sort_by_key(|client| Reverse(client.rank()));
-        for client in &mut self.clients {
-            client.watches.sort_by(|a, b| {
-                let behind = |line: &WatchLine| Reverse(line.behind());
-                (behind(a), a.id()).cmp(&(behind(b), b.id()))
-            });
-        }
-    }
-
-    /// Summarizes the number of watches, clients and lagging watches.
-    pub(super) fn summary(&self) -> String {
-        let watching = self
-            .clients
-            .iter()
-            .filter(|client| client.totals.watches > 0);
-        let watches = format::plural(self.total, "watch", "watches");
-        let clients = format::plural(watching.count() as u64, "client", "clients");
-        match self.lagging {
-            0 => format!("{watches} from {clients}, all up to date"),
-            lagging => format!(
-                "{watches} from {clients}, {} lagging",
-                format::count(lagging)
-            ),
-        }
-    }
-}
-
-impl ClientWatches {
-    fn add(&mut self, other: &mut Self) {
-        let all = &mut self.totals;
-        let more = &other.totals;
-        all.streams += more.streams;
-        all.watches += more.watches;
-        all.lagging += more.lagging;
-        all.behind_revisions = all.behind_revisions.max(more.behind_revisions);
-        all.buffered_bytes += more.buffered_bytes;
-        all.opened_last_minute += more.opened_last_minute;
-        self.watches.append(&mut other.watches);
-    }
-
-    /// Keeps the currently displayed order and appends new watches, so that rows do not move under the pointer.
-    pub(super) fn keep_order(&mut self, shown: &Self) {
-        let positions: BTreeMap<_, usize> =
-            shown.watches.iter().map(WatchLine::id).zip(0..).collect();
-        let position = |line: &WatchLine| positions.get(&line.id()).copied().unwrap_or(usize::MAX);
-        self.watches.sort_by_key(position);
-    }
-
-    fn rank(&self) -> (u64, bool, u64) {
-        let totals = &self.totals;
-        let behind = totals.behind_revisions.max(1);
-        let behind = if totals.lagging > 0 { behind } else { 0 };
-        (behind, self.has_high_churn(), totals.watches)
-    }
-
-    /// Returns `true` if the client opens watches so often that it may be stuck in a loop.
-    pub(super) const fn has_high_churn(&self) -> bool {
-        self.totals.opened_last_minute >= HIGH_CHURN_PER_MINUTE
-    }
-
-    /// Returns the total event rate of the listed watches, or `None` before the second poll.
-    pub(super) fn events_per_s(&self) -> Option<f64> {
-        let rates = self.watches.iter().filter_map(|line| line.events_per_s);
-        rates.reduce(|all, rate| all + rate)
     }
 }
 
 impl WatchLine {
-    /// Returns the watch's cluster-wide ID.
-    fn id(&self) -> (&str, &str) {
-        (&self.member_id, &self.watch.id)
-    }
-
-    fn rate(&self, before: &Self) -> Option<f64> {
-        let current = &self.watch;
-        let previous = &before.watch;
-        match current.age_ms.saturating_sub(previous.age_ms) {
-            0..RATE_MS_MIN => before.events_per_s,
-            elapsed_ms => {
-                let events = current.events.saturating_sub(previous.events);
-                Some(events as f64 * 1000.0 / elapsed_ms as f64)
-            }
-        }
-    }
-
-    /// Returns the lag in revisions, or 0 if the watch is only missing very recent events.
-    pub(super) fn behind(&self) -> u64 {
-        if self.watch.is_lagging {
-            self.watch.behind_revisions.max(1)
+    fn new(member: &MemberReport<WatchReport>, watch: &WatchSummary) -> Self {
+        let range = describe_range(watch);
+        let client = &watch.client;
+        // A line of many addresses names any one of them.
+        let address = if watch.addresses > 1 {
+            ""
         } else {
-            0
+            &client.address
+        };
+        Self {
+            id: [
+                &*member.member_id,
+                &range,
+                &client.user,
+                &client.user_agent,
+                address,
+            ]
+            .join("\n"),
+            member_id: member.member_id.clone(),
+            member_name: member_name(member),
+            range,
+            watch: watch.clone(),
+            rates: Vec::new(),
         }
+    }
+
+    /// Returns the client's user or, without one, its address.
+    pub(super) fn client_name(&self) -> String {
+        crate::text::client_name::describe_client(&self.watch.client).0
+    }
+
+    /// Describes where the client is, and for how long it has watched.
+    pub(super) fn origin(&self) -> String {
+        let address = match self.watch.addresses {
+            0 | 1 => self.watch.client.address.clone(),
+            addresses => format!("{} addresses", format::count(addresses)),
+        };
+        format!(
+            "{address} · via {} · for {}",
+            self.member_name,
+            format::duration(self.watch.age_ms)
+        )
     }
 }
 
-/// Formats a watch's key range.
-pub(super) fn describe_range(watch: &WatchSummary) -> String {
+fn push(trend: &mut Vec<f64>, value: f64) {
+    trend.push(value);
+    trend.drain(..trend.len().saturating_sub(TREND_LEN));
+}
+
+/// Formats a watch's key range. A prefix ends with `*`, and the folder of several single keys with an ellipsis.
+fn describe_range(watch: &WatchSummary) -> String {
     let text = |part: &ByteString| {
         let more = if watch.is_range_truncated { "…" } else { "" };
         bytes::escaped(&part.bytes()) + more
     };
+
     let key = watch.key.bytes();
     match watch.range_end.as_ref().map(|end| (end.bytes(), end)) {
+        None if watch.single_keys > 0 => format!("{}… (single keys)", text(&watch.key)),
         None => text(&watch.key),
         Some((end, _)) if end == [0] && key == [0] => "all keys".to_owned(),
         Some((end, _)) if end == [0] => format!("keys from {} onward", text(&watch.key)),
         Some((end, _)) if end == bytes::prefix_end(&key) && !watch.is_range_truncated => {
-            format!("keys under {}", text(&watch.key))
+            format!("{}*", text(&watch.key))
         }
         Some((_, end)) => format!("keys from {} to {}", text(&watch.key), text(end)),
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use kvorum_admin_api::ClientOrigin;
+pub(super) mod tests {
+    use kvorum_admin_api::MemberResponse;
 
     use super::*;
 
-    fn client(user: &str, watches: u64, lagging: u64, opened: u64) -> WatchClient {
-        WatchClient {
+    /// Returns watches of a user on a prefix.
+    pub(crate) fn watch(user: &str, prefix: &str, watches: u64, changes: u64) -> WatchSummary {
+        WatchSummary {
             client: ClientOrigin {
                 user: user.into(),
                 ..ClientOrigin::default()
             },
+            addresses: 1,
+            key: ByteString::new(prefix.as_bytes()),
+            range_end: Some(ByteString::new(&bytes::prefix_end(prefix.as_bytes()))),
             watches,
-            lagging,
-            behind_revisions: lagging * 100,
-            opened_last_minute: opened,
-            ..WatchClient::default()
-        }
-    }
-
-    fn watch(id: &str, client: usize, events: u64, age_ms: u64) -> WatchSummary {
-        WatchSummary {
-            id: id.into(),
-            client,
-            events,
-            age_ms,
+            changes,
             ..WatchSummary::default()
         }
     }
 
-    fn report(
-        id: &str,
-        clients: Vec<WatchClient>,
-        watches: Vec<WatchSummary>,
-    ) -> MemberReport<WatchReport> {
+    pub(crate) fn report(member: &str, watches: Vec<WatchSummary>) -> MemberReport<WatchReport> {
         MemberReport {
-            member_id: id.into(),
-            member_name: id.into(),
+            member_id: member.into(),
+            member_name: member.into(),
             is_self: false,
             response: MemberResponse::Report(WatchReport {
-                total: clients.iter().map(|client| client.watches).sum(),
-                lagging: clients.iter().map(|client| client.lagging).sum(),
-                clients,
                 watches,
+                ..WatchReport::default()
             }),
         }
     }
 
     #[test]
-    fn merges_client_across_members() {
-        let unreachable = MemberReport {
-            response: MemberResponse::Missing("no response".into()),
-            ..report("c", Vec::new(), Vec::new())
-        };
-        let reports = |events, age_ms| {
-            [
-                report(
-                    "a",
-                    vec![client("quiet", 9, 0, 1), client("slow", 1, 0, 0)],
-                    vec![watch("1", 1, events, age_ms), watch("2", 0, 0, age_ms)],
-                ),
-                report(
-                    "b",
-                    vec![client("loops", 1, 0, 300), client("slow", 2, 1, 0)],
-                    vec![watch("1", 1, 0, age_ms)],
-                ),
-                unreachable.clone(),
-            ]
-        };
-
-        let first = ClusterWatches::merge(&reports(10, 1000), None);
-        assert_eq!(first.clients[0].events_per_s(), None);
-        let merged = ClusterWatches::merge(&reports(30, 3000), Some(&first));
-        let names: Vec<_> = merged
-            .clients
-            .iter()
-            .map(|client| {
-                (
-                    &*client.totals.client.user,
-                    client.totals.watches,
-                    client.has_high_churn(),
-                )
-            })
-            .collect();
-        assert_eq!(
-            names,
-            [("slow", 3, false), ("loops", 1, true), ("quiet", 9, false)]
-        );
-        assert_eq!(merged.clients[0].watches.len(), 2);
-        assert_eq!(merged.clients[0].events_per_s(), Some(10.0));
-        assert_eq!(merged.missing, [("c".into(), "no response".into())]);
-        assert_eq!(merged.summary(), "13 watches from 3 clients, 1 lagging");
-
-        // Merging the same reports again, as happens when only the request state changes, has no effect.
-        let repeated = ClusterWatches::merge(&reports(30, 3000), Some(&merged));
-        assert_eq!(repeated, merged);
-
-        let mut slow = merged.clients[0].clone();
-        slow.watches.reverse();
-        let shown = slow.clone();
-        slow.watches = merged.clients[0].watches.clone();
-        slow.keep_order(&shown);
-        assert_eq!(slow, shown);
+    fn derives_a_bounded_trend_of_rates() {
+        let mut cluster = ClusterWatches::default();
+        for poll in 0..100 {
+            let reports = [report("a", vec![watch("shop", "/a/", 1, poll * 20)])];
+            cluster = ClusterWatches::merge(&reports, poll * 2000, &cluster);
+            assert_eq!(
+                cluster.lines[0].rates,
+                vec![10.0; TREND_LEN.min(poll as usize)]
+            );
+        }
     }
 
     #[test]
@@ -330,8 +216,8 @@ mod tests {
             (&b"a"[..], None, "a"),
             (b"\0", Some(&b"\0"[..]), "all keys"),
             (b"a", Some(b"\0"), "keys from a onward"),
-            (b"app/", Some(b"app0"), "keys under app/"),
-            (b"a\xff", Some(b"b"), "keys under a\\xff"),
+            (b"app/", Some(b"app0"), "app/*"),
+            (b"a\xff", Some(b"b"), "a\\xff*"),
             (b"a", Some(b"c"), "keys from a to c"),
             (b"ab", Some(b"b"), "keys from ab to b"),
         ] {

@@ -1,22 +1,31 @@
-//! Table of clients with watches, lagging clients first.
+//! The view of the watched keys: tiles, the filter, and the table.
 
-use kvorum_admin_api::{endpoints, format};
+use kvorum_admin_api::{Series, endpoints, format};
 use leptos::prelude::*;
 
-use super::cluster::{ClientWatches, ClusterWatches};
-use super::panel::ClientPanel;
-use super::url::{WatchesUrl, client_id};
+use super::cluster::ClusterWatches;
+use super::groups::{self, Grouping};
+use super::table::{WatchTable, trend};
 use crate::api;
-use crate::components::{ConfirmContext, ConfirmDialog, EmptyView, MissingMembers, PolledView};
+use crate::charts::history::HistoryContext;
+use crate::charts::lines::Line;
+use crate::charts::plot::Unit;
+use crate::components::{
+    ConfirmContext, ConfirmDialog, EmptyView, FilterBox, MissingMembers, PageHeader, PolledView,
+    QueryTabs, SpanTabs, Stat, Tile, fixed_options, sparkline,
+};
 use crate::last_response::{self, use_polled_value};
 use crate::polling::poll_while_mounted;
-use crate::shortcuts::EscapeTarget;
-use crate::text::client_name::describe_client;
+use crate::query::use_query;
 
 const REFRESH_MS: u32 = 2000;
+const GROUPINGS: [(&str, &str); 2] = [("", "By key"), ("client", "By client")];
 
 #[component]
-pub(super) fn Clients(url: Memo<WatchesUrl>) -> impl IntoView {
+pub(super) fn WatchList() -> impl IntoView {
+    HistoryContext::provide(&[Series::Watches]);
+    let confirm = ConfirmContext::provide();
+
     let refresh = RwSignal::new(0);
     let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
         api::get(endpoints::ListWatches)
@@ -24,162 +33,105 @@ pub(super) fn Clients(url: Memo<WatchesUrl>) -> impl IntoView {
     poll_while_mounted(refresh, REFRESH_MS);
     let status = last_response::status(state);
     let response = last_response::response(state);
-    let cluster = Memo::new(move |previous: Option<&Option<ClusterWatches>>| {
-        let previous = previous.and_then(Option::as_ref);
-        let response = response.get();
-        response.map(|reports| ClusterWatches::merge(&reports, previous))
+    let cluster = Memo::new(move |before: Option<&ClusterWatches>| {
+        let reports = response.get().unwrap_or_default();
+        let polled_ms = status.get_untracked().requested_ms.unwrap_or_default();
+        ClusterWatches::merge(
+            &reports,
+            polled_ms,
+            before.unwrap_or(&ClusterWatches::default()),
+        )
     });
 
-    let confirm = ConfirmContext::provide();
-    close_on_esc(url);
+    let query = use_query();
+    let grouping = Memo::new(
+        move |_| match query.with(|query| query.get("by")).as_deref() {
+            Some("client") => Grouping::ByClient,
+            _ => Grouping::ByKey,
+        },
+    );
+    let filter = RwSignal::new(String::new());
+    let rows = Memo::new(move |_| {
+        cluster.with(|cluster| groups::rows(cluster, grouping.get(), &filter.get()))
+    });
+
+    let missing = Memo::new(move |_| cluster.with(|cluster| cluster.missing.clone()));
+    let total = Memo::new(move |_| cluster.with(|cluster| cluster.total));
+    let has_watches =
+        Memo::new(move |_| cluster.with(|cluster| cluster.total > 0 || !cluster.churn.is_empty()));
+    let empty = || {
+        view! {
+            <EmptyView
+                title="No active watches"
+                text="A watch delivers each change of a key or prefix to a client. Open one here, or on a member's host:"
+                action=Some(("Open live tail", "/watches?tail=".to_owned()))
+                command="kvorum watch --prefix /"
+            />
+        }
+    };
+
     view! {
-        <PolledView status refresh lines=6><ClusterView cluster url/></PolledView>
+        <PageHeader help="What clients are watching, and whether they keep up."><SpanTabs/></PageHeader>
+        <PolledView status refresh lines=6>
+            <MissingMembers missing/>
+            <Tiles cluster/>
+            <Show when=move || has_watches.get() fallback=empty>
+                <div class="toolbar">
+                    <FilterBox filter parameter="filter" hint="key, client or address"/>
+                    <QueryTabs label="Grouping" parameter="by" options=fixed_options(&GROUPINGS)/>
+                </div>
+                <WatchTable rows grouping total/>
+            </Show>
+        </PolledView>
         <ConfirmDialog confirm refresh/>
     }
     .into_any()
 }
 
-/// Closes the client panel on Esc.
-fn close_on_esc(url: Memo<WatchesUrl>) {
-    let dismiss: EscapeTarget = expect_context();
-    Effect::new(move || {
-        let is_open = url.with(|url| url.client.is_some());
-        dismiss.0.set(is_open.then(|| WatchesUrl::default().href()));
-    });
-    on_cleanup(move || dismiss.0.set(None));
-}
-
 #[component]
-fn ClusterView(cluster: Memo<Option<ClusterWatches>>, url: Memo<WatchesUrl>) -> impl IntoView {
-    // Always `Some` while this component is mounted.
-    let read = move |summary: fn(&ClusterWatches) -> String| {
-        cluster.with(|cluster| cluster.as_ref().map(summary))
+fn Tiles(cluster: Memo<ClusterWatches>) -> impl IntoView {
+    let history: HistoryContext = expect_context();
+    let watchers =
+        history.line(|members| members.sum("", "", &|point| Some(point.watchers.into())));
+    let events =
+        history.line(|members| members.sum("", "", &|point| Some(point.watch_events_per_s)));
+    let recorded = move |line: Signal<Line>| {
+        move || line.with(|line| sparkline(&line.points, history.time.get()))
     };
-    let level = move || {
-        let lagging = cluster.with(|cluster| cluster.as_ref().map_or(0, |cluster| cluster.lagging));
-        if lagging > 0 { "warning" } else { "good" }
-    };
-    let missing = Memo::new(move |_| {
-        cluster.with(|cluster| {
-            cluster
-                .as_ref()
-                .map_or_else(Vec::new, |cluster| cluster.missing.clone())
-        })
-    });
-    let is_empty = Memo::new(move |_| {
-        cluster.with(|cluster| {
-            cluster
-                .as_ref()
-                .is_some_and(|cluster| cluster.clients.is_empty())
-        })
-    });
 
-    let opened = Memo::new(move |_| url.with(|url| url.client.clone()));
-    let list = move || {
-        if is_empty.get() {
-            view! { <NoWatches/> }.into_any()
+    let total = Signal::derive(move || {
+        cluster.with(|cluster| {
+            let clients = groups::rows(cluster, Grouping::ByClient, "").len() as u64;
+            Stat::new(
+                format::count(cluster.total),
+                format!("of {}", format::plural(clients, "client", "clients")),
+            )
+        })
+    });
+    let delivered = Signal::derive(move || {
+        let peak = events.with(|events| events.values().fold(0.0, f64::max));
+        Stat::measured(
+            events.with(Line::latest),
+            Unit::Rate,
+            "",
+            format!("peak {}", format::rate(peak)),
+        )
+    });
+    let behind = Signal::derive(move || {
+        let lagging = cluster.with(|cluster| cluster.lagging.last().copied().unwrap_or(0.0));
+        let note = if lagging > 0.0 {
+            "not reading their events"
         } else {
-            view! {
-                <p class="status-line" data-level=level><i class="dot"></i>{move || read(ClusterWatches::summary)}</p>
-                <ClientTable cluster opened/>
-            }
-            .into_any()
-        }
-    };
-
-    let panel = move || {
-        let id = opened.get();
-        id.map(|id| view! { <ClientPanel cluster id/> })
-    };
-
-    view! {
-        <MissingMembers missing/>
-        <div class="columns">
-            <section class="browser" aria-label="Clients">
-                {list}
-            </section>
-            {panel}
-        </div>
-    }
-    .into_any()
-}
-
-#[component]
-fn NoWatches() -> impl IntoView {
-    view! {
-        <EmptyView
-            title="No active watches"
-            text="Clients that watch keys appear here."
-        />
-    }
-}
-
-#[component]
-fn ClientTable(
-    cluster: Memo<Option<ClusterWatches>>,
-    opened: Memo<Option<String>>,
-) -> impl IntoView {
-    let rows = move || {
-        let opened = opened.get();
-        cluster.with(|cluster| {
-            let clients = cluster.iter().flat_map(|cluster| &cluster.clients);
-            clients
-                .map(|client| row(client, opened.as_deref()))
-                .collect_view()
-        })
-    };
-    view! {
-        <div class="card listing">
-            <table>
-                <thead>
-                    <tr>
-                        <th scope="col">"Client"</th>
-                        <th scope="col" class="number">"Watches"</th>
-                        <th scope="col" class="number">"Lag"</th>
-                        <th scope="col" class="number wide-only">"Events/s"</th>
-                    </tr>
-                </thead>
-                <tbody>{rows}</tbody>
-            </table>
-        </div>
-    }
-    .into_any()
-}
-
-fn row(client: &ClientWatches, opened: Option<&str>) -> AnyView {
-    let totals = &client.totals;
-    let (name, rest) = describe_client(&totals.client);
-    let is_open = opened == Some(&client_id(&totals.client));
-    let has_high_churn = client.has_high_churn().then(|| {
-        let opened = format::count(totals.opened_last_minute);
-        view! { <em class="badge" data-level="warning">{opened}" opened in the last minute"</em> }
+            "all up to date"
+        };
+        Stat::measured(Some(lagging), Unit::Count, "", note.to_owned()).warn_if(lagging > 0.0)
     });
 
     view! {
-        <tr aria-current=is_open.then_some("true")>
-            <th scope="row">
-                <a href=WatchesUrl::open(&totals.client).href() data-noscroll="" class="row">
-                    <span class="client"><b>{name}</b><small>{rest}</small>{has_high_churn}</span>
-                </a>
-            </th>
-            <td class="number">{format::count(totals.watches)}</td>
-            <td class="number" data-lagging=(totals.lagging > 0).to_string()>{lag(client)}</td>
-            <td class="number wide-only">{client.events_per_s().map_or_else(|| "–".to_owned(), format::rate)}</td>
-        </tr>
+        <div class="tiles">
+            <Tile name="Watchers" stat=total>{recorded(watchers)}</Tile>
+            <Tile name="Events delivered per second" stat=delivered>{recorded(events)}</Tile>
+            <Tile name="Watchers behind" stat=behind>{move || cluster.with(|cluster| trend(&cluster.lagging))}</Tile>
+        </div>
     }
-    .into_any()
-}
-
-/// Renders a client's lag in revisions. Narrow layouts omit the unit.
-fn lag(client: &ClientWatches) -> AnyView {
-    let totals = &client.totals;
-    if totals.lagging == 0 {
-        return "none".into_any();
-    }
-    let unit = match totals.behind_revisions {
-        1 => " revision",
-        _ => " revisions",
-    };
-    view! { {format::count(totals.behind_revisions)}<span class="wide-only">{unit}</span> }
-        .into_any()
 }

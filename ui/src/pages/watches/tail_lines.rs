@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kvorum_admin_api::{TailEvent, TailMessage, ValuePreview, format};
 
 use crate::text::bytes;
-use crate::text::value_text::Notation;
+use crate::text::value_text;
 
 /// Maximum number of retained lines.
 const LINES_MAX: usize = 500;
@@ -128,15 +128,7 @@ pub(super) fn both_values(event: &TailEvent) -> (String, String) {
         let value = value.as_ref();
         value.map_or_else(Vec::new, |value| value.start.bytes())
     };
-    let before = value(&event.previous);
-    let after = value(&event.value);
-    let notations = [Notation::of(&before), Notation::of(&after)];
-    let notation = if notations.contains(&Notation::Hex) {
-        Notation::Hex
-    } else {
-        Notation::Text
-    };
-    (notation.write(&before), notation.write(&after))
+    value_text::comparable(&value(&event.previous), &value(&event.value))
 }
 
 /// Returns the YAML before and after an event, unless one of the values has none.

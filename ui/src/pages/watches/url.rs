@@ -2,7 +2,7 @@
 
 use kvorum_admin_api::Endpoint as _;
 use kvorum_admin_api::queries::TailQuery;
-use kvorum_admin_api::{ClientOrigin, base64, endpoints};
+use kvorum_admin_api::{base64, endpoints};
 
 use crate::keys_url::escape;
 use crate::text::bytes;
@@ -10,9 +10,7 @@ use crate::text::bytes;
 /// State of the page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct WatchesUrl {
-    /// Selected client, in the format of `client_id`.
-    pub(super) client: Option<String>,
-    /// Range of the live tail; `None` shows the clients.
+    /// Range of the live tail; `None` shows the watches.
     pub(super) tail: Option<TailRange>,
     /// Text filter for events.
     pub(super) filter: String,
@@ -46,7 +44,6 @@ impl WatchesUrl {
         let encoded = get("tail64").and_then(|encoded| base64::decode(&encoded));
         let name = encoded.or_else(|| get("tail").map(String::into_bytes));
         Self {
-            client: get("client").filter(|client| !client.is_empty()),
             tail: name.map(|name| TailRange {
                 name,
                 is_key: get("only").is_some(),
@@ -57,11 +54,6 @@ impl WatchesUrl {
 
     pub(super) fn href(&self) -> String {
         let mut query = Vec::new();
-        query.extend(
-            self.client
-                .iter()
-                .map(|id| format!("client={}", escape(id))),
-        );
 
         if let Some(TailRange { name, is_key }) = &self.tail {
             query.push(match bytes::readable(name) {
@@ -83,27 +75,13 @@ impl WatchesUrl {
         }
     }
 
-    /// Returns the client list with `client` selected.
-    pub(super) fn open(client: &ClientOrigin) -> Self {
-        Self {
-            client: Some(client_id(client)),
-            ..Self::default()
-        }
-    }
-
     /// Returns the live tail of a range, with the same filter.
     pub(super) fn follow(&self, tail: TailRange) -> Self {
         Self {
-            client: None,
             tail: Some(tail),
             filter: self.filter.clone(),
         }
     }
-}
-
-/// Returns a client's identifier in the URL.
-pub(super) fn client_id(client: &ClientOrigin) -> String {
-    [&*client.address, &client.user, &client.user_agent].join("|")
 }
 
 #[cfg(test)]
@@ -116,25 +94,19 @@ mod tests {
             let name = name.to_vec();
             WatchesUrl::default().follow(TailRange { name, is_key })
         };
-        let client = ClientOrigin {
-            address: "::1".into(),
-            user: "root".into(),
-            user_agent: String::new(),
-        };
 
         for (url, href) in [
             (WatchesUrl::default(), "/watches"),
             (tail(b"", false), "/watches?tail="),
             (tail(b"app/", true), "/watches?tail=app/&only=1"),
             (tail(b"\xff", false), "/watches?tail64=_w"),
-            (WatchesUrl::open(&client), "/watches?client=::1%7Croot%7C"),
         ] {
             assert_eq!(url.href(), href);
             let query = href.split_once('?').map_or("", |(_, query)| query);
             let read = WatchesUrl::parse(|name| {
                 let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
                 let value = pairs.find(|(key, _)| *key == name)?.1;
-                Some(value.replace("%7C", "|"))
+                Some(value.to_owned())
             });
             assert_eq!(read, url, "{href}");
         }

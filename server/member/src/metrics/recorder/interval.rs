@@ -13,6 +13,7 @@ use crate::metrics::latency::LatencyCounts;
 pub(crate) struct SecondTotals {
     pub(crate) puts: u64,
     pub(crate) gets: u64,
+    pub(crate) watch_events: u64,
     pub(crate) written_bytes: u64,
     pub(crate) commit: LatencyCounts,
     pub(crate) stages: CommitStages<LatencyCounts>,
@@ -34,8 +35,7 @@ pub(crate) struct SecondTotals {
 pub(crate) struct Gauges {
     pub(crate) is_leader: bool,
     pub(crate) watchers: u32,
-    /// Revision of the store; 0 if the member may have missed some.
-    pub(crate) revision: i64,
+    pub(crate) keys: u32,
     pub(crate) db_size: u64,
     pub(crate) db_size_in_use: u64,
     pub(crate) disk_free_bytes: u64,
@@ -55,6 +55,7 @@ impl IntervalTotals {
         self.seconds += elapsed_s;
         sum.puts += second.puts;
         sum.gets += second.gets;
+        sum.watch_events += second.watch_events;
         sum.written_bytes += second.written_bytes;
         sum.cpu_us += second.cpu_us;
         add_each(&mut sum.requests, &second.requests);
@@ -91,7 +92,8 @@ impl IntervalTotals {
             puts_per_s: per_second(sum.puts),
             gets_per_s: per_second(sum.gets),
             watchers: gauges.watchers,
-            revision: gauges.revision,
+            watch_events_per_s: per_second(sum.watch_events),
+            keys: gauges.keys,
             commit,
             stages: CommitStages {
                 waiting: sum.stages.waiting.quantiles(),
@@ -104,6 +106,7 @@ impl IntervalTotals {
                 None => Vec::new(),
             },
             sync: sum.sync.quantiles(),
+            syncs_per_s: per_second(sum.sync.by_doubling().into_iter().map(u64::from).sum()),
             written_bytes_per_s: per_second(sum.written_bytes),
             db_size: gauges.db_size,
             db_size_in_use: gauges.db_size_in_use,
@@ -229,6 +232,8 @@ pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
         round_trips: slowest(points.iter().flat_map(|point| &point.round_trips)),
         puts_per_s: mean(|point| point.puts_per_s),
         gets_per_s: mean(|point| point.gets_per_s),
+        watch_events_per_s: mean(|point| point.watch_events_per_s),
+        syncs_per_s: mean(|point| point.syncs_per_s),
         written_bytes_per_s: mean(|point| point.written_bytes_per_s),
         commit: latency(|point| point.commit),
         stages: CommitStages {

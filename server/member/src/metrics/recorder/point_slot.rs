@@ -29,12 +29,14 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
         point.gets_per_s,
         point.written_bytes_per_s,
         point.cpu_percent,
+        point.watch_events_per_s,
+        point.syncs_per_s,
     ] {
         out.put_u16_le(encode_decimal(value));
     }
 
     out.put_u32_le(point.watchers);
-    out.put_i64_le(point.revision);
+    out.put_u32_le(point.keys);
 
     let stages = &point.stages;
     for latency in [
@@ -99,8 +101,9 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
     let unix_s = rest.get_u32_le().into();
     let is_leader = rest.get_u8() != 0;
     let [puts_per_s, gets_per_s, written_bytes_per_s, cpu_percent] = decimals(rest);
+    let [watch_events_per_s, syncs_per_s] = decimals(rest);
     let watchers = rest.get_u32_le();
-    let revision = rest.get_i64_le();
+    let keys = rest.get_u32_le();
 
     let [commit, waiting, log_sync, replication, apply, sync, read] =
         std::array::from_fn(|_| quantiles(rest));
@@ -128,7 +131,9 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
         puts_per_s,
         gets_per_s,
         watchers,
-        revision,
+        watch_events_per_s,
+        keys,
+        syncs_per_s,
         commit,
         stages: CommitStages {
             waiting,

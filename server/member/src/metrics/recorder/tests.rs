@@ -26,7 +26,7 @@ fn second(unix_s: u64) -> SecondTotals {
 
 fn gauges(unix_s: u64) -> Gauges {
     Gauges {
-        revision: i64::try_from(unix_s - START).expect("small") * 10,
+        keys: u32::try_from(unix_s - START).expect("small") * 10,
         db_size: 1 << 30,
         ..Gauges::default()
     }

@@ -1,0 +1,170 @@
+//! Bars of the leadership timeline. They need the contexts [`HistoryContext`] and [`LeaderChanges`].
+
+use kvorum_admin_api::{LeaderChange, explain, format};
+use leptos::prelude::*;
+
+use crate::charts::history::HistoryContext;
+use crate::charts::leadership::{self, Period};
+use crate::charts::plot::TimeRange;
+use crate::last_response;
+use crate::leader_changes::LeaderChanges;
+use crate::live_context::use_live;
+use crate::time_zone;
+
+/// Share of the range that a term needs for a label to fit.
+const LABELED_PERCENT_MIN: f64 = 22.0;
+
+/// One member's lane: when it led, why that ended, and when it was down.
+#[component]
+pub(crate) fn LeadershipBar(member_id: String) -> impl IntoView {
+    let history: HistoryContext = expect_context();
+    let terms = use_terms();
+    let id = member_id.clone();
+    let member = use_live().select(move |overview| {
+        let mut members = overview.members.iter();
+        let member = members.find(|member| member.id == id)?;
+        Some((member.name.clone(), member.unreachable_since_unix_ms))
+    });
+
+    let parts = move || {
+        let (name, offline_since_ms) = member.get()?;
+        let (time, latest) = (history.time.get(), history.latest.get()?);
+        let mut reports = latest.response.members.iter();
+        let points = reports
+            .find(|report| report.member_id == member_id)
+            .and_then(|report| report.report());
+
+        let mut outages = points.map_or_else(Vec::new, |points| {
+            leadership::gaps(points, latest.response.step_s)
+        });
+        outages.extend(offline_since_ms.map(|since_ms| (since_ms.min(time.end_ms), time.end_ms)));
+
+        let mut parts = Vec::new();
+        let mut markers = Vec::new();
+        let terms = terms.get();
+        let successors = terms.iter().skip(1).map(Some).chain([None]);
+        for ((_, period), next) in terms
+            .iter()
+            .zip(successors)
+            .filter(|((change, _), _)| change.leader == name)
+        {
+            parts.extend(segment(
+                "leader",
+                describe("Leader", *period),
+                "",
+                *period,
+                time,
+            ));
+            markers.extend(next.and_then(|(change, _)| marker(change, *period, time)));
+        }
+        for period in outages {
+            parts.extend(segment(
+                "down",
+                describe("Down or not recording", period),
+                "",
+                period,
+                time,
+            ));
+        }
+
+        parts.append(&mut markers);
+        Some(parts)
+    };
+    view! { <span class="lane">{parts}</span> }.into_any()
+}
+
+/// All terms in one bar, each with the name of its leader.
+#[component]
+pub(crate) fn LeaderTerms() -> impl IntoView {
+    let time = expect_context::<HistoryContext>().time;
+    let terms = use_terms();
+
+    let term = move |(change, period): (LeaderChange, Period)| {
+        segment(
+            "term",
+            describe(&change.leader, period),
+            &change.leader,
+            period,
+            time.get(),
+        )
+    };
+    let parts = move || terms.get().into_iter().filter_map(term).collect_view();
+    view! { <span class="lane terms" aria-hidden="true">{parts}</span> }.into_any()
+}
+
+/// Returns the recorded terms that reach into the displayed range, oldest first.
+fn use_terms() -> Memo<Vec<(LeaderChange, Period)>> {
+    let history: HistoryContext = expect_context();
+    let changes = last_response::response(expect_context::<LeaderChanges>().state);
+    let has_leader = use_live().select(|overview| !overview.raft.leader_id.is_empty());
+
+    Memo::new(move |_| {
+        let (Some(changes), Some(latest)) = (changes.get(), history.latest.get()) else {
+            return Vec::new();
+        };
+
+        // Without a successor, only the metrics show when the last leader stepped down.
+        let time = latest.time();
+        let points = latest
+            .response
+            .members
+            .iter()
+            .filter_map(|member| member.report())
+            .flatten();
+        let last_led_ms = points
+            .filter(|point| point.is_leader)
+            .map(|point| point.unix_s * 1000)
+            .max();
+        let end_ms = if has_leader.get() {
+            time.end_ms
+        } else {
+            last_led_ms.unwrap_or(0)
+        };
+
+        let terms = leadership::terms(&changes, end_ms).into_iter();
+        let visible = terms.filter(|(_, period)| leadership::position(*period, time).is_some());
+        visible
+            .map(|(change, period)| (change.clone(), period))
+            .collect()
+    })
+}
+
+fn describe(subject: &str, (from_ms, to_ms): Period) -> String {
+    let length = format::duration(to_ms.saturating_sub(from_ms));
+    format!(
+        "{subject} from {}, for {length}",
+        time_zone::moment(from_ms.cast_signed())
+    )
+}
+
+fn segment(
+    phase: &'static str,
+    title: String,
+    text: &str,
+    period: Period,
+    time: TimeRange,
+) -> Option<AnyView> {
+    let (left, width) = leadership::position(period, time)?;
+    let text = if width >= LABELED_PERCENT_MIN {
+        text
+    } else {
+        ""
+    };
+    let (left, width) = (format!("{left:.2}%"), format!("{width:.2}%"));
+    Some(view! { <i data-phase=phase title=title style:left=left style:width=width>{text.to_owned()}</i> }.into_any())
+}
+
+/// Marks the end of a term. Shape and color show whether the `change` was planned, a host was lost, or the leader crashed.
+fn marker(change: &LeaderChange, term: Period, time: TimeRange) -> Option<AnyView> {
+    let (left, width) = leadership::position(term, time)?;
+    let level = explain::leader_change_severity(&change.cause).word();
+    let title = explain::explain_leader_change(change);
+    let pause = change
+        .leaderless_ms
+        .map(|ms| format!(" · {} pause", format::short_duration(ms)));
+    let label = (width >= LABELED_PERCENT_MIN)
+        .then(|| view! { <b>{leadership::kind(&change.cause)}{pause}</b> });
+
+    let left = format!("{:.2}%", left + width);
+    Some(view! { <span class="election" data-level=level title=title style:left=left><i class="dot"></i>{label}</span> }.into_any())
+}

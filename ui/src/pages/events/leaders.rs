@@ -1,0 +1,179 @@
+//! Leader changes: a timeline of who led and who was down, and the reason and pause of each change.
+
+use kvorum_admin_api::{LeaderChange, Series, explain, format, health};
+use leptos::prelude::*;
+
+use super::charts_link;
+use crate::charts::history::HistoryContext;
+use crate::charts::leadership;
+use crate::components::{
+    Cell, ConfirmContext, DataTable, LeadershipBar, PageHeader, PolledView, SpanTabs, Stat,
+    TableRow, Tile, TimeAxis, ZoomNotice, table_card,
+};
+use crate::last_response;
+use crate::leader_changes::LeaderChanges;
+use crate::live_context::use_live;
+
+const ROWS_MAX: usize = 100;
+
+#[component]
+pub(super) fn LeadersView() -> impl IntoView {
+    // The timeline needs only the times of the points, and this is the smallest group of values.
+    HistoryContext::provide(&[Series::Watches]);
+    let changes = LeaderChanges::provide();
+    let status = last_response::status(changes.state);
+    let response = last_response::response(changes.state);
+
+    let confirm = ConfirmContext::provide();
+    let table = Signal::derive(move || response.get().map(|changes| table(&changes)));
+    let all = Signal::derive(move || {
+        response
+            .get()
+            .map(|changes| changes.to_vec())
+            .unwrap_or_default()
+    });
+
+    view! {
+        <div class="page leaders">
+            <PageHeader view=Memo::new(|_| "/events?kind=leader") help="Who led, who was down, and why the leader changed."><SpanTabs/></PageHeader>
+            <ZoomNotice/>
+            <PolledView status refresh=changes.refresh lines=6>
+                <Tiles changes=all/>
+                <Lanes/>
+                {table_card(table, false, confirm)}
+            </PolledView>
+        </div>
+    }
+    .into_any()
+}
+
+#[component]
+fn Tiles(changes: Signal<Vec<LeaderChange>>) -> impl IntoView {
+    let time = expect_context::<HistoryContext>().time;
+    // The first election of a cluster replaces no leader.
+    let shown = Memo::new(move |_| {
+        let range = time.get().start_ms()..=time.get().end_ms;
+        let mut changes = changes.get();
+        changes.retain(|change| range.contains(&change.unix_ms) && !change.previous.is_empty());
+        changes
+    });
+
+    let leader = use_live().select(|overview| match &overview.raft {
+        raft if raft.leader_id.is_empty() => Stat::new("None", "writes are blocked").warn_if(true),
+        raft => Stat::new(
+            &raft.leader_name,
+            format!("term {}", format::count(raft.term)),
+        ),
+    });
+    let count = Signal::derive(move || {
+        let shown = shown.get();
+        let is_unplanned = |change: &&LeaderChange| {
+            explain::leader_change_severity(&change.cause) != health::Severity::Good
+        };
+        let unplanned = shown.iter().filter(is_unplanned).count();
+        Stat::new(shown.len().to_string(), format!("{unplanned} unplanned")).warn_if(unplanned > 0)
+    });
+    let longest = Signal::derive(move || {
+        match shown
+            .get()
+            .into_iter()
+            .max_by_key(|change| change.leaderless_ms)
+        {
+            Some(change) => Stat::new(pause(&change), explain::describe_succession(&change)),
+            None => Stat::new("–", "no change in this range"),
+        }
+    });
+    let total = Signal::derive(move || {
+        let total_ms = shown
+            .get()
+            .iter()
+            .filter_map(|change| change.leaderless_ms)
+            .sum();
+        Stat::new(
+            format::short_duration(total_ms),
+            format!("in {}", format::duration(time.get().span_ms)),
+        )
+    });
+
+    view! {
+        <div class="tiles">
+            <Tile name="Leader" stat=leader/>
+            <Tile name="Changes" stat=count/>
+            <Tile name="Longest pause" stat=longest/>
+            <Tile name="Total pause" stat=total/>
+        </div>
+    }
+}
+
+/// One lane for each member, above a common time axis.
+#[component]
+fn Lanes() -> impl IntoView {
+    let members = use_live().select(|overview| {
+        let members = overview.members.iter();
+        members
+            .map(|member| (member.id.clone(), health::member_label(member)))
+            .collect::<Vec<_>>()
+    });
+    let phase = |phase: &'static str, name: &'static str| view! { <span class="legend"><i data-phase=phase></i>{name}</span> };
+    let cause = |level: &'static str, name: &'static str| view! { <span class="legend" data-level=level><i class="dot"></i>{name}</span> };
+
+    view! {
+        <figure class="card chart lanes">
+            <figcaption>
+                <h2>"Leadership"</h2>
+                <div class="legends">
+                    {phase("leader", "leader")}
+                    {phase("follower", "follower")}
+                    {phase("down", "down")}
+                    {cause("good", "transfer")}
+                    {cause("warning", "lost host or slow disk")}
+                    {cause("critical", "crash")}
+                </div>
+            </figcaption>
+            <div class="lane-grid">
+                <For each=move || members.get() key=Clone::clone let:member>
+                    <b>{member.1}</b>
+                    <LeadershipBar member_id=member.0/>
+                </For>
+                <div class="lane-axis"><TimeAxis/></div>
+            </div>
+        </figure>
+    }
+}
+
+fn pause(change: &LeaderChange) -> String {
+    change
+        .leaderless_ms
+        .map_or_else(|| "–".to_owned(), format::short_duration)
+}
+
+fn table(changes: &[LeaderChange]) -> DataTable {
+    let row = |change: &LeaderChange| {
+        let level = explain::leader_change_severity(&change.cause).word();
+        TableRow {
+            id: change.term.to_string(),
+            cells: vec![
+                Cell::Time(change.unix_ms),
+                Cell::Badge(
+                    level,
+                    leadership::kind(&change.cause).to_owned(),
+                    String::new(),
+                ),
+                Cell::text(explain::describe_succession(change)),
+                Cell::text(explain::describe_cause(change)),
+                Cell::text(pause(change)),
+                Cell::text(format::count(change.term)),
+                Cell::Links(vec![charts_link(change.unix_ms)], String::new()),
+            ],
+            actions: Vec::new(),
+        }
+    };
+
+    DataTable {
+        title: "Leader changes".to_owned(),
+        notes: Vec::new(),
+        columns: &["Time", "Type", "Change", "Reason", "Pause", "Term", "Links"],
+        rows: changes.iter().take(ROWS_MAX).map(row).collect(),
+        empty: "No leader changes recorded.".to_owned(),
+    }
+}

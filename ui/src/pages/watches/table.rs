@@ -1,0 +1,242 @@
+//! Table of watches, whose rows expand into the clients' connections.
+
+use kvorum_admin_api::format;
+use leptos::prelude::*;
+
+use super::cluster::WatchLine;
+use super::groups::{Grouping, Row};
+use super::url::{TailRange, WatchesUrl};
+use crate::api;
+use crate::auth::use_auth;
+use crate::charts::plot::TimeRange;
+use crate::components::{ConfirmContext, Confirmation, Menu, sparkline};
+use crate::text::bytes;
+
+/// Number of rows, and of parts of a row, that are shown. The filter finds the others.
+const ROWS_MAX: usize = 100;
+
+/// `total` is the number of watches in the cluster, which the rows may not all include.
+#[component]
+pub(super) fn WatchTable(
+    rows: Memo<Vec<Row>>,
+    grouping: Memo<Grouping>,
+    total: Memo<u64>,
+) -> impl IntoView {
+    let heading = move |by_key: &'static str, by_client: &'static str| {
+        move || {
+            if grouping.get() == Grouping::ByKey {
+                by_key
+            } else {
+                by_client
+            }
+        }
+    };
+    let ids = Memo::new(move |_| rows.with(|rows| ids(rows)));
+    let group = move |id: String| {
+        let row = Memo::new(move |_| rows.with(|rows| find(rows, &id)));
+        view! { <Group row/> }
+    };
+
+    let note = move || {
+        let shown: u64 = rows.with(|rows| rows.iter().take(ROWS_MAX).map(|row| row.watches).sum());
+        (shown < total.get()).then(|| {
+            let text = format!(
+                "{} of {} watches are shown.",
+                format::count(shown),
+                format::count(total.get())
+            );
+            view! { <footer class="muted" role="status">{text}</footer> }
+        })
+    };
+
+    view! {
+        <div class="card listing watch-table" class:by-key=move || grouping.get() == Grouping::ByKey>
+            <table>
+                <thead>
+                    <tr>
+                        <th scope="col">{heading("Watched", "Client")}</th>
+                        <th scope="col" class="wide-only">{heading("Clients", "Watched")}</th>
+                        <th scope="col" class="number">"Watchers"</th>
+                        <th scope="col" class="number wide-only">"Changes per second"</th>
+                        <th scope="col">"State"</th>
+                        <th scope="col"><span class="sr-only">"Actions"</span></th>
+                    </tr>
+                </thead>
+                <For each=move || ids.get() key=String::clone children=group/>
+            </table>
+            {note}
+        </div>
+    }
+    .into_any()
+}
+
+fn ids(rows: &[Row]) -> Vec<String> {
+    rows.iter()
+        .take(ROWS_MAX)
+        .map(|row| row.id.clone())
+        .collect()
+}
+
+/// Returns a row, or an empty one for the moment before its element is removed.
+fn find(rows: &[Row], id: &str) -> Row {
+    rows.iter()
+        .find(|row| row.id == id)
+        .cloned()
+        .unwrap_or_default()
+}
+
+#[component]
+fn Group(row: Memo<Row>) -> impl IntoView {
+    let is_expanded = RwSignal::new(false);
+    let parts = Memo::new(move |_| {
+        if is_expanded.get() {
+            row.with(|row| ids(&row.parts))
+        } else {
+            Vec::new()
+        }
+    });
+    let part = move |id: String| {
+        let part = Memo::new(move |_| row.with(|row| find(&row.parts, &id)));
+        view! { <tr class="part"><th scope="row">{move || part.with(|part| part.name.clone())}</th>{cells(part)}</tr> }
+    };
+
+    view! {
+        <tbody>
+            <tr class:expanded=is_expanded>
+                <th scope="row">
+                    <button class="row" aria-expanded=move || is_expanded.get().to_string() on:click=move |_| is_expanded.update(|is| *is = !*is)>
+                        <span>{move || row.with(|row| row.name.clone())}</span>
+                    </button>
+                </th>
+                {cells(row)}
+            </tr>
+            <For each=move || parts.get() key=String::clone children=part/>
+        </tbody>
+    }
+}
+
+/// Renders all cells of a row but the first.
+fn cells(row: Memo<Row>) -> AnyView {
+    let problem = Memo::new(move |_| row.with(|row| row.problem.clone()));
+    let state = move || match problem.get() {
+        Some(problem) => {
+            view! { <span class="badge" data-level="warning">{problem}</span> }.into_any()
+        }
+        None => view! { <span class="muted">"up to date"</span> }.into_any(),
+    };
+    let rate = move || {
+        row.with(|row| {
+            row.rates
+                .last()
+                .copied()
+                .map_or_else(|| "–".to_owned(), format::rate)
+        })
+    };
+
+    view! {
+        <td class="wide-only detail">{move || row.with(|row| row.detail.clone())}</td>
+        <td class="number">{move || format::count(row.with(|row| row.watches))}</td>
+        <td class="number wide-only"><span class="rate">{move || row.with(|row| trend(&row.rates))}<span>{rate}</span></span></td>
+        <td>{state}</td>
+        <td class="row-actions">{actions(row)}</td>
+    }
+    .into_any()
+}
+
+/// Draws the values of the polls since the page was opened.
+pub(super) fn trend(values: &[f64]) -> AnyView {
+    let points = (0..).zip(values.iter().copied().map(Some)).collect();
+    let last = values.len().saturating_sub(1) as u64;
+    sparkline(
+        &points,
+        TimeRange {
+            end_ms: last,
+            span_ms: last.max(1),
+        },
+    )
+}
+
+fn actions(row: Memo<Row>) -> AnyView {
+    let confirm: ConfirmContext = expect_context();
+    let is_root = use_auth().is_root();
+    let line = Memo::new(move |_| row.with(|row| row.line.clone()));
+
+    // A group has a live tail only if all its parts watch the same.
+    let tail = Memo::new(move |_| {
+        row.with(|row| {
+            let mut lines = row
+                .line
+                .iter()
+                .chain(row.parts.iter().filter_map(|part| part.line.as_ref()));
+            let first = lines.next()?;
+            lines
+                .all(|line| line.range == first.range)
+                .then(|| tail_href(first))?
+        })
+    });
+    let can_cancel = Memo::new(move |_| is_root.get() && line.with(Option::is_some));
+    let cancel = move |_| {
+        if let Some(line) = line.get_untracked() {
+            confirm.open(confirm_cancel(&line));
+        }
+    };
+    let label = Signal::derive(move || {
+        row.with(|row| {
+            format!(
+                "More actions: {}",
+                row.line.as_ref().map_or(&row.name, |_| &row.detail)
+            )
+        })
+    });
+
+    view! {
+        <Show when=move || can_cancel.get() || tail.with(Option::is_some)>
+            <Menu label>
+                {move || tail.get().map(|href| view! { <a href=href>"Open in live tail"</a> })}
+                {move || can_cancel.get().then(|| view! { <button class="destructive" on:click=cancel>"Cancel watch"</button> })}
+            </Menu>
+        </Show>
+    }
+    .into_any()
+}
+
+/// Returns the URL of the live tail of what a line watches, if that is a key or a prefix.
+fn tail_href(line: &WatchLine) -> Option<String> {
+    let watch = &line.watch;
+    let name = watch.key.bytes();
+    let is_key = match watch.range_end.as_ref().map(|end| end.bytes()) {
+        _ if watch.is_range_truncated => return None,
+        None => watch.single_keys == 0,
+        Some(end) if end == bytes::prefix_end(&name) => false,
+        Some(_) => return None,
+    };
+    Some(
+        WatchesUrl::default()
+            .follow(TailRange { name, is_key })
+            .href(),
+    )
+}
+
+fn confirm_cancel(line: &WatchLine) -> Confirmation {
+    let which = match line.watch.watches {
+        0 | 1 => String::new(),
+        watches => format!(
+            " Of its {} watches, this is the oldest or the one furthest behind.",
+            format::count(watches)
+        ),
+    };
+    let text = format!(
+        "Opened by {} ({}, port {}).{which} The client stops receiving events and is notified that an administrator \
+         canceled the watch. Many clients then create a new one.",
+        line.client_name(),
+        line.origin(),
+        line.watch.port,
+    );
+
+    let (member_id, id) = (line.member_id.clone(), line.watch.id.clone());
+    let title = format!("Cancel watch on {}?", line.range);
+    Confirmation::new(title, text, "Cancel watch", String::new(), move || {
+        let canceled = api::cancel_watch(member_id.clone(), id.clone());
+        async move { canceled.await.map(drop) }
+    })
+}
