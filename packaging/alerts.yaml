@@ -1,4 +1,5 @@
-# Prometheus alerting rules: the essential ones, and those for metrics that etcd lacks. The rules of etcd-mixin also work.
+# Prometheus alerting rules: the essential ones, and those for metrics that etcd lacks.
+# They expect the job name "kvorum". The rules of etcd-mixin need a job name that contains "etcd".
 groups:
   - name: kvorum
     rules:
