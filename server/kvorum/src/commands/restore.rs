@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, value_parser};
+use kvorum_admin_api::format::plural;
 use kvorum_backup::{
     PreparedRestore, RestoreOptions, RestorePoint, RestoredMember, SiteOptions, TimelineId,
     check_empty, parse_time, restore_snapshot_file,
@@ -305,9 +306,9 @@ fn describe_result(member: &RestoredMember, data_dir: &Path) -> String {
         .map(|note| format!("note: {note}\n"))
         .collect();
     format!(
-        "Restored {} changes and {} leases into {}.\n{access}{notes}Now at revision {} in the new cluster {:x}.\n",
-        member.records,
-        member.leases,
+        "Restored {} and {} into {}.\n{access}{notes}Now at revision {} in the new cluster {:x}.\n",
+        plural(member.records, "change", "changes"),
+        plural(member.leases, "lease", "leases"),
         data_dir.display(),
         member.revision,
         member.cluster_id.0,

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use kvorum_admin_api::format::plural;
 use kvorum_backup::{
     RestoreOptions, RestoredMember, SnapshotCopy, StoppedEtcd, check_empty, check_snapshot, restore,
 };
@@ -167,11 +168,11 @@ fn download_snapshot(args: &ImportArgs, data_dir: &Path) -> Result<SnapshotCopy>
 fn describe(restored: &RestoredMember, settings: &Config, start: Instant) -> String {
     let notes = restored.notes.iter().map(|note| format!("note: {note}\n"));
     format!(
-        "Imported revision {} into {}: {} changes, {} leases ({:.1} s)\n{}",
+        "Imported revision {} into {}: {}, {} ({:.1} s)\n{}",
         restored.revision,
         settings.data_dir.display(),
-        restored.records,
-        restored.leases,
+        plural(restored.records, "change", "changes"),
+        plural(restored.leases, "lease", "leases"),
         start.elapsed().as_secs_f64(),
         notes.collect::<String>(),
     )
