@@ -22,6 +22,7 @@ mod error;
 mod event;
 pub mod format;
 mod health_check;
+mod health_summary;
 mod history;
 mod keys;
 mod leases;
@@ -34,6 +35,7 @@ pub mod members;
 pub mod notifications;
 mod overview;
 pub mod queries;
+mod secret;
 pub mod settings;
 mod status;
 mod users;
@@ -80,7 +82,7 @@ pub use leases::{
 pub use log::{LogLevel, LogLine, LogPage, LogRequest};
 pub use login::{
     AuditEvent, AuditPage, ChangePasswordRequest, CreateSetupLinkRequest, Empty, LoginRequest,
-    Secret, SessionState, SetupLink, SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
+    SessionState, SetupLink, SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
 };
 pub use maintenance::{Alarm, CompactRequest, CompactionPlan, HistoryRetention, SnapshotSummary};
 pub use member_report::{MemberReport, MemberResponse};
@@ -89,6 +91,7 @@ pub use overview::{
     ClusterActivity, FeatureLevelStatus, MemberIdentity, MemberRole, MemberStatus, MetricsSample,
     Overview, RaftStatus, StoreStatus,
 };
+pub use secret::Secret;
 pub use settings::SettingReport;
 pub use status::StatusReport;
 pub use users::{

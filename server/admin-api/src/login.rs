@@ -1,22 +1,8 @@
 //! Login, sessions and the audit log.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
-use crate::{ByteString, KeyRange};
-
-/// Secret text, such as a password or the code of a setup link. Not shown in debug output.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(transparent)]
-pub struct Secret(pub String);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret")
-    }
-}
+use crate::{ByteString, KeyRange, Secret};
 
 /// Request body of `CreateSetupLink`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

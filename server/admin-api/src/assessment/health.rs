@@ -1,10 +1,10 @@
 //! Health checks and their one-sentence summary, shared by the console and `kvorum status`.
 
 use crate::assessment::quorum::Quorum;
-pub use crate::assessment::summary::{HealthSummary, Severity};
 pub use crate::health_check::{
     CheckName, CheckRemedy, CheckSeverity, DismissAdviceRequest, HealthCheck, is_passing,
 };
+pub use crate::health_summary::{HealthSummary, Severity};
 use crate::{MemberRole, MemberStatus, Overview};
 
 /// Returns the most urgent warning among the checks, or the failure tolerance of a healthy cluster. A warning that

@@ -6,4 +6,3 @@ pub mod explain;
 pub mod health;
 pub mod quorum;
 pub mod space;
-pub(crate) mod summary;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::PrefixDeletion;
-use crate::health::Severity;
+use crate::health_summary::Severity;
 
 /// Category of an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::Secret;
 use crate::health::CheckSeverity;
-use crate::login::Secret;
 
 /// Type of a notification channel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
