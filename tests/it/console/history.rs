@@ -42,7 +42,7 @@ async fn history_survives_restart_and_tolerates_corruption() {
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 
     // A rate needs an earlier sample.
-    wait_points(&mut browser, |point| point["revision"] == 1);
+    wait_points(&mut browser, |point| point["unix_s"].is_u64());
     let writer = server.rpc().await;
     writer.call(put("a", "1")).await.expect("written");
 
