@@ -38,7 +38,7 @@ pub(crate) use dialogs::{
 pub(crate) use diff::Diff;
 pub(crate) use filter_box::FilterBox;
 pub(crate) use form::{Field, FormError, SubmitButton, sentence};
-pub(crate) use icon::{Icon, IconName, Logo};
+pub(crate) use icon::{Icon, Logo};
 pub(crate) use link_tabs::{LinkTab, LinkTabs, QueryTabs, fixed_options};
 pub(crate) use menu::Menu;
 pub(crate) use page_header::{PageHeader, PrimaryLink};
@@ -46,6 +46,8 @@ pub(crate) use placeholders::{CommandLine, EmptyView, ErrorView, Skeleton};
 pub(crate) use polled_view::{MissingMembers, PolledView};
 pub(crate) use relative_time::RelativeTime;
 pub(crate) use tables::{Cell, DataTable, DataTables, TableRow, TablesFuture, table_card};
-pub(crate) use tile::{Stat, Tile, sparkline};
+pub(crate) use tile::{Stat, Tile, scaled_sparkline, sparkline};
 pub(crate) use timestamp::Timestamp;
 pub(crate) use usage_bar::UsageBar;
+
+pub(crate) use crate::icons::IconName;

@@ -13,6 +13,7 @@ mod async_value;
 mod auth;
 mod charts;
 mod components;
+mod icons;
 mod keys_url;
 mod last_response;
 mod leader_changes;

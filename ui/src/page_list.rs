@@ -2,7 +2,7 @@
 
 use Place::{Menu, Tab, Unlisted};
 
-use crate::components::IconName;
+use crate::icons::IconName;
 
 /// Where a page appears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

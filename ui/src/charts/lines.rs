@@ -15,6 +15,9 @@ const ERROR_TONES: [&str; 6] = ["e", "b", "d", "c", "f", "a"];
 /// A member counts as offline if its latest point is older than one step plus this many seconds.
 const DELAY_S: u64 = 5;
 
+/// Period that [`Line::recent`] summarizes.
+const RECENT_MS: u64 = 60_000;
+
 type Report = MemberReport<Vec<HistoryPoint>>;
 type Value<'a> = &'a dyn Fn(&HistoryPoint) -> Option<f64>;
 
@@ -36,6 +39,24 @@ impl Line {
     /// Returns the newest value.
     pub(crate) fn latest(&self) -> Option<f64> {
         self.values().next_back()
+    }
+
+    /// Returns the median of the values in the minute up to the newest one. A single interval may hold very few requests.
+    pub(crate) fn recent(&self) -> Option<f64> {
+        let mut points = self
+            .points
+            .iter()
+            .rev()
+            .filter_map(|(unix_ms, value)| Some((*unix_ms, (*value)?)))
+            .peekable();
+        let (newest_ms, _) = *points.peek()?;
+        let mut values: Vec<f64> = points
+            .take_while(|(unix_ms, _)| unix_ms + RECENT_MS > newest_ms)
+            .map(|(_, value)| value)
+            .collect();
+
+        values.sort_by(f64::total_cmp);
+        values.get(values.len() / 2).copied()
     }
 
     /// Returns the mean of the values.
@@ -111,6 +132,16 @@ impl<'a> Members<'a> {
     /// Returns one line with the highest of the members' values.
     pub(crate) fn max(self, name: &str, tone: &'static str, value: Value<'_>) -> Line {
         self.combine(name, tone, value, f64::max)
+    }
+
+    /// Returns one line with the mean of the members that have a value.
+    pub(crate) fn mean(self, name: &str, tone: &'static str, value: Value<'_>) -> Line {
+        let counts = self.sum(name, tone, &|point| value(point).map(|_| 1.0));
+        let mut line = self.sum(name, tone, value);
+        for ((_, sum), (_, count)) in line.points.iter_mut().zip(counts.points) {
+            *sum = sum.zip(count).map(|(sum, count)| sum / count);
+        }
+        line
     }
 
     fn combine(

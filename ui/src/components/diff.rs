@@ -6,6 +6,7 @@ use similar::algorithms::{Capture, Replace, myers};
 use similar::{DiffOp, DiffTag, group_diff_ops};
 
 use crate::text::bytes::escape_invisible;
+use crate::text::value_format::is_json;
 
 /// Number of unchanged lines shown around a change.
 const CONTEXT: usize = 3;
@@ -96,21 +97,32 @@ fn compare(before: &str, after: &str) -> Vec<DiffLine> {
     let new: Vec<&str> = after.split_inclusive('\n').collect();
     let mut lines = Vec::new();
     let mut shown = 0;
-    for group in group_diff_ops(find_changes(&old, &new), CONTEXT) {
+    // In valid JSON, the comma at the end of a line says only that another line follows, so it is no change.
+    let ignores_commas = !marks_end && is_json(before.as_bytes()) && is_json(after.as_bytes());
+    let [old_keys, new_keys] = [&old, &new].map(|lines| {
+        let keys = lines.iter().map(|line| {
+            if ignores_commas {
+                line.trim_end_matches([',', '\n'])
+            } else {
+                line
+            }
+        });
+        keys.collect::<Vec<_>>()
+    });
+    for group in group_diff_ops(find_changes(&old_keys, &new_keys), CONTEXT) {
         let start = group.first().map_or(shown, |op| op.old_range().start);
         if start > shown {
             lines.push(DiffLine::Gap(start - shown));
         }
 
         for op in &group {
-            let removed = old[op.old_range()].iter().map(text);
+            let added = new[op.new_range()].iter().map(text);
             if op.tag() == DiffTag::Equal {
-                lines.extend(removed.map(DiffLine::Same));
+                lines.extend(added.map(DiffLine::Same));
                 continue;
             }
 
-            let removed = removed.collect();
-            let added = new[op.new_range()].iter().map(text);
+            let removed = old[op.old_range()].iter().map(text).collect();
             let (removed, added) = mark_changes(removed, added.collect());
             lines.extend(removed.into_iter().map(DiffLine::Removed));
             lines.extend(added.into_iter().map(DiffLine::Added));
@@ -187,6 +199,17 @@ fn shorten(text: String) -> Vec<LinePart> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_comma_is_a_change_only_outside_json() {
+        let removed = |before, after| {
+            compare(before, after)
+                .iter()
+                .any(|line| matches!(line, DiffLine::Removed(_)))
+        };
+        assert!(!removed("[\n1\n]", "[\n1,\n2\n]"));
+        assert!(removed("a\nb", "a,\nb"));
+    }
 
     fn changed(text: &str) -> LinePart {
         LinePart::Changed(text.into())

@@ -78,7 +78,12 @@ pub(crate) fn Tile(
 
 /// Draws a line from zero to its peak, without axes. It is decoration beside a number, so screen readers skip it.
 pub(crate) fn sparkline(points: &Points, time: TimeRange) -> AnyView {
-    let top = (plot::peak([points], time) * HEADROOM).max(f64::MIN_POSITIVE);
+    scaled_sparkline(points, time, plot::peak([points], time))
+}
+
+/// Like [`sparkline`], with a given `peak`, so that several lines can be compared.
+pub(crate) fn scaled_sparkline(points: &Points, time: TimeRange, peak: f64) -> AnyView {
+    let top = (peak * HEADROOM).max(f64::MIN_POSITIVE);
     let range = PlotRange { time, top };
     view! {
         <svg class="sparkline" viewBox=format!("0 0 {WIDTH} {HEIGHT}") preserveAspectRatio="none" aria-hidden="true">

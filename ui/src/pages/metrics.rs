@@ -68,7 +68,7 @@ const SECTIONS: [(&str, &[ChartSpec]); 4] = {
 
 #[rustfmt::skip]
 const STAGES: [ChartSpec; 4] = [
-    ("Queue", "Until the leader appends to its log", Unit::Millis, Source::Each(|point| Some(point.stages.waiting?.p99_ms))),
+    ("Queue", "On the leader, without forwarding", Unit::Millis, Source::Each(|point| Some(point.stages.waiting?.p99_ms))),
     ("WAL fsync", "Until durable on this member", Unit::Millis, Source::Each(|point| Some(point.stages.log_sync?.p99_ms))),
     ("Replication", "Until replicated to a quorum", Unit::Millis, Source::Each(|point| Some(point.stages.replication?.p99_ms))),
     ("Apply", "From commit until visible to readers", Unit::Millis, Source::Each(|point| Some(point.stages.apply?.p99_ms))),

@@ -21,7 +21,7 @@ pub(crate) fn TopBar(help: RwSignal<bool>, palette: RwSignal<bool>) -> impl Into
             <Health/>
             <Connection/>
             <span class="spacer"></span>
-            <button class="search" aria-label="Search keys, pages and actions" on:click=move |_| palette.set(true)>
+            <button class="search" on:click=move |_| palette.set(true)>
                 <Icon shape=IconName::Search/>
                 <span>"Search keys, pages and actions"</span>
                 <kbd>"Ctrl K"</kbd>

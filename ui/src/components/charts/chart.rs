@@ -107,10 +107,11 @@ pub(crate) fn Chart(
             .filter(|_| !is_full_scale.get())
             .unwrap_or(unit.top(peak));
         // A threshold that is far above the values would flatten the lines, so only the legend names it.
+        // A nearer one is drawn no higher than halfway up, which leaves room for the values that exceed it.
         let near_threshold = threshold.filter(|threshold| *threshold <= top * 5.0);
         PlotRange {
             time: group.time.get(),
-            top: top.max(near_threshold.unwrap_or(0.0)),
+            top: top.max(near_threshold.unwrap_or(0.0) * 2.0),
         }
     });
     let summary =

@@ -162,8 +162,9 @@ fn marker(change: &LeaderChange, term: Period, time: TimeRange) -> Option<AnyVie
     let pause = change
         .leaderless_ms
         .map(|ms| format!(" · {} pause", format::short_duration(ms)));
-    let label = (width >= LABELED_PERCENT_MIN)
-        .then(|| view! { <b>{leadership::kind(&change.cause)}{pause}</b> });
+    let label = (width >= LABELED_PERCENT_MIN).then(
+        || view! { <b>"Ended: "{leadership::kind(&change.cause).to_ascii_lowercase()}{pause}</b> },
+    );
 
     let left = format!("{:.2}%", left + width);
     Some(view! { <span class="election" data-level=level title=title style:left=left><i class="dot"></i>{label}</span> }.into_any())

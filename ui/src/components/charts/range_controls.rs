@@ -1,5 +1,6 @@
 //! Controls for the time range and the member that the charts show.
 
+use kvorum_admin_api::format;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
@@ -18,7 +19,7 @@ use crate::time_zone::{self, offset_ms};
 #[component]
 pub(crate) fn SpanTabs() -> impl IntoView {
     let location = use_location();
-    let span = expect_context::<HistoryContext>().span;
+    let HistoryContext { span, time, .. } = expect_context();
     let choices = Memo::new(move |_| {
         let path = location.pathname.get();
         let search = location.search.get();
@@ -42,9 +43,17 @@ pub(crate) fn SpanTabs() -> impl IntoView {
     });
 
     let open = RwSignal::new(false);
+    let recorded = move || {
+        let shown_ms = time.get().span_ms;
+        let is_fitted = (1..span.get().seconds * 1000).contains(&shown_ms);
+        is_fitted.then(
+            || view! { <span class="recorded">{format::duration(shown_ms)}" recorded"</span> },
+        )
+    };
 
     view! {
         <div class="range-picker" title="Drag across a chart to zoom">
+            {recorded}
             <LinkTabs label="Time range" choices/>
             <button class:active=move || span.get().end_unix_s.is_some() aria-label="Custom range" on:click=move |_| open.set(true)>"Custom"</button>
             <Dialog open title="Custom time range".to_owned()><RangeForm open/></Dialog>

@@ -430,7 +430,7 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
                 <LeaseField choice=state.lease current=current_lease/>
                 <FormError failure=state.failure/>
                 <div class="form-buttons">
-                    <span class="muted small shortcut"><kbd>"Ctrl"</kbd><kbd>"Enter"</kbd>"saves"</span>
+                    <span class="muted small shortcut"><kbd>"Ctrl"</kbd><kbd>"Enter"</kbd>"saves now"</span>
                     <Discard state/>
                     <SubmitButton label busy=state.busy/>
                 </div>

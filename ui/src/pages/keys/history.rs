@@ -4,7 +4,7 @@ use kvorum_admin_api::{ChangeKind, KeyHistory, KeySummary, KeyVersion, format};
 use leptos::prelude::*;
 
 use super::KeysContext;
-use super::listing::preview;
+use super::rows::preview;
 use super::version_diff::DiffBody;
 use crate::api;
 use crate::async_value::use_async_value;

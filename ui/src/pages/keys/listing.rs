@@ -1,14 +1,13 @@
 //! One page of the key listing: folders, keys and pagination.
 
+use kvorum_admin_api::KeyListing;
 use kvorum_admin_api::format;
-use kvorum_admin_api::{KeyListing, KeySummary};
 use leptos::prelude::*;
 
 use super::KeysContext;
 use super::jump_controls::JumpControls;
 use super::rows::KeyTable;
 use crate::keys_url::KeysUrl;
-use crate::text::bytes;
 
 #[component]
 pub(super) fn Listing() -> impl IntoView {
@@ -41,27 +40,6 @@ fn parent_of(url: &KeysUrl, prefix: &[u8]) -> Vec<u8> {
     match folder_end {
         Some(end) if !url.flat => prefix[..=end].to_vec(),
         _ => Vec::new(),
-    }
-}
-
-/// Formats the start of a value, or its decoded form, on one line.
-pub(super) fn preview(row: &KeySummary) -> String {
-    if row.is_masked {
-        return bytes::MASKED.to_owned();
-    }
-    if let Some(decoded) = &row.decoded {
-        return bytes::one_line(decoded);
-    }
-
-    let start = row.preview.bytes();
-    let ellipsis = if row.value_bytes > start.len() as u64 {
-        "…"
-    } else {
-        ""
-    };
-    match bytes::readable(&start) {
-        Some(text) => bytes::one_line(text) + ellipsis,
-        None => bytes::escaped(&start) + ellipsis,
     }
 }
 
@@ -130,24 +108,9 @@ fn Footer(listing: Memo<KeyListing>) -> impl IntoView {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_admin_api::ByteString;
+    use kvorum_admin_api::KeySummary;
 
     use super::*;
-
-    fn row(value: &[u8], value_bytes: u64) -> KeySummary {
-        KeySummary {
-            preview: ByteString::new(value),
-            value_bytes,
-            ..KeySummary::default()
-        }
-    }
-
-    #[test]
-    fn preview_is_single_line_with_ellipsis() {
-        assert_eq!(preview(&row(b"{\n  \"a\": 1\n}", 12)), "{ \"a\": 1 }");
-        assert_eq!(preview(&row(b"abc", 900)), "abc…");
-        assert_eq!(preview(&row(b"\x00\xff", 2)), "\\x00\\xff");
-    }
 
     #[test]
     fn describes_page_position() {

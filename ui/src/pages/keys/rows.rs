@@ -6,7 +6,7 @@ use kvorum_admin_api::{ByteString, CommonPrefix, KeySummary, format};
 use leptos::prelude::*;
 
 use super::KeysContext;
-use super::listing::preview;
+
 use super::prefix_panel::describe_undo;
 use crate::api;
 use crate::auth::use_auth;
@@ -94,14 +94,14 @@ pub(super) fn KeyTable(
     view! {
         <table>
             <thead>
-                <tr>
+                <tr class:only-folders=move || keys.with(Vec::is_empty)>
                     <td class="select">
                         <Show when=move || !selectable.with(BTreeSet::is_empty)>
                             <input type="checkbox" aria-label="Select all keys" prop:checked=has_all on:change=select_all/>
                         </Show>
                     </td>
                     <th scope="col">"Key"</th>
-                    <th scope="col">"Value"</th>
+                    <th scope="col">{move || if keys.with(Vec::is_empty) && !folders.with(Vec::is_empty) { "Contents" } else { "Value" }}</th>
                     <th scope="col" class="number wide-only">"Size"</th>
                     <th scope="col" class="stamp">"Changed"</th>
                     <th scope="col" class="stamp wide-only">"By"</th>
@@ -196,6 +196,27 @@ fn key_row(
         </tr>
     }
     .into_any()
+}
+
+/// Formats the start of a value, or its decoded form, on one line.
+pub(super) fn preview(row: &KeySummary) -> String {
+    if row.is_masked {
+        return bytes::MASKED.to_owned();
+    }
+    if let Some(decoded) = &row.decoded {
+        return bytes::one_line(decoded);
+    }
+
+    let start = row.preview.bytes();
+    let ellipsis = if row.value_bytes > start.len() as u64 {
+        "…"
+    } else {
+        ""
+    };
+    match bytes::readable(&start) {
+        Some(text) => bytes::one_line(text) + ellipsis,
+        None => bytes::escaped(&start) + ellipsis,
+    }
 }
 
 fn short_name(key: &[u8], parent: &[u8]) -> String {
@@ -295,6 +316,21 @@ fn confirm_delete(rows: Vec<KeySummary>, selection: Selection, undo: &str) -> Co
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn row(value: &[u8], value_bytes: u64) -> KeySummary {
+        KeySummary {
+            preview: ByteString::new(value),
+            value_bytes,
+            ..KeySummary::default()
+        }
+    }
+
+    #[test]
+    fn preview_is_single_line_with_ellipsis() {
+        assert_eq!(preview(&row(b"{\n  \"a\": 1\n}", 12)), "{ \"a\": 1 }");
+        assert_eq!(preview(&row(b"abc", 900)), "abc…");
+        assert_eq!(preview(&row(b"\x00\xff", 2)), "\\x00\\xff");
+    }
 
     #[test]
     fn splits_at_matches_of_any_case() {

@@ -14,7 +14,7 @@ use crate::time_zone;
 pub(super) fn LatencySummary() -> impl IntoView {
     let history: HistoryContext = expect_context();
     let p99 = history.line(|members| members.max("", "", &|point| Some(point.commit?.p99_ms)));
-    let median = history.line(|members| members.max("", "", &|point| Some(point.commit?.p50_ms)));
+    let median = history.line(|members| members.mean("", "", &|point| Some(point.commit?.p50_ms)));
     let stages = history.lines(|members| {
         vec![
             members.max("Queue", "", &|point| Some(point.stages.waiting?.p99_ms)),
@@ -29,25 +29,25 @@ pub(super) fn LatencySummary() -> impl IntoView {
     });
 
     let verdict = Memo::new(move |_| p99.with(verdict));
-    let share = Signal::derive(move || p99.with(Line::latest).unwrap_or(0.0) / COMMIT_THRESHOLD_MS);
+    let share = Signal::derive(move || p99.with(Line::recent).unwrap_or(0.0) / COMMIT_THRESHOLD_MS);
     let latest = Signal::derive(move || {
         let note = format!("{} of the threshold", format::percent(share.get()));
-        Stat::measured(p99.with(Line::latest), Unit::Millis, "", note).warn_if(share.get() > 1.0)
+        Stat::measured(p99.with(Line::recent), Unit::Millis, "", note).warn_if(share.get() > 1.0)
     });
     let typical = Signal::derive(move || {
         Stat::measured(
-            median.with(Line::latest),
+            median.with(Line::recent),
             Unit::Millis,
             "",
-            "half of the writes are faster".to_owned(),
+            "averaged over the members".to_owned(),
         )
     });
 
     view! {
         <p class="status-line" data-level=move || verdict.get().0><i class="dot"></i>{move || verdict.get().1}</p>
         <div class="tiles">
-            <Tile name="Latest p99" stat=latest><UsageBar label="Share of the threshold" used=share allocated=share/></Tile>
-            <Tile name="Latest median" stat=typical>{move || median.with(|line| sparkline(&line.points, history.time.get()))}</Tile>
+            <Tile name="p99 in the last minute" stat=latest><UsageBar label="Share of the threshold" used=share allocated=share/></Tile>
+            <Tile name="Median in the last minute" stat=typical>{move || median.with(|line| sparkline(&line.points, history.time.get()))}</Tile>
             <Tile name="Highest p99" stat=Signal::derive(move || p99.with(highest))>
                 {move || p99.with(|line| sparkline(&line.points, history.time.get()))}
             </Tile>

@@ -15,7 +15,7 @@ pub(super) fn Charts() -> impl IntoView {
     let latency = history.lines(|members| {
         vec![
             members.max("p99", "a", &|point| Some(point.commit?.p99_ms)),
-            members.max("median", "c", &|point| Some(point.commit?.p50_ms)),
+            members.mean("median", "c", &|point| Some(point.commit?.p50_ms)),
         ]
     });
     let requests = history.lines(|members| {

@@ -52,10 +52,10 @@ pub(super) fn Tiles() -> impl IntoView {
     });
 
     let commit = history.line(|members| members.max("", "", &|point| Some(point.commit?.p99_ms)));
-    let median = history.line(|members| members.max("", "", &|point| Some(point.commit?.p50_ms)));
+    let median = history.line(|members| members.mean("", "", &|point| Some(point.commit?.p50_ms)));
     let commit_stat = Signal::derive(move || {
-        let p99 = commit.with(Line::latest);
-        let note = median.with(Line::latest).map_or_else(
+        let p99 = commit.with(Line::recent);
+        let note = median.with(Line::recent).map_or_else(
             || "no writes in this range".to_owned(),
             |ms| format!("median {}", format::millis(ms)),
         );
@@ -65,7 +65,7 @@ pub(super) fn Tiles() -> impl IntoView {
     let fsync = history.line(|members| members.max("", "", &|point| Some(point.sync?.p99_ms)));
     let disk_stat = context.select(move |overview| {
         Stat::measured(
-            fsync.with(Line::latest),
+            fsync.with(Line::recent),
             Unit::Millis,
             "fsync p99",
             describe_space(overview),

@@ -15,6 +15,9 @@ use crate::last_response;
 
 const DAY_S: f64 = 86_400.0;
 
+/// Shortest range from which a day is extrapolated. In a shorter one, a single flush would dominate.
+const DAILY_SPAN_MIN_MS: u64 = 600_000;
+
 #[component]
 pub(super) fn DiskTiles(disks: Disks) -> impl IntoView {
     let history: HistoryContext = expect_context();
@@ -23,7 +26,7 @@ pub(super) fn DiskTiles(disks: Disks) -> impl IntoView {
             line.with(|line| {
                 let peak = line.values().reduce(f64::max);
                 let note = peak.map(|peak| format!("peak {}", unit.show(peak)));
-                Stat::measured(line.latest(), unit, suffix, note.unwrap_or_default())
+                Stat::measured(line.recent(), unit, suffix, note.unwrap_or_default())
             })
         });
         view! { <Tile name stat>{move || line.with(|line| sparkline(&line.points, history.time.get()))}</Tile> }
@@ -36,6 +39,10 @@ pub(super) fn DiskTiles(disks: Disks) -> impl IntoView {
 
     let by_member = history.by_member(|point| Some(point.written_bytes_per_s));
     let daily = Signal::derive(move || {
+        if history.time.get().span_ms < DAILY_SPAN_MIN_MS {
+            return Stat::new("–", "needs 10 min of data");
+        }
+
         let per_day = by_member
             .with(|lines| lines.iter().filter_map(Line::mean).reduce(f64::max))
             .map(|mean| mean * DAY_S);
@@ -77,6 +84,7 @@ pub(super) fn DiskTiles(disks: Disks) -> impl IntoView {
     });
 
     view! {
+        <p class="muted small">"Typical values of the last minute, of the member that is worst off."</p>
         <div class="tiles">
             {tile("Fsync latency", fsync, Unit::Millis, "p99")}
             {tile("Operations", operations, Unit::Rate, "fsyncs/s")}

@@ -73,8 +73,8 @@ fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {
     let free = match disk.disk_size_bytes {
         0 => "size unknown".to_owned(),
         size => format!(
-            "{} free of {}",
-            format::bytes(disk.disk_free_bytes),
+            "{} of {} used",
+            format::bytes(used_bytes),
             format::bytes(size)
         ),
     };

@@ -104,7 +104,7 @@ fn Tiles(cluster: Memo<ClusterWatches>) -> impl IntoView {
             let clients = groups::rows(cluster, Grouping::ByClient, "").len() as u64;
             Stat::new(
                 format::count(cluster.total),
-                format!("of {}", format::plural(clients, "client", "clients")),
+                format!("from {}", format::plural(clients, "client", "clients")),
             )
         })
     });
@@ -131,7 +131,7 @@ fn Tiles(cluster: Memo<ClusterWatches>) -> impl IntoView {
         <div class="tiles">
             <Tile name="Watchers" stat=total>{recorded(watchers)}</Tile>
             <Tile name="Events delivered per second" stat=delivered>{recorded(events)}</Tile>
-            <Tile name="Watchers behind" stat=behind>{move || cluster.with(|cluster| trend(&cluster.lagging))}</Tile>
+            <Tile name="Watchers behind" stat=behind>{move || cluster.with(|cluster| trend(&cluster.lagging, cluster.lagging.iter().copied().fold(0.0, f64::max)))}</Tile>
         </div>
     }
 }

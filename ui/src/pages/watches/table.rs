@@ -9,7 +9,7 @@ use super::url::{TailRange, WatchesUrl};
 use crate::api;
 use crate::auth::use_auth;
 use crate::charts::plot::TimeRange;
-use crate::components::{ConfirmContext, Confirmation, Menu, sparkline};
+use crate::components::{ConfirmContext, Confirmation, Menu, scaled_sparkline};
 use crate::text::bytes;
 
 /// Number of rows, and of parts of a row, that are shown. The filter finds the others.
@@ -32,9 +32,18 @@ pub(super) fn WatchTable(
         }
     };
     let ids = Memo::new(move |_| rows.with(|rows| ids(rows)));
+    // All sparklines have one scale, so that a busy row stands out.
+    let peak = Memo::new(move |_| {
+        rows.with(|rows| {
+            rows.iter()
+                .flat_map(|row| &row.rates)
+                .copied()
+                .fold(0.0, f64::max)
+        })
+    });
     let group = move |id: String| {
         let row = Memo::new(move |_| rows.with(|rows| find(rows, &id)));
-        view! { <Group row/> }
+        view! { <Group row peak/> }
     };
 
     let note = move || {
@@ -86,7 +95,7 @@ fn find(rows: &[Row], id: &str) -> Row {
 }
 
 #[component]
-fn Group(row: Memo<Row>) -> impl IntoView {
+fn Group(row: Memo<Row>, peak: Memo<f64>) -> impl IntoView {
     let is_expanded = RwSignal::new(false);
     let parts = Memo::new(move |_| {
         if is_expanded.get() {
@@ -97,7 +106,7 @@ fn Group(row: Memo<Row>) -> impl IntoView {
     });
     let part = move |id: String| {
         let part = Memo::new(move |_| row.with(|row| find(&row.parts, &id)));
-        view! { <tr class="part"><th scope="row">{move || part.with(|part| part.name.clone())}</th>{cells(part)}</tr> }
+        view! { <tr class="part"><th scope="row">{move || part.with(|part| part.name.clone())}</th>{cells(part, peak)}</tr> }
     };
 
     view! {
@@ -108,7 +117,7 @@ fn Group(row: Memo<Row>) -> impl IntoView {
                         <span>{move || row.with(|row| row.name.clone())}</span>
                     </button>
                 </th>
-                {cells(row)}
+                {cells(row, peak)}
             </tr>
             <For each=move || parts.get() key=String::clone children=part/>
         </tbody>
@@ -116,7 +125,7 @@ fn Group(row: Memo<Row>) -> impl IntoView {
 }
 
 /// Renders all cells of a row but the first.
-fn cells(row: Memo<Row>) -> AnyView {
+fn cells(row: Memo<Row>, peak: Memo<f64>) -> AnyView {
     let problem = Memo::new(move |_| row.with(|row| row.problem.clone()));
     let state = move || match problem.get() {
         Some(problem) => {
@@ -136,7 +145,7 @@ fn cells(row: Memo<Row>) -> AnyView {
     view! {
         <td class="wide-only detail">{move || row.with(|row| row.detail.clone())}</td>
         <td class="number">{move || format::count(row.with(|row| row.watches))}</td>
-        <td class="number wide-only"><span class="rate">{move || row.with(|row| trend(&row.rates))}<span>{rate}</span></span></td>
+        <td class="number wide-only"><span class="rate">{move || row.with(|row| trend(&row.rates, peak.get()))}<span>{rate}</span></span></td>
         <td>{state}</td>
         <td class="row-actions">{actions(row)}</td>
     }
@@ -144,15 +153,16 @@ fn cells(row: Memo<Row>) -> AnyView {
 }
 
 /// Draws the values of the polls since the page was opened.
-pub(super) fn trend(values: &[f64]) -> AnyView {
+pub(super) fn trend(values: &[f64], peak: f64) -> AnyView {
     let points = (0..).zip(values.iter().copied().map(Some)).collect();
     let last = values.len().saturating_sub(1) as u64;
-    sparkline(
+    scaled_sparkline(
         &points,
         TimeRange {
             end_ms: last,
             span_ms: last.max(1),
         },
+        peak,
     )
 }
 
